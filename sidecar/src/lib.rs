@@ -15,6 +15,7 @@ pub mod fatal;
 #[cfg(test)]
 mod faulty_fs;
 pub mod inbox;
+mod level;
 pub mod lifecycle;
 pub mod lifecycle_commands;
 pub mod listener;

@@ -19,12 +19,12 @@ pub fn outrigger() -> Result<PathBuf> {
     ours("OUTRIGGER_BIN", "outrigger")
 }
 
-/// The sidecar with one feature level more than a release has: `OUTRIGGER_NEXT_LEVEL_BIN`, or beside the running test's own folder.
+/// The sidecar of the test build, even when `OUTRIGGER_BIN` names a release build: `OUTRIGGER_HOOKS_BIN`, or beside the running test's own folder.
 ///
 /// # Errors
 /// When there is none, saying how to make one.
-pub fn next_level() -> Result<PathBuf> {
-    ours("OUTRIGGER_NEXT_LEVEL_BIN", "outrigger-next-level")
+pub fn with_test_hooks() -> Result<PathBuf> {
+    ours("OUTRIGGER_HOOKS_BIN", "outrigger")
 }
 
 /// The `outrigger-local` executable: `OUTRIGGER_LOCAL_BIN`, or beside the running test's own folder.
@@ -41,6 +41,14 @@ pub fn local_runner() -> Result<PathBuf> {
 /// When there is none, saying how to make one.
 pub fn queue() -> Result<PathBuf> {
     ours("OUTRIGGER_QUEUE_BIN", "queue")
+}
+
+/// The directory of a released commit, with its sources in `src` and its executables in `bin`; built from git on first use.
+///
+/// # Errors
+/// When the commit is not in this clone, or does not build.
+pub fn release(commit: &str) -> Result<PathBuf> {
+    built("releases", &[commit])
 }
 
 /// The real etcd server, built on first use.
@@ -104,10 +112,7 @@ fn ours(variable: &str, name: &str) -> Result<PathBuf> {
     let beside = own.ancestors().skip(1).take(2).map(|folder| folder.join(name));
     let found = beside.into_iter().find(|path| path.is_file());
     found.with_context(|| {
-        format!(
-            "no `{name}` beside {}: run `cargo build` (or `make next-level`) first, or set {variable}",
-            own.display()
-        )
+        format!("no `{name}` beside {}: run `make test-build` first, or set {variable}", own.display())
     })
 }
 

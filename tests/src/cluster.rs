@@ -2,6 +2,7 @@
 //!
 //! The test does the operator's work, so that it can leave out any step or do it wrong.
 
+use std::ffi::OsString;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -123,6 +124,8 @@ pub struct Cluster {
     pub members: Vec<ClusterMember>,
     /// Extra flags for every member that is started from now on.
     pub extra_flags: Vec<String>,
+    /// Extra environment variables for every member that is started from now on.
+    pub extra_environment: Vec<(OsString, OsString)>,
     /// Whether members that are started from now on have a port for applications.
     pub has_apps: bool,
     /// The zone of the headless service; a test that renames the members' hosts changes it and publishes again.
@@ -153,6 +156,7 @@ impl Cluster {
             dns,
             members: Vec::new(),
             extra_flags: Vec::new(),
+            extra_environment: Vec::new(),
             has_apps: false,
             zone: "orders-peers.test".to_owned(),
             name: "orders".to_owned(),
@@ -234,7 +238,7 @@ impl Cluster {
     pub fn spec(&self, place: usize, size: usize) -> Result<Spec> {
         let member = self.members.get(place).with_context(|| format!("no member {place}"))?;
         let log = self.folder.join(format!("{}.log", member.name));
-        let spec = Spec::new(&member.name, &self.program, log)
+        let mut spec = Spec::new(&member.name, &self.program, log)
             .argument("run")
             .flag("--name", member.name.as_str())
             .flag("--data-dir", member.data.as_os_str())
@@ -249,6 +253,7 @@ impl Cluster {
             .flag("--heartbeat-interval", "100ms")
             .flag("--election-timeout", "1s")
             .argument("--exit-with-stdin");
+        spec.environment.clone_from(&self.extra_environment);
         let spec = if self.has_apps { spec.flag("--listen-app", member.app().to_string()) } else { spec };
         Ok(self.extra_flags.iter().fold(spec, |spec, flag| spec.argument(flag)))
     }

@@ -11,10 +11,10 @@
 pub struct Level(pub u32);
 
 impl Level {
-    /// The level of the first release; what is added to the log before that release belongs to it.
+    /// The level of release 696bd0b. It is closed: a new kind of log entry, or a new format, needs level 2.
     pub const FIRST: Self = Self(1);
     /// The highest level that this build understands.
-    pub const UNDERSTOOD: Self = if cfg!(feature = "next-level") { Self(2) } else { Self::FIRST };
+    pub const UNDERSTOOD: Self = Self::FIRST;
 
     /// Converts the number of the wire and disk formats, in which 0 stands for the first level.
     #[must_use]

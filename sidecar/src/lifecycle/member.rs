@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use outrigger_core::error::Fatal;
 use outrigger_core::event::Event;
-use outrigger_core::level::Level;
 use outrigger_core::log::Seed;
 use outrigger_core::node::{Node, NodeConfig};
 use outrigger_core::roster::Route;
@@ -153,7 +152,7 @@ impl Lifecycle {
             max_command_bytes: self.config.max_request_bytes + COMMAND_OVERHEAD_BYTES,
             max_forwarded_bytes: crate::api::MAX_REQUEST_BYTES + COMMAND_OVERHEAD_BYTES,
             snapshot_every_bytes: self.config.snapshot_every_bytes,
-            understands: Level::UNDERSTOOD,
+            understands: crate::level::supported(),
             ticks_per_second: self.config.ticks_per_second(),
             raise_level_after_ticks: self.config.raise_level_after_ticks,
             trailing_bytes: TRAILING_BYTES,

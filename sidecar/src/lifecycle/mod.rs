@@ -20,7 +20,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwapOption;
-use outrigger_core::level::Level;
 use outrigger_core::roster::Route;
 use outrigger_core::types::{ClusterId, MemberId};
 use outrigger_storage::fs::FileSystem;
@@ -180,7 +179,15 @@ impl Lifecycle {
         let id = dir.identity().member;
         let version = env!("CARGO_PKG_VERSION").to_string();
         let client_url = self.config.advertise_client.clone();
-        Ok(Route { id, name, address, address_version, version, client_url, level: Level::UNDERSTOOD })
+        Ok(Route {
+            id,
+            name,
+            address,
+            address_version,
+            version,
+            client_url,
+            level: crate::level::supported(),
+        })
     }
 
     /// Tells the services the phase, and what the process waits for.

@@ -1,7 +1,6 @@
 //! Copies the node's status into the metrics at a scrape.
 
 use outrigger_core::app_log::AppLog;
-use outrigger_core::level::Level;
 use outrigger_core::status::{MemberStatus, NodeStatus, Role, Shortage};
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -117,7 +116,7 @@ impl Metrics {
         raft.learners.set(i64::try_from(node.conf_state.learners.len()).unwrap_or(i64::MAX));
         raft.formed.set(i64::from(node.formed));
         raft.level.set(i64::from(node.level.0));
-        raft.level_understood.set(i64::from(Level::UNDERSTOOD.0));
+        raft.level_understood.set(i64::from(crate::level::supported().0));
         raft.pending_proposals.set(i64::try_from(node.pending_proposals).unwrap_or(i64::MAX));
         raft.pending_reads.set(i64::try_from(node.pending_reads).unwrap_or(i64::MAX));
         let Shortage { disk, quota, log } = node.shortage;

@@ -1,4 +1,4 @@
-//! A roll from one feature level to the next with two builds, under load: back is free until the level rises, and refused after.
+//! A roll from one feature level to the next with two versions, under load: back is free until the level rises, and refused after.
 
 use std::time::Duration;
 
@@ -16,25 +16,25 @@ const RAISE_AFTER: &str = "--raise-level-after=3s";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_roll_to_the_next_level_can_be_taken_back_until_the_level_rises() -> Result<()> {
-    let (old, new) = (binaries::outrigger()?, binaries::next_level()?);
+    let (old, new) = (Vec::new(), vec![("TEST_NEXT_LEVEL".into(), "1".into())]);
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::prepare(&old, folder.path(), 3).await?;
+    let mut cluster = Cluster::prepare(&binaries::with_test_hooks()?, folder.path(), 3).await?;
     cluster.extra_flags.push(RAISE_AFTER.to_owned());
     cluster.spawn_all()?;
     cluster.found_and_form().await?;
     let load = Workload::start(&Plan::contended(cluster.endpoints(), 5))?;
 
-    cluster.program.clone_from(&new);
+    cluster.extra_environment.clone_from(&new);
     for place in [2, 1] {
         replace(&mut cluster, &load, place).await?;
     }
     let refused = put_of_the_next_level(&cluster, 1).await.err().context("it was taken")?;
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
     assert!(refused.message().contains(&cluster.member(0)?.name), "it names who holds back: {refused}");
-    cluster.program.clone_from(&old);
+    cluster.extra_environment.clone_from(&old);
     replace(&mut cluster, &load, 2).await?;
 
-    cluster.program.clone_from(&new);
+    cluster.extra_environment.clone_from(&new);
     for place in [2, 0] {
         replace(&mut cluster, &load, place).await?;
     }
@@ -48,7 +48,7 @@ async fn a_roll_to_the_next_level_can_be_taken_back_until_the_level_rises() -> R
     }
     put_of_the_next_level(&cluster, 0).await.context("the level is there")?;
 
-    cluster.program.clone_from(&old);
+    cluster.extra_environment.clone_from(&old);
     cluster.kill(2)?;
     cluster.spawn(2)?;
     let outdated = cluster.member(2)?;
@@ -62,14 +62,14 @@ async fn a_roll_to_the_next_level_can_be_taken_back_until_the_level_rises() -> R
     assert!(status.fault.contains("feature level to 2"), "{}", status.fault);
     progress(&load, "without the outdated member").await?;
 
-    cluster.program.clone_from(&new);
+    cluster.extra_environment.clone_from(&new);
     replace(&mut cluster, &load, 2).await?;
     let history = load.finish().await?;
     verdict::demand(&history, &mut cluster.member(2)?.etcd()?).await?;
     Ok(())
 }
 
-/// Ends a member and starts the cluster's present program on its disk.
+/// Ends a member and starts the cluster's present version on its disk.
 async fn replace(cluster: &mut Cluster, load: &Workload, place: usize) -> Result<()> {
     cluster.kill(place)?;
     cluster.spawn(place)?;

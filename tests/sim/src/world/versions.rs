@@ -18,6 +18,8 @@ use crate::random::Random;
 
 const OLDER: Level = Level::FIRST;
 const NEWER: Level = Level(OLDER.0 + 1);
+/// The level of every pod in a run with one version.
+const USUAL: Level = if cfg!(feature = "next-level") { NEWER } else { OLDER };
 
 /// Every so many seeds, a run has two versions.
 const MIXED_EVERY: u64 = 4;
@@ -57,12 +59,12 @@ impl Versions {
 
     /// The highest feature level that the pod's process understands.
     pub(super) fn understood(&self, pod: u8) -> Level {
-        self.understood.get(&pod).copied().unwrap_or(Level::UNDERSTOOD)
+        self.understood.get(&pod).copied().unwrap_or(USUAL)
     }
 
     /// The level that a cluster has to reach once everything is healed.
     pub(super) fn due(&self) -> Level {
-        if self.is_mixed { NEWER } else { Level::UNDERSTOOD }
+        if self.is_mixed { NEWER } else { USUAL }
     }
 }
 
