@@ -8,7 +8,9 @@ use crate::facts::MemberPhase;
 use crate::ids::{ClusterId, MemberId};
 
 /// Why nothing is done; the texts go into the status, for people.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+///
+/// The name of a variant is a condition reason, so renaming one changes the API.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr, strum::VariantNames)]
 pub enum Wait {
     /// `spec.paused`.
     #[error("spec.paused is true: nothing is changed")]
@@ -302,6 +304,9 @@ pub enum Wait {
 }
 
 impl Wait {
+    /// Every value that [`Wait::reason`] can return.
+    pub const REASONS: &'static [&'static str] = <Self as strum::VariantNames>::VARIANTS;
+
     /// Whether only a person can end it: the condition `Stalled`.
     #[must_use]
     pub fn needs_a_person(&self) -> bool {
@@ -347,41 +352,6 @@ impl Wait {
     /// One CamelCase word, for a condition's reason.
     #[must_use]
     pub fn reason(&self) -> &'static str {
-        match self {
-            Self::Paused => "Paused",
-            Self::PodsSilent { .. } => "PodsSilent",
-            Self::NotEmpty { .. } => "NotEmpty",
-            Self::VolumesCarryCluster { .. } => "VolumesCarryCluster",
-            Self::ConflictingClusters { .. } => "ConflictingClusters",
-            Self::UnknownFounder { .. } => "UnknownFounder",
-            Self::FounderAbandoned { .. } => "FounderAbandoned",
-            Self::Staging { .. } => "Staging",
-            Self::AwaitsUpload { .. } => "AwaitsUpload",
-            Self::RestoreFailed { .. } => "RestoreFailed",
-            Self::RestoreRemoved { .. } => "RestoreRemoved",
-            Self::PodFaulted { .. } => "PodFaulted",
-            Self::Forming { .. } => "Forming",
-            Self::ForeignCluster { .. } => "ForeignCluster",
-            Self::QuorumSilent { .. } => "QuorumSilent",
-            Self::NoLeader { .. } => "NoLeader",
-            Self::AllDrained { .. } => "AllDrained",
-            Self::ConfigurationChanging => "ConfigurationChanging",
-            Self::ConfigurationNotDurable { .. } => "ConfigurationNotDurable",
-            Self::ScaleRefused { .. } => "ScaleRefused",
-            Self::Joining { .. } => "Joining",
-            Self::Leaving { .. } => "Leaving",
-            Self::UnknownMember { .. } => "UnknownMember",
-            Self::MembersUnwell { .. } => "MembersUnwell",
-            Self::RepairLater { .. } => "RepairLater",
-            Self::RepairByHand { .. } => "RepairByHand",
-            Self::Diverged { .. } => "Diverged",
-            Self::SidecarTooOld { .. } => "SidecarTooOld",
-            Self::RepairRefused { .. } => "RepairRefused",
-            Self::Hibernated => "Hibernated",
-            Self::RollQueued => "RollQueued",
-            Self::RestartedNotReady { .. } => "RestartedNotReady",
-            Self::VolumesTerminating { .. } => "VolumesTerminating",
-            Self::RestartByHand { .. } => "RestartByHand",
-        }
+        self.into()
     }
 }
