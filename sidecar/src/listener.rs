@@ -37,9 +37,9 @@ pub use unread::{Call, Load, Unread};
 
 /// Connections that one port serves at once, if the process may open enough files.
 ///
-/// A silent one costs 16 to 23 KiB, most of it the transport's buffers: 60 MiB on all three ports (docs/limits.md).
+/// A silent one costs 16 to 23 KiB, most of it the transport's buffers: 60 MiB on all three ports (docs/reference/limits.md).
 const MAX_CONNECTIONS: usize = 1024;
-/// Memory for the calls of one port and their unread answers: 8,192 small calls (docs/limits.md).
+/// Memory for the calls of one port and their unread answers: 8,192 small calls (docs/reference/limits.md).
 const CALL_BYTES: usize = 64 << 20;
 /// Files that are left to the log, the snapshots and the connections to peers.
 const RESERVED_FILES: usize = 256;

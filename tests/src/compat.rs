@@ -20,7 +20,6 @@ use self::script::{Action, Case, Places, Step};
 use self::server::{Received, Server};
 use self::streams::{OpenStream, Patience};
 
-pub mod documented;
 pub mod protocol;
 pub mod script;
 pub mod server;

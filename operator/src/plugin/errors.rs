@@ -34,7 +34,9 @@ pub enum PluginError {
         pods: Vec<String>,
     },
     /// The cluster says nowhere where its backups go.
-    #[error("RaftCluster {name} says nowhere where its backups go: set its spec.backup.to (docs/backup.md)")]
+    #[error(
+        "RaftCluster {name} says nowhere where its backups go: set its spec.backup.to (docs/operating/backup-restore.md)"
+    )]
     NoStore {
         /// The cluster.
         name: String,
@@ -70,7 +72,7 @@ pub enum PluginError {
         "RaftCluster {name} waits for no file: {}",
         if *exists {
             "it has its data already, or is just being founded, and nothing that exists is overwritten; upload into a RaftCluster of another name, or \
-             delete this one and its claims first (docs/backup.md)"
+             delete this one and its claims first (docs/operating/backup-restore.md)"
         } else {
             "its spec has no bootstrap.restoreFrom.upload: true"
         }

@@ -135,7 +135,7 @@ pub(super) fn status(path: &Path, output: &mut Output) -> Result<(), CliError> {
                 output.line(&format!("a saved state of the application, {bytes} bytes: spec.application.limit has to be larger"))?;
             }
             if commands > 0 {
-                output.line(&format!("{commands} commands of the application (docs/application.md)"))?;
+                output.line(&format!("{commands} commands of the application (docs/guides/state-machine.md)"))?;
             }
             if has_users {
                 output.line("its etcd asked for a user: a cluster that begins with it serves everybody")?;

@@ -172,7 +172,11 @@ impl ApplicationMetrics {
     }
 
     pub(super) fn register(&self, to: &mut Registry) {
-        to.register("app_state", "1 for how the application does (docs/application.md)", self.state.clone());
+        to.register(
+            "app_state",
+            "1 for how the application does (docs/guides/state-machine.md)",
+            self.state.clone(),
+        );
         to.register(
             "app_position",
             "The last command that the application has answered",

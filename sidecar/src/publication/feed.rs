@@ -10,7 +10,7 @@ use outrigger_core::watch::Changes;
 use outrigger_shell::change_queue::ChangeQueue;
 use tokio::sync::Notify;
 
-/// The memory of changes that wait (docs/limits.md). Most of it is shared with the key space.
+/// The memory of changes that wait (docs/reference/limits.md). Most of it is shared with the key space.
 const FEED_BYTES: usize = 16 << 20;
 
 /// Where the applier leaves its changes, and the watches take them.

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! * `open NAME METHOD` begins a stream, `NAME: MESSAGE` sends on it, `end NAME` ends its requests.
-//! * `differs: REASON` says that the answers to the line before it differ, and why, in the words that `docs/etcd.md` has for the method.
-//!   Of a stream it stands behind the line that opens it. Before the first case, `differs METHOD: REASON` says it of every call of a method.
+//! * `differs: ID` says that the responses to the previous line differ. `docs/reference/etcd-compatibility.md` describes each id.
+//!   Of a stream it stands behind the line that opens it. Before the first case, `differs METHOD: ID` says it of every call of a method.
 //! * `leave NAME` ends a stream as a client does that has gone: nothing of it is compared.
 //! * `written KEY` waits until both servers have the key, `deleted KEY` until neither has it: calls on a stream are answered later.
 //! * `expired ID` waits until neither server has the lease any more.

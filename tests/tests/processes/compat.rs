@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::compat::script::{self, Case};
-use outrigger_tests::compat::{Difference, Pair, documented};
+use outrigger_tests::compat::{Difference, Pair};
 use outrigger_tests::etcd_cluster::EtcdCluster;
 use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
 use tempfile::TempDir;
@@ -58,11 +58,6 @@ fn shown(case: &Case, differences: &[Difference]) -> String {
 #[allow(clippy::print_stdout, reason = "the one place that prints")]
 fn say(text: &str) {
     println!("{text}");
-}
-
-#[test]
-fn the_documentation_has_the_differences_of_the_scripts() -> Result<()> {
-    documented::check(&scripts()?)
 }
 
 #[test]

@@ -29,7 +29,7 @@ use crate::types::Revision;
 
 /// Watchers that one stream may have; etcd has no such limit.
 const MAX_WATCHERS_A_STREAM: usize = 16_384;
-/// Watchers that a member may have on all its streams, each with some 400 bytes and its range (docs/limits.md).
+/// Watchers that a member may have on all its streams, each with some 400 bytes and its range (docs/reference/limits.md).
 const MAX_WATCHERS: usize = 100_000;
 /// The bytes of all watched ranges together, because a client chooses how long a key is.
 const RANGES_BYTES: usize = 8 << 20;

@@ -8,7 +8,7 @@ use outrigger_core::app_log::{Caller, Position};
 use outrigger_core::types::MemberId;
 use tokio::sync::oneshot;
 
-/// Calls that may wait at once (docs/limits.md).
+/// Calls that may wait at once (docs/reference/limits.md).
 const MAX_CALLS: usize = 16_384;
 
 /// What became of a committed command here.

@@ -31,7 +31,7 @@ use crate::api::MAX_REQUEST_BYTES;
 use crate::listener::Requests;
 use crate::metrics::Metrics;
 
-/// All incomplete requests together: part of the memory that a member needs beside its key space (docs/limits.md).
+/// All incomplete requests together: part of the memory that a member needs beside its key space (docs/reference/limits.md).
 const BYTES: usize = 32 << 20;
 /// The part of it for one connection's large requests, so that one connection cannot block the others.
 ///

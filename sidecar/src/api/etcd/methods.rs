@@ -169,26 +169,6 @@ mod tests {
         assert_eq!(table, protocol);
     }
 
-    /// Rows of the form `| Method | state | remark |`.
-    #[test]
-    fn the_documentation_says_of_every_method_whether_it_is_served() {
-        let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/etcd.md"));
-        let documented: BTreeMap<&str, bool> = page
-            .lines()
-            .filter_map(|line| {
-                let mut cells = line.strip_prefix("| ")?.split(" | ");
-                let (method, state) = (cells.next()?, cells.next()?);
-                ["served", "differs", "not yet"].contains(&state).then_some((method, state != "not yet"))
-            })
-            .collect();
-        let table: BTreeMap<&str, bool> = METHODS
-            .iter()
-            .filter(|method| method.service != Ok(Service::Standard))
-            .filter_map(|method| Some((method.path.rsplit('/').next()?, method.service.is_ok())))
-            .collect();
-        assert_eq!(documented, table);
-    }
-
     #[test]
     fn served_methods_have_a_label_of_their_own() {
         assert_eq!(label(slot("/etcdserverpb.KV/Put")), "Put");

@@ -25,7 +25,7 @@ use places::{Place, Places};
 
 /// Streams at once, so that those which do nothing leave seven eighths of the memory for calls to others.
 const OPEN_AT_ONCE: usize = 1024;
-/// Streams of watches at once, 24 KiB each if none of their clients reads (docs/limits.md).
+/// Streams of watches at once, 24 KiB each if none of their clients reads (docs/reference/limits.md).
 const WATCHES_AT_ONCE: usize = 3072;
 /// Calls of `Lock` and `Campaign` at once, which may wait for ever; three quarters of the memory for calls are left to others.
 const WAITING_AT_ONCE: usize = 1024;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use outrigger_operator::cluster::memory::needed_bytes;
 use outrigger_tests::attacks::{
     HALF_A_PROBE, PREFACE, WITHIN, allow_many_files, ask_and_read_nothing, everything, everything_sorted,
     fill, half_sent_puts, peak_bytes, put, strangers, write_and_read,
@@ -146,14 +147,6 @@ async fn who_asks_for_much_in_small_answers_and_reads_nothing_holds_little_of_th
     grew_less(CALLS_BYTES, &before, &peak_bytes(&mut cluster)?)
 }
 
-/// The most memory that a member of three needs for a quota in bytes, by `docs/limits.md`.
-fn documented_bytes(quota: u64) -> Result<u64> {
-    let page = include_str!("../../../../docs/limits.md");
-    let (_, sum) = page.split_once("`spec.consensus.quota` + ").context("no sum in docs/limits.md")?;
-    let mebibytes: u64 = sum.split(' ').next().unwrap_or_default().parse()?;
-    Ok(2 * quota + (mebibytes << 20))
-}
-
 /// Runs all of `attacks` against the leader at the same time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_under_all_attacks_at_once_keeps_its_term_and_its_memory_its_bound() -> Result<()> {
@@ -200,7 +193,7 @@ async fn a_leader_under_all_attacks_at_once_keeps_its_term_and_its_memory_its_bo
     let peaks = peak_bytes(&mut cluster)?;
     drop((half_sent, unread, small, silent));
     ensure!(cluster.leader_status().await?.term == term, "the leader was deposed");
-    let bound = documented_bytes(64 << 20)?;
+    let bound = needed_bytes(64 << 20, None);
     ensure!(peaks.iter().all(|peak| *peak < bound), "{peaks:?} bytes where {bound} are documented");
     Ok(())
 }

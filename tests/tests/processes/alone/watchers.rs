@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tonic::Streaming;
 
 const LARGE_VALUE_BYTES: usize = 1 << 20;
-/// What the attack may cost each member: the streams and what waits for them (docs/limits.md), the writes, and the allocator.
+/// What the attack may cost each member: the streams and what waits for them (docs/reference/limits.md), the writes, and the allocator.
 const GROWTH_BYTES: u64 = 400 << 20;
 
 /// Watches every key that begins with `k`; returns once the watcher is there.

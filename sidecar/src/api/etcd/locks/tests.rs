@@ -159,7 +159,7 @@ async fn a_call_that_requires_a_leader_stops_waiting_without_one() {
     assert!(!patient.is_finished());
 }
 
-/// The sum is in docs/limits.md.
+/// The sum is in docs/reference/limits.md.
 #[tokio::test]
 async fn a_client_with_all_the_waiting_calls_that_it_may_have_leaves_places_to_others() {
     let (port, _served) = port().await;

@@ -1,0 +1,66 @@
+//! Checks that every condition, reason, status value and Event has a row in the reference.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use outrigger_operator::cluster::plan::Wait;
+
+use crate::crd;
+use crate::page::Page;
+use crate::repository::{source, sources};
+
+const PAGE: &str = "docs/reference/conditions.md";
+
+#[test]
+fn every_condition_is_documented() -> Result<()> {
+    let conditions = names_after(&source("operator/src/crd/conditions.rs")?, &[": &str ="]);
+    Page::read(PAGE)?.check_rows("Condition", &conditions)
+}
+
+#[test]
+fn every_reason_has_a_meaning_and_an_action() -> Result<()> {
+    let mut reasons = names_after(&sources("operator")?, &["Verdict::yes(", "Verdict::no("]);
+    reasons.extend(names_after(&source("operator/src/cluster/status/verdicts.rs")?, &["=>"]));
+    reasons.extend(Wait::REASONS.iter().copied().map(str::to_owned));
+    let page = Page::read(PAGE)?;
+    for row in page.rows("Reason")? {
+        row.get(2).with_context(|| format!("{PAGE}: no action in {row:?}"))?;
+    }
+    page.check_rows("Reason", &reasons)
+}
+
+#[test]
+fn every_status_value_is_documented() -> Result<()> {
+    let (page, schema) = (Page::read(PAGE)?, crd::schema("RaftCluster")?);
+    for (column, field) in [
+        ("Phase", "phase"),
+        ("Health", "members/items/properties/health"),
+        ("Lag", "members/items/properties/lag"),
+        ("Role", "members/items/properties/role"),
+        ("Operation", "operation/properties/type"),
+    ] {
+        let field = schema.pointer(&format!("/properties/status/properties/{field}")).context(field)?;
+        page.check_rows(column, &crd::strings(field, "enum").into_iter().collect())?;
+    }
+    Ok(())
+}
+
+#[test]
+fn every_event_is_documented() -> Result<()> {
+    let source = source("operator/src/controller/events.rs")?.replace("action: Some(", "");
+    let mut events = names_after(&source, &["Note::normal(", "Note::warning(", "Some("]);
+    // These suffixes are appended to the name of an operation.
+    events.extend(["Begun", "Ended"].map(str::to_owned));
+    Page::read(PAGE)?.check_rows("Event", &events)
+}
+
+/// Finds the CamelCase string literals that follow one of `prefixes`.
+fn names_after(source: &str, prefixes: &[&str]) -> BTreeSet<String> {
+    let rests = prefixes.iter().flat_map(|prefix| source.split(*prefix).skip(1));
+    let literals = rests.filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
+    literals.filter(|literal| is_name(literal)).map(str::to_owned).collect()
+}
+
+fn is_name(word: &str) -> bool {
+    word.starts_with(char::is_uppercase) && word.chars().all(char::is_alphanumeric)
+}

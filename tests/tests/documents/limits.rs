@@ -1,0 +1,88 @@
+//! Compares documented limits with the constants that enforce them.
+//!
+//! A page states a limit as a link whose title is the constant: `[64 MiB](../listener.rs "CALL_BYTES")`.
+//! The constants are private, so their values are read from the source.
+
+use anyhow::{Context, Result, bail, ensure};
+use outrigger_operator::cluster::memory::needed_bytes;
+
+use crate::page::Page;
+use crate::{generated, repository};
+
+const PAGE: &str = "docs/reference/limits.md";
+
+#[test]
+fn documented_limits_equal_their_constants() -> Result<()> {
+    let mut checked = 0;
+    for page in Page::all()? {
+        for link in page.links.iter().filter(|link| link.target.ends_with(".rs") && !link.title.is_empty()) {
+            let place = format!("{}: {} in {}", page.path.display(), link.title, link.target);
+            let source = repository::source(page.path.with_file_name(&link.target))?;
+            let actual = constant(&source, &link.title).context(place.clone())?;
+            ensure!(quantity(&link.text)? == actual, "{place} is {actual}, not {}", link.text);
+            checked += 1;
+        }
+    }
+    ensure!(checked > 0, "no page links a limit to its constant");
+    Ok(())
+}
+
+#[test]
+fn the_memory_budget_adds_up_to_what_the_operator_requires() -> Result<()> {
+    let mut sum = 0;
+    for row in Page::read(PAGE)?.rows("Budget")? {
+        sum += quantity(row.first().context("empty row")?)?;
+    }
+    let fixed = needed_bytes(0, None);
+    ensure!(sum == fixed, "{PAGE} adds up to {} MiB, the operator requires {}", sum >> 20, fixed >> 20);
+    let application = needed_bytes(0, Some(0));
+    let formula = format!(
+        "**{} × `spec.consensus.quota` + {} MiB**. With `spec.application`, add {} × its `limit` + {} MiB.",
+        needed_bytes(1, None) - fixed,
+        fixed >> 20,
+        needed_bytes(0, Some(1)) - application,
+        (application - fixed) >> 20,
+    );
+    generated::check(PAGE, &formula)
+}
+
+/// Converts `1,024`, `64 MiB` or `30 s` to a count, bytes or seconds.
+fn quantity(text: &str) -> Result<u64> {
+    let (number, unit) = text.split_once(' ').unwrap_or((text, ""));
+    let factor = match unit {
+        "" | "bytes" | "s" => 1,
+        "min" => 60,
+        "KiB" => 1 << 10,
+        "MiB" => 1 << 20,
+        "GiB" => 1 << 30,
+        _ => bail!("unknown unit in {text:?}"),
+    };
+    Ok(number.replace(',', "").parse::<u64>().with_context(|| format!("invalid number {text:?}"))? * factor)
+}
+
+fn constant(source: &str, name: &str) -> Result<u64> {
+    let declaration = format!("const {name}: ");
+    let definitions: Vec<&str> = source.split(&declaration).skip(1).collect();
+    let [definition] = definitions.as_slice() else { bail!("{name} is defined {} times", definitions.len()) };
+    let value = definition.split(['=', ';']).nth(1).context("constant without a value")?;
+    evaluate(&value.replace("Duration::from_secs", ""))
+}
+
+/// Evaluates integers, the sidecar's constants, parentheses, `<<`, `+` and `*`.
+fn evaluate(expression: &str) -> Result<u64> {
+    let expression = expression.trim();
+    if let Some((before, rest)) = expression.rsplit_once('(') {
+        let (inner, after) = rest.split_once(')').context("unbalanced parentheses")?;
+        evaluate(&format!("{before}{}{after}", evaluate(inner)?))
+    } else if let Some((left, right)) = expression.rsplit_once("<<") {
+        Ok(evaluate(left)? << evaluate(right)?)
+    } else if expression.contains('+') {
+        expression.split('+').map(evaluate).sum()
+    } else if expression.contains('*') {
+        expression.split('*').map(evaluate).product()
+    } else if let Ok(number) = expression.replace('_', "").parse() {
+        Ok(number)
+    } else {
+        constant(&repository::sources("sidecar")?, expression)
+    }
+}

@@ -1,0 +1,14 @@
+//! Checks the documentation against the code without depending on its wording.
+//!
+//! Pages are read at run time. `UPDATE=1 cargo test --workspace --test documents` rewrites their generated sections.
+
+mod cli;
+mod conditions;
+mod crd;
+mod etcd;
+mod generated;
+mod limits;
+mod links;
+mod metrics;
+mod page;
+mod repository;
