@@ -171,6 +171,7 @@ impl<S: StateMachine<Answer: Into<Output>>> Applier<S> {
                 }
                 ApplyKind::Membership { membership, conf_state } => {
                     self.windows.retain(|id| membership.routes.contains_key(&id));
+                    self.state.set_level(membership.level);
                     self.membership = membership;
                     self.conf_state = conf_state;
                 }
@@ -221,8 +222,10 @@ impl<S: StateMachine> Applier<S> {
         let membership =
             Membership::decode(&header.membership).ok_or_else(|| malformed("the header's membership"))?;
         let windows = Windows::decode(&header.windows).ok_or_else(|| malformed("the header's windows"))?;
+        let mut state = S::restore(chunks)?;
+        state.set_level(membership.level);
         Ok(Self {
-            state: S::restore(chunks)?,
+            state,
             index: header.index,
             term: header.term,
             membership: Arc::new(membership),

@@ -6,20 +6,22 @@
 //! once all members have understood the higher one for a while; from then on, a member of an older build
 //! stops at the entry that raised it.
 
-/// A feature level, counted from 1.
+/// A feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub u32);
 
 impl Level {
+    /// The level of release 7259569, which predates levels and writes none: keys and transactions, in the first snapshot layout.
+    pub const ZERO: Self = Self(0);
     /// The level of release 696bd0b. It is closed: a new kind of log entry, or a new format, needs level 2.
     pub const FIRST: Self = Self(1);
     /// The highest level that this build understands.
     pub const UNDERSTOOD: Self = Self::FIRST;
 
-    /// Converts the number of the wire and disk formats, in which 0 stands for the first level.
+    /// Converts the number of the wire and disk formats, in which an absent number means [`Level::ZERO`].
     #[must_use]
     pub fn from_wire(number: u32) -> Self {
-        Self(number).max(Self::FIRST)
+        Self(number)
     }
 }
 

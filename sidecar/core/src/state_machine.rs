@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use crate::lease::{Grant, LeaseChange};
+use crate::level::Level;
 use crate::types::{Index, Term};
 
 /// Why a snapshot could not be restored.
@@ -44,6 +45,9 @@ pub trait StateMachine: Sized + Send + 'static {
 
     /// Applies the command of the entry at this index, of this term. Never fails: a refusal is an answer.
     fn apply(&mut self, at: (Index, Term), command: &[u8]) -> Self::Answer;
+
+    /// Sets the cluster's feature level, which applies to later commands and snapshots.
+    fn set_level(&mut self, _level: Level) {}
 
     /// Ends those of these leases that still stand as they were granted; a state machine without leases has none to end.
     ///

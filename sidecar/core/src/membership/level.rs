@@ -62,6 +62,7 @@ mod tests {
     use crate::mvcc::{Command, KvOp, Put};
     use crate::roster::Route;
     use crate::types::MemberId;
+    use crate::wire;
 
     /// Members 0, 1, … that understand these levels, in a cluster of this level.
     fn members(level: u32, understood: &[u32]) -> Membership {
@@ -76,8 +77,41 @@ mod tests {
     #[test]
     fn a_put_needs_no_more_than_the_first_level() {
         let put = Command { op: Some(KvOp::Put(Put::default())) };
-        assert_eq!(put.needs(), Level::FIRST);
+        assert_eq!(put.needs(), Level::ZERO);
         assert_eq!(refuses(&members(1, &[1, 2]), Level(2), &put.encode_to_bytes()), None);
+    }
+
+    /// A protobuf message whose only field is an empty message with this tag.
+    fn only_field(tag: u32) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        prost::encoding::message::encode(tag, &(), &mut bytes);
+        bytes
+    }
+
+    #[test]
+    fn released_levels_gain_no_commands() {
+        let tags_of = |level| -> Vec<u32> {
+            let command = |tag| Command::from_bytes(&only_field(tag)).filter(|command| command.op.is_some());
+            (1..1000).filter(|tag| command(*tag).is_some_and(|command| command.needs() == level)).collect()
+        };
+        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 2");
+        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 2");
+    }
+
+    #[test]
+    fn released_levels_gain_no_other_kinds_of_entries() {
+        const REMEDY: &str = "propose a new kind of entry only from level 2 on, then list it here";
+        let is_entry = |kind: &u8| {
+            [0, 64]
+                .into_iter()
+                .any(|len| wire::decode_payload(&[vec![*kind], vec![1; len]].concat().into()).is_some())
+        };
+        assert_eq!((0..=u8::MAX).filter(is_entry).collect::<Vec<_>>(), [1, 2, 3], "{REMEDY}");
+        let is_change = |tag: &u32| {
+            wire::MembershipCommand::decode(only_field(*tag).as_slice())
+                .is_ok_and(|command| command.op.is_some())
+        };
+        assert_eq!((1..1000).filter(is_change).collect::<Vec<_>>(), [2, 3, 4, 5, 6, 9], "{REMEDY}");
     }
 
     #[test]

@@ -155,7 +155,7 @@ impl Membership {
                     self.configuration_index = index;
                 }
             }
-            MembershipOp::Raise(RaiseWire { level }) => self.level = self.level.max(Level::from_wire(*level)),
+            MembershipOp::Raise(RaiseWire { level }) => self.raise(Level::from_wire(*level)),
             MembershipOp::Announce(route) => self.announce(route.clone().into()),
             MembershipOp::Metadata(MetadataWire { key, value }) => {
                 // Checked again: other metadata may have been applied since the leader accepted the request.
@@ -178,6 +178,14 @@ impl Membership {
     /// The refusal that the caller gets.
     pub(crate) fn check_metadata(&self, key: &str, value: Option<&[u8]>) -> Result<(), MembershipRefusal> {
         check_metadata(&self.metadata, key, value)
+    }
+
+    fn raise(&mut self, level: Level) {
+        self.level = self.level.max(level);
+        // A snapshot from a level 0 member has lost the levels of all routes. The leader has seen that each supports this one.
+        for route in self.routes.values_mut().filter(|route| route.level == Level::ZERO) {
+            route.level = level;
+        }
     }
 
     fn announce(&mut self, route: Route) {

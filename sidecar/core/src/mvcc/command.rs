@@ -321,12 +321,9 @@ impl Command {
             Some(KvOp::Put(put)) if cfg!(feature = "next-level") && put.key.starts_with(NEXT_LEVEL_KEYS) => {
                 Level(Level::FIRST.0 + 1)
             }
+            Some(KvOp::Put(_) | KvOp::DeleteRange(_) | KvOp::Txn(_) | KvOp::Compact(_)) => Level::ZERO,
             Some(
-                KvOp::Put(_)
-                | KvOp::DeleteRange(_)
-                | KvOp::Txn(_)
-                | KvOp::Compact(_)
-                | KvOp::LeaseGrant(_)
+                KvOp::LeaseGrant(_)
                 | KvOp::LeaseRevoke(_)
                 | KvOp::SetAlarm(_)
                 | KvOp::AppCommand(_)

@@ -17,6 +17,7 @@ use super::view::View;
 use super::write::Writer;
 use crate::app_log::Caller;
 use crate::lease::{Grant, Lease, LeaseChange};
+use crate::level::Level;
 use crate::state_machine::{ChunkSource, RestoreError, StateMachine};
 use crate::types::{Index, LeaseId, MemberId, Term};
 
@@ -149,6 +150,10 @@ impl StateMachine for KeySpace {
             Ok(command) => self.apply_command(&command),
             Err(_) => Answer { revision: self.state.revision, result: Err(KvRefusal::UnknownCommand) },
         }
+    }
+
+    fn set_level(&mut self, level: Level) {
+        self.state.level = level;
     }
 
     /// Each lease that has keys gets a revision of its own. What would delete more than `MAX_EXPIRED_KEYS` keys together

@@ -4,6 +4,7 @@ mod alarms;
 mod app_log;
 mod build;
 mod leases;
+mod level_zero;
 mod model;
 mod properties;
 mod reads;

@@ -12,6 +12,7 @@ use super::row::Row;
 use super::span::Span;
 use super::view::View;
 use super::write::Writer;
+use crate::level::Level;
 use crate::types::LeaseId;
 
 /// The most keys that a transaction's compares of ranges may look at: a few milliseconds of every member's applier.
@@ -35,7 +36,8 @@ impl Path {
     /// [`KvRefusal::ComparesTooMuch`] where they look at more than [`MAX_COMPARED_KEYS`]. Only living keys count, which are the same on
     /// every member.
     pub(super) fn decide(view: &View, txn: &Txn) -> Result<Self, KvRefusal> {
-        let mut keys_left = MAX_COMPARED_KEYS;
+        // Level 0 has no limit: its WAL may hold larger transactions that were acknowledged.
+        let mut keys_left = if view.level == Level::ZERO { usize::MAX } else { MAX_COMPARED_KEYS };
         Self::decide_within(view, txn, &mut keys_left)
     }
 

@@ -19,6 +19,7 @@ use super::row::{Mark, Row};
 use super::span::Span;
 use crate::app_log::AppLog;
 use crate::lease::Leases;
+use crate::level::Level;
 use crate::tree::Tree;
 use crate::types::Revision;
 
@@ -98,6 +99,8 @@ pub struct View {
     pub(super) revision: i64,
     pub(super) compacted: i64,
     pub(super) size_bytes: u64,
+    /// The cluster's feature level. A snapshot stores it in the membership, not in the chunks.
+    pub(super) level: Level,
 }
 
 impl Default for View {
@@ -112,6 +115,7 @@ impl Default for View {
             revision: 1,
             compacted: NEVER_COMPACTED,
             size_bytes: 0,
+            level: Level::FIRST,
         }
     }
 }

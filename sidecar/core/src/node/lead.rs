@@ -158,12 +158,17 @@ impl Node {
         let known = self.members.membership().routes.get(&own.id);
         let is_known = known.is_none_or(|known| known == own || known.address_version > own.address_version);
         let election_ticks = u64::from(self.config.election_ticks);
-        if is_known || !self.peers.announcement_due(self.elections.now(), election_ticks) {
+        // A snapshot from a level 0 member drops the levels of all routes, so the leader may know less than this member.
+        let is_announced = is_known && !self.is_level_zero();
+        if is_announced || !self.peers.announcement_due(self.elections.now(), election_ticks) {
             return;
         }
         let route = RouteWire::from(own);
         match self.leader() {
-            Some(leader) if leader == own.id => self.propose_announce(route),
+            Some(leader) if leader == own.id => {
+                self.propose_announce(route);
+                self.announce_rollbacks();
+            }
             Some(leader) => self.send(leader, PeerOp::Announce(route)),
             None => {}
         }

@@ -23,6 +23,7 @@ mod lead;
 mod lease_calls;
 mod leases;
 mod lessor;
+mod level_zero;
 mod members;
 mod peer;
 mod peers;
@@ -254,6 +255,7 @@ impl Node {
 
     fn handshake(&mut self, route: Route, boot: Boot) {
         if route.id != self.config.own.id {
+            self.peers.note_release(route.id, boot);
             self.meet(route.id, boot);
         }
         self.route_found(route);

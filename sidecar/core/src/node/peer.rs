@@ -60,6 +60,9 @@ impl Node {
         match standing {
             BootStanding::Current => {}
             BootStanding::Older => return self.tell_outdated(from),
+            BootStanding::Unmet if self.completes_handshake(from, envelope.from) => {
+                self.meet(from, envelope.from)
+            }
             BootStanding::Unmet => return self.peers.refused_message(),
         }
         let is_for_this_boot = envelope.to_nonce == self.config.nonce;

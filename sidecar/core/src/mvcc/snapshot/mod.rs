@@ -19,6 +19,18 @@
 //!
 //! Numbers are little-endian. A kind never follows a higher one, and nothing follows the end: a snapshot that lost
 //! chunks is refused. The store of the chunks must detect bit rot.
+//!
+//! That is the second layout. The first one has the same format number, header and rows, and these kinds:
+//!
+//! | kind | content |
+//! | --- | --- |
+//! | 1 header | as above |
+//! | 2 leases | repeated: id `i64`, TTL in seconds `i64` |
+//! | 3 rows from before | as 4 above |
+//! | 4 writes since | as 5 above |
+//! | 5 end | how many leases, rows, writes: `u64` each |
+//!
+//! Both layouts are released and must not change. Another layout needs a new format number and a new feature level.
 
 mod read;
 mod write;
@@ -29,35 +41,57 @@ pub(super) use write::{chunks, rows_before, rows_since};
 const FORMAT: u8 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
 enum Kind {
-    Header = 1,
-    Leases = 2,
-    Alarms = 3,
-    Before = 4,
-    Since = 5,
-    AppLog = 6,
-    AppCommands = 7,
-    AppSaved = 8,
-    AppSaving = 9,
-    End = 10,
+    Header,
+    Leases,
+    Alarms,
+    Before,
+    Since,
+    AppLog,
+    AppCommands,
+    AppSaved,
+    AppSaving,
+    End,
 }
 
-impl Kind {
-    const fn of(byte: u8) -> Option<Self> {
-        match byte {
-            1 => Some(Self::Header),
-            2 => Some(Self::Leases),
-            3 => Some(Self::Alarms),
-            4 => Some(Self::Before),
-            5 => Some(Self::Since),
-            6 => Some(Self::AppLog),
-            7 => Some(Self::AppCommands),
-            8 => Some(Self::AppSaved),
-            9 => Some(Self::AppSaving),
-            10 => Some(Self::End),
-            _ => None,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Layout {
+    /// Written at feature level 0.
+    First,
+    #[default]
+    Second,
+}
+
+impl Layout {
+    /// The byte that a chunk of each kind starts with.
+    const fn kinds(self) -> &'static [(u8, Kind)] {
+        match self {
+            Self::First => {
+                &[(1, Kind::Header), (2, Kind::Leases), (3, Kind::Before), (4, Kind::Since), (5, Kind::End)]
+            }
+            Self::Second => &[
+                (1, Kind::Header),
+                (2, Kind::Leases),
+                (3, Kind::Alarms),
+                (4, Kind::Before),
+                (5, Kind::Since),
+                (6, Kind::AppLog),
+                (7, Kind::AppCommands),
+                (8, Kind::AppSaved),
+                (9, Kind::AppSaving),
+                (10, Kind::End),
+            ],
         }
+    }
+
+    fn kind_of(self, byte: u8) -> Option<Kind> {
+        self.kinds().iter().find_map(|(number, kind)| (*number == byte).then_some(*kind))
+    }
+
+    fn byte_of(self, kind: Kind) -> u8 {
+        let found = self.kinds().iter().find(|(_, known)| *known == kind);
+        assert!(found.is_some(), "a view is written only in a layout that holds all of it");
+        found.map_or(0, |(byte, _)| *byte)
     }
 }
 
@@ -69,4 +103,16 @@ struct Counts {
     since: u64,
     app_commands: u64,
     app_state_bytes: u64,
+}
+
+impl Counts {
+    /// The content of the end chunk.
+    fn encode(self, layout: Layout) -> Vec<u8> {
+        let Self { leases, alarms, before, since, app_commands, app_state_bytes } = self;
+        let counts: &[u64] = match layout {
+            Layout::First => &[leases, before, since],
+            Layout::Second => &[leases, alarms, before, since, app_commands, app_state_bytes],
+        };
+        counts.iter().flat_map(|count| count.to_le_bytes()).collect()
+    }
 }

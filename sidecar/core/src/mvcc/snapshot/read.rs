@@ -5,26 +5,34 @@ use bytes::{Buf, Bytes};
 use super::super::alarm_command::SetAlarm;
 use super::super::row::{Mark, Row};
 use super::super::view::View;
-use super::{Counts, FORMAT, Kind};
+use super::{Counts, FORMAT, Kind, Layout};
 use crate::app_log::{AppSnapshot, Applied, Caller, Position};
 use crate::lease::Lease;
 use crate::state_machine::{ChunkSource, RestoreError};
 use crate::types::{Index, LeaseId, MemberId, Term};
 
 /// Rebuilds a view, checking that every row could have been written where it stands.
+///
+/// The header does not tell the layouts apart, so each chunk goes to every layout that has accepted the chunks before it. Their end
+/// chunks differ, so at most one accepts the whole snapshot. No row is valid in both, so none is held twice.
 pub(in crate::mvcc) fn restore(chunks: ChunkSource<'_>) -> Result<View, RestoreError> {
-    let mut restoring = Restoring::default();
+    let mut candidates =
+        Vec::from([Layout::First, Layout::Second].map(|layout| Restoring { layout, ..Restoring::default() }));
     let mut count = 0;
     for (number, chunk) in chunks.enumerate() {
         let chunk = chunk.map_err(|source| RestoreError::Source { chunk: number, source })?;
-        restoring.chunk(&chunk).map_err(|reason| malformed(number, reason))?;
+        let mut last_error = "";
+        candidates
+            .retain_mut(|candidate| candidate.chunk(&chunk).inspect_err(|error| last_error = *error).is_ok());
+        if candidates.is_empty() {
+            return Err(malformed(number, last_error));
+        }
         count = number + 1;
     }
-    if restoring.last == Some(Kind::End) {
-        Ok(restoring.view)
-    } else {
-        Err(malformed(count, "the snapshot ends without its last chunk"))
-    }
+    let complete = candidates.into_iter().find(|candidate| candidate.last == Some(Kind::End));
+    complete
+        .map(|restored| restored.view)
+        .ok_or_else(|| malformed(count, "the snapshot ends without its last chunk"))
 }
 
 fn malformed(chunk: usize, reason: &str) -> RestoreError {
@@ -33,6 +41,7 @@ fn malformed(chunk: usize, reason: &str) -> RestoreError {
 
 #[derive(Default)]
 struct Restoring {
+    layout: Layout,
     view: View,
     last: Option<Kind>,
     /// The lowest mark that the next write may have.
@@ -43,9 +52,12 @@ struct Restoring {
 impl Restoring {
     fn chunk(&mut self, chunk: &[u8]) -> Result<(), &'static str> {
         let (kind, mut rest) = chunk.split_first().ok_or("the chunk is empty")?;
-        let kind = Kind::of(*kind).ok_or("the kind of chunk is unknown")?;
+        let kind = self.layout.kind_of(*kind).ok_or("the kind of chunk is unknown")?;
         let follows = match self.last {
             None => kind == Kind::Header,
+            Some(last) if self.layout == Layout::First => {
+                last != Kind::End && kind >= last && kind != Kind::Header
+            }
             // There is one record of the application's log, always.
             Some(last) if last < Kind::AppLog => kind >= last && kind != Kind::Header && kind <= Kind::AppLog,
             Some(last) => last != Kind::End && kind >= last && kind != Kind::AppLog,
@@ -116,11 +128,13 @@ impl Restoring {
     }
 
     fn lease(&mut self, rest: &mut &[u8]) -> Result<(), &'static str> {
-        if rest.len() < 24 {
-            return Err("a lease is cut off");
-        }
-        let (id, ttl_seconds) = (LeaseId(rest.get_i64_le()), rest.get_i64_le());
-        let lease = Lease { id, ttl_seconds, granted_at: Index(rest.get_u64_le()) };
+        let mut next = || rest.try_get_i64_le().map_err(|_| "a lease is cut off");
+        let (id, ttl_seconds) = (LeaseId(next()?), next()?);
+        let granted_at = match self.layout {
+            Layout::First => Index(0),
+            Layout::Second => Index(next()?.cast_unsigned()),
+        };
+        let lease = Lease { id, ttl_seconds, granted_at };
         self.counts.leases += 1;
         if self.view.leases.grant(lease) { Ok(()) } else { Err("a lease is there twice") }
     }
@@ -195,20 +209,12 @@ impl Restoring {
         }
     }
 
-    fn end(&mut self, mut rest: &[u8]) -> Result<(), &'static str> {
-        if rest.len() != 48 {
+    fn end(&self, rest: &[u8]) -> Result<(), &'static str> {
+        let expected = self.counts.encode(self.layout);
+        if rest.len() != expected.len() {
             return Err("the end has the wrong length");
         }
-        let mut next = || rest.get_u64_le();
-        let counts = Counts {
-            leases: next(),
-            alarms: next(),
-            before: next(),
-            since: next(),
-            app_commands: next(),
-            app_state_bytes: next(),
-        };
-        if counts == self.counts { Ok(()) } else { Err("records are missing") }
+        if rest == expected { Ok(()) } else { Err("records are missing") }
     }
 }
 

@@ -8,9 +8,10 @@ use outrigger_mutants::mutant;
 use super::super::alarm_command::AlarmKind;
 use super::super::row::{Mark, Row};
 use super::super::view::View;
-use super::{Counts, FORMAT, Kind};
+use super::{Counts, FORMAT, Kind, Layout};
 use crate::app_log::{AppLog, AppSnapshot, Applied};
 use crate::lease::Lease;
+use crate::level::Level;
 use crate::types::MemberId;
 
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -51,14 +52,26 @@ fn pieces(state: Option<&Arc<AppSnapshot>>) -> impl Iterator<Item = &Bytes> + Se
     state.into_iter().flat_map(|state| state.pieces())
 }
 
+/// The first layout at level 0, so that every member can read the snapshot.
+///
+/// That level refuses the commands that need the second layout. The view is checked anyway, so that no data is ever left out.
+fn layout_of(view: &View) -> Layout {
+    let has_only_keys = view.leases.is_empty()
+        && view.alarms.iter().next().is_none()
+        && view.app_log.limit_bytes() == 0
+        && view.app_log.last().number == 0;
+    if view.level == Level::ZERO && has_only_keys { Layout::First } else { Layout::Second }
+}
+
 /// The view's chunks, one at a time. A row larger than a chunk is a chunk of its own.
 pub(in crate::mvcc) fn chunks(view: &View) -> impl Iterator<Item = Bytes> + Send + '_ {
+    let layout = layout_of(view);
     let records = std::iter::once(Record::Header)
         .chain(view.leases.iter().map(Record::Lease))
         .chain(view.alarms.iter().map(|(kind, member)| Record::Alarm(kind, member)))
         .chain(rows_before(view).map(Record::Before))
         .chain(rows_since(view).map(Record::Since))
-        .chain(std::iter::once(Record::AppLog))
+        .chain((layout == Layout::Second).then_some(Record::AppLog))
         .chain(kept_commands(view).map(Record::AppCommand))
         .chain(pieces(view.app_log.snapshot()).map(|piece| Record::AppState(Kind::AppSaved, piece)))
         .chain(
@@ -67,11 +80,12 @@ pub(in crate::mvcc) fn chunks(view: &View) -> impl Iterator<Item = Bytes> + Send
                 .map(|piece| Record::AppState(Kind::AppSaving, piece)),
         )
         .chain(std::iter::once(Record::End));
-    Chunks { view, records, pending: None, counts: Counts::default() }
+    Chunks { view, layout, records, pending: None, counts: Counts::default() }
 }
 
 struct Chunks<'a, I> {
     view: &'a View,
+    layout: Layout,
     records: I,
     /// The record that did not fit the last chunk.
     pending: Option<(Kind, Vec<u8>)>,
@@ -129,9 +143,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 Kind::AppCommands
             }
             Record::End => {
-                let Counts { leases, alarms, before, since, app_commands, app_state_bytes } = self.counts;
-                let counts = [leases, alarms, before, since, app_commands, app_state_bytes];
-                counts.into_iter().for_each(|count| out.put_u64_le(count));
+                out = self.counts.encode(self.layout);
                 Kind::End
             }
         };
@@ -174,7 +186,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
             }
         };
         let mut chunk = Vec::with_capacity((first.len() + 1).max(if kind > Kind::Alarms { 4096 } else { 0 }));
-        chunk.put_u8(kind as u8);
+        chunk.put_u8(self.layout.byte_of(kind));
         chunk.put_slice(&first);
         while let Some(record) = self.records.next() {
             let (next_kind, record) = self.encode(&record);

@@ -39,3 +39,55 @@ fn the_level_rises_when_the_last_member_is_replaced_and_the_older_version_no_lon
     restart(&mut cluster, 3, HIGHER).unwrap();
     cluster.until("the same journal", |cluster| cluster.journal(3) == cluster.journal(1));
 }
+
+/// Gives member 1 a handshake without a boot count from member 3, as a level 0 release sends it.
+fn handshake_of_level_zero(cluster: &mut Cluster, nonce: u64) {
+    let route = Route { level: Level::ZERO, ..route(3, "c") };
+    cluster.event(MemberId(1), Event::Handshake { route, boot: Boot { count: 0, nonce } });
+}
+
+#[test]
+fn a_handshake_without_a_boot_count_is_completed_only_at_level_zero_and_by_its_own_process() {
+    for (level, nonce, is_accepted) in
+        [(Level::ZERO, 77, true), (Level::ZERO, 78, false), (Level::FIRST, 77, false)]
+    {
+        let mut cluster = Cluster::formed_at(level, &["a", "b", "c"]);
+        handshake_of_level_zero(&mut cluster, 77);
+        let boot = Boot { count: 5, nonce };
+        let envelope = Envelope { from: boot, ..forged_envelope(&cluster, 3, 1) };
+        let bytes = wire::encode_core(&envelope, PeerOp::Report(wire::ReportWire::default()));
+        cluster.event(MemberId(1), Event::Peer { from: MemberId(3), bytes });
+        let known = cluster.members[&MemberId(1)].node.peers.newest_boot(MemberId(3));
+        assert_eq!(known == Some(boot), is_accepted, "level {level}, nonce {nonce}");
+    }
+}
+
+#[test]
+fn the_leader_announces_a_rollback_to_level_zero() {
+    let mut cluster = Cluster::formed_at(Level::ZERO, &["a", "b", "c"]);
+    let level_of_c = |cluster: &Cluster| cluster.members[&MemberId(2)].node.status().members[2].route.level;
+    restart(&mut cluster, 3, Level::FIRST).unwrap();
+    cluster.until("the upgrade is announced", |cluster| level_of_c(cluster) == Level::FIRST);
+    cluster.isolate(3);
+    handshake_of_level_zero(&mut cluster, 77);
+    cluster.until("the rollback is announced", |cluster| level_of_c(cluster) == Level::ZERO);
+}
+
+#[test]
+fn level_zero_rises_after_the_leader_has_lost_the_announced_levels() {
+    let mut cluster = Cluster::formed_at(Level::ZERO, &["a", "b", "c"]);
+    for id in 1..=3 {
+        restart(&mut cluster, id, Level::FIRST).unwrap();
+    }
+    let knows_all =
+        |member: &Member| member.node.status().members.iter().all(|one| one.route.level == Level::FIRST);
+    cluster.until("all levels are announced", |cluster| cluster.members.values().all(knows_all));
+    assert_eq!(levels(&cluster), [Level::ZERO; 3]);
+
+    let leader = cluster.leader().unwrap();
+    let members = &mut cluster.members.get_mut(&leader).unwrap().node.members;
+    let mut stripped = members.membership().clone();
+    stripped.routes.values_mut().for_each(|route| route.level = Level::ZERO);
+    members.install(stripped, members.conf_state().clone());
+    cluster.until("level 1", |cluster| levels(cluster) == [Level::FIRST; 3]);
+}
