@@ -103,3 +103,33 @@ const fn of_file(error: &StoreError) -> FaultKind {
         | StoreError::Io(_) => FaultKind::Undecodable,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error;
+
+    use outrigger_core::log::{SnapshotKind, SnapshotMark};
+    use outrigger_core::types::{Index, Term};
+
+    use super::*;
+
+    #[test]
+    fn an_undecodable_volume_is_never_advised_to_be_replaced() {
+        let newer = || StoreError::Version { path: "snapshot".into(), version: 2 };
+        let mark = SnapshotMark { kind: SnapshotKind::Taken, index: Index(1), term: Term(1) };
+        let errors: [RecoveryError; 5] = [
+            SnapshotError::Restore(RestoreError::Malformed { chunk: 1, reason: "unknown".into() }).into(),
+            SnapshotError::Store(newer()).into(),
+            OpenError::Snapshot { mark, source: newer() }.into(),
+            OpenError::Version { path: "segment".into(), version: 2 }.into(),
+            Fatal::UndecodableEntry { index: Index(1), reason: "unknown" }.into(),
+        ];
+        for error in errors {
+            assert_eq!(of_recovery(&error), FaultKind::Undecodable, "{error}");
+            for cause in std::iter::successors(Some::<&dyn Error>(&error), |cause| (*cause).source()) {
+                let text = cause.to_string();
+                assert!(!text.contains("replace") && !text.contains("empty"), "{text}");
+            }
+        }
+    }
+}

@@ -34,9 +34,7 @@ pub enum RecoveryError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The snapshot that the log continues from cannot be restored.
-    #[error(
-        "the snapshot that the log stands on cannot be restored: replace this member with one on an empty disk"
-    )]
+    #[error("the snapshot that the log stands on cannot be restored")]
     Snapshot(#[from] SnapshotError),
     /// Entries that the log says it has are not in it.
     #[error("the log's entries {first}..{end} cannot be replayed: entry {first} is not there")]

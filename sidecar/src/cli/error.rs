@@ -137,6 +137,16 @@ pub(super) enum CliError {
         /// The damaged places, as the dump lists them.
         damages: Vec<String>,
     },
+    /// The WAL passes its checksums, but this version cannot decode it.
+    #[error(
+        "this version cannot decode the WAL in {dir:?}: {place}; keep the volume and use the version that wrote it"
+    )]
+    Undecodable {
+        /// The data directory.
+        dir: PathBuf,
+        /// The first such place, as the dump lists it.
+        place: String,
+    },
     /// A snapshot's file cannot be used.
     #[error(transparent)]
     Snapshot(#[from] FileError),
@@ -207,6 +217,7 @@ impl CliError {
             | Self::Telemetry(_)
             | Self::Member(_)
             | Self::Damaged { .. }
+            | Self::Undecodable { .. }
             | Self::Snapshot(_)
             | Self::Directory(_)
             | Self::Recovery(_)
@@ -249,6 +260,7 @@ impl CliError {
             | Self::Telemetry(_)
             | Self::Member(_)
             | Self::Damaged { .. }
+            | Self::Undecodable { .. }
             | Self::Snapshot(_)
             | Self::Directory(_)
             | Self::Recovery(_)

@@ -17,6 +17,7 @@ use crate::output::{Format, Output};
 pub(super) fn dump(dir: &Path, output: &mut Output) -> Result<(), CliError> {
     let (mut lines, mut values) = (Vec::new(), Vec::new());
     let (mut segments, mut frames, mut damages) = (0, 0, Vec::new());
+    let mut undecodable = None;
     let fs = RealFs::shared();
     dump::visit(&*fs, dir, &mut |item| {
         match &item {
@@ -24,7 +25,9 @@ pub(super) fn dump(dir: &Path, output: &mut Output) -> Result<(), CliError> {
             Item::Frame(_) => frames += 1,
             Item::Identity(_) | Item::Damage(_) => {}
         }
-        if is_damaged(&item) {
+        if is_undecodable(&item) {
+            undecodable.get_or_insert_with(|| line(&item).trim().to_owned());
+        } else if is_damaged(&item) {
             damages.push(line(&item).trim().to_owned());
         }
         lines.push(line(&item));
@@ -53,6 +56,9 @@ pub(super) fn dump(dir: &Path, output: &mut Output) -> Result<(), CliError> {
             output.line(&sum)?;
         }
     }
+    if let Some(place) = undecodable {
+        return Err(CliError::Undecodable { dir: dir.to_owned(), place });
+    }
     if damages.is_empty() { Ok(()) } else { Err(CliError::Damaged { dir: dir.to_owned(), damages }) }
 }
 
@@ -71,7 +77,9 @@ fn line(item: &Item) -> String {
             let header = match &segment.header {
                 Some(header) => format!("next index {}", header.next_index),
                 None if segment.is_blank => "never begun".to_string(),
-                None => "header DAMAGED".to_string(),
+                None => segment
+                    .other_version
+                    .map_or("header DAMAGED".to_string(), |version| format!("format version {version}")),
             };
             let cut = segment.cut_from().map_or(String::new(), |made| {
                 format!("  DAMAGED, cut from outside: it was made with {made} bytes")
@@ -98,12 +106,20 @@ fn line(item: &Item) -> String {
     }
 }
 
+/// Whether the item passes its checksum, but this version cannot decode it.
+fn is_undecodable(item: &Item) -> bool {
+    match item {
+        Item::Identity(_) | Item::Damage(_) => false,
+        Item::Segment(segment) => segment.other_version.is_some(),
+        Item::Frame(frame) => frame.records.error.is_some() && !frame.is_sealed_off,
+    }
+}
+
 /// Whether this is damage that no crash can cause.
 fn is_damaged(item: &Item) -> bool {
     match item {
-        Item::Identity(_) => false,
+        Item::Identity(_) | Item::Frame(_) => false,
         Item::Segment(segment) => segment.is_damaged(),
-        Item::Frame(frame) => frame.records.error.is_some() && !frame.is_sealed_off,
         Item::Damage(damage) => !damage.is_sealed_off && (damage.is_followed || damage.not_torn.is_some()),
     }
 }
@@ -178,5 +194,34 @@ fn value(item: &Item) -> Value {
             "followed": damage.is_followed,
             "damaged": is_damaged(item),
         } }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use outrigger_core::log::{Batch, HardState};
+    use outrigger_core::types::{ClusterId, MemberId};
+    use outrigger_storage::segment::{file_name, wal_dir};
+    use outrigger_storage::{Wal, WalOptions};
+
+    use super::*;
+    use crate::output::tests::Captured;
+
+    #[test]
+    fn a_wal_of_a_newer_format_is_to_be_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let options =
+            WalOptions { segment_size_bytes: 1 << 20, ..WalOptions::new(ClusterId(1), MemberId(1)) };
+        let batch = Batch { hard_state: Some(HardState::default()), ..Batch::default() };
+        Wal::open(RealFs::shared(), dir.path(), options).unwrap().writer.append(&[batch]).unwrap();
+        let path = wal_dir(dir.path()).join(file_name(MemberId(1), 1));
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[12..16].copy_from_slice(&99_u32.to_le_bytes());
+        let checksum = crc32c::crc32c(&bytes[12..4096]);
+        bytes[8..12].copy_from_slice(&checksum.to_le_bytes());
+        std::fs::write(&path, bytes).unwrap();
+
+        let error = dump(dir.path(), &mut Captured::default().output(Format::Table)).unwrap_err().to_string();
+        assert!(error.contains("format version 99") && error.contains("keep the volume"), "{error}");
     }
 }

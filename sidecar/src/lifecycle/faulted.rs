@@ -17,7 +17,9 @@ use crate::process_state::{Phase, ProcessState};
 const fn waits_for(kind: FaultKind) -> &'static str {
     match kind {
         FaultKind::Damaged => "its volume to be replaced",
-        FaultKind::Undecodable => "a newer version of the sidecar, which can read its volume",
+        FaultKind::Undecodable => {
+            "a newer version of the sidecar, which can read its volume; keep the volume"
+        }
         FaultKind::Identity | FaultKind::RolledBack | FaultKind::Diverged => {
             "a person to save what is on its volume, and to replace it"
         }
@@ -51,6 +53,7 @@ impl Lifecycle {
         tracing::error!(
             fault = text,
             ?kind,
+            waiting_for = waits_for(kind),
             "this member's data cannot be used; it neither votes nor serves"
         );
         self.tell(ProcessState {

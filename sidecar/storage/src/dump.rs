@@ -47,6 +47,8 @@ pub struct SegmentItem {
     pub header: Option<SegmentHeader>,
     /// Whether the first block is all zeros, as after a crash before the first write.
     pub is_blank: bool,
+    /// The format version, if the header is intact and of a version that this build cannot read.
+    pub other_version: Option<u32>,
 }
 
 impl SegmentItem {
@@ -59,7 +61,7 @@ impl SegmentItem {
     /// Whether the segment is in a state that no crash can leave.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
-        self.cut_from().is_some() || (self.header.is_none() && !self.is_blank)
+        self.cut_from().is_some() || (self.header.is_none() && !self.is_blank && self.other_version.is_none())
     }
 }
 
@@ -129,6 +131,7 @@ struct Found {
     place: Place,
     header: Option<SegmentHeader>,
     is_blank: bool,
+    other_version: Option<u32>,
 }
 
 /// Visits everything in the log of `data_dir`, until `visit` breaks.
@@ -170,7 +173,8 @@ fn find(fs: &dyn FileSystem, data_dir: &Path, cluster: Option<ClusterId>) -> Res
         let header = SegmentHeader::decode(&block);
         let place = Place { cluster: cluster.unwrap_or_default(), member, segment };
         let is_blank = block.iter().all(|byte| *byte == 0);
-        found.push(Found { path, file, len, place, header, is_blank });
+        let other_version = SegmentHeader::other_version(&block);
+        found.push(Found { path, file, len, place, header, is_blank, other_version });
     }
     // Without an identity, the first valid header gives the cluster id, which the frames' checksums cover.
     if cluster.is_none()
@@ -204,7 +208,7 @@ fn visit_segment(
     sealed_end: Option<u64>,
     visit: &mut dyn FnMut(Item) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, IoFailure> {
-    let Found { path, file, len, place, header, is_blank } = found;
+    let Found { path, file, len, place, header, is_blank, other_version } = found;
     let segment = place.segment;
     let item = SegmentItem {
         path: path.clone(),
@@ -213,6 +217,7 @@ fn visit_segment(
         bytes: *len,
         header: header.filter(|header| header.segment == segment),
         is_blank: *is_blank,
+        other_version: *other_version,
     };
     if visit(Item::Segment(item)).is_break() {
         return Ok(ControlFlow::Break(()));

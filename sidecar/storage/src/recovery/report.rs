@@ -108,7 +108,7 @@ pub enum OpenError {
         source: RecordError,
     },
     /// Valid frames hold records that cannot follow each other.
-    #[error("{} holds a frame at byte {offset} that contradicts those before it: replace this member", path.display())]
+    #[error("{} holds a frame at byte {offset} that contradicts those before it", path.display())]
     Contradiction {
         /// The segment.
         path: PathBuf,
@@ -120,8 +120,7 @@ pub enum OpenError {
     },
     /// The snapshot that the log continues from is missing or damaged.
     #[error(
-        "the snapshot at index {} (term {}) that the log stands on cannot be used: replace this member with one on \
-         an empty disk",
+        "the snapshot at index {} (term {}) that the log stands on cannot be used",
         mark.index,
         mark.term
     )]
