@@ -13,11 +13,11 @@ mod store;
 mod subject;
 mod writer;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 
 use crate::kubectl::{Kubectl, tell};
@@ -28,12 +28,9 @@ use crate::scenarios::Scenario;
 struct Args {
     /// The scenarios to run; all when none is named.
     scenarios: Vec<String>,
-    /// List the scenarios and exit.
+    /// List the scenarios that would run, and exit.
     #[arg(long)]
     list: bool,
-    /// Leave out, and name, the scenarios that would begin later than this.
-    #[arg(long, value_name = "SECONDS")]
-    begin_within: Option<i64>,
     /// The API server's audit log, where its requests can be counted.
     #[arg(long, value_name = "FILE")]
     audit_log: Option<PathBuf>,
@@ -49,6 +46,9 @@ struct Args {
     /// The chart, for the scenarios that upgrade it.
     #[arg(long, default_value = "charts/outrigger", value_name = "DIR")]
     chart: PathBuf,
+    /// The chart of the last release, whose images have the tag `released`, for the scenario `from-release`.
+    #[arg(long, value_name = "DIR")]
+    released_chart: Option<PathBuf>,
 }
 
 /// The options that scenarios read.
@@ -58,9 +58,20 @@ struct World {
     many: usize,
     plugin: PathBuf,
     chart: PathBuf,
+    released_chart: Option<PathBuf>,
 }
 
 impl World {
+    /// The API server's audit log.
+    ///
+    /// # Errors
+    /// This is not the test cluster.
+    fn audit_log(&self) -> Result<&Path> {
+        self.audit_log.as_deref().context(
+            "this scenario needs the test cluster (--audit-log): unset KUBECONFIG, or name other scenarios",
+        )
+    }
+
     /// Runs `kubectl outrigger` in a namespace; it has to succeed.
     ///
     /// # Errors
@@ -100,25 +111,23 @@ async fn main() -> ExitCode {
 async fn run() -> Result<bool> {
     let args = Args::parse();
     let all = scenarios::all();
+    if let Some(unknown) = args.scenarios.iter().find(|name| all.iter().all(|found| found.name != **name)) {
+        bail!("there is no scenario {unknown}: --list names them");
+    }
+    let Args { audit_log, operator, many, plugin, chart, released_chart, .. } = args;
+    let world = World { audit_log, operator, many, plugin, chart, released_chart };
+    let chosen = all
+        .iter()
+        .filter(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));
     if args.list {
-        for scenario in &all {
+        for scenario in chosen {
             println!("{:<13} {}", scenario.name, scenario.about);
         }
         return Ok(true);
     }
-    if let Some(unknown) = args.scenarios.iter().find(|name| all.iter().all(|found| found.name != **name)) {
-        bail!("there is no scenario {unknown}: --list names them");
-    }
-    let Args { audit_log, operator, many, plugin, chart, .. } = args;
-    let world = World { audit_log, operator, many, plugin, chart };
-    let chosen = all
-        .iter()
-        .filter(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));
     let (mut rows, mut left_out, mut failed) = (Vec::new(), Vec::new(), None);
-    let started = Instant::now();
     for scenario in chosen {
-        let elapsed = i64::try_from(started.elapsed().as_secs())?;
-        if failed.is_some() || args.begin_within.is_some_and(|within| elapsed > within) {
+        if failed.is_some() {
             left_out.push(scenario.name);
             continue;
         }
@@ -134,8 +143,7 @@ async fn run() -> Result<bool> {
         println!("{row}");
     }
     if !left_out.is_empty() {
-        let why = if failed.is_some() { "after the failure" } else { "for want of time" };
-        println!("NOT RUN, {why}: {}", left_out.join(", "));
+        println!("NOT RUN, after the failure: {}", left_out.join(", "));
     }
     // Last, where whoever reads only the end of a log sees it.
     if let Some(failure) = &failed {

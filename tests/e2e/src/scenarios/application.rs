@@ -52,7 +52,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     seen("another version of the application is rolled out");
 
     let mut made = callers.finish().await?;
-    made.extend(while_one_is_absent(&map, &hosts).await?);
+    made.push(while_one_is_absent(&map, &hosts).await?);
     following.abort();
     for host in addresses(kubectl).await? {
         let collections: Value = serde_json::from_str(&look(host, "/").await?)?;
@@ -68,11 +68,10 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 /// The application of `map-2` is stopped until the commands that it lacks are dropped, and then catches up from a saved state.
 ///
 /// Returns the collection that was made meanwhile.
-async fn while_one_is_absent(map: &Subject, hosts: &Hosts) -> Result<Option<String>> {
-    let Some(process) = PodProcess::find(&map.kubectl, "map-2", "/shardmap").await? else {
-        seen("skipped: only on the test cluster can an application be stopped");
-        return Ok(None);
-    };
+async fn while_one_is_absent(map: &Subject, hosts: &Hosts) -> Result<String> {
+    let process = PodProcess::find(&map.kubectl, "map-2", "/shardmap")
+        .await?
+        .context("this scenario stops a process, so it needs nodes on this machine: unset KUBECONFIG")?;
     let states_given = async || {
         let log = map.kubectl.run(&["logs", "map-2", "-c", "outrigger-sidecar"]).await?;
         anyhow::Ok(log.matches("the application gets a saved state").count())
@@ -93,7 +92,7 @@ async fn while_one_is_absent(map: &Subject, hosts: &Hosts) -> Result<Option<Stri
     all_well(map).await?;
     ensure!(states_given().await? > before, "the commands that it lacked were not dropped");
     seen(&format!("an application is absent for {MISSED_COMMANDS} commands: it is named, and catches up"));
-    Ok(Some(made))
+    Ok(made)
 }
 
 /// Sends one sender's share of the missed commands. Together they are larger than the log's 16 MiB, so the first ones must be dropped.

@@ -25,10 +25,10 @@ const LONGEST: Duration = Duration::from_secs(300);
 const SYSTEM: &str = "outrigger-system";
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let Some(operator) = &world.operator else {
-        seen("skipped: no operator with fail points is at hand (--operator)");
-        return Ok(Outcome::default());
-    };
+    let operator = world
+        .operator
+        .as_ref()
+        .context("this scenario needs an operator with fail points: pass --operator")?;
     let system = Kubectl::new(SYSTEM);
     end_operators(&system).await?;
     let kubeconfig = std::env::temp_dir().join(format!("outrigger-e2e-{}.json", std::process::id()));

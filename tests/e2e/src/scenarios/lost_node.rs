@@ -10,14 +10,12 @@ use crate::{Outcome, World, seen};
 
 /// Disconnects a node; works on the test cluster only.
 const LINK: &str = "tests/cluster/link";
-/// The node through which this machine reaches Service addresses (docs/testing.md).
+/// The node through which this machine reaches Service addresses (docs/internals/test-cluster.md).
 const SERVICES_THROUGH: &str = "node-1";
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    if world.audit_log.is_none() {
-        seen("skipped: only on the test cluster can a node be cut off");
-        return Ok(Outcome::default());
-    }
+    // Only the test cluster has an audit log, and links that can be cut.
+    world.audit_log()?;
     let orders = Subject::create(kubectl, "moved", &json!({})).await?;
     let leader = orders.leader().await?;
     let before = ids(&orders.status().await?);

@@ -20,10 +20,7 @@ const CALM: Duration = Duration::from_secs(5);
 const WATCHED: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let Some(log) = &world.audit_log else {
-        seen("skipped: the API server's audit log is not at hand");
-        return Ok(Outcome::default());
-    };
+    let log = world.audit_log()?;
     let count = world.many;
     // No scheduler has this name, so no pod runs: the operator is measured, not the machine.
     let spec = json!({"template": {"spec": {"schedulerName": "nobody"}}});

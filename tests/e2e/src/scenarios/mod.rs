@@ -6,6 +6,7 @@ mod bad_input;
 mod certificates;
 mod crashes;
 mod election;
+mod from_release;
 mod lost_node;
 mod many;
 mod quorum_lost;
@@ -93,6 +94,7 @@ pub(crate) fn all() -> Vec<Scenario> {
             "the operator dies at every boundary of every step, and the next one goes on"
         ),
         scenario!(upgrade, "upgrade", "the chart is upgraded, rolled back, uninstalled and installed again"),
+        scenario!(from_release, "from-release", "helm upgrade from the last release's chart and images"),
         scenario!(lost_node, "lost-node", "a node is cut off for good, and its member replaced elsewhere"),
         scenario!(rest, "rest", "at rest nothing is written, and the operator was never denied anything"),
         scenario!(

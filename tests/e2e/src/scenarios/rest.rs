@@ -20,10 +20,7 @@ const GONE: Duration = Duration::from_secs(180);
 const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let Some(log) = &world.audit_log else {
-        seen("skipped: the API server's audit log is not at hand");
-        return Ok(Outcome::default());
-    };
+    let log = world.audit_log()?;
     wait::until_ok("the namespaces of other scenarios are gone", GONE, async || {
         let left = kubectl.run(&["get", "namespaces", "-o", "name"]).await?;
         let others =
@@ -44,6 +41,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     ensure!(writes.is_empty(), "it wrote while nothing changed: {writes:?}");
     seen(&format!("{} requests in {} s at rest, and none of them writes", requests.len(), WATCHED.as_secs()));
     let all = log.requests();
+    ensure!(all.iter().any(Request::is_write), "the audit log has no write by the operator");
     let denied: Vec<&Request> = all.iter().filter(|request| request.was_denied()).collect();
     ensure!(denied.is_empty(), "it was denied what it needs: {denied:?}");
     seen(&format!("{} requests in all, and none was denied", all.len()));

@@ -77,6 +77,11 @@ async fn one_roll_at_a_time(world: &World, kubectl: &Kubectl) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the cluster is Ready and every sidecar image ends with `tag`.
+pub(super) async fn rolled_out(kubectl: &Kubectl, name: &str, tag: &str) -> Result<()> {
+    until(async || Ok(Roll::of(kubectl, name, tag).await?.is_done)).await
+}
+
 /// How far a cluster's roll has come.
 struct Roll {
     has_begun: bool,
@@ -132,7 +137,7 @@ async fn one_namespace_only(world: &World, kubectl: &Kubectl) -> Result<()> {
     ensure!(may.out.trim() == "no", "it may read Secrets of {}: {}", elsewhere.namespace(), may.out);
     upgrade(world, &["--set-json=watchNamespaces=[]", "--set=sidecar.image.tag=", "--set=rollsAtOnce=5"])
         .await?;
-    until(async || Ok(Roll::of(kubectl, "steady", ":0.1.0").await?.is_done)).await?;
+    rolled_out(kubectl, "steady", ":0.1.0").await?;
     unwatched.ready().await?;
     kubectl.run(&[&cleanup[..], &["--wait=false"]].concat()).await?;
     seen(
@@ -174,7 +179,7 @@ async fn second_release(world: &World, orders: &Subject) -> Result<()> {
 }
 
 /// Upgrades the operator's release, keeping the values it has.
-async fn upgrade(world: &World, more: &[&str]) -> Result<()> {
+pub(super) async fn upgrade(world: &World, more: &[&str]) -> Result<()> {
     let chart = world.chart.display().to_string();
     let fixed = ["upgrade", "outrigger", &chart, "--reuse-values", "--wait", "--timeout=120s"];
     helm(&[&fixed[..], more].concat()).await.map(drop)
