@@ -6,9 +6,10 @@ CARGO ?= cargo
 CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e images cluster-parts cluster-up cluster-down cluster-status
+.PHONY: test-build test-integration test-upgrades test-cluster msrv lint ci-full ci-sim ci-chaos ci-e2e
 
 help: ## Show this list
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
 
 deps: ## Install what the build and the tests need from Debian's packages (as root)
 	@bash tests/deps.sh
@@ -20,11 +21,11 @@ etcd: deps ## Build the real etcd 3.7.3 and an S3 server for the tests and the b
 	@bash tests/etcd/build.sh
 	@bash tests/cluster/build.sh s3
 
-cluster-parts: ## Build the parts of the real Kubernetes for the tests: 15 minutes of Go once, nothing after that
+cluster-parts: ## Install or build the components of the Kubernetes test cluster, once (needs Go)
 	@bash tests/deps.sh cluster
 	@bash tests/cluster/build.sh
 
-cluster-up: ## Bring up a real three-node Kubernetes for the tests, building it when needed (as root; docs/testing.md)
+cluster-up: ## Bring up a real three-node Kubernetes for the tests, building it when needed (as root; docs/internals/test-cluster.md)
 	@bash tests/deps.sh cluster
 	@bash tests/cluster/build.sh
 	@bash tests/cluster/clusterctl.sh up
@@ -41,17 +42,47 @@ images: ## Build both container images into target/images (buildah, or docker)
 cluster-status: ## Its nodes, the health of its components, where the logs are
 	@bash tests/cluster/clusterctl.sh status
 
-next-level: deps ## Build the sidecar with one feature level more than it has, for the tests of mixed versions
-	$(CARGO) build --locked --workspace --features outrigger-sidecar/next-level --bin outrigger
-	cp $${CARGO_TARGET_DIR:-target}/debug/outrigger $${CARGO_TARGET_DIR:-target}/debug/outrigger-next-level
+# Runs one test target of tests/ against the binaries that PROFILE selects: three tests at a time (tests/src/turn.rs).
+define test-processes
+bin=$$(CARGO='$(CARGO)' bash tests/build.sh --test $(1)); \
+OUTRIGGER_BIN=$$bin/outrigger OUTRIGGER_LOCAL_BIN=$$bin/outrigger-local OUTRIGGER_CACHE=$(CACHE) RUST_TEST_THREADS=3 \
+  $(CARGO) test --locked --workspace --test $(1) -- $(FILTER)
+endef
 
-test: build etcd next-level ## Run all tests: unit, property, real processes, the real etcdctl
-	$(CARGO) test --workspace --exclude outrigger-tests --locked
-	# Three at a time, and those that measure alone (tests/src/turn.rs).
-	OUTRIGGER_BIN=$(CURDIR)/target/release/outrigger \
-	  OUTRIGGER_LOCAL_BIN=$(CURDIR)/target/release/outrigger-local OUTRIGGER_CACHE=$(CACHE) RUST_TEST_THREADS=3 \
-	  OUTRIGGER_NEXT_LEVEL_BIN=$(CURDIR)/$${CARGO_TARGET_DIR:-target}/debug/outrigger-next-level \
-	  $(CARGO) test -p outrigger-tests --locked
+test-build next-level: deps
+	@CARGO='$(CARGO)' PROFILE=dev bash tests/build.sh --tests >/dev/null
+
+test: test-build ## Run the unit, property, simulator, smoke and compatibility tests (no Go, no root; FILTER=name)
+	$(CARGO) test --locked --workspace --no-fail-fast -- $(FILTER)
+
+test-integration: etcd ## Run the process tests with faults, etcd, etcdctl, S3 and the client libraries (needs Go; FILTER=name)
+	@bash tests/deps.sh integration
+	@$(call test-processes,processes)
+
+test-upgrades: deps ## Build each release from git, and upgrade a cluster from it under load
+	@for release in tests/releases/*/; do bash tests/releases/build.sh "$$(basename "$$release")"; done
+	@$(call test-processes,upgrades)
+
+test-cluster: cluster-parts ## Test the Kubernetes test cluster itself (as root)
+	cd tests/cluster/clusterctl && CGO_ENABLED=0 go test -trimpath ./...
+	trap 'bash tests/cluster/clusterctl.sh down' EXIT; bash tests/cluster/clusterctl.sh up; bash tests/cluster/smoke.sh
+
+msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (needs micromamba)
+	bin=$$(bash tests/conda.sh "rust=$$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"); \
+	PATH=$$bin:$$PATH cargo check --locked --quiet --target-dir target/msrv \
+	  -p outrigger-sidecar -p outrigger-operator -p outrigger-local -p outrigger-client
+
+# The stages of .ci/run that have fixed arguments. Seeds 1 to 70 reach every fault and crash point; fewer seeds fail the stage.
+ci-sim:
+	@$(MAKE) sim FIRST=1 SEEDS=70 AT_LEAST=70 ALL_MET=1 BUDGET=3600
+ci-chaos:
+	@$(MAKE) chaos STRIKES=13
+ci-e2e:
+	@$(MAKE) e2e E2E_FLAGS="story replace backup roll rest"
+
+STAGES ?= build test-upgrades test-cluster e2e scale compat mutants msrv
+ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
+	@PROFILE=release bash .ci/stages $(STAGES)
 
 chart: ## Check the Helm chart: lint, golden files, refused values (UPDATE=1 writes the golden files anew; needs Go)
 	@bash tests/chart.sh
@@ -72,30 +103,36 @@ chaos: ## Run real processes under faults for 2 minutes, as root (SEED=n to repe
 	@bash tests/deps.sh chaos
 	@CARGO='$(CARGO)' bash tests/chaos.sh
 
-compat: deps etcd ## Compare every answer with the real etcd 3.7.3, for at most 10 minutes (COMPAT_SCRIPT=FILE runs that script alone; docs/testing.md)
+compat: deps etcd ## Compare every answer with the real etcd 3.7.3, for at most 10 minutes (COMPAT_SCRIPT=FILE runs that script alone; docs/internals/testing.md)
 	@CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) bash tests/compat.sh
 
 fuzz: deps ## Bytes that nobody should have sent, under libFuzzer, a minute a target (needs a nightly toolchain; SECONDS_EACH=n, TARGET=name)
 	@CARGO='$(CARGO)' bash tests/fuzz.sh
 
-scale: build ## Run a Kubernetes control plane on three members: under faults, then beside the same on etcd (SCALE=faults or compare; docs/testing.md)
+scale: deps ## Run a Kubernetes control plane on three members: under faults, then beside the same on etcd (SCALE=faults or compare; docs/internals/testing.md)
 	@CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) bash tests/scale.sh $(SCALE)
 
 bench: build etcd ## Compare with etcd 3.7.3 in one table (BENCH_FLAGS="--quick" for a short run)
 	$(CARGO) run --release --locked -p outrigger-tests --bin bench -- \
 	  --outrigger target/release/outrigger --etcd $(CACHE)/etcd-3.7.3/etcd $(BENCH_FLAGS)
 
-verify: ## Formatting, lints, docs, generated files, dependency rules
+lint: ## Lint the shell, Python and Go files
+	@bash tests/deps.sh lint
+	@bash tests/lint/run.sh
+
+verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
-	$(CARGO) build --locked -q --workspace --bin crdgen && $${CARGO_TARGET_DIR:-target}/debug/crdgen --check
+	$(CARGO) clippy --workspace --test processes --test upgrades --locked -- -D warnings
+	@# With fail-points the dependencies have the features that clippy has already checked them with.
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
+	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check
 	@bash tests/deny.sh
-	@bash tests/chart.sh --if-built
 
 fix: ## Format, and apply what clippy can fix
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-generate: ## Write crds/ from the types
-	$(CARGO) build --locked -q --workspace --bin crdgen && $${CARGO_TARGET_DIR:-target}/debug/crdgen
+generate: deps ## Write crds/ and the generated parts of docs/
+	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen"
+	UPDATE=1 $(CARGO) test --locked --quiet --workspace --test documents

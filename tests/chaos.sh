@@ -23,12 +23,9 @@ if [ "$(id -u)" -ne 0 ]; then
   exit 1
 fi
 echo "building the members and their clients…" >&2
-cargo=${CARGO:-cargo}
-# With debug assertions, and with places where the log's writes can be made to fail. The workspace and both features as in tests/e2e.sh:
-# what one of them has built the other need not build.
-$cargo build --locked --quiet --workspace --features outrigger-sidecar/fail-points,outrigger-operator/fail-points \
-  --bin outrigger --bin chaos --bin queue
+# Only the test build has the fail points that make WAL writes fail.
+bin=$(PROFILE=dev bash tests/build.sh --quiet)
 watchers=$(bash tests/etcd/build.sh watchers)
-flags=(--outrigger target/debug/outrigger --watchers "$watchers" --members "${MEMBERS:-3}" --strikes "${STRIKES:-36}")
+flags=(--outrigger "$bin/outrigger" --watchers "$watchers" --members "${MEMBERS:-3}" --strikes "${STRIKES:-36}")
 if [[ -n ${SEED:-} ]]; then flags+=(--seed "$SEED"); fi
-exec unshare --net target/debug/chaos "${flags[@]}"
+exec unshare --net "$bin/chaos" "${flags[@]}"

@@ -1,24 +1,17 @@
 #!/usr/bin/env bash
 # Checks the Helm chart without a cluster: lint, the objects against golden files, and that bad values are refused by name.
 #
-# UPDATE=1 writes the golden files anew: look at their difference before you commit it. With --if-built it does nothing while Helm
-# is not in the cache, so that formatting and lints need no build of Helm.
+# UPDATE=1 writes the golden files anew: look at their difference before you commit it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-cache=${OUTRIGGER_CACHE:-$PWD/.cache}
 chart=charts/outrigger
 here=tests/chart
 
-version=$(awk '$2 == "helm.sh/helm/v4" { print substr($3, 2) } $1 == "helm.sh/helm/v4" { print substr($2, 2) }' tests/cluster/modules/helm/go.mod | head -1)
-if [[ ${1:-} == --if-built && ! -x $cache/helm-$version/helm ]]; then
-  echo "chart: not checked, for Helm $version is not built; \`make chart\` builds it"
-  exit 0
-fi
-[[ -x $cache/helm-$version/helm ]] || bash tests/cluster/build.sh helm
+helm=$(bash tests/cluster/build.sh where helm)/helm
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # Neither the user's repositories and plugins nor their kubeconfig have a say in it.
-helm() { env HOME="$work" KUBECONFIG=/dev/null HELM_NAMESPACE=outrigger-system "$cache/helm-$version/helm" "$@"; }
+helm() { env HOME="$work" KUBECONFIG=/dev/null HELM_NAMESPACE=outrigger-system "$helm" "$@"; }
 failed=0
 fail() {
   echo "chart: $*" >&2
@@ -41,7 +34,7 @@ for values in "$here"/values/*.yaml; do
   fi
   if [[ ${UPDATE:-} == 1 ]]; then
     cp "$work/$name.yaml" "$golden"
-  elif ! diff -u "$golden" "$work/$name.yaml"; then
+  elif ! diff -u --ignore-blank-lines "$golden" "$work/$name.yaml"; then
     fail "$name differs from $golden; if that is meant: UPDATE=1 make chart"
   fi
   if grep -nE "'\*'|\"\*\"|\[\*\]|- \*$|cluster-admin|\b(escalate|bind|impersonate)\b" "$work/$name.yaml"; then

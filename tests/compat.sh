@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
-# Compares Outrigger with the real etcd 3.7.3: one script to both (docs/testing.md), then etcd's own tests where they are there.
+# Compares Outrigger with the real etcd 3.7.3: one script to both (docs/internals/testing.md), then etcd's own tests where they are there.
 #
 # COMPAT_SECONDS: how long sequences are drawn. COMPAT_SCRIPT: a file whose cases are run instead of all of this.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo=${CARGO:-cargo}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-$cargo build --locked -p outrigger-sidecar --bin outrigger
-export OUTRIGGER_BIN=${OUTRIGGER_BIN:-$target/debug/outrigger} COMPAT_SECONDS=${COMPAT_SECONDS:-180}
-$cargo test --locked -p outrigger-tests --test processes -- compat:: --nocapture
+bin=$(bash tests/build.sh)
+export OUTRIGGER_BIN=${OUTRIGGER_BIN:-$bin/outrigger} COMPAT_SECONDS=${COMPAT_SECONDS:-180}
+$cargo test --locked --workspace --test processes -- compat:: --nocapture
 if [ -n "${COMPAT_SCRIPT:-}" ]; then exit; fi
-$cargo build --locked -p outrigger-tests --bin clients
 for language in go rust python node; do
   words=$(bash tests/clients/build.sh "$language")
   mapfile -t command <<<"$words"

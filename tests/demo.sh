@@ -3,11 +3,15 @@
 # kills the leader, wipes one member's volume, and says where everything is. CI=1 ends by itself.
 #
 # Uses the release binaries while they are up to date. Otherwise it builds its own, into target/demo: without optimisation.
+# With PROFILE=dev it uses the test build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 bin=target/release
 built="$bin/.outrigger-built"
-if [ ! -e "$built" ] || [ -n "$(find Cargo.toml Cargo.lock sidecar operator -newer "$built" -print -quit)" ]; then
+if [ -n "${PROFILE:-}" ]; then
+  bin=$(bash tests/build.sh --quiet)
+  bin=$(realpath --relative-to=. "$bin")
+elif [ ! -e "$built" ] || [ -n "$(find Cargo.toml Cargo.lock sidecar operator -newer "$built" -print -quit)" ]; then
   bin=target/demo
   cargo build --profile demo --locked -p outrigger-sidecar -p outrigger-local --bin outrigger --bin outrigger-local
 fi

@@ -2,25 +2,35 @@
 # The scenarios of tests/e2e on a real Kubernetes: tests/e2e.sh [SCENARIO...]; --list names them.
 #
 # Without KUBECONFIG it brings up the cluster of tests/cluster and takes it down at the end; KEEP=1 leaves it up. With KUBECONFIG that
-# cluster is used: load target/images/*.tar and the image localhost/outrigger-test/etcdctl:1 into its nodes first (docs/testing.md), and the
-# scenarios that need the test cluster's own log, links and disks are skipped. BEGIN_WITHIN=SECONDS leaves out, and names, those that would
-# begin later than that.
+# cluster is used: load target/images/*.tar and the image localhost/outrigger-test/etcdctl:1 into its nodes first (docs/internals/test-cluster.md), and the
+# scenarios that need the test cluster's own log, links and disks fail. PROFILE=dev tests the unoptimized test build instead of the shipped one.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}
 began=$SECONDS
 step() { printf '%4d s  %s\n' $((SECONDS - began)) "$*"; }
 
-step "building the scenarios"
-# The operator of this build can be ended at places that a scenario names; the one in the image cannot.
-cargo build --locked --quiet --workspace --features outrigger-sidecar/fail-points,outrigger-operator/fail-points \
-  --bin outrigger-e2e --bin outrigger-operator
-[[ " $* " == *" --list "* ]] && exec target/debug/outrigger-e2e --list
+if [[ " $* " == *" --list "* ]]; then exec "$(PROFILE=dev bash tests/build.sh --quiet)/outrigger-e2e" --list; fi
+step "building the binaries"
+bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet)
+arguments=(--plugin "$bin/kubectl-outrigger")
+chosen=$(target/debug/outrigger-e2e --list "$@")
+runs() { grep -q "^$1 " <<<"$chosen"; }
 # The test cluster's packages have buildah; for another cluster, docker will do.
 if [[ -z ${KUBECONFIG:-} ]]; then bash tests/deps.sh cluster; fi
 step "building the images"
-bash tests/images.sh
-for name in leader-election shardmap; do
+bash tests/images.sh "$bin"
+released=()
+if runs from-release; then
+  release=$(bash tests/releases/build.sh 696bd0b)
+  TAG=released OUT=target/images/released bash tests/images.sh "$release/bin"
+  released=(target/images/released/*.tar)
+  arguments+=(--released-chart "$release/src/charts/outrigger")
+fi
+examples=()
+if runs election; then examples+=(leader-election); fi
+if runs application; then examples+=(shardmap); fi
+for name in "${examples[@]}"; do
   example=examples/$name
   (cd "$example" && CGO_ENABLED=0 GOFLAGS=-mod=readonly go build -trimpath -ldflags '-s -w')
   if command -v buildah >/dev/null; then
@@ -32,7 +42,6 @@ for name in leader-election shardmap; do
   fi
 done
 
-arguments=()
 run=()
 if [[ -z ${KUBECONFIG:-} ]]; then
   bash tests/etcd/build.sh >/dev/null
@@ -49,8 +58,9 @@ if [[ -z ${KUBECONFIG:-} ]]; then
   # The same sidecar under another name, for a roll.
   rm -f target/images/outrigger-roll.tar
   buildah --storage-driver vfs push --quiet outrigger:0.1.0 "oci-archive:$PWD/target/images/outrigger-roll.tar:docker.io/library/outrigger:roll" >/dev/null
-  tests/cluster/load-image target/images/*.tar "$cache/etcdctl-image/etcdctl.tar" "$cache/s3-image/versitygw.tar" >/dev/null
-  arguments=(--audit-log "$cache/cluster/logs/audit.log" --operator "$PWD/target/debug/outrigger-operator")
+  tests/cluster/load-image target/images/*.tar "${released[@]}" "$cache/etcdctl-image/etcdctl.tar" "$cache/s3-image/versitygw.tar" >/dev/null
+  # The operator of the test build has fail points.
+  arguments+=(--audit-log "$cache/cluster/logs/audit.log" --operator "$PWD/target/debug/outrigger-operator")
   run=("$cache/cluster/bin/enter")
 fi
 
@@ -65,7 +75,6 @@ if ! helm upgrade --install outrigger charts/outrigger --namespace outrigger-sys
   kubectl logs -n outrigger-system -l app.kubernetes.io/name=outrigger-operator --tail=20 --prefix || true
   exit 1
 fi
-if [[ -n ${BEGIN_WITHIN:-} ]]; then arguments+=("--begin-within=$((BEGIN_WITHIN - SECONDS + began))"); fi
 step "running the scenarios"
 "${run[@]}" "$PWD/target/debug/outrigger-e2e" "${arguments[@]}" "$@"
 step "done"

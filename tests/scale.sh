@@ -5,22 +5,19 @@
 # for another size. Nothing of it needs root, and all of it ends with the script.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-cache=${OUTRIGGER_CACHE:-$PWD/.cache}
-pinned() { awk -v module="$2" '$1 == module { print substr($2, 2) }' "tests/cluster/modules/$1/go.mod"; }
-bash tests/cluster/build.sh kubernetes
-${CARGO:-cargo} build --locked --quiet --workspace --bin outrigger-scale
+kubernetes=$(bash tests/cluster/build.sh where kubernetes)
+bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet)
 run() {
-  "${CARGO_TARGET_DIR:-target}/debug/outrigger-scale" --outrigger target/release/outrigger \
-    --kubernetes "$cache/kubernetes-$(pinned kubernetes k8s.io/kubernetes)" "$@"
+  "${CARGO_TARGET_DIR:-target}/debug/outrigger-scale" --outrigger "$bin/outrigger" --kubernetes "$kubernetes" "$@"
 }
 for proof in "${@:-faults compare}"; do
   for name in $proof; do
     case $name in
     faults) run faults ;;
     compare)
-      bash tests/cluster/build.sh kwok
+      kwok=$(bash tests/cluster/build.sh where kwok)
       # shellcheck disable=SC2086 # Several flags in one variable.
-      run compare --etcd "$(bash tests/etcd/build.sh)/etcd" --kwok "$cache/kwok-$(pinned kwok sigs.k8s.io/kwok)/kwok" ${COMPARE_FLAGS:-}
+      run compare --etcd "$(bash tests/etcd/build.sh)/etcd" --kwok "$kwok/kwok" ${COMPARE_FLAGS:-}
       ;;
     *)
       echo "tests/scale.sh: no proof is named '$name': faults compare" >&2

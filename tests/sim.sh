@@ -16,7 +16,7 @@ TEXT
 me=tests/sim.sh
 source tests/checks.sh
 yes_or_no() { [[ -z ${!1+set} || ${!1} == [01] ]] || refuse "$1=${!1}: 1 or 0 is allowed"; }
-named() { [[ -z ${!1+set} || ${!1} =~ ^[a-z0-9,-]+$ ]] || refuse "$1=${!1}: $2 (docs/reliability.md lists them)"; }
+named() { [[ -z ${!1+set} || ${!1} =~ ^[a-z0-9,-]+$ ]] || refuse "$1=${!1}: $2 (docs/internals/simulator.md lists them)"; }
 # Variables that would change nothing here.
 only_for() {
   local name

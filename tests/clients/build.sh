@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares a program of tests/clients, and prints its command, one word a line: tests/clients/build.sh go|rust|python|node|application-python|queue|shardmap|dragonboat
+# Prepares a program of tests/clients, and prints its command, one word a line: tests/clients/build.sh go|rust|python|node|application-python|queue|shardmap|dragonboat|lint
 #
 # What it installs is kept in OUTRIGGER_CACHE (.cache at the repository's root), under a name that changes with the pinned versions.
 set -euo pipefail
@@ -7,7 +7,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
 cache=${OUTRIGGER_CACHE:-$root/.cache}/clients
 installed() { # LANGUAGE FILE: the folder for what FILE pins
-  echo "$cache/$1-$(sha256sum "$here/$1/$2" | cut -c1-16)"
+  echo "$cache/${1##*/}-$(sha256sum "$here/$1/$2" | cut -c1-16)"
 }
 venv() { # FOLDER: the Python that has what its requirements.txt pins
   local venv
@@ -28,7 +28,7 @@ built_with_go() { # FOLDER BINARY
   echo "$out/$2"
 }
 built_here() { # BINARY of this workspace
-  ${CARGO:-cargo} build --locked --quiet --workspace --bin "$1" >&2
+  PROFILE=dev bash "$root/tests/build.sh" --quiet >/dev/null
   echo "$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")/debug/$1"
 }
 case ${1:-} in
@@ -40,6 +40,7 @@ queue) built_here queue ;;
 python)
   printf '%s\n' env PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION=python "$(venv python)" "$here/python/client.py"
   ;;
+lint) venv ../lint ;;
 application-python) venv application-python ;;
 node)
   modules=$(installed node package-lock.json)
@@ -53,7 +54,7 @@ node)
   printf '%s\n' env "NODE_PATH=$modules/node_modules" node "$here/node/client.js"
   ;;
 *)
-  echo "usage: tests/clients/build.sh go|rust|python|node|application-python|queue|shardmap|dragonboat" >&2
+  echo "usage: tests/clients/build.sh go|rust|python|node|application-python|queue|shardmap|dragonboat|lint" >&2
   exit 2
   ;;
 esac

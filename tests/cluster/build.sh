@@ -2,6 +2,8 @@
 # Builds the cluster's components from pinned Go modules into ignored folders, .cache/NAME-VERSION, and the image of the
 # sandbox container. A second run builds nothing. OUTRIGGER_CACHE names another place than .cache at the repository's root.
 #
+# Kubernetes and Helm are conda-forge's builds where micromamba is installed. FROM_SOURCE=1 builds the newer, pinned versions instead.
+#
 # A folder is built anew when a file of its module here changed: its stamp is their checksum. Every binary is built
 # under another name and moved when it is whole, so that an interrupted build leaves nothing half done.
 set -euo pipefail
@@ -18,6 +20,16 @@ export CGO_ENABLED=0 GOFLAGS="-mod=readonly -buildvcs=false" GOGC=400
 die() { echo "tests/cluster: $*" >&2; exit 1; }
 command -v go >/dev/null || die "Go is not on the PATH; it builds the real Kubernetes components that the tests run against"
 
+is_prebuilt() { [[ ${FROM_SOURCE:-} != 1 ]] && command -v micromamba >/dev/null; }
+
+prebuilt() { # PART PACKAGE...: links the part's folder to the programs of conda-forge's packages
+    local part=$1 version bin
+    shift
+    version=$(version_of "$part")
+    bin=$(bash "$root/tests/conda.sh" "${@/%/=$version}")
+    ln -sfn "$bin" "$cache/$part-$version"
+}
+
 # The version that a module of ours pins for one module: read from its go.mod, so that it is written down once.
 pinned() { # FOLDER MODULE
     local version
@@ -33,6 +45,9 @@ checksum() { # FOLDER FLAGS: of every file in the folder, their names, the flags
 # Builds packages of one module into one folder, unless its stamp says that they are there.
 build() { # FOLDER OUT LDFLAGS PACKAGE=NAME...
     local folder=$1 out=$cache/$2 flags="-s -w $3" started stamp name
+    # Without inlining and debug info the build is much faster. Kubernetes keeps inlining, because `make scale` measures it.
+    local gcflags="all=-l -dwarf=false"
+    [[ $folder != modules/kubernetes ]] || gcflags=all=-dwarf=false
     shift 3
     mkdir -p "$out"
     # Two test runs may start at once; the second waits and then finds the work done.
@@ -46,7 +61,7 @@ build() { # FOLDER OUT LDFLAGS PACKAGE=NAME...
     for pair in "$@"; do
         name=${pair#*=}
         echo "building $name ($(basename "$out"))"
-        (cd "$here/$folder" && go build -trimpath -ldflags "$flags" -o "$out/$name.partial" "${pair%%=*}")
+        (cd "$here/$folder" && go build -trimpath -gcflags "$gcflags" -ldflags "$flags" -o "$out/$name.partial" "${pair%%=*}")
         mv "$out/$name.partial" "$out/$name"
     done
     echo "$stamp" >"$out/.stamp"
@@ -55,10 +70,10 @@ build() { # FOLDER OUT LDFLAGS PACKAGE=NAME...
 
 version_of() { # PART: the folder's name says it
     case $1 in
-        kubernetes) pinned modules/kubernetes k8s.io/kubernetes ;;
+        kubernetes) if is_prebuilt; then echo 1.34.3; else pinned modules/kubernetes k8s.io/kubernetes; fi ;;
         containerd) pinned modules/containerd github.com/containerd/containerd/v2 ;;
         coredns) pinned modules/coredns github.com/coredns/coredns ;;
-        helm) pinned modules/helm helm.sh/helm/v4 ;;
+        helm) if is_prebuilt; then echo 4.2.0; else pinned modules/helm helm.sh/helm/v4; fi ;;
         kwok) pinned modules/kwok sigs.k8s.io/kwok ;;
         s3) pinned modules/s3 github.com/versity/versitygw ;;
         provisioner) pinned modules/provisioner sigs.k8s.io/sig-storage-lib-external-provisioner/v13 ;;
@@ -68,6 +83,10 @@ version_of() { # PART: the folder's name says it
 }
 
 kubernetes() {
+    if is_prebuilt; then
+        prebuilt kubernetes kubernetes-server kubernetes-node kubernetes-client
+        return
+    fi
     local version component base=k8s.io/component-base/version
     version=$(version_of kubernetes)
     IFS=. read -r major minor _ <<<"$version"
@@ -92,6 +111,10 @@ coredns() {
 }
 
 helm() {
+    if is_prebuilt; then
+        prebuilt helm kubernetes-helm
+        return
+    fi
     local version
     version=$(version_of helm)
     build modules/helm "helm-$version" "-X helm.sh/helm/v4/internal/version.version=v$version" helm.sh/helm/v4/cmd/helm=helm

@@ -31,7 +31,7 @@ build() { # FOLDER PACKAGE NAME: built under another name, so that an interrupte
         exit 1
     fi
     echo "building $3 $version" >&2
-    (cd "$here/$1" && CGO_ENABLED=0 GOFLAGS=-mod=readonly go build -trimpath -ldflags "-s -w" -o "$out/$3.partial" "$2") >&2
+    (cd "$here/$1" && CGO_ENABLED=0 GOGC=400 GOFLAGS=-mod=readonly go build -trimpath -ldflags "-s -w" -o "$out/$3.partial" "$2") >&2
     mv "$out/$3.partial" "$out/$3"
 }
 if [[ ${1:-} == watchers ]]; then

@@ -17,11 +17,9 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here/../.."
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}
 built=$(bash tests/etcd/build.sh)
-programs=(--bin etcd-tests)
-[[ -n ${OUTRIGGER_BIN:-} ]] || programs+=(--bin outrigger)
-${CARGO:-cargo} build --locked --quiet --workspace "${programs[@]}"
+bin=$(bash tests/build.sh --quiet)
 target=$(realpath "${CARGO_TARGET_DIR:-target}")
-outrigger=$(realpath "${OUTRIGGER_BIN:-$target/debug/outrigger}")
+outrigger=$(realpath "${OUTRIGGER_BIN:-$bin/outrigger}")
 
 # etcd's tests use fixed ports, from 20000 on: one run at a time.
 exec {lock}>"$cache/etcd-tests.lock"

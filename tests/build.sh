@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Runs the one build that all tests share, and prints the directory of the binaries under test. Arguments go to cargo.
+#
+# Cargo rebuilds a dependency for each set of features. Selecting the workspace and a test target always gives the same set, which
+# includes the test hooks (tests/Cargo.toml). With PROFILE=release the shipped binaries are built too, and they are the ones under test.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+case ${PROFILE:-dev} in
+dev) bin=${CARGO_TARGET_DIR:-target}/debug ;;
+release)
+  bash tests/release.sh >&2
+  bin=target/release
+  ;;
+*)
+  echo "invalid PROFILE \"$PROFILE\": expected dev or release" >&2
+  exit 2
+  ;;
+esac
+${CARGO:-cargo} build --locked --workspace --bins --test smoke "$@" >&2
+realpath "$bin"
