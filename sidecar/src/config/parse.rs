@@ -39,21 +39,31 @@ pub(super) fn log_level(text: &str) -> Result<String, Problem> {
     }
 }
 
-/// A number with `ms`, `s`, `m` or `h`.
+/// One or more decimal numbers, each with the unit `ms`, `s`, `m` or `h`: `1.5s`, `1m30s`.
+///
+/// `humantime` does not fit: it rejects `.5s` and `0.001h`, and reads `5M` as five months.
 pub(crate) fn duration(text: &str) -> Result<Duration, Problem> {
-    const FIX: &str = "write a number with its unit, as 100ms, 1.5s or 2m";
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let unit_seconds = match unit {
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        "" => return Err(problem("it has no unit", FIX)),
-        _ => return Err(problem(format!("its unit {unit:?} is not known"), FIX)),
-    };
-    let number: f64 = number.parse().map_err(|_| problem("it is no duration", FIX))?;
-    Duration::try_from_secs_f64(number * unit_seconds).map_err(|_| problem("it is no duration", FIX))
+    const FIX: &str = "write a number with its unit, as 100ms, 1.5s or 1m30s";
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let (mut rest, mut total) = (text, Duration::ZERO);
+    loop {
+        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
+        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
+        let unit_seconds = match unit {
+            "ms" => 0.001,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3600.0,
+            "" => return Err(problem("it has no unit", FIX)),
+            _ => return Err(problem(format!("its unit {unit:?} is not known"), FIX)),
+        };
+        let add = |number: f64| total.checked_add(Duration::try_from_secs_f64(number * unit_seconds).ok()?);
+        total = number.parse().ok().and_then(add).ok_or_else(|| problem("it is no duration", FIX))?;
+        if tail.is_empty() {
+            return Ok(total);
+        }
+        rest = tail;
+    }
 }
 
 /// A number of bytes, plain or with `KiB`, `MiB`, `GiB` (or `K`, `M`, `G`: the same).
@@ -168,5 +178,36 @@ fn check_reachable(ip: IpAddr, fix: &str) -> Result<(), Problem> {
         Err(problem(format!("nobody can reach {ip}"), fix))
     } else {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_may_have_fractions_and_several_units_as_in_the_crd() {
+        for (text, milliseconds) in [
+            ("0s", 0),
+            ("100ms", 100),
+            ("1.5s", 1_500),
+            (".5s", 500),
+            ("1.s", 1_000),
+            ("0.001h", 3_600),
+            ("720h", 2_592_000_000),
+            ("1m30s", 90_000),
+            ("30s1m", 90_000),
+            ("1h1m1s1ms", 3_661_001),
+        ] {
+            assert_eq!(duration(text), Ok(Duration::from_millis(milliseconds)), "{text}");
+        }
+    }
+
+    #[test]
+    fn malformed_and_overflowing_durations_are_rejected() {
+        let overflowing = "10000000000000000000s".repeat(2);
+        for text in ["", "1", "s", "1m30", "1m 30s", "-1s", "5M", "1µs", "1..5s", &overflowing] {
+            assert!(duration(text).is_err(), "{text}");
+        }
     }
 }
