@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use outrigger_text::{error_chain, printable};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -130,26 +131,8 @@ pub fn note(text: &str) {
 pub fn insert_bytes(fields: &mut serde_json::Map<String, Value>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => fields.insert(name.to_owned(), json!(text)),
-        Err(_) => fields.insert(format!("{name}_base64"), json!(base64(bytes))),
+        Err(_) => fields.insert(format!("{name}_base64"), json!(BASE64_STANDARD.encode(bytes))),
     };
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let digit = |bits: u32, place: u32| {
-        let index = (bits >> (18 - 6 * place)) & 63;
-        ALPHABET.get(index as usize).map_or('=', |byte| char::from(*byte))
-    };
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |place: usize| chunk.get(place).map_or(0, |byte| u32::from(*byte));
-        let bits = (byte(0) << 16) | (byte(1) << 8) | byte(2);
-        for place in 0..4 {
-            // Three bytes make four digits; `=` pads a shorter last chunk.
-            text.push(if place as usize <= chunk.len() { digit(bits, place) } else { '=' });
-        }
-    }
-    text
 }
 
 #[cfg(test)]
@@ -226,7 +209,7 @@ pub(crate) mod tests {
             ("fooba", "Zm9vYmE="),
             ("foobar", "Zm9vYmFy"),
         ] {
-            assert_eq!(base64(bytes.as_bytes()), text);
+            assert_eq!(BASE64_STANDARD.encode(bytes.as_bytes()), text);
         }
     }
 

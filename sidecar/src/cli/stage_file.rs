@@ -80,11 +80,8 @@ fn find(args: &StageFileArgs) -> Result<Opened, CliError> {
 
 fn unhex(text: &str) -> Result<Vec<u8>, CliError> {
     let wrong = || CliError::Usage(format!("--sha256 {text:?} is no SHA-256: 64 hexadecimal digits"));
-    let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
-    let digits = digits.filter(|digits| digits.len() == 64).ok_or_else(wrong)?;
-    let pair =
-        |pair: &[u32]| pair.iter().try_fold(0_u8, |byte, digit| Some(byte << 4 | u8::try_from(*digit).ok()?));
-    digits.chunks(2).map(pair).collect::<Option<_>>().ok_or_else(wrong)
+    let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes());
+    bytes.ok().filter(|bytes| bytes.len() == 32).ok_or_else(wrong)
 }
 
 #[cfg(test)]

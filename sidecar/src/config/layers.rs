@@ -138,26 +138,6 @@ fn scalar(value: &serde_yaml::Value) -> Option<Option<String>> {
 
 /// The setting with the fewest edits between its flag and `key`.
 fn nearest(key: &str) -> &'static str {
-    let distance = |setting: &&super::Setting| edits(key, setting.flag);
+    let distance = |setting: &&super::Setting| strsim::levenshtein(key, setting.flag);
     SETTINGS.iter().min_by_key(distance).map_or("name", |setting| setting.flag)
-}
-
-/// Levenshtein's distance.
-fn edits(one: &str, other: &str) -> usize {
-    let other: Vec<char> = other.chars().collect();
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (place, left) in one.chars().enumerate() {
-        let mut diagonal = place;
-        let mut before = place + 1;
-        for (cell, right) in row.iter_mut().skip(1).zip(&other) {
-            let replace = diagonal + usize::from(left != *right);
-            diagonal = *cell;
-            before = replace.min(before + 1).min(diagonal + 1);
-            *cell = before;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = place + 1;
-        }
-    }
-    row.last().copied().unwrap_or(0)
 }

@@ -3,10 +3,9 @@
 use std::fs;
 use std::sync::atomic::AtomicU64;
 
+use procfs::FromRead as _;
+use procfs::process::{Stat, StatM};
 use prometheus_client::metrics::gauge::Gauge;
-
-/// Clock ticks a second in `/proc/self/stat`: Linux's USER_HZ is 100 on every architecture that we build for.
-const CLOCK_TICKS_PER_SECOND: f64 = 100.0;
 
 /// Named as Prometheus's own client libraries name them, so that the usual dashboards work.
 #[derive(Debug, Default)]
@@ -20,11 +19,12 @@ pub(super) struct ProcessMetrics {
 impl ProcessMetrics {
     pub(super) fn refresh(&self, uptime: std::time::Duration) {
         self.uptime_seconds.set(uptime.as_secs_f64());
-        if let Some(kib) = fs::read_to_string("/proc/self/status").ok().as_deref().and_then(resident_kib) {
-            self.resident_bytes.set(kib.saturating_mul(1024));
+        if let Ok(memory) = StatM::from_file("/proc/self/statm") {
+            let bytes = memory.resident.saturating_mul(procfs::page_size());
+            self.resident_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
         }
-        if let Some(ticks) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(cpu_ticks) {
-            self.cpu_seconds.set(ticks / CLOCK_TICKS_PER_SECOND);
+        if let Ok(stat) = Stat::from_file("/proc/self/stat") {
+            self.cpu_seconds.set((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64);
         }
         if let Ok(entries) = fs::read_dir("/proc/self/fd") {
             // The listing itself holds one descriptor open.
@@ -34,32 +34,28 @@ impl ProcessMetrics {
     }
 }
 
-fn resident_kib(status: &str) -> Option<i64> {
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
-    line.split_whitespace().nth(1)?.parse().ok()
-}
-
-/// User and system time in clock ticks; the command's name may hold spaces, so fields are counted after its last `)`.
-fn cpu_ticks(stat: &str) -> Option<f64> {
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let user: f64 = fields.next()?.parse().ok()?;
-    let system: f64 = fields.next()?.parse().ok()?;
-    Some(user + system)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use super::*;
 
     #[test]
-    fn cpu_time_is_found_behind_a_command_name_with_spaces_and_parentheses() {
-        let stat = "42 (a b) c) S 1 1 1 0 -1 4194560 10 0 0 0 700 300 0 0 20 0 1 0 1 1 1";
-        assert_eq!(cpu_ticks(stat), Some(1000.0));
+    fn cpu_time_grows_while_the_process_is_busy() {
+        let (metrics, started) = (ProcessMetrics::default(), Instant::now());
+        metrics.refresh(Duration::ZERO);
+        let before = metrics.cpu_seconds.get();
+        while metrics.cpu_seconds.get() <= before {
+            assert!(started.elapsed() < Duration::from_secs(30), "it stays at {before}");
+            metrics.refresh(Duration::ZERO);
+        }
     }
 
     #[test]
-    fn resident_memory_is_read_in_kib() {
-        assert_eq!(resident_kib("Name:\tx\nVmRSS:\t   1234 kB\n"), Some(1234));
-        assert_eq!(resident_kib("Name:\tx\n"), None);
+    fn resident_memory_is_reported_in_bytes() {
+        let _resident = std::hint::black_box(vec![1_u8; 16 << 20]);
+        let metrics = ProcessMetrics::default();
+        metrics.refresh(Duration::ZERO);
+        assert!(metrics.resident_bytes.get() >= 16 << 20, "{metrics:?}");
     }
 }

@@ -147,7 +147,7 @@ async fn download(
 }
 
 fn hex(digest: &digest::Digest) -> String {
-    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(digest.as_ref())
 }
 
 fn rfc3339(seconds: i64) -> String {
