@@ -73,8 +73,8 @@ pub fn everything_sorted() -> RangeRequest {
 /// A transaction of one put and `reads` copies of the range request [`everything`].
 #[must_use]
 pub fn write_and_read(reads: usize) -> TxnRequest {
-    let written = RequestOp { request: Some(RequestUnion::Put(put("other".to_owned(), 1))) };
-    let read = RequestOp { request: Some(RequestUnion::Range(everything())) };
+    let written = RequestOp { request: Some(RequestUnion::RequestPut(put("other".to_owned(), 1))) };
+    let read = RequestOp { request: Some(RequestUnion::RequestRange(everything())) };
     let success = std::iter::once(written).chain(std::iter::repeat_n(read, reads)).collect();
     TxnRequest { success, ..TxnRequest::default() }
 }
@@ -89,7 +89,7 @@ pub async fn fill(client: &Client, keys: usize) -> Result<()> {
         let mut client = client.clone();
         writers.spawn(async move {
             for first in (writer * PUTS..keys).step_by(32 * PUTS) {
-                let put = |n| Some(RequestUnion::Put(put(format!("k{n:07}"), 16)));
+                let put = |n| Some(RequestUnion::RequestPut(put(format!("k{n:07}"), 16)));
                 let success = (first..first + PUTS).map(|n| RequestOp { request: put(n) }).collect();
                 client.txn(TxnRequest { success, ..TxnRequest::default() }, WITHIN).await?;
             }

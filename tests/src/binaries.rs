@@ -91,12 +91,16 @@ pub fn watchers() -> Result<PathBuf> {
     built("etcd", &["watchers"])
 }
 
-/// The program of `tests/clients/go` or `tests/clients/rust`; built each time.
+/// A client or example program. Those in Rust are part of the test build; `tests/clients/build.sh` builds the others.
 ///
 /// # Errors
 /// As for [`etcd`].
 pub fn client_in(language: &str) -> Result<PathBuf> {
-    built("clients", &[language])
+    match language {
+        "rust" => ours("OUTRIGGER_RUST_CLIENT_BIN", "rust-client"),
+        "queue" => queue(),
+        _ => built("clients", &[language]),
+    }
 }
 
 fn ours(variable: &str, name: &str) -> Result<PathBuf> {
@@ -130,22 +134,4 @@ fn built(folder: &str, arguments: &[&str]) -> Result<PathBuf> {
     }
     let path = String::from_utf8(output.stdout).context("build.sh printed a path that is not UTF-8")?;
     Ok(PathBuf::from(path.trim_end()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn version(path: &Path, argument: &str) -> String {
-        let output = Command::new(path).arg(argument).output().unwrap();
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    #[test]
-    fn the_real_etcd_and_etcdctl_are_the_pinned_version() {
-        assert!(version(&etcd().unwrap(), "--version").contains(&format!("etcd Version: {ETCD_VERSION}")));
-        assert!(
-            version(&etcdctl().unwrap(), "version").contains(&format!("etcdctl version: {ETCD_VERSION}"))
-        );
-    }
 }

@@ -15,6 +15,8 @@ use hickory_server::server::{Request, RequestHandler, ResponseHandler, ResponseI
 use hickory_server::zone_handler::MessageResponseBuilder;
 use tokio::net::{TcpListener, UdpSocket};
 
+const TTL_SECONDS: u32 = 1;
+
 /// How the server answers a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Manner {
@@ -39,7 +41,6 @@ struct Zone {
     /// Overrides `manner` for single names.
     manners: HashMap<LowerName, Manner>,
     manner: Manner,
-    ttl_seconds: u32,
     questions: u64,
 }
 
@@ -65,7 +66,7 @@ impl DnsServer {
     /// # Errors
     /// When the address cannot be bound.
     pub async fn start(address: SocketAddr) -> Result<Self> {
-        let zone = Arc::new(Mutex::new(Zone { ttl_seconds: 1, ..Zone::default() }));
+        let zone = Arc::new(Mutex::new(Zone::default()));
         let mut server = Self { address, zone, serving: None };
         server.resume().await?;
         Ok(server)
@@ -146,11 +147,6 @@ impl DnsServer {
         Ok(())
     }
 
-    /// Sets the TTL of all further answers, in seconds; the default is 1.
-    pub fn set_ttl_seconds(&self, seconds: u32) {
-        self.lock().ttl_seconds = seconds;
-    }
-
     /// Questions that reached the server, answered or not.
     #[must_use]
     pub fn questions(&self) -> u64 {
@@ -212,7 +208,7 @@ impl Handler {
             return Some(Answer { code: ResponseCode::NXDomain, records: Vec::new(), after });
         };
         let fitting = standing.iter().filter(|data| data.record_type() == kind);
-        let records = fitting.map(|data| Record::from_rdata(name.into(), zone.ttl_seconds, data.clone()));
+        let records = fitting.map(|data| Record::from_rdata(name.into(), TTL_SECONDS, data.clone()));
         Some(Answer { code: ResponseCode::NoError, records: records.collect(), after })
     }
 }

@@ -1,7 +1,4 @@
-//! The messages of the public etcd v3 protocol that tests send, and a small client for them.
-//!
-//! The public field numbers (packages `etcdserverpb` and `mvccpb`) are repeated here by hand on purpose. With types from
-//! the server's own `.proto` files, client and server would share a wrong number, and no test would notice.
+//! A small etcd v3 client with deadlines, and the messages that tests send with it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,11 +11,20 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-mod messages;
 mod sessions;
 mod streams;
-pub use messages::*;
-pub use sessions::*;
+pub use outrigger_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+pub use outrigger_proto::etcdserverpb::request_op::Request as RequestUnion;
+pub use outrigger_proto::etcdserverpb::response_op::Response as ResponseUnion;
+pub use outrigger_proto::etcdserverpb::{
+    CompactionRequest, CompactionResponse, Compare, DeleteRangeRequest, DeleteRangeResponse,
+    LeaseGrantRequest, LeaseGrantResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    RangeStreamResponse as RangeStreamAnswer, RequestOp, ResponseHeader, ResponseOp, StatusRequest,
+    StatusResponse, TxnRequest, TxnResponse,
+};
+pub use outrigger_proto::mvccpb::KeyValue;
+pub use outrigger_proto::v3electionpb::{CampaignRequest, CampaignResponse, LeaderKey};
+pub use outrigger_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 pub use streams::*;
 
 /// A client with one HTTP/2 connection to one server, which its clones share.
@@ -128,7 +134,7 @@ impl Client {
     /// # Errors
     /// As for [`Client::range`].
     pub async fn compact(&mut self, revision: i64, within: Duration) -> Result<CompactionResponse, Status> {
-        self.call("/etcdserverpb.KV/Compact", CompactionRequest { revision }, within).await
+        self.call("/etcdserverpb.KV/Compact", CompactionRequest { revision, physical: false }, within).await
     }
 
     /// `KV/Txn`.
@@ -181,6 +187,12 @@ impl Client {
             Err(_) => Err(Status::deadline_exceeded(format!("no answer to {path} within {within:?}"))),
         }
     }
+}
+
+/// Whether the member that returned this status is the leader.
+#[must_use]
+pub fn is_leader(status: &StatusResponse) -> bool {
+    status.leader != 0 && status.header.is_some_and(|header| header.member_id == status.leader)
 }
 
 /// The `range_end` that, with `prefix` as key, covers every key that starts with it.

@@ -1,87 +1,43 @@
-//! A latency histogram of fixed size: 32 buckets a power of two, so a quantile is at most 3.2% off.
-//!
-//! Each client has its own histogram; they are added up at the end.
+//! An HDR histogram of latencies, whose quantiles are accurate to 1%.
 
 use std::time::Duration;
 
-/// log2 of the buckets in a power of two.
-const SUB_BITS: u32 = 5;
-const SUB: u64 = 1 << SUB_BITS;
-/// Values are nanoseconds below 2^40, which is 18 minutes; a longer one counts in the last bucket.
-const TOP_BITS: u32 = 40;
-const BUCKETS: usize = ((TOP_BITS - SUB_BITS + 1) as usize) << SUB_BITS;
+/// About 18 minutes; longer durations are clamped.
+const MAX_NANOS: u64 = 1 << 40;
 
 /// Counts of durations by size.
 #[derive(Clone, Debug)]
-pub struct Histogram {
-    counts: Vec<u64>,
-    total: u64,
-}
+pub struct Histogram(hdrhistogram::Histogram<u64>);
 
 impl Default for Histogram {
+    #[expect(clippy::expect_used, reason = "the bounds are constants")]
     fn default() -> Self {
-        Self { counts: vec![0; BUCKETS], total: 0 }
+        Self(hdrhistogram::Histogram::new_with_max(MAX_NANOS, 2).expect("valid bounds"))
     }
 }
 
 impl Histogram {
     /// Counts one duration.
     pub fn record(&mut self, duration: Duration) {
-        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        if let Some(count) = self.counts.get_mut(bucket(nanos)) {
-            *count += 1;
-            self.total += 1;
-        }
+        self.0.saturating_record(u64::try_from(duration.as_nanos()).unwrap_or(MAX_NANOS));
     }
 
     /// Adds another's counts.
     pub fn add(&mut self, other: &Self) {
-        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += theirs;
-        }
-        self.total += other.total;
+        self.0 += &other.0;
     }
 
     /// How many durations were counted.
     #[must_use]
-    pub const fn total(&self) -> u64 {
-        self.total
+    pub fn total(&self) -> u64 {
+        self.0.len()
     }
 
     /// The duration that `per_thousand` of 1000 do not exceed, as the upper end of its bucket; zero when empty.
     #[must_use]
     pub fn quantile(&self, per_thousand: u64) -> Duration {
-        let wanted = (self.total * per_thousand).div_ceil(1000).max(1);
-        let mut seen = 0;
-        for (index, count) in self.counts.iter().enumerate() {
-            seen += count;
-            if seen >= wanted {
-                return Duration::from_nanos(upper_end(index));
-            }
-        }
-        Duration::ZERO
+        Duration::from_nanos(self.0.value_at_quantile(per_thousand as f64 / 1000.0))
     }
-}
-
-/// Values below `SUB` have a bucket each; above, the leading bit chooses the row and the next five bits the column.
-fn bucket(nanos: u64) -> usize {
-    let clamped = nanos.min((1 << TOP_BITS) - 1);
-    if clamped < SUB {
-        return usize::try_from(clamped).unwrap_or(0);
-    }
-    let shift = clamped.ilog2() - SUB_BITS;
-    let row = u64::from(shift + 1);
-    usize::try_from((row << SUB_BITS) + ((clamped >> shift) - SUB)).unwrap_or(BUCKETS - 1)
-}
-
-fn upper_end(index: usize) -> u64 {
-    let index = u64::try_from(index).unwrap_or(0);
-    if index < SUB {
-        return index;
-    }
-    let shift = (index >> SUB_BITS) - 1;
-    let column = index & (SUB - 1);
-    ((SUB + column + 1) << shift) - 1
 }
 
 #[cfg(test)]
@@ -109,13 +65,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_value_lies_in_its_bucket_and_within_three_percent_of_its_end(nanos in 0_u64..(1 << TOP_BITS)) {
-            let index = bucket(nanos);
-            prop_assert!(index < BUCKETS);
-            let end = upper_end(index);
-            prop_assert!(nanos <= end);
-            prop_assert!(index == 0 || upper_end(index - 1) < nanos);
-            prop_assert!(end - nanos <= nanos / 31 + 1);
+        fn a_value_is_rounded_up_by_at_most_one_percent(nanos in 0..MAX_NANOS) {
+            let (mut histogram, value) = (Histogram::default(), Duration::from_nanos(nanos));
+            histogram.record(value);
+            prop_assert!((value..=value + value / 100).contains(&histogram.quantile(500)));
         }
 
         #[test]
@@ -132,7 +85,7 @@ mod tests {
             sum.add(&fill(&right));
             let whole = fill(&[left, right].concat());
             prop_assert_eq!(sum.total(), whole.total());
-            prop_assert_eq!(sum.counts, whole.counts);
+            prop_assert_eq!(sum.0, whole.0);
         }
     }
 }

@@ -312,7 +312,8 @@ async fn fill_by(plan: &Plan, count: u64, puts_each: u64) -> Result<()> {
                     continue;
                 }
                 let puts = (first..count.min(first + puts_each)).map(&put);
-                let success = puts.map(|put| RequestOp { request: Some(RequestUnion::Put(put)) }).collect();
+                let success =
+                    puts.map(|put| RequestOp { request: Some(RequestUnion::RequestPut(put)) }).collect();
                 client.txn(TxnRequest { success, ..TxnRequest::default() }, REQUEST_DEADLINE).await?;
             }
         });

@@ -1,10 +1,12 @@
 //! CPU time and memory of processes and of the machine, read from `/proc`.
 
-use std::fs;
-use std::net::SocketAddrV4;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use procfs::net::{TcpNetEntry, TcpState};
+use procfs::process::{Process, Stat};
+use procfs::{CurrentSI as _, KernelStats};
 
 /// One reading of one process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,14 +25,12 @@ impl Usage {
     /// # Errors
     /// When the process is gone, or the kernel's text has another shape than proc(5) says.
     pub fn of(pid: u32) -> Result<Self> {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
-            .with_context(|| format!("process {pid} is gone"))?;
-        let status = fs::read_to_string(format!("/proc/{pid}/status"))
-            .with_context(|| format!("process {pid} is gone"))?;
+        let read = Process::new(i32::try_from(pid)?).and_then(|one| Ok((one.stat()?, one.status()?)));
+        let (stat, status) = read.with_context(|| format!("reading /proc/{pid}"))?;
         Ok(Self {
-            cpu: cpu_of_stat(&stat).with_context(|| format!("reading /proc/{pid}/stat: {stat:?}"))?,
-            rss_bytes: kib_of_status(&status, "VmRSS:").unwrap_or(0) * 1024,
-            rss_anon_bytes: kib_of_status(&status, "RssAnon:").unwrap_or(0) * 1024,
+            cpu: cpu_of_stat(&stat),
+            rss_bytes: status.vmrss.unwrap_or(0) * 1024,
+            rss_anon_bytes: status.rssanon.unwrap_or(0) * 1024,
         })
     }
 }
@@ -40,12 +40,10 @@ impl Usage {
 /// # Errors
 /// When `/proc/stat` cannot be read or has another shape.
 pub fn machine_busy() -> Result<Duration> {
-    let text = fs::read_to_string("/proc/stat").context("reading /proc/stat")?;
-    let line = text.lines().next().context("/proc/stat is empty")?;
-    let fields: Vec<u64> = line.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
-    // proc(5): user nice system idle iowait irq softirq steal …; steal (time of other virtual machines) counts as busy.
-    let busy = fields.iter().take(8).enumerate().filter(|(column, _)| !matches!(column, 3 | 4));
-    Ok(ticks(busy.map(|(_, value)| value).sum()))
+    let cpu = KernelStats::current().context("reading /proc/stat")?.total;
+    // Steal time, which other virtual machines used, counts as busy.
+    let other: u64 = [cpu.irq, cpu.softirq, cpu.steal].into_iter().flatten().sum();
+    Ok(ticks(cpu.user + cpu.nice + cpu.system + other))
 }
 
 /// CPU time of this process, all threads.
@@ -57,22 +55,12 @@ pub fn own_cpu() -> Result<Duration> {
 }
 
 fn ticks(count: u64) -> Duration {
-    let per_second = rustix::param::clock_ticks_per_second().max(1);
+    let per_second = procfs::ticks_per_second().max(1);
     Duration::from_micros(count.saturating_mul(1_000_000) / per_second)
 }
 
-/// Fields 14 and 15 of `stat` (proc(5)), counted from the command's closing parenthesis: the command may contain spaces.
-fn cpu_of_stat(stat: &str) -> Option<Duration> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(ticks(user + system))
-}
-
-fn kib_of_status(status: &str, label: &str) -> Option<u64> {
-    let line = status.lines().find(|line| line.starts_with(label))?;
-    line.split_whitespace().nth(1)?.parse().ok()
+fn cpu_of_stat(stat: &Stat) -> Duration {
+    ticks(stat.utime + stat.stime)
 }
 
 /// Counts the connections to a listening address with bytes that its process has not read, such as calls to a paused process.
@@ -80,32 +68,29 @@ fn kib_of_status(status: &str, label: &str) -> Option<u64> {
 /// # Errors
 /// When the kernel's table cannot be read.
 pub fn unread_connections(to: SocketAddrV4) -> Result<usize> {
-    let table = fs::read_to_string("/proc/net/tcp").context("reading /proc/net/tcp")?;
+    let table = procfs::net::tcp().context("reading /proc/net/tcp")?;
     Ok(count_unread(&table, to))
 }
 
-fn count_unread(table: &str, to: SocketAddrV4) -> usize {
-    // The kernel prints the address's bytes, which are in network order, as a number in this machine's byte order.
-    let local = format!("{:08X}:{:04X}", u32::from_ne_bytes(to.ip().octets()), to.port());
-    let unread = |line: &str| {
-        let mut fields = line.split_whitespace().skip(1);
-        let (address, _remote, state) = (fields.next()?, fields.next()?, fields.next()?);
-        let (_sending, received) = fields.next()?.split_once(':')?;
-        // 01 is an established connection; a listening socket's queue counts connections, not bytes.
-        Some(address == local && state == "01" && received.bytes().any(|digit| digit != b'0'))
-    };
-    table.lines().filter(|line| unread(line) == Some(true)).count()
+fn count_unread(table: &[TcpNetEntry], to: SocketAddrV4) -> usize {
+    // The queue of a listening socket counts connections, not bytes.
+    let established = table.iter().filter(|socket| socket.state == TcpState::Established);
+    established.filter(|socket| socket.local_address == SocketAddr::V4(to) && socket.rx_queue > 0).count()
 }
 
 #[cfg(test)]
 mod tests {
+    use procfs::net::TcpNetEntries;
+    use procfs::{FromRead as _, FromReadSI as _};
+
     use super::*;
 
     #[test]
     fn a_command_with_spaces_and_parentheses_does_not_shift_the_fields() {
-        let stat = "12 (a) (b c) S 1 2 3 4 5 6 7 8 9 10 300 200 0 0";
-        let per_second = rustix::param::clock_ticks_per_second();
-        assert_eq!(cpu_of_stat(stat), Some(Duration::from_micros(500 * 1_000_000 / per_second)));
+        let stat = format!("12 (a) (b c) S 1 2 3 4 5 6 7 8 9 10 300 200{}", " 0".repeat(37));
+        let stat = Stat::from_read(stat.as_bytes()).unwrap();
+        let per_second = procfs::ticks_per_second();
+        assert_eq!(cpu_of_stat(&stat), Duration::from_micros(500 * 1_000_000 / per_second));
     }
 
     #[test]
@@ -118,17 +103,18 @@ mod tests {
     #[test]
     fn a_process_that_is_gone_is_an_error() {
         // Above the largest pid that Linux gives (2^22).
-        assert!(Usage::of(u32::MAX).is_err());
+        assert!(Usage::of(1 << 23).is_err());
     }
 
     #[test]
     fn only_established_connections_with_unread_bytes_are_counted() {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when\n\
-            0: 0105407F:094B 00000000:0000 0A 00000000:00000003 00:00000000 00000000     0\n\
-            1: 0105407F:094B 0100007F:C001 01 00000000:0000004A 00:00000000 00000000     0\n\
-            2: 0105407F:094B 0100007F:C002 01 00000000:00000000 00:00000000 00000000     0\n\
-            3: 0205407F:094B 0100007F:C003 01 00000000:0000004A 00:00000000 00000000     0\n\
-            4: 0105407F:094C 0100007F:C004 01 00000000:0000004A 00:00000000 00000000     0\n";
-        assert_eq!(count_unread(table, SocketAddrV4::new([127, 64, 5, 1].into(), 2379)), 1);
+            0: 0105407F:094B 00000000:0000 0A 00000000:00000003 00:00000000 00000000 0 0 1\n\
+            1: 0105407F:094B 0100007F:C001 01 00000000:0000004A 00:00000000 00000000 0 0 1\n\
+            2: 0105407F:094B 0100007F:C002 01 00000000:00000000 00:00000000 00000000 0 0 1\n\
+            3: 0205407F:094B 0100007F:C003 01 00000000:0000004A 00:00000000 00000000 0 0 1\n\
+            4: 0105407F:094C 0100007F:C004 01 00000000:0000004A 00:00000000 00000000 0 0 1\n";
+        let table = TcpNetEntries::from_read(table.as_bytes(), procfs::current_system_info()).unwrap();
+        assert_eq!(count_unread(&table.0, SocketAddrV4::new([127, 64, 5, 1].into(), 2379)), 1);
     }
 }

@@ -143,9 +143,8 @@ impl Process {
 
     /// Its state as `/proc` has it.
     fn state(&self) -> Option<char> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid())).ok()?;
-        // The state follows the command's closing parenthesis.
-        stat.rsplit_once(") ")?.1.chars().next()
+        let process = procfs::process::Process::new(i32::try_from(self.pid()).ok()?).ok()?;
+        Some(process.stat().ok()?.state)
     }
 
     /// CPU time and memory now.
@@ -199,6 +198,11 @@ impl Process {
         }
         self.signal(Signal::TERM)?;
         self.ended(within).await
+    }
+
+    /// Closes its standard input, which stops a member that runs with `--exit-with-stdin`.
+    pub fn close_stdin(&mut self) {
+        self.child.stdin = None;
     }
 
     /// Waits until it ends by itself.

@@ -302,7 +302,8 @@ fn compare_and_set(key: Bytes, expected: Option<ValueId>, new: ValueId, plan: &P
         target: target.into(),
         key: key.clone(),
         target_union: Some(right),
+        ..Compare::default()
     };
-    let success = RequestOp { request: Some(RequestUnion::Put(put(key, new, plan))) };
+    let success = RequestOp { request: Some(RequestUnion::RequestPut(put(key, new, plan))) };
     TxnRequest { compare: vec![compare], success: vec![success], failure: Vec::new() }
 }

@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use crate::addresses::AddressRange;
 use crate::cluster::{Cluster, ClusterMember};
 use crate::etcd_cluster::EtcdCluster;
-use crate::etcd_wire::Client;
+use crate::etcd_wire::{Client, is_leader};
 use crate::load::Action;
 use crate::process::Process;
 use crate::wait;
@@ -167,7 +167,7 @@ impl System {
         wait::until("a leader", Duration::from_secs(60), async || {
             for (ordinal, endpoint) in self.endpoints().into_iter().enumerate() {
                 let status = Client::lazy(endpoint).ok()?.status(Duration::from_secs(1)).await;
-                if status.is_ok_and(|status| status.is_leader()) {
+                if status.is_ok_and(|status| is_leader(&status)) {
                     return Some(ordinal);
                 }
             }

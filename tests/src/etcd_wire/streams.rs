@@ -8,7 +8,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::{Client, RangeRequest, RangeResponse, ResponseHeader};
+use super::{Client, RangeRequest, ResponseHeader};
 
 /// What a client says on the stream of `Watch/Watch`; only the request that creates a watcher.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -52,14 +52,6 @@ pub struct WatchResponse {
     pub events: Vec<()>,
 }
 
-/// One message of `KV/RangeStream`, with its pairs.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct RangeStreamAnswer {
-    /// A part of the answer.
-    #[prost(message, optional, tag = "1")]
-    pub part: Option<RangeResponse>,
-}
-
 /// One message of `KV/RangeStream`, whose pairs are counted.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RangeStreamResponse {
@@ -90,7 +82,7 @@ impl Client {
         self.grpc.streaming(Request::new(requests), path, codec).await.map(Response::into_inner)
     }
 
-    /// `KV/RangeStream`, whose messages are a [`RangeStreamAnswer`] or a [`RangeStreamResponse`].
+    /// `KV/RangeStream`, whose messages are a [`super::RangeStreamAnswer`] or a [`RangeStreamResponse`].
     ///
     /// # Errors
     /// As for [`Client::range`].

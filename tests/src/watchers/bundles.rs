@@ -148,21 +148,24 @@ impl Writer {
         let value = ValueId(self.last_value).to_bytes(size_bytes);
         let change = Change::Put { key: key.clone(), value: shortened(&value) };
         let put = PutRequest { key: Bytes::from(key), value, ..PutRequest::default() };
-        (RequestOp { request: Some(RequestUnion::Put(put)) }, change)
+        (RequestOp { request: Some(RequestUnion::RequestPut(put)) }, change)
     }
 }
 
 /// Whether a transaction of one deletion has deleted anything.
 fn has_deleted(answer: &TxnResponse) -> bool {
     answer.responses.iter().any(|one| match &one.response {
-        Some(ResponseUnion::DeleteRange(answer)) => answer.deleted > 0,
-        Some(ResponseUnion::Range(_) | ResponseUnion::Put(_)) | None => false,
+        Some(ResponseUnion::ResponseDeleteRange(answer)) => answer.deleted > 0,
+        Some(
+            ResponseUnion::ResponseRange(_) | ResponseUnion::ResponsePut(_) | ResponseUnion::ResponseTxn(_),
+        )
+        | None => false,
     })
 }
 
 /// Deletes the keys from `from` to below `end`.
 fn delete(from: String, end: String) -> (RequestOp, Change) {
     let (key, range_end) = (Bytes::from(from.clone()), Bytes::from(end.clone()));
-    let request = RequestUnion::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false });
+    let request = RequestUnion::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false });
     (RequestOp { request: Some(request) }, Change::Delete { from, end })
 }

@@ -14,7 +14,7 @@ use outrigger_proto::v1::FoundRequest;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_sidecar::transport::dial;
 use outrigger_tests::cluster::{Cluster, STEP};
-use outrigger_tests::etcd_wire::{PutRequest, RangeRequest};
+use outrigger_tests::etcd_wire::{PutRequest, RangeRequest, is_leader};
 use outrigger_tests::pki::Pki;
 use outrigger_tests::process::Process;
 use outrigger_tests::s3_server::{KEY, S3Server, SECRET};
@@ -230,7 +230,7 @@ async fn a_backup_under_writers_has_everything_that_was_acknowledged_also_when_t
 async fn leader(cluster: &Cluster) -> Result<usize> {
     let probe = async || {
         for (place, member) in cluster.members.iter().enumerate() {
-            if member.etcd()?.status(CALL).await.is_ok_and(|status| status.is_leader()) {
+            if member.etcd()?.status(CALL).await.is_ok_and(|status| is_leader(&status)) {
                 return Ok(place);
             }
         }

@@ -1,15 +1,28 @@
 //! Tests the harness on the real etcd: its checks must accept etcd's history, and reject the same history when falsified.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
 use outrigger_tests::etcd_cluster::EtcdCluster;
-use outrigger_tests::etcd_wire::Client;
+use outrigger_tests::etcd_wire::{Client, is_leader};
 use outrigger_tests::history::{Outcome, Stored, ValueId};
 use outrigger_tests::linearizability::{self, DEFAULT_BUDGET_STEPS, acknowledged};
 use outrigger_tests::nemesis::progress;
 use outrigger_tests::workload::{self, Plan, Workload};
 use outrigger_tests::{binaries, wait};
+
+#[test]
+fn the_real_etcd_and_etcdctl_are_the_pinned_version() -> Result<()> {
+    for (program, argument, label) in [
+        (binaries::etcd()?, "--version", "etcd Version"),
+        (binaries::etcdctl()?, "version", "etcdctl version"),
+    ] {
+        let printed = String::from_utf8(Command::new(program).arg(argument).output()?.stdout)?;
+        assert!(printed.contains(&format!("{label}: {}", binaries::ETCD_VERSION)), "{printed}");
+    }
+    Ok(())
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_real_etcd_passes_the_judge_over_the_loss_of_its_leader() -> Result<()> {
@@ -47,7 +60,7 @@ async fn leader(etcd: &EtcdCluster) -> Result<usize> {
     wait::until("a leader of etcd", Duration::from_secs(30), async || {
         for (ordinal, endpoint) in etcd.endpoints().into_iter().enumerate() {
             let status = Client::lazy(endpoint).ok()?.status(Duration::from_secs(1)).await;
-            if status.is_ok_and(|status| status.is_leader()) {
+            if status.is_ok_and(|status| is_leader(&status)) {
                 return Some(ordinal);
             }
         }

@@ -140,7 +140,7 @@ impl<'a> Owner<'a> {
                 target_union: Some(TargetUnion::ModRevision(modified)),
                 ..Compare::default()
             }],
-            success: vec![RequestOp { request: Some(RequestUnion::Put(put)) }],
+            success: vec![RequestOp { request: Some(RequestUnion::RequestPut(put)) }],
             failure: Vec::new(),
         };
         let written = self.call("a write", async |member| member.txn(txn.clone(), CALL).await).await?;

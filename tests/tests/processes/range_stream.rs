@@ -27,7 +27,7 @@ async fn filled(folder: &std::path::Path) -> Result<Cluster> {
 async fn begun(cluster: &Cluster, member: usize) -> Result<(Streaming<RangeStreamAnswer>, usize)> {
     let mut client = Client::with_window(cluster.member(member)?.client(), 1 << 10)?;
     let mut stream = client.range_stream::<RangeStreamAnswer>(everything()).await?;
-    let first = stream.message().await?.and_then(|message| message.part).context("no message")?;
+    let first = stream.message().await?.and_then(|message| message.range_response).context("no message")?;
     ensure!(first.header.is_none() && !first.kvs.is_empty(), "it begins with pairs alone");
     Ok((stream, first.kvs.len()))
 }
@@ -48,7 +48,7 @@ async fn a_stream_is_of_one_revision_whatever_is_written_and_ends_when_that_is_c
         writer.put(put("k0000".to_owned(), 1), WITHIN).await?;
         let mut last = None;
         while let Some(message) = stream.message().await? {
-            let part = message.part.context("an empty message")?;
+            let part = message.range_response.context("an empty message")?;
             ensure!(part.kvs.iter().all(|kv| kv.mod_revision <= revision), "it has a later write");
             seen += part.kvs.len();
             last = Some(part);
@@ -88,7 +88,7 @@ async fn a_client_that_stops_early_leaves_its_place_to_others() -> Result<()> {
     let mut stream = client.range_stream::<RangeStreamAnswer>(everything()).await?;
     let mut seen = 0;
     while let Some(message) = stream.message().await? {
-        seen += message.part.map_or(0, |part| part.kvs.len());
+        seen += message.range_response.map_or(0, |part| part.kvs.len());
     }
     ensure!(seen == KEYS);
     Ok(())
