@@ -21,6 +21,10 @@ use crate::wait;
 
 mod founding;
 mod probes;
+mod requests;
+mod tls;
+
+pub use tls::OPERATOR;
 
 /// Clients' port.
 pub const CLIENT_PORT: u16 = 2379;
@@ -46,6 +50,8 @@ pub struct ClusterMember {
     pub data: PathBuf,
     /// `None` before the first start and while it is down.
     pub process: Option<Process>,
+    /// `None` while its peer port is plaintext.
+    tls: Option<tls::PeerTls>,
 }
 
 impl ClusterMember {
@@ -87,7 +93,8 @@ impl ClusterMember {
     /// # Errors
     /// Never for an address of this form.
     pub fn admin(&self) -> Result<AdminClient<Channel>> {
-        let channel = lazy_channel(self.peer()).context("making an admin channel")?;
+        let address = self.tls.as_ref().map_or(self.peer(), |tls| tls.proxy);
+        let channel = lazy_channel(address).context("making an admin channel")?;
         Ok(AdminClient::new(channel).max_decoding_message_size(256 << 20))
     }
 
@@ -195,6 +202,7 @@ impl Cluster {
             data: self.folder.join(&name),
             name,
             process: None,
+            tls: None,
         });
         self.members.len() - 1
     }
@@ -254,6 +262,9 @@ impl Cluster {
             .flag("--election-timeout", "1s")
             .argument("--exit-with-stdin");
         spec.environment.clone_from(&self.extra_environment);
+        if let Some(tls) = &member.tls {
+            spec = spec.flag("--peer-tls-dir", &tls.folder).flag("--peer-tls-name", &member.name);
+        }
         let spec = if self.has_apps { spec.flag("--listen-app", member.app().to_string()) } else { spec };
         Ok(self.extra_flags.iter().fold(spec, |spec, flag| spec.argument(flag)))
     }

@@ -82,8 +82,19 @@ impl Cluster {
     /// # Errors
     /// When that is not seen in time.
     pub async fn admit(&self, size: usize) -> Result<()> {
-        let names = self.members.iter().take(size).map(|member| member.name.clone());
-        let roster: Vec<RosterEntry> = names.map(|name| RosterEntry { name, learner: false }).collect();
+        self.set_roster(&Vec::from_iter(0..size.min(self.members.len()))).await?;
+        self.configured(size).await?;
+        Ok(())
+    }
+
+    /// Sets the desired membership to these members, without waiting for the configuration to follow.
+    ///
+    /// # Errors
+    /// When no leader accepts it in time.
+    pub async fn set_roster(&self, places: &[usize]) -> Result<()> {
+        let entry =
+            |place: &usize| Ok(RosterEntry { name: self.member(*place)?.name.clone(), learner: false });
+        let roster = places.iter().map(entry).collect::<Result<Vec<_>>>()?;
         let admit = async || {
             let now = self.leader_status().await?;
             let leader = self.members.iter().find(|member| member.name == now.name).context("the leader")?;
@@ -94,8 +105,7 @@ impl Cluster {
             };
             leader.admin()?.admit(request).await.context("admitting")
         };
-        self.seen(&format!("a roster of {size}"), admit).await?;
-        self.configured(size).await?;
+        self.seen(&format!("a roster of {places:?}"), admit).await?;
         Ok(())
     }
 

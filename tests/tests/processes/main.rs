@@ -23,7 +23,6 @@ mod local_scale;
 mod local_verbs;
 mod lock;
 mod range_stream;
-mod restore;
 mod scale;
 mod snapshot;
 mod stage;

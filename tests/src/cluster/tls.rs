@@ -1,0 +1,77 @@
+//! Mutual TLS on the peer port.
+//!
+//! Admin calls of the harness go through a local proxy that presents the operator's current certificate. The same
+//! reconnecting plaintext clients therefore work with and without TLS, and across a CA rotation.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+use outrigger_tls::{Expected, Who};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::Cluster;
+use crate::pki::Pki;
+
+/// The file name of the operator's certificate and key, without the extension.
+pub const OPERATOR: &str = "operator";
+
+impl Cluster {
+    /// Creates a CA and certificates, which the current members use from their next start.
+    ///
+    /// # Errors
+    /// When the files cannot be written, or no port is free.
+    pub async fn enable_tls(&mut self) -> Result<Arc<Pki>> {
+        let pki = Arc::new(Pki::new(&self.folder.join("tls"), &format!("shop/{}", self.name))?);
+        self.issue_certificates(&pki)?;
+        for member in &mut self.members {
+            member.tls = Some(PeerTls::start(member.peer(), Arc::clone(&pki)).await?);
+        }
+        Ok(pki)
+    }
+
+    /// Issues the certificates of all members and of the operator from this CA.
+    ///
+    /// # Errors
+    /// When the files cannot be written.
+    pub fn issue_certificates(&self, ca: &Pki) -> Result<()> {
+        for member in &self.members {
+            ca.issue(&member.name, Who::Member(member.name.clone()), &[self.host(member)])?;
+        }
+        ca.issue(OPERATOR, Who::Operator, &[])
+    }
+}
+
+/// The certificate folder of a member, and the proxy to its peer port, which stops listening on drop.
+#[derive(Debug)]
+pub(super) struct PeerTls {
+    pub(super) folder: PathBuf,
+    pub(super) proxy: SocketAddr,
+    _listening: JoinSet<()>,
+}
+
+impl PeerTls {
+    async fn start(peer: SocketAddr, pki: Arc<Pki>) -> Result<Self> {
+        let listener = TcpListener::bind((peer.ip(), 0)).await?;
+        let (folder, proxy) = (pki.folder.clone(), listener.local_addr()?);
+        let mut listening = JoinSet::new();
+        listening.spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                // A failure closes the connection, which fails the client's call.
+                tokio::spawn(forward(client, peer, Arc::clone(&pki)));
+            }
+        });
+        Ok(Self { folder, proxy, _listening: listening })
+    }
+}
+
+async fn forward(mut client: TcpStream, peer: SocketAddr, pki: Arc<Pki>) -> Result<()> {
+    let (ends, socket) = (pki.ends(OPERATOR)?, TcpStream::connect(peer).await?);
+    client.set_nodelay(true)?;
+    socket.set_nodelay(true)?;
+    let mut member = ends.connect(socket, Expected::AnyMember).await?;
+    tokio::io::copy_bidirectional(&mut client, &mut member).await?;
+    Ok(())
+}

@@ -1,0 +1,13 @@
+//! The process tests of `make test`: real members on loopback addresses.
+//!
+//! A test belongs here if it takes a few seconds with unoptimized binaries and needs neither Go, pip nor root. All other
+//! process tests are in the target `processes`.
+
+mod admin_socket;
+mod certificates;
+mod diverged;
+mod fixture;
+mod lease;
+mod restore;
+mod three_members;
+mod watch_command;
