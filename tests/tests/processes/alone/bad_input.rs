@@ -119,6 +119,7 @@ async fn an_unknown_cluster_id_is_refused_and_changes_nothing() -> Result<()> {
         member_id: 77,
         name: "orders-1".to_owned(),
         address: "stranger.test:2380".to_owned(),
+        level: before.level,
         ..JoinRequest::default()
     };
     let join = admin.join(join).await.map(drop);
