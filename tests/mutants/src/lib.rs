@@ -154,6 +154,8 @@ mutants! {
     HalfRevisionDropped = "half-revision-dropped",
     /// progress overtakes the events that wait for the client
     ProgressOvertakes = "progress-overtakes",
+    /// a watcher that is catching up gets headers with the newest revision
+    HeaderAhead = "header-ahead",
     /// a watcher without a start revision begins after what the hub has given out, not after what is published
     StartsAfterGivenOut = "starts-after-given-out",
     /// an install lets watchers that read the log go on after it

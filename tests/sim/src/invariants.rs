@@ -157,7 +157,7 @@ pub(crate) mod traces {
     }
 
     pub(crate) fn heard_events(stream: u64, events: &[Event]) -> Observation {
-        let (events, revision): (Arc<[Event]>, _) = (events.into(), Revision(5));
+        let (events, revision): (Arc<[Event]>, _) = (events.into(), events.last().unwrap().revision());
         let (prev_kv, fragment, size_bytes) = (true, false, 1);
         heard(stream, Response::Events(Events { id: 7, revision, events, prev_kv, fragment, size_bytes }))
     }

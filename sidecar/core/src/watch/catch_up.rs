@@ -37,7 +37,8 @@ impl Hub {
         }
         let newest = self.distributed.min(view.revision());
         let (events, upto) = self.read_slice(view, newest);
-        self.deliver(&events, Place::Sweeping);
+        let header = if mutant!(HeaderAhead) { self.distributed } else { upto };
+        self.deliver(&events, Place::Sweeping, header);
         let read = upto.0 - std::mem::replace(&mut self.sweep.upto, upto).0;
         if upto >= self.distributed {
             for number in self.sweep.watchers.clone() {

@@ -29,7 +29,7 @@ impl Hub {
             };
             // Before its events, because a watcher that finds no room now reads them from the log.
             self.distributed = revision;
-            self.deliver(events, Place::Synced);
+            self.deliver(events, Place::Synced, revision);
         }
         self.distributed = self.distributed.max(changes.upto);
         self.report_progress();
@@ -56,18 +56,18 @@ impl Hub {
         }
     }
 
-    /// Gives events to those watchers in `place` that want them.
-    pub(super) fn deliver(&mut self, events: &[Event], place: Place) {
+    /// Gives events to those watchers in `place` that want them; they then have everything up to `upto`.
+    pub(super) fn deliver(&mut self, events: &[Event], place: Place, upto: Revision) {
         if let [event] = events {
             let list = List::from_iter([event.clone()]);
             let found: Vec<_> = self.index(place).find(event.key()).into_iter().flatten().copied().collect();
             for number in found {
-                self.give(number, &list, place);
+                self.give(number, &list, place, upto);
             }
             return;
         }
         for (number, list) in lists::of(events, self.index(place), &self.watchers) {
-            self.give(number, &list, place);
+            self.give(number, &list, place, upto);
         }
     }
 
@@ -76,7 +76,7 @@ impl Hub {
     }
 
     /// Queues the events for a watcher, which wants either all of them or none.
-    fn give(&mut self, number: WatcherNumber, list: &List, place: Place) {
+    fn give(&mut self, number: WatcherNumber, list: &List, place: Place, upto: Revision) {
         let Some(watcher) = self.watchers.get_mut(&number) else { return };
         // Room for another watcher may have been made at the cost of this one.
         if watcher.place != place || !list.events.first().is_some_and(|event| watcher.wants(event)) {
@@ -85,7 +85,7 @@ impl Hub {
         let request = &watcher.request;
         let events = Events {
             id: request.id,
-            revision: self.distributed,
+            revision: upto,
             events: Arc::clone(&list.events),
             prev_kv: request.prev_kv,
             fragment: request.fragment,

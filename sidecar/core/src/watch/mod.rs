@@ -188,7 +188,7 @@ pub enum Response {
 pub struct Events {
     /// The watcher.
     pub id: i64,
-    /// The newest revision that the hub knew, at least that of the last event.
+    /// The watcher has all of its events up to this revision. It goes into the header, from which some clients resume.
     pub revision: Revision,
     /// The events, shared with other watchers; never empty.
     pub events: Arc<[Event]>,

@@ -31,6 +31,13 @@ impl Invariant for WatchedProgress {
                 }
                 Response::Events(heard) => {
                     let last = heard.events.last().map_or(0, |event| event.revision().0);
+                    let header = heard.revision.0;
+                    if let Some(missing) = self.written.wanted(*watcher, last + 1..header + 1).next() {
+                        let missing = missing.revision();
+                        return Err(format!(
+                            "watcher {watcher} got header revision {header} before event {missing}"
+                        ));
+                    }
                     let next = self.next.entry(*watcher).or_default();
                     *next = (*next).max(last + 1);
                 }

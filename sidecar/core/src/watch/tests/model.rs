@@ -160,6 +160,11 @@ impl Client {
                 let watching = self.watching.get_mut(&id).expect("created, and not ended");
                 let last = events.last().expect("never empty").revision().0;
                 assert!(last <= revision.0);
+                assert_eq!(
+                    watching.expected(truth, revision.0),
+                    watching.expected(truth, last),
+                    "the header is ahead"
+                );
                 let expected = watching.expected(truth, last);
                 assert!(same(&events, &expected), "{watching:?} got {events:?}, not {expected:?}");
                 watching.next = last + 1;
