@@ -5,12 +5,13 @@ import queue
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import grpc
 
 import outrigger
 from outrigger.protocol import message
-from outrigger.sessions import SessionCommand, Sessions
+from outrigger.sessions import SessionCommand, SessionResult, Sessions
 
 PATIENCE_SECONDS = 30
 
@@ -37,7 +38,13 @@ class ApplicationTest(unittest.TestCase):
             for given in iter(self.given.get, None):
                 yield message("ApplyResponse")(**given).SerializeToString()
 
+        def propose(request, _):
+            """Returns the command's session as its result."""
+            result = SessionResult(status=SessionResult.APPLIED, data=SessionCommand.FromString(request.command).session)
+            return message("ProposeResponse")(result=result.SerializeToString()).SerializeToString()
+
         methods = {
+            "Propose": grpc.unary_unary_rpc_method_handler(propose, message("ProposeRequest").FromString),
             "Apply": grpc.stream_stream_rpc_method_handler(apply, message("ApplyRequest").FromString),
             "ReadIndex": grpc.unary_unary_rpc_method_handler(lambda *_: b""),
         }
@@ -73,3 +80,14 @@ class ApplicationTest(unittest.TestCase):
             self.application.propose(None)
         with self.assertRaisesRegex(TypeError, "has to return bytes"):
             Sessions().apply(SessionCommand(session=b"a", sequence=1), lambda _: None)
+
+    def test_a_save_without_a_result_is_refused(self):
+        with self.assertRaisesRegex(TypeError, "`save` has to return bytes"):
+            Sessions().save(None)
+
+    def test_a_forked_process_does_not_reuse_its_parents_session(self):
+        self.given.put({"welcome": {}})
+        parent = self.application.propose(b"1")
+        self.assertEqual(self.application.propose(b"1"), parent)
+        with mock.patch("os.getpid", return_value=-1):
+            self.assertNotEqual(self.application.propose(b"1"), parent)

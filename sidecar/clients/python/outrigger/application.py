@@ -76,7 +76,8 @@ class Application:
         # Calls that wait for the state machine must not be in the way of its own stream.
         self._channels = [grpc.insecure_channel(address, options=OPTIONS) for _ in range(2)]
         self._member, self._feed = map(Consensus, self._channels)
-        self._idle = []
+        # By process id: a forked child that reused a session would have its commands dropped as duplicates.
+        self._idle = {}
         self._stopped = threading.Event()
         threading.Thread(target=self._run, name="outrigger", daemon=True).start()
 
@@ -103,7 +104,7 @@ class Application:
             time.sleep(PAUSE_SECONDS)
             session, last = (name, 0) if name is not None else (os.urandom(16), 0)
         if name is None:
-            self._idle.append((session, last + 1))
+            self._idle.setdefault(os.getpid(), []).append((session, last + 1))
         if result.status != SessionResult.APPLIED:
             raise ResultLost("the command was applied before, and its result is not kept any more")
         return result.data
@@ -111,8 +112,8 @@ class Application:
     def _idle_session(self):
         """A session and the number of its last command. One whose last command has no answer is not used again."""
         try:
-            return self._idle.pop()
-        except IndexError:
+            return self._idle[os.getpid()].pop()
+        except LookupError:
             return os.urandom(16), 0
 
     def _propose_in(self, session, sequence, command, until):

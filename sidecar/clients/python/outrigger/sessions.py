@@ -95,6 +95,8 @@ class Sessions:
 
     def save(self, data):
         """The SessionState with the application's own state, as bytes."""
+        if data is None:  # Protobuf would store it as an empty state. It rejects other wrong types itself.
+            raise TypeError("`save` has to return bytes, not None")
         state = SessionState(data=data, begun=self.begun, applied=self._applied)
         for name, known in self._known.items():
             state.sessions.append(Session(session=name, begun=known.begun, sequence=known.sequence, applied=known.applied, result=known.result))
