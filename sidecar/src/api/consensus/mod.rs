@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use outrigger_core::app_log::Position;
 use outrigger_core::error::Refusal;
+use outrigger_core::level::Level;
 use outrigger_core::mvcc::{AppCommand, Command, KvOp, KvRefusal, OpAnswer};
 use outrigger_proto::v1;
 use outrigger_proto::v1::consensus_server::{Consensus, ConsensusServer};
@@ -137,7 +138,8 @@ impl Consensus for ConsensusContext {
             return Err(not_proposed(no_application()));
         }
         // Refused before it is proposed: callers repeat it, and each try would be written to every member's log.
-        if !node.app_log().borrow().has_room(&command) {
+        // Level 0 never has room, and the node's refusal names the real cause.
+        if !node.app_log().borrow().has_room(&command) && node.status().level > Level::ZERO {
             return Err(not_proposed(log_full(&node)));
         }
         let too_many = || not_proposed(self.refused(&Refusal::TooManyRequests));
