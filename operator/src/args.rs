@@ -1,5 +1,6 @@
 //! The command line of `outrigger-operator`.
 
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
 
@@ -22,7 +23,14 @@ pub struct Args {
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Look after the RaftClusters of a Kubernetes cluster.
-    Run(Operate),
+    Run(Box<Operate>),
+    /// Run outrigger-local: `local -f FILE` starts a cluster on this machine, `local help` lists the other commands.
+    #[command(disable_help_flag = true)]
+    Local {
+        /// The arguments of outrigger-local. The default command is `up`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
 }
 
 /// `outrigger-operator run`.
@@ -152,7 +160,7 @@ mod tests {
     fn namespaces_are_given_one_by_one_or_in_a_list() {
         for given in ["--namespace=a --namespace=b", "--namespace a,b"] {
             let line = format!("outrigger-operator run --sidecar-image=x {given}");
-            let Command::Run(how) = parse(&line).unwrap().command;
+            let Command::Run(how) = parse(&line).unwrap().command else { panic!("{given}") };
             assert_eq!(how.namespaces, ["a", "b"], "{given}");
         }
         // An empty name would mean all namespaces.

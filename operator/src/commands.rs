@@ -1,18 +1,41 @@
 //! From the command line to an exit code.
 
+use std::ffi::OsString;
 use std::io;
+use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
 use outrigger_text::error_chain;
 
-use crate::args::{Args, Command, LogFormat};
+use crate::args::{Args, Command, LogFormat, Operate};
 use crate::cluster::build::Settings;
 use crate::controller;
 use crate::output;
 
 /// Runs the command; errors go to standard error, like the log.
 pub async fn execute(args: Args) -> ExitCode {
-    let Command::Run(how) = args.command;
+    match args.command {
+        Command::Run(how) => run(*how).await,
+        Command::Local { arguments } => exec_local(&arguments),
+    }
+}
+
+/// Replaces this process with `outrigger-local`, so that signals and the exit code need no forwarding. Returns only on failure.
+fn exec_local(arguments: &[OsString]) -> ExitCode {
+    const PROGRAM: &str = "outrigger-local";
+    let sibling = std::env::current_exe().ok().map(|own| own.with_file_name(PROGRAM));
+    let program = sibling.filter(|path| path.is_file()).unwrap_or_else(|| PROGRAM.into());
+    let is_up = arguments.first().is_none_or(|first| first.as_encoded_bytes().starts_with(b"-"));
+    let error = std::process::Command::new(&program).args(is_up.then_some("up")).args(arguments).exec();
+    let message = format!(
+        "outrigger-operator: cannot run {}: {error}; install {PROGRAM} next to outrigger-operator or in PATH",
+        program.display()
+    );
+    output::line(&mut io::stderr(), &message).ok();
+    ExitCode::FAILURE
+}
+
+async fn run(how: Operate) -> ExitCode {
     // kube's client would log whole responses, with users' objects in them; the operator logs failed calls itself.
     let usual = "warn,kube_client::client=off,outrigger_operator=info";
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()

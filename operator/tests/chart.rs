@@ -41,7 +41,7 @@ fn the_operator_takes_the_flags_that_the_chart_gives() {
     for (name, container) in containers() {
         let line = std::iter::once("outrigger-operator".to_owned()).chain(texts(&container["args"]));
         let parsed = Args::try_parse_from(line).unwrap_or_else(|error| panic!("{name}: {error}"));
-        let Command::Run(how) = parsed.command;
+        let Command::Run(how) = parsed.command else { panic!("{name}: the command is not `run`") };
         let all = name == "everything";
         let namespaces: &[&str] = if all { &["shop", "billing"] } else { &[] };
         assert_eq!(how.namespaces, namespaces, "{name}");
