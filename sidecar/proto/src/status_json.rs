@@ -3,7 +3,7 @@
 //! Ids are 16 hexadecimal digits, as etcd's tools print them: as JSON numbers they would lose digits. When it is read, every field may be
 //! absent: the member may be older or newer than the reader.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::v1;
 
@@ -39,6 +39,8 @@ pub struct StatusJson {
     pub role: String,
     /// The leader, if one is known.
     pub leader: Option<LeaderJson>,
+    /// Alias of `leader.id`; zeros without a leader.
+    pub leader_id: String,
     /// Milliseconds since a leader was last known; 0 while there is one.
     pub leaderless_ms: i64,
     /// Raft's term.
@@ -176,7 +178,10 @@ pub struct MemberJson {
     /// How often a message could not be sent to it.
     pub send_failures: u64,
     /// The last such failure, until a message gets through.
+    #[serde(deserialize_with = "send_error")]
     pub last_send_error: Option<SendErrorJson>,
+    /// Alias of `last_send_error.ms_ago`; 0 without an error.
+    pub last_send_error_ms_ago: i64,
 }
 
 /// Why a message could not be sent.
@@ -187,6 +192,20 @@ pub struct SendErrorJson {
     pub text: String,
     /// Its age in milliseconds.
     pub ms_ago: i64,
+}
+
+/// Also accepts the plain string that release 7259569 prints, which is empty without an error.
+fn send_error<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SendErrorJson>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Encoding {
+        Text(String),
+        Object(Option<SendErrorJson>),
+    }
+    Ok(match Encoding::deserialize(deserializer)? {
+        Encoding::Text(text) => (!text.is_empty()).then_some(SendErrorJson { text, ms_ago: 0 }),
+        Encoding::Object(error) => error,
+    })
 }
 
 /// An id as 16 hexadecimal digits.
@@ -209,7 +228,14 @@ impl StatusJson {
     /// The name of the leader, if the member knows it.
     #[must_use]
     pub fn leader_name(&self) -> Option<&str> {
-        self.leader.as_ref()?.name.as_deref().filter(|name| !name.is_empty())
+        let name = match &self.leader {
+            Some(leader) => leader.name.as_deref()?,
+            // Release 7259569 prints only `leader_id`.
+            None => {
+                &self.members.iter().find(|member| !member.id.is_empty() && member.id == self.leader_id)?.name
+            }
+        };
+        (!name.is_empty()).then_some(name)
     }
 
     /// The member of a pod.
@@ -246,6 +272,7 @@ impl From<&v1::StatusResponse> for StatusJson {
             next_level_in_ms: status.next_level_in_ms,
             role: role(status.role()).to_owned(),
             leader: leader.map(|id| LeaderJson { id: hex(id), name: name_of(id) }),
+            leader_id: hex(status.leader_id),
             leaderless_ms: status.leaderless_ms,
             term: status.term,
             commit_index: status.commit_index,
@@ -318,6 +345,7 @@ fn member(status: &v1::StatusResponse, known: &v1::Member) -> MemberJson {
         active: leads.then_some(known.active),
         send_failures: known.send_failures,
         last_send_error: (!known.last_send_error.is_empty()).then(error),
+        last_send_error_ms_ago: known.last_send_error_ms_ago,
     }
 }
 

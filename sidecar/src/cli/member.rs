@@ -87,7 +87,7 @@ pub(super) async fn transfer(
     let known = status.members.iter().find(|member| member.id == answer.leader_id);
     let leader = LeaderJson { id: hex(answer.leader_id), name: known.map(|member| member.name.clone()) };
     match output.format() {
-        Format::Json => output.json(&json!({ "leader": leader }))?,
+        Format::Json => output.json(&json!({ "leader": leader, "leader_id": leader.id }))?,
         Format::Table => output.line(&format!("{} leads", status::named(&leader)))?,
     }
     Ok(())
