@@ -1,0 +1,19 @@
+//! Every interface of a release exists in the current build.
+//!
+//! `tests/releases/COMMIT/interfaces/*.txt` lists a release's interfaces, one item per line. Each test collects the same kind of item
+//! from the current build and fails on those that are missing. Additions pass. The same tests record a new release:
+//!
+//! ```text
+//! OUTRIGGER_RECORD=COMMIT cargo test --workspace --test interfaces
+//! ```
+//!
+//! `superseded.txt` is not generated. It exempts the items of a release that a later release contradicts.
+
+mod cli;
+mod examples;
+mod http;
+mod local;
+mod member;
+mod operator;
+mod product;
+mod schemas;
