@@ -45,6 +45,14 @@ for golden in "$here"/golden/*.yaml; do
   [[ -e $here/values/$(basename "$golden") ]] || fail "$golden has no values"
 done
 
+# --- `helm upgrade --reuse-values` renders with a release's defaults, which lack every value that was added since
+cp -r "$chart" "$work/reused"
+for values in tests/releases/*/values.yaml; do
+  cp "$values" "$work/reused/values.yaml"
+  diff -u <(helm template outrigger "$chart") <(helm template outrigger "$work/reused") >"$work/diff" ||
+    fail "$values renders differently; give new values a default in the templates: $(head -n 20 "$work/diff")"
+done
+
 # --- the definitions: the generated ones, kept when the chart is uninstalled
 diff -r crds "$chart/files" >/dev/null || fail "the chart's copy of the definitions is old: make generate"
 helm template outrigger "$chart" --show-only templates/crd.yaml >"$work/crd.yaml"

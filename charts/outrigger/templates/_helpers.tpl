@@ -36,7 +36,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{/* Not empty where the platform gives pods the ids of their users, and refuses others. */}}
 {{- define "outrigger.platformGivesIds" -}}
-{{- $openshift := toString .Values.openshift -}}
+{{- $openshift := toString (dig "openshift" "auto" .Values.AsMap) -}}
 {{- if or (eq $openshift "true") (and (eq $openshift "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) -}}
 yes
 {{- end -}}

@@ -60,7 +60,7 @@ spec:
             {{- if include "outrigger.platformGivesIds" . }}
             - --no-user-ids
             {{- end }}
-            {{- if not .Values.networkPolicy.enabled }}
+            {{- if not (dig "networkPolicy" "enabled" true .Values.AsMap) }}
             - --no-network-policies
             {{- end }}
             {{- range .Values.watchNamespaces }}

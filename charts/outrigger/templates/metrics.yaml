@@ -39,7 +39,7 @@ spec:
       honorLabels: true
       interval: {{ .Values.metrics.serviceMonitor.interval }}
 {{- end }}
-{{- if .Values.metrics.prometheusRule.enabled }}
+{{- if (.Values.metrics.prometheusRule).enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
