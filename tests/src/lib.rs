@@ -25,6 +25,7 @@ pub mod nemesis;
 pub mod pki;
 pub mod proc_stat;
 pub mod process;
+pub mod releases;
 pub mod s3_server;
 pub mod survivors;
 pub mod turn;

@@ -1,0 +1,199 @@
+//! Records the fixtures of a release with its own binaries: `cargo test --workspace --test record_release -- COMMIT`.
+//!
+//! Add the release to `releases::ALL` first, and record it once, when it is made: the application's sessions are
+//! written by the client library of the work tree. Each `NAME.tar.gz` has a `NAME.yaml` with what the release served.
+//!
+//! | name | content |
+//! | --- | --- |
+//! | `snapshot` | three volumes whose state is all in a snapshot, with every chunk kind |
+//! | `wal` | the same volumes later, with more entries of every kind after the snapshot |
+//! | `backup` | the file of `outrigger snapshot save` |
+//! | `local` | the manifest and data directory of `outrigger-local` |
+
+mod application;
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use outrigger_proto::etcdserverpb::AlarmType;
+use outrigger_proto::v1::{AdmitRequest, RosterEntry};
+use outrigger_tests::addresses::AddressRange;
+use outrigger_tests::cluster::{Cluster, STEP};
+use outrigger_tests::process::{Process, Spec};
+use outrigger_tests::releases::contents::Contents;
+use outrigger_tests::releases::{self, Features, Release, SMALL_WAL_FLAGS, writes};
+use outrigger_tests::wait;
+
+const VOLUMES: [&str; 3] = ["orders-0", "orders-1", "orders-2"];
+
+/// Logs and cached addresses belong to the recording machine. Certificates expire, and missing ones are issued again.
+const EXCLUDED: [&str; 5] = ["*.log", "*.sock", "resolved", "certificates/*", "authority/*"];
+
+const MANIFEST: &str = "\
+apiVersion: outrigger.dev/v1alpha1
+kind: RaftCluster
+metadata: {name: orders}
+spec: {replicas: 1}
+";
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let commit = std::env::args().nth(1).context("usage: record_release COMMIT")?;
+    let release = releases::ALL.into_iter().find(|release| release.commit == commit);
+    let release = release.with_context(|| format!("{commit} is not in releases::ALL"))?;
+    let fixtures = release.fixtures();
+    ensure!(!fixtures.exists(), "{} exists: a release is recorded only once", fixtures.display());
+    fs::create_dir_all(&fixtures)?;
+
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::prepare(&release.program("outrigger")?, folder.path(), 3).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    cluster.has_apps = release.features >= Features::Level1;
+    record_snapshot(release, &mut cluster, folder.path()).await.context("recording the snapshot")?;
+    record_wal(release, &mut cluster, folder.path()).await.context("recording the WAL")?;
+    record_local(release, folder.path()).await.context("recording the local runner")
+}
+
+async fn record_snapshot(release: Release, cluster: &mut Cluster, folder: &Path) -> Result<()> {
+    set_app_limit(cluster, "1MiB");
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
+    replace_member(cluster, 2).await?;
+    let member = cluster.member(0)?;
+    writes::round(member, release.features, 1).await?;
+    writes::compact(member.address, 6).await?;
+    if release.features >= Features::Level1 {
+        application::save(cluster, "saved").await?;
+        application::interrupt_save(cluster).await?;
+        writes::raise_alarm(member.address, AlarmType::Nospace, 0xa1).await?;
+    }
+    writes::force_snapshot(cluster).await?;
+    let contents = stop(release, cluster).await?;
+    archive(release, "snapshot", folder, &VOLUMES, &contents)
+}
+
+async fn record_wal(release: Release, cluster: &mut Cluster, folder: &Path) -> Result<()> {
+    set_app_limit(cluster, "1100KiB");
+    // At the default interval, the size of the log triggers no further snapshot.
+    cluster.extra_flags.retain(|flag| !flag.starts_with("--snapshot-every-bytes"));
+    cluster.spawn_all()?;
+    cluster.serving().await?;
+    // This comes first, because the leader may take a snapshot for the new member.
+    replace_member(cluster, 1).await?;
+    let member = cluster.member(0)?;
+    let snapshot_index = member.status().await?.snapshot_index;
+    writes::clear_alarms(member.address).await?;
+    writes::round(member, release.features, 2).await?;
+    writes::compact(member.address, 11).await?;
+    admit_absent_learner(cluster).await?;
+    if release.features >= Features::Level1 {
+        application::save(cluster, "saved-in-wal").await?;
+        let contents = Contents::of_member(member, release.features, None).await?;
+        let mut save = Command::new(&cluster.program);
+        save.args(["snapshot", "save", "backup.db", "--admin-endpoint", &member.peer().to_string()]);
+        run(save.current_dir(folder))?;
+        archive(release, "backup", folder, &["backup.db"], &contents)?;
+        writes::raise_alarm(member.address, AlarmType::Nospace, 0xa2).await?;
+        writes::raise_alarm(member.address, AlarmType::Corrupt, 0xa3).await?;
+    }
+    ensure!(member.status().await?.snapshot_index == snapshot_index, "a snapshot covers the WAL tail");
+    let contents = stop(release, cluster).await?;
+    archive(release, "wal", folder, &VOLUMES, &contents)
+}
+
+/// The cluster is scaled on the command line, so that only the data directory says that it has three members.
+async fn record_local(release: Release, folder: &Path) -> Result<()> {
+    let (program, up, prefix) = if release == releases::FIRST {
+        (release.program("outrigger-operator")?, "local", Some("local"))
+    } else {
+        (release.program("outrigger-local")?, "up", None)
+    };
+    let (range, manifest, data) = (AddressRange::claim()?, folder.join("orders.yaml"), folder.join("data"));
+    fs::write(&manifest, MANIFEST)?;
+    let mut spec = Spec::new("local", &program, folder.join("local.log"))
+        .argument(up)
+        .flag("-f", manifest)
+        .flag("--data-dir", &data)
+        .flag("--loopback", format!("{}/24", range.address(0)))
+        .argument("--plain");
+    // The members inherit these. Segments of the default size would unpack to 600 MB.
+    let small_wal = [("OUTRIGGER_WAL_SEGMENT_BYTES", "1MiB"), ("OUTRIGGER_MAX_REQUEST_BYTES", "256KiB")];
+    spec.environment.extend(small_wal.map(|(name, value)| (name.into(), value.into())));
+    let mut runner = Process::spawn(spec)?;
+    let command = |arguments: &[&str]| {
+        run(Command::new(&program).args(prefix).args(arguments).arg("--data-dir").arg(&data))
+    };
+    let is_ready = |replicas: u64| {
+        let view: serde_json::Value = serde_json::from_slice(&command(&["status", "orders", "-o", "json"])?)?;
+        ensure!(view.pointer("/status/readyReplicas") == Some(&replicas.into()), "{view}");
+        ensure!(view.pointer("/status/phase") == Some(&"Healthy".into()), "{view}");
+        Ok(())
+    };
+    wait::until_ok("one ready member", STEP, async || is_ready(1)).await?;
+    writes::keys(range.address(1), release.features, 1).await?;
+    command(&["scale", "orders", "--replicas", "3"])?;
+    wait::until_ok("three ready members", STEP, async || is_ready(3)).await?;
+    writes::keys(range.address(2), release.features, 2).await?;
+    let contents = Contents::read(range.address(1), release.features, None).await?;
+    command(&["stop", "orders"])?;
+    runner.ended(STEP).await?;
+    archive(release, "local", folder, &["orders.yaml", "data"], &contents)
+}
+
+/// A leader appends an entry when its limit differs from the stored one.
+fn set_app_limit(cluster: &mut Cluster, limit: &str) {
+    if cluster.has_apps {
+        cluster.extra_environment = vec![("OUTRIGGER_APP_LIMIT_BYTES".into(), limit.into())];
+    }
+}
+
+/// Produces configuration changes and a tombstone.
+async fn replace_member(cluster: &mut Cluster, ordinal: usize) -> Result<()> {
+    let id = cluster.member(ordinal)?.status().await?.member_id;
+    cluster.kill(ordinal)?;
+    cluster.wipe(ordinal)?;
+    cluster.spawn(ordinal)?;
+    cluster.back_as_a_new_voter(ordinal, id).await?;
+    cluster.configured(3).await?;
+    cluster.serving().await
+}
+
+/// Changes the desired membership without a join, which could trigger a snapshot.
+async fn admit_absent_learner(cluster: &Cluster) -> Result<()> {
+    let leader = cluster.member(cluster.leader().await?)?;
+    let status = leader.status().await?;
+    let mut roster = status.roster;
+    roster.push(RosterEntry { name: "orders-3".to_owned(), learner: true });
+    let expected_configuration_index = status.configuration_index;
+    leader
+        .admin()?
+        .admit(AdmitRequest { cluster_id: status.cluster_id, expected_configuration_index, roster })
+        .await?;
+    Ok(())
+}
+
+/// Kills the members and returns what they served.
+async fn stop(release: Release, cluster: &mut Cluster) -> Result<Contents> {
+    cluster.serving().await?;
+    let contents = Contents::of_member(cluster.member(0)?, release.features, None).await?;
+    cluster.kill_all()?;
+    Ok(contents)
+}
+
+/// Needs GNU tar.
+fn archive(release: Release, name: &str, folder: &Path, paths: &[&str], contents: &Contents) -> Result<()> {
+    let fixture = release.fixtures().join(name);
+    fs::write(fixture.with_extension("yaml"), serde_yaml::to_string(contents)?)?;
+    let mut tar = Command::new("tar");
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mtime=2000-01-01"]);
+    tar.args(EXCLUDED.map(|pattern| format!("--exclude={pattern}")));
+    run(tar.arg("-czf").arg(fixture.with_extension("tar.gz")).args(paths).current_dir(folder)).map(drop)
+}
+
+fn run(command: &mut Command) -> Result<Vec<u8>> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(output.stdout)
+}

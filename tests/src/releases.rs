@@ -1,0 +1,56 @@
+//! The released commits, and the data that the upgrade tests write with one version and read with another.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+
+use crate::binaries;
+
+pub mod application;
+pub mod contents;
+pub mod writes;
+
+/// The first release.
+pub const FIRST: Release = Release { commit: "7259569", features: Features::KeysOnly };
+/// The second release, which closes feature level 1.
+pub const SECOND: Release = Release { commit: "696bd0b", features: Features::Level1 };
+/// All releases, oldest first.
+pub const ALL: [Release; 2] = [FIRST, SECOND];
+
+/// Small limits, so that little data fills a WAL segment and triggers a snapshot. Every release has these flags.
+pub const SMALL_WAL_FLAGS: [&str; 3] =
+    ["--snapshot-every-bytes=1MiB", "--wal-segment-bytes=2MiB", "--max-request-bytes=256KiB"];
+
+/// A released commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// The abbreviated commit hash.
+    pub commit: &'static str,
+    /// What it can store.
+    pub features: Features,
+}
+
+/// What a version can store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Features {
+    /// Keys with their history, and cluster metadata.
+    KeysOnly,
+    /// Also leases, alarms, application state and backups.
+    Level1,
+}
+
+impl Release {
+    /// The path of one of its executables; built from git on first use.
+    ///
+    /// # Errors
+    /// When the release cannot be built.
+    pub fn program(self, name: &str) -> Result<PathBuf> {
+        Ok(binaries::release(self.commit)?.join("bin").join(name))
+    }
+
+    /// The directory of its committed fixtures.
+    #[must_use]
+    pub fn fixtures(self) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(self.commit).join("data")
+    }
+}

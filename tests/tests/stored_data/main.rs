@@ -1,0 +1,177 @@
+//! The current binaries open the data of every release and serve what that release served.
+//!
+//! `tests/releases/record` wrote the fixtures. A failure here means that an upgrade breaks: fix the code, and never
+//! record a fixture again to make a test pass.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
+use outrigger_core::types::ClusterId;
+use outrigger_proto::v1::Phase;
+use outrigger_storage::fs::RealFs;
+use outrigger_storage::snapshot_store::SnapshotStore;
+use outrigger_tests::binaries;
+use outrigger_tests::cluster::{Cluster, ClusterMember};
+use outrigger_tests::local_runner::LocalRunner;
+use outrigger_tests::releases::application::ListApp;
+use outrigger_tests::releases::contents::Contents;
+use outrigger_tests::releases::{ALL, FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, writes};
+use tempfile::TempDir;
+
+/// The fixtures contain rounds 1 and 2.
+const NEW_ROUND: i64 = 3;
+
+#[tokio::test]
+async fn snapshots_of_every_release_open() -> Result<()> {
+    for_each_release(async |release| check_volumes(release, "snapshot").await).await
+}
+
+#[tokio::test]
+async fn wal_entries_of_every_release_replay() -> Result<()> {
+    for_each_release(async |release| check_volumes(release, "wal").await).await
+}
+
+#[tokio::test]
+async fn local_data_directories_of_every_release_open() -> Result<()> {
+    for_each_release(check_local).await
+}
+
+#[tokio::test]
+async fn backups_of_every_release_restore() -> Result<()> {
+    for release in ALL.into_iter().filter(|release| release.features >= Features::Level1) {
+        check_backup(release).await.context(release.commit)?;
+    }
+    Ok(())
+}
+
+/// A chunk kind that no fixture contains could be renumbered without failing a test.
+#[test]
+fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
+    for (release, last_kind) in [(FIRST, 5), (SECOND, 10)] {
+        let (folder, expected) = unpack(release, "snapshot")?;
+        let id = expected.membership.iter().find_map(|line| line.strip_prefix("cluster "));
+        let id = ClusterId(u64::from_str_radix(id.context("no cluster id")?, 16)?);
+        let store = SnapshotStore::new(Arc::new(RealFs), &folder.path().join("orders-0"), id);
+        let newest =
+            store.list()?.into_iter().max_by_key(|snapshot| snapshot.index).context("no snapshot")?;
+        let mut kinds = BTreeSet::new();
+        for chunk in store.open(newest)?.chunks() {
+            kinds.extend(chunk?.first().copied());
+        }
+        // The first release defines kind 2 for leases, but has no API that grants one.
+        let all: BTreeSet<u8> = (1..=last_kind).filter(|kind| release != FIRST || *kind != 2).collect();
+        ensure!(kinds.is_superset(&all), "{} has only the kinds {kinds:?}", release.commit);
+    }
+    Ok(())
+}
+
+/// The checks run concurrently, because they mostly wait for elections.
+async fn for_each_release(check: impl AsyncFn(Release) -> Result<()>) -> Result<()> {
+    let check = &check;
+    try_join_all(ALL.map(|release| async move { check(release).await.context(release.commit) })).await?;
+    Ok(())
+}
+
+async fn check_volumes(release: Release, name: &str) -> Result<()> {
+    let (folder, expected) = unpack(release, name)?;
+    let mut cluster = prepare(&folder, 3).await?;
+    start(&mut cluster).await?;
+    check_members(&cluster, &expected).await?;
+    write_and_restart(&mut cluster).await
+}
+
+async fn check_backup(release: Release) -> Result<()> {
+    let (folder, expected) = unpack(release, "backup")?;
+    let mut cluster = prepare(&folder, 1).await?;
+    let restore = format!("--restore-from={}", folder.path().join("backup.db").display());
+    cluster.extra_flags.extend(["--found".to_owned(), restore]);
+    start(&mut cluster).await?;
+    let found = read(cluster.member(0)?).await?;
+    ensure!(found.revision > expected.revision, "revision {} was used before", found.revision);
+    // A restore creates a new cluster at a higher revision, without history.
+    let Contents { keys, leases, alarms, metadata, application, .. } = expected;
+    found.check(&Contents { keys, leases, alarms, metadata, application, ..found.clone() })?;
+    write_and_restart(&mut cluster).await
+}
+
+async fn check_local(release: Release) -> Result<()> {
+    let (folder, mut expected) = unpack(release, "local")?;
+    // The second run opens what the first one wrote.
+    for round in [NEW_ROUND, NEW_ROUND + 1] {
+        let runner = LocalRunner::start(&folder.path().join("orders.yaml"), folder.path())?;
+        runner.settled(3).await?;
+        for address in [1, 2, 3].map(|last| runner.range.address(last)) {
+            Contents::read(address, Features::Level1, None).await?.check(&expected)?;
+        }
+        writes::keys(runner.range.address(1), release.features, round).await?;
+        expected = Contents::read(runner.range.address(1), Features::Level1, None).await?;
+        runner.stop().await?;
+    }
+    Ok(())
+}
+
+/// Checks that old and new data survive a snapshot by the current version and a crash.
+async fn write_and_restart(cluster: &mut Cluster) -> Result<()> {
+    let member = cluster.member(0)?;
+    let has_level_1 = async || (member.status().await?.level >= 1).then_some(()).context("it is 0");
+    cluster.seen("feature level 1", has_level_1).await?;
+    writes::clear_alarms(member.address).await?;
+    writes::round(member, Features::Level1, NEW_ROUND).await?;
+    let app = ListApp::connect(member).await?;
+    app.append("new", 1).await?;
+    app.check_sessions().await?;
+    drop(app);
+    writes::force_snapshot(cluster).await?;
+    let expected = read(member).await?;
+    cluster.kill_all()?;
+    start(cluster).await?;
+    check_members(cluster, &expected).await.context("after the restart")
+}
+
+async fn check_members(cluster: &Cluster, expected: &Contents) -> Result<()> {
+    for member in &cluster.members {
+        read(member).await?.check(expected).with_context(|| member.name.clone())?;
+        expected.check_watch(member.address).await.with_context(|| member.name.clone())?;
+    }
+    Ok(())
+}
+
+async fn read(member: &ClusterMember) -> Result<Contents> {
+    Contents::of_member(member, Features::Level1, None).await
+}
+
+async fn prepare(folder: &TempDir, size: u8) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    cluster.extra_flags.push("--raise-level-after=0s".to_owned());
+    cluster.has_apps = true;
+    Ok(cluster)
+}
+
+/// Starts all members, and reports a volume that does not open without waiting for a timeout.
+async fn start(cluster: &mut Cluster) -> Result<()> {
+    cluster.spawn_all()?;
+    for member in &cluster.members {
+        let has_started = async || {
+            let status = member.status().await?;
+            ensure!(status.phase() == Phase::Faulted || status.leader_id != 0, "{status:?}");
+            Ok(status)
+        };
+        let status = cluster.seen("a leader or a fault", has_started).await?;
+        ensure!(status.phase() != Phase::Faulted, "{} is faulted: {}", member.name, status.fault);
+    }
+    cluster.serving().await
+}
+
+/// Extracts a fixture and reads its expected contents.
+fn unpack(release: Release, name: &str) -> Result<(TempDir, Contents)> {
+    let (folder, fixture) = (tempfile::tempdir()?, release.fixtures().join(name));
+    let archive = fixture.with_extension("tar.gz");
+    let status = Command::new("tar").arg("-xzf").arg(&archive).current_dir(folder.path()).status()?;
+    ensure!(status.success(), "cannot extract {}", archive.display());
+    Ok((folder, serde_yaml::from_str(&fs::read_to_string(fixture.with_extension("yaml"))?)?))
+}
