@@ -180,7 +180,8 @@ fn the_go_client_passes_its_own_tests() -> Result<()> {
     let output = Command::new("go")
         .args(["test", "./..."])
         .current_dir(root().join("sidecar/clients/go"))
-        .env("GOFLAGS", "-mod=readonly")
+        // As in tests/clients/build.sh, so that both share compiled packages.
+        .envs([("GOFLAGS", "-mod=readonly -trimpath"), ("CGO_ENABLED", "0")])
         .output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     Ok(())

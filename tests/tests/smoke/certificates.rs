@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use outrigger_proto::v1;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::peer_client::PeerClient;
@@ -11,9 +11,12 @@ use outrigger_sidecar::transport::dial;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, OPERATOR, STEP};
 use outrigger_tests::pki::Pki;
-use outrigger_tests::process::{Process, Spec};
 use outrigger_tls::{Ends, Expected, Who};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tempfile::TempDir;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -68,16 +71,22 @@ async fn strangers_plain_text_and_nobody_are_refused_and_counted() -> Result<()>
     assert!(status(&cluster, 0, &pki.ends("stranger")?).await.is_err());
     // No client certificate; the server's is verified by its DNS name, as any tool does.
     let member = cluster.member(0)?;
-    let client = Spec::new("openssl", "openssl".as_ref(), pki.folder.with_file_name("openssl.log"))
-        .argument("s_client")
-        .argument("-tls1_3")
-        .argument("-verify_return_error")
-        .flag("-connect", member.peer().to_string())
-        .flag("-CAfile", pki.folder.join("ca.crt"))
-        .flag("-verify_hostname", cluster.host(member));
-    let mut client = Process::spawn(client).context("this test needs the openssl command")?;
-    client.ended(STEP).await?;
-    assert!(client.log().contains("alert certificate required"), "{}", client.log());
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(pki.folder.join("ca.crt"))?)?;
+    let nobody =
+        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+    let socket = TcpStream::connect(member.peer()).await?;
+    let name = ServerName::try_from(cluster.host(member))?;
+    let shaken = tokio_rustls::TlsConnector::from(Arc::new(nobody)).connect(name, socket).await;
+    // The refusal may arrive after the client has finished its part of the handshake.
+    let error = match shaken {
+        Ok(mut stream) => stream.read_u8().await.unwrap_err(),
+        Err(error) => error,
+    };
+    assert!(error.to_string().contains("CertificateRequired"), "{error}");
     until_metric(&cluster, 0, failures, before + 3).await?;
     assert!(
         cluster.member(0)?.metric("outrigger_peer_tls_certificate_expiry_seconds").await? > 1_700_000_000
