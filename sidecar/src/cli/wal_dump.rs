@@ -200,7 +200,7 @@ fn value(item: &Item) -> Value {
 #[cfg(test)]
 mod tests {
     use outrigger_core::log::{Batch, HardState};
-    use outrigger_core::types::{ClusterId, MemberId};
+    use outrigger_core::types::{BatchNumber, ClusterId, MemberId};
     use outrigger_storage::segment::{file_name, wal_dir};
     use outrigger_storage::{Wal, WalOptions};
 
@@ -212,7 +212,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let options =
             WalOptions { segment_size_bytes: 1 << 20, ..WalOptions::new(ClusterId(1), MemberId(1)) };
-        let batch = Batch { hard_state: Some(HardState::default()), ..Batch::default() };
+        let batch =
+            Batch { number: BatchNumber(1), hard_state: Some(HardState::default()), ..Batch::default() };
         Wal::open(RealFs::shared(), dir.path(), options).unwrap().writer.append(&[batch]).unwrap();
         let path = wal_dir(dir.path()).join(file_name(MemberId(1), 1));
         let mut bytes = std::fs::read(&path).unwrap();
