@@ -93,7 +93,7 @@ demo: deps ## Run examples/orders.yaml on this machine: kill the leader, wipe a 
 sim: deps ## Simulate clusters under faults for 2 minutes (FIRST=n, BUDGET=n, SECONDS_EACH=n); or replay one: SEED=n (MUTANT=name), SCHEDULE=file.json (LOG=1)
 	@CARGO='$(CARGO)' bash tests/sim.sh $(if $(SEED)$(SCHEDULE),replay,run)
 
-sim-long: deps ## The same for 60 minutes (FIRST=n, SECONDS_EACH=n)
+sim-long: deps ## Simulate clusters under faults for 60 minutes (FIRST=n, SECONDS_EACH=n)
 	@CARGO='$(CARGO)' $(if $(filter undefined,$(origin BUDGET)),BUDGET=3600) bash tests/sim.sh run
 
 mutants: deps ## Plant bugs in the code, one after the other: the simulator has to find each within 500 seeds (ONLY=name,name, SECONDS_EACH=n)
