@@ -31,6 +31,10 @@ built_here() { # BINARY of this workspace
   PROFILE=dev bash "$root/tests/build.sh" --quiet >/dev/null
   echo "$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")/debug/$1"
 }
+# Tests ask for the same program at once; the second waits and then finds it built.
+mkdir -p "$cache"
+exec 9>"$cache/.lock"
+flock 9
 case ${1:-} in
 go) built_with_go "$here/go" go-client ;;
 shardmap) built_with_go "$root/examples/shardmap" shardmap ;;

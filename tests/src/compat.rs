@@ -113,11 +113,15 @@ impl Pair {
     async fn attempt(&self, case: &Case, patience: Patience) -> Result<Vec<Difference>> {
         let base = self.level().await.context("bringing both servers to the same revision")?;
         let mut differences = Vec::new();
-        let mut streams = BTreeMap::new();
+        let mut streams: BTreeMap<String, OpenStream> = BTreeMap::new();
         for step in &case.steps {
             let answers = match &step.action {
                 Action::Call { method, message, times } => {
                     let method = protocol::method(method)?;
+                    // A compaction cancels the watchers that are still catching up, which would depend on timing.
+                    for stream in streams.values_mut().filter(|_| method.name() == "Compact") {
+                        differences.extend(stream.settle(patience).await.err());
+                    }
                     for call in 0..*times {
                         let answers = self.call(&method, message, (base, call)).await;
                         let answers = answers.with_context(|| step.to_string())?;

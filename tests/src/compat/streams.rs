@@ -84,7 +84,7 @@ impl OpenStream {
     }
 
     /// Waits until both have answered the same and send nothing more.
-    async fn settle(&mut self, patience: Patience) -> Result<(), Difference> {
+    pub(super) async fn settle(&mut self, patience: Patience) -> Result<(), Difference> {
         loop {
             let texts = self.texts();
             let is_same = texts[0] == texts[1];

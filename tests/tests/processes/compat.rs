@@ -15,7 +15,7 @@ use outrigger_tests::cluster::Cluster;
 use outrigger_tests::compat::script::{self, Case};
 use outrigger_tests::compat::{Difference, Pair};
 use outrigger_tests::etcd_cluster::EtcdCluster;
-use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
+use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle};
 
@@ -107,8 +107,13 @@ async fn drawn_sequences_are_answered_as_by_etcd() -> Result<()> {
     let start = Instant::now();
     let mut sequences = 0;
     while start.elapsed() < Duration::from_secs(seconds) {
-        let config =
-            Config { cases: 50, max_shrink_time: 60_000, failure_persistence: None, ..Config::default() };
+        let config = Config {
+            cases: 50,
+            max_shrink_time: 60_000,
+            failure_persistence: None,
+            rng_seed: RngSeed::Fixed(sequences),
+            ..Config::default()
+        };
         let checked = TestRunner::new(config).run(&drawn::sequence(), |script| {
             run(&script).map_err(|error| TestCaseError::fail(format!("{error:#}")))
         });
