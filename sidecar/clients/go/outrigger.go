@@ -285,13 +285,19 @@ func (a *Application) lookFrom(number uint64, look func()) bool {
 }
 
 // Watch tells who leads and who the members are, now and after each change, until the context ends or Close is called. It is a hint: by the time that it is read,
-// another member may lead.
+// another member may lead. While the local member is unreachable, LeaderId is 0.
 func (a *Application) Watch(ctx context.Context, tell func(*wire.WatchResponse)) {
 	for ctx.Err() == nil {
+		var leaderless *wire.WatchResponse
 		if stream, err := a.member.Watch(ctx, &wire.WatchRequest{}); err == nil {
 			for seen, err := stream.Recv(); err == nil; seen, err = stream.Recv() {
+				leaderless = proto.Clone(seen).(*wire.WatchResponse)
+				leaderless.LeaderId = 0
 				tell(seen)
 			}
+		}
+		if leaderless != nil && ctx.Err() == nil {
+			tell(leaderless)
 		}
 		if a.rest(ctx) != nil {
 			return

@@ -43,7 +43,12 @@ class ApplicationTest(unittest.TestCase):
             result = SessionResult(status=SessionResult.APPLIED, data=SessionCommand.FromString(request.command).session)
             return message("ProposeResponse")(result=result.SerializeToString()).SerializeToString()
 
+        def watch(*_):
+            """Names a leader, then ends the stream."""
+            yield message("WatchResponse")(term=3, leader_id=7, members=[{"id": 7, "is_self": True}]).SerializeToString()
+
         methods = {
+            "Watch": grpc.unary_stream_rpc_method_handler(watch),
             "Propose": grpc.unary_unary_rpc_method_handler(propose, message("ProposeRequest").FromString),
             "Apply": grpc.stream_stream_rpc_method_handler(apply, message("ApplyRequest").FromString),
             "ReadIndex": grpc.unary_unary_rpc_method_handler(lambda *_: b""),
@@ -91,3 +96,7 @@ class ApplicationTest(unittest.TestCase):
         self.assertEqual(self.application.propose(b"1"), parent)
         with mock.patch("os.getpid", return_value=-1):
             self.assertNotEqual(self.application.propose(b"1"), parent)
+
+    def test_a_watch_names_no_leader_until_it_has_reconnected(self):
+        seen = [(one.term, one.leader_id, len(one.members)) for _, one in zip(range(3), self.application.watch())]
+        self.assertEqual(seen, [(3, 7, 1), (3, 0, 1), (3, 7, 1)])

@@ -337,6 +337,22 @@ async fn a_watch_that_nobody_reads_any_more_ends() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_names_no_leader_once_the_local_member_is_gone() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (cluster, application) = with_stateless(folder.path()).await?;
+    let mut watch = application.watch();
+    let mut next = async || tokio::time::timeout(STEP, watch.recv()).await?.context("the watch ended");
+    let mut before = next().await?;
+    while before.leader_id == 0 {
+        before = next().await?;
+    }
+    drop(cluster);
+    let after = next().await?;
+    ensure!(after == v1::WatchResponse { leader_id: 0, ..before }, "{after:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_result_that_is_too_large_is_lost_and_the_stream_goes_on() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (mut cluster, application) = with_stateless(folder.path()).await?;

@@ -28,6 +28,8 @@ OPTIONS = [
     ("grpc.max_receive_message_length", 4 * 1024 * 1024),
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
+    # By default, pings stop after two on a quiet watch.
+    ("grpc.http2.max_pings_without_data", 0),
     ("grpc.max_reconnect_backoff_ms", 1_000),
     ("grpc.initial_reconnect_backoff_ms", 50),
     # Otherwise channels to one address share a connection.
@@ -176,12 +178,19 @@ class Application:
 
     def watch(self):
         """Gives who leads and who the members are, now and after each change: messages with `term`, `leader_id` and `members`. It is a hint: by the time
-        that it is read, another member may lead."""
+        that it is read, another member may lead. While the local member is unreachable, `leader_id` is 0."""
         while not self._stopped.is_set():
+            leaderless = None
             try:
-                yield from self._member.Watch(message("WatchRequest")())
+                for seen in self._member.Watch(message("WatchRequest")()):
+                    leaderless = message("WatchResponse")()
+                    leaderless.CopyFrom(seen)
+                    leaderless.leader_id = 0
+                    yield seen
             except grpc.RpcError as error:
                 log.info("the watch goes on: %s", error.details())
+            if leaderless is not None:
+                yield leaderless
             self._stopped.wait(PAUSE_SECONDS)
 
     def stop(self):

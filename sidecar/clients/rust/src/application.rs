@@ -28,6 +28,7 @@ const MAX_COMMAND_BYTES: usize = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(50);
 /// A dead member is noticed by pings, as the member notices a dead application.
 const PING: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a call fails.
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +89,7 @@ impl<M: StateMachine> Application<M> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|source| Error::Address { address: address.to_owned(), source })?
             .http2_keep_alive_interval(PING)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true);
         let connect = || ConsensusClient::new(endpoint.connect_lazy()).max_decoding_message_size(4 << 20);
         let shared =
@@ -191,6 +193,7 @@ impl<M: StateMachine> Application<M> {
     }
 
     /// Who leads and who the members are, now and after each change. It is a hint: by the time that it is read, another member may lead.
+    /// While the local member is unreachable, `leader_id` is 0.
     #[must_use]
     pub fn watch(&self) -> mpsc::Receiver<WatchResponse> {
         let (told, seen) = mpsc::channel(1);
@@ -230,15 +233,22 @@ async fn follow(mut member: ConsensusClient<Channel>, told: mpsc::Sender<WatchRe
     while !told.is_closed() {
         if let Ok(stream) = member.watch(WatchRequest {}).await {
             let mut stream = stream.into_inner();
+            let mut leaderless = None;
             loop {
                 let seen = tokio::select! {
                     seen = stream.message() => seen,
                     () = told.closed() => return,
                 };
                 let Ok(Some(seen)) = seen else { break };
+                leaderless = Some(WatchResponse { leader_id: 0, ..seen.clone() });
                 if told.send(seen).await.is_err() {
                     return;
                 }
+            }
+            if let Some(leaderless) = leaderless
+                && told.send(leaderless).await.is_err()
+            {
+                return;
             }
         }
         sleep(PAUSE).await;
