@@ -7,6 +7,7 @@
 
 mod authority;
 mod bind;
+mod bursts;
 mod joined;
 mod places;
 mod socket;
@@ -30,6 +31,8 @@ use tonic::transport::server::Connected;
 
 use authority::Authorities;
 pub use bind::{available, bind};
+use bursts::Bursts;
+pub use bursts::MAX_PENDING_RESETS;
 use places::Places;
 pub use places::{Protection, Requests};
 pub use socket::Socket;
@@ -230,6 +233,7 @@ pub struct Connection<S = Socket, I = Requests> {
     /// `None` once the connection speaks HTTP/2.
     opening: Option<Opening>,
     authorities: Authorities,
+    bursts: Bursts,
 }
 
 #[derive(Debug)]
@@ -243,7 +247,7 @@ impl<S, I> Connection<S, I> {
     pub fn new(stream: S, limits: Limits, info: I) -> Self {
         let deadline = Box::pin(tokio::time::sleep(limits.opening));
         let opening = Some(Opening { missing: HTTP2_OPENING_BYTES, deadline });
-        Self { stream, info, opening, authorities: Authorities::default() }
+        Self { stream, info, opening, authorities: Authorities::default(), bursts: Bursts::default() }
     }
 }
 
@@ -267,9 +271,11 @@ impl<S: AsyncRead + Unpin, I: Unpin> AsyncRead for Connection<S, I> {
                 "the connection did not speak in time",
             )));
         }
+        ready!(this.bursts.poll_turn(cx));
         let before = buf.filled().len();
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, buf));
-        let news = buf.filled().len() - before;
+        let news = this.bursts.merge(buf.filled_mut().split_at_mut(before).1);
+        buf.set_filled(before + news);
         this.authorities.overwrite(buf.filled_mut().split_at_mut(before).1);
         this.opening.take_if(|opening| {
             opening.missing = opening.missing.saturating_sub(news);

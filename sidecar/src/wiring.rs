@@ -291,6 +291,7 @@ impl Services {
             // Calls are noted: a new connection takes the place of the one whose last call is longest ago.
             .layer(GateLayer::open())
             .max_concurrent_streams(APP_STREAMS_PER_CONNECTION)
+            .http2_max_pending_accept_reset_streams(Some(listener::MAX_PENDING_RESETS))
             .http2_keepalive_interval(Some(APP_KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(APP_KEEPALIVE_INTERVAL))
             .initial_connection_window_size(APP_CONNECTION_WINDOW_BYTES)
@@ -315,6 +316,7 @@ impl Services {
         let peer_server = Server::builder()
             .layer(gate)
             .max_concurrent_streams(PEER_STREAMS_PER_CONNECTION)
+            .http2_max_pending_accept_reset_streams(Some(listener::MAX_PENDING_RESETS))
             .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)
             .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES)
             .http2_keepalive_interval(Some(PEER_KEEPALIVE_INTERVAL))

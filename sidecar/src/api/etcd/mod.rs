@@ -114,6 +114,7 @@ async fn serve(
     let stopped = stop.cancelled_owned();
     Server::builder()
         .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
+        .http2_max_pending_accept_reset_streams(Some(listener::MAX_PENDING_RESETS))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(limits.keepalive_interval))
@@ -123,6 +124,8 @@ async fn serve(
         .await
 }
 
+#[cfg(test)]
+mod burst_tests;
 #[cfg(test)]
 mod protocol_tests;
 #[cfg(test)]
