@@ -11,6 +11,7 @@ mod backup;
 mod cluster_reader;
 mod errors;
 mod export;
+mod kubeconfig;
 mod quorum;
 mod render;
 mod run;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config, ResourceExt as _};
+use kube::{Client, ResourceExt as _};
 use outrigger_text::error_chain;
 
 use super::args::{Args, Form, Place, Status, Verb};
@@ -15,7 +14,7 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
-use super::{ask, backup, errors, export, quorum, upload};
+use super::{ask, backup, errors, export, kubeconfig, quorum, upload};
 use crate::output::{self, CLEAR};
 
 /// How long --watch waits between two looks.
@@ -71,16 +70,7 @@ async fn dispatch(args: Args) -> Result<(), PluginError> {
 
 /// The client and the namespace that the command line names.
 async fn connect(place: &Place) -> Result<(Client, String), PluginError> {
-    let options = KubeConfigOptions { context: place.context.clone(), ..KubeConfigOptions::default() };
-    let unusable = |error| PluginError::Kubeconfig(Box::new(error));
-    let config = match &place.kubeconfig {
-        Some(path) => {
-            let kubeconfig = Kubeconfig::read_from(path).map_err(unusable)?;
-            Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(unusable)?
-        }
-        None if place.context.is_some() => Config::from_kubeconfig(&options).await.map_err(unusable)?,
-        None => Config::infer().await.map_err(|error| PluginError::NoConfig(Box::new(error)))?,
-    };
+    let config = kubeconfig::config(place).await?;
     let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
     let client = Client::try_from(config).map_err(|error| PluginError::Client(Box::new(error)))?;
     Ok((client, namespace))
