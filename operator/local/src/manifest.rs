@@ -1,12 +1,13 @@
 //! The manifest on disk: read, checked with the schema and rules of the definition, and followed while it is edited.
 
 use std::fmt;
-use std::io::Read as _;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use outrigger_operator::cluster::validate::{Wanted, validate};
 use outrigger_operator::crd::{RaftCluster, load, schema};
+use outrigger_text::read_text;
 use serde_json::Value;
 
 /// A valid manifest.
@@ -48,8 +49,8 @@ pub enum ManifestError {
         #[source]
         source: serde_json::Error,
     },
-    /// It does not hold exactly one document.
-    #[error("{} holds {found} documents; exactly one RaftCluster is expected", path.display())]
+    /// It does not hold exactly one document, other kinds aside.
+    #[error("{} holds {found} documents that could be a RaftCluster; exactly one is expected", path.display())]
     NotOne {
         /// The file.
         path: PathBuf,
@@ -117,13 +118,8 @@ impl Source {
     pub fn read(path: &Path) -> Result<Self, ManifestError> {
         let is_stdin = path == Path::new("-");
         let path = if is_stdin { PathBuf::from("standard input") } else { path.to_owned() };
-        let mut text = String::new();
-        let read = if is_stdin {
-            std::io::stdin().read_to_string(&mut text)
-        } else {
-            std::fs::File::open(&path).and_then(|mut file| file.read_to_string(&mut text))
-        };
-        read.map_err(|source| ManifestError::Read { path: path.clone(), source })?;
+        let read = if is_stdin { read_text(std::io::stdin()) } else { File::open(&path).and_then(read_text) };
+        let text = read.map_err(|source| ManifestError::Read { path: path.clone(), source })?;
         let is_stream = is_stdin || !path.is_file();
         Ok(Self { path, text, is_stream })
     }
@@ -135,7 +131,8 @@ impl Manifest {
     /// # Errors
     /// Everything that is wrong with it, by field.
     pub fn load(path: &Path, old: Option<&RaftCluster>) -> Result<Self, ManifestError> {
-        let text = std::fs::read_to_string(path)
+        let text = File::open(path)
+            .and_then(read_text)
             .map_err(|source| ManifestError::Read { path: path.to_owned(), source })?;
         Self::parse(path, &text, old)
     }
@@ -151,10 +148,11 @@ impl Manifest {
                 .map_err(|source| ManifestError::NotYaml { path: path.to_owned(), source })?;
             let value = serde_json::to_value(value)
                 .map_err(|source| ManifestError::NotJson { path: path.to_owned(), source })?;
-            // An empty document, after a last "---" or of comments alone, does not count.
-            if !value.is_null() {
-                documents.push(value);
-            }
+            documents.extend(load::objects(value));
+        }
+        // A single object of another kind stays, so that the error names its kind.
+        if documents.len() > 1 {
+            documents.retain(|object| !load::is_other_kind(object));
         }
         let [document] = documents.as_slice() else {
             return Err(ManifestError::NotOne { path: path.to_owned(), found: documents.len() });
@@ -302,6 +300,23 @@ mod tests {
         assert!(error.contains("(found 4)"), "{error}");
         let error = parse(&GOOD.replace("replicas", "replicsa"), None).unwrap_err();
         assert!(error.contains("spec.replicsa: unknown field"), "{error}");
+    }
+
+    #[test]
+    fn the_cluster_is_found_beside_other_kinds_in_a_list_and_in_utf16() {
+        let item = GOOD.replace('\n', "\n  ");
+        let list = format!("\u{feff}apiVersion: v1\nkind: List\nitems:\n- kind: Service\n- {item}");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("orders.yaml");
+        for bytes in [
+            format!("kind: Namespace\n---\n{GOOD}---\nkind: Service\n").into_bytes(),
+            list.clone().into_bytes(),
+            list.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        ] {
+            std::fs::write(&path, bytes).unwrap();
+            assert_eq!(Manifest::load(&path, None).unwrap().wanted.name.0, "orders");
+            assert_eq!(parse(&Source::read(&path).unwrap().text, None).unwrap().wanted.name.0, "orders");
+        }
     }
 
     #[test]

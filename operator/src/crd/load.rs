@@ -79,6 +79,26 @@ fn resolve_merge_keys(value: &mut serde_yaml::Value) -> Result<(), serde_yaml::E
     value.apply_merge()
 }
 
+/// The objects of a document: none if it is empty, the items of a list as `kubectl get -o yaml` prints it, or else the document itself.
+#[must_use]
+pub fn objects(mut document: Value) -> Vec<Value> {
+    let is_list = kind(&document).is_some_and(|kind| kind.ends_with("List"));
+    if is_list && let Some(items) = document.get_mut("items").and_then(Value::as_array_mut) {
+        return items.drain(..).flat_map(objects).collect();
+    }
+    if document.is_null() { Vec::new() } else { vec![document] }
+}
+
+/// Whether the object names a kind other than `RaftCluster`.
+#[must_use]
+pub fn is_other_kind(object: &Value) -> bool {
+    kind(object).is_some_and(|kind| kind != KIND)
+}
+
+fn kind(object: &Value) -> Option<&str> {
+    object.get("kind").and_then(Value::as_str)
+}
+
 /// Reads all `RaftCluster`s of a manifest, in its order.
 ///
 /// Empty documents and other kinds are skipped. A document without a kind is an error, because a forgotten line must not make a cluster
@@ -97,18 +117,17 @@ pub fn load(yaml: &str) -> Result<Vec<RaftCluster>, LoadError> {
         }
         documents += 1;
         let value = serde_json::to_value(value).map_err(|source| LoadError::Json { document, source })?;
-        if value.get("kind").and_then(Value::as_str).is_some_and(|kind| kind != KIND) {
-            continue;
+        for value in objects(value).into_iter().filter(|object| !is_other_kind(object)) {
+            let cluster = check(&value, None).map_err(|violations| LoadError::Refused {
+                document,
+                name: name_in(&value),
+                violations,
+            })?;
+            if clusters.iter().any(|other| identity(other) == identity(&cluster)) {
+                return Err(LoadError::Twice { document, name: identity(&cluster) });
+            }
+            clusters.push(cluster);
         }
-        let cluster = check(&value, None).map_err(|violations| LoadError::Refused {
-            document,
-            name: name_in(&value),
-            violations,
-        })?;
-        if clusters.iter().any(|other| identity(other) == identity(&cluster)) {
-            return Err(LoadError::Twice { document, name: identity(&cluster) });
-        }
-        clusters.push(cluster);
     }
     if clusters.is_empty() { Err(LoadError::Nothing { documents }) } else { Ok(clusters) }
 }
@@ -162,6 +181,13 @@ mod tests {
         );
         let names: Vec<_> = load(&yaml).unwrap().into_iter().map(|c| c.metadata.name.unwrap()).collect();
         assert_eq!(names, ["a", "b"]);
+    }
+
+    #[test]
+    fn the_items_of_a_list_are_read() {
+        let item = manifest("a", "{}").replace('\n', "\n  ");
+        let clusters = load(&format!("kind: List\nitems:\n- kind: Service\n- {item}")).unwrap();
+        assert_eq!(clusters.iter().map(identity).collect::<Vec<_>>(), ["default/a"]);
     }
 
     #[test]

@@ -1,7 +1,5 @@
 //! `txn`: reads the lines, sends the transaction, prints what each operation answered.
 
-use std::io::Read;
-
 use outrigger_proto::etcdserverpb as pb;
 use pb::response_op::Response;
 use serde_json::{Value, json};
@@ -14,13 +12,11 @@ use crate::output::{Format, Output};
 
 pub(super) async fn run(endpoints: &Endpoints, args: TxnArgs, output: &mut Output) -> Result<(), CliError> {
     let text = if args.lines.is_empty() {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).map_err(|source| CliError::File {
+        outrigger_text::read_text(std::io::stdin()).map_err(|source| CliError::File {
             path: "standard input".into(),
             done: "read",
             source,
-        })?;
-        text
+        })?
     } else {
         args.lines.join("\n")
     };

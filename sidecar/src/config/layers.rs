@@ -44,12 +44,13 @@ impl Layers {
         let path = args.file.clone().or_else(|| environment(&variable("config")));
         let file = match &path {
             Some(path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| {
-                    ConfigErrors(vec![ConfigError::UnreadableFile {
-                        path: path.clone(),
-                        problem: error.to_string(),
-                    }])
-                })?;
+                let text =
+                    std::fs::File::open(path).and_then(outrigger_text::read_text).map_err(|error| {
+                        ConfigErrors(vec![ConfigError::UnreadableFile {
+                            path: path.clone(),
+                            problem: error.to_string(),
+                        }])
+                    })?;
                 parse_file(path, &text)?
             }
             None => BTreeMap::new(),

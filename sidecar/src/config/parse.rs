@@ -66,10 +66,10 @@ pub(crate) fn duration(text: &str) -> Result<Duration, Problem> {
     }
 }
 
-/// A number of bytes, plain or with `KiB`, `MiB`, `GiB` (or `K`, `M`, `G`: the same).
+/// A number of bytes, plain or with `KiB`, `MiB`, `GiB` (or `K`, `M`, `G`: the same). A fraction of a byte is rounded up.
 pub(super) fn bytes(text: &str) -> Result<u64, Problem> {
     const FIX: &str = "write bytes, plain or with KiB, MiB or GiB, as 64MiB";
-    let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
     let shift = match unit.trim_start() {
         "" | "B" => 0,
@@ -78,8 +78,14 @@ pub(super) fn bytes(text: &str) -> Result<u64, Problem> {
         "GiB" | "Gi" | "G" => 30,
         unit => return Err(problem(format!("its unit {unit:?} is not known"), FIX)),
     };
-    let number: u64 = number.parse().map_err(|_| problem("it is no number of bytes", FIX))?;
-    number.checked_mul(1_u64 << shift).ok_or_else(|| problem("it is beyond 64 bits", FIX))
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits = format!("{whole}{fraction}").parse::<u64>().ok();
+    let scale = u32::try_from(fraction.len()).ok().and_then(|decimals| 10_u128.checked_pow(decimals));
+    // Without a unit, a point is more likely a thousands separator.
+    let valid = digits.zip(scale).filter(|_| shift > 0 || number == whole);
+    let (digits, scale) = valid.ok_or_else(|| problem("it is no number of bytes", FIX))?;
+    u64::try_from((u128::from(digits) << shift).div_ceil(scale))
+        .map_err(|_| problem("it is beyond 64 bits", FIX))
 }
 
 pub(super) fn number(text: &str) -> Result<u32, Problem> {
@@ -200,6 +206,18 @@ mod tests {
             ("1h1m1s1ms", 3_661_001),
         ] {
             assert_eq!(duration(text), Ok(Duration::from_millis(milliseconds)), "{text}");
+        }
+    }
+
+    #[test]
+    fn sizes_with_a_unit_may_have_fractions() {
+        for (text, expected) in
+            [("7", 7), ("64MiB", 64 << 20), ("1.5Gi", 3 << 29), (".5K", 512), ("0.1Ki", 103)]
+        {
+            assert_eq!(bytes(text), Ok(expected), "{text}");
+        }
+        for text in ["", ".Gi", "1.500", "1.2.3Gi", "-1Gi", "17179869184Gi"] {
+            assert!(bytes(text).is_err(), "{text}");
         }
     }
 

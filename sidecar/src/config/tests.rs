@@ -93,6 +93,14 @@ fn a_flag_wins_over_the_environment_and_the_environment_over_the_file() {
 }
 
 #[test]
+fn a_file_saved_by_powershell_is_read() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = "\u{feff}name: from-file\r\ndata-dir: /file\r\n";
+    std::fs::write(file.path(), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    assert_eq!(load_with(&["--config", file.path().to_str().unwrap()], &[]).unwrap().name, "from-file");
+}
+
+#[test]
 fn history_is_kept_by_time_or_by_revisions_as_etcds_flags_say() {
     let kept = |flags: &[&str]| load(flags).map(|config| config.retention);
     let hours = |hours: u64| Some(Retention::Age(Duration::from_secs(hours * 3600)));

@@ -1,0 +1,47 @@
+//! Reads text in the encodings that kubectl accepts.
+
+use std::io::{self, Read};
+
+/// Reads UTF-8 with or without a byte order mark, or UTF-16 with one, as Windows editors and PowerShell write it.
+///
+/// # Errors
+/// The reader fails, or the text is in another encoding.
+pub fn read_text(mut reader: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    reader.read_to_end(&mut bytes)?;
+    let text = match bytes.as_slice() {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest).ok().map(str::to_owned),
+    };
+    let problem = "it is neither UTF-8 nor UTF-16 with a byte order mark: save it as UTF-8";
+    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, problem))
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (pairs, []) = bytes.as_chunks() else { return None };
+    char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_encoding_gives_the_same_text() {
+        let text = "name: é🚣\r\n";
+        let marked = format!("\u{feff}{text}");
+        let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(read_text(bytes).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn other_encodings_and_truncated_text_are_rejected() {
+        for bytes in [&b"caf\xe9"[..], b"\xff\xfea\0b", b"\xff\xfe\x3d\xd8"] {
+            assert!(read_text(bytes).unwrap_err().to_string().ends_with("save it as UTF-8"));
+        }
+    }
+}
