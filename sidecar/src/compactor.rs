@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outrigger_core::auto_compaction::{AutoCompaction, Retention, State};
 use outrigger_core::error::Refusal;
-use outrigger_core::mvcc::{Command, Compact, KvOp};
+use outrigger_core::mvcc::MAX_SUMMARY_BYTES;
 use outrigger_core::status::Role;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -15,7 +15,8 @@ use crate::process_state::ProcessHandle;
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Runs for as long as the process does.
-pub async fn run(member: ProcessHandle, retention: Retention, quota_bytes: u64) {
+pub async fn run(member: ProcessHandle, retention: Retention, quota_bytes: u64, max_request_bytes: usize) {
+    let summary_bytes = MAX_SUMMARY_BYTES.min(max_request_bytes);
     let mut looks = tokio::time::interval(LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut compaction, mut next) = (AutoCompaction::new(retention), Instant::now());
@@ -34,7 +35,7 @@ pub async fn run(member: ProcessHandle, retention: Retention, quota_bytes: u64) 
         }
         due = due.max(compaction.press(state));
         if let Some(revision) = due
-            && let Err(refusal) = compact(&node, revision).await
+            && let Err(refusal) = compact(&node, revision, summary_bytes).await
         {
             tracing::debug!(revision, %refusal, "history was not compacted");
             compaction.failed();
@@ -53,9 +54,10 @@ fn state(node: &NodeHandle, quota_bytes: u64) -> Option<State> {
 }
 
 /// A refusal by the key space means that somebody else has compacted as much.
-async fn compact(node: &NodeHandle, revision: i64) -> Result<(), Refusal> {
-    let command = Command { op: Some(KvOp::Compact(Compact { revision })) };
-    node.propose(command).await?;
+async fn compact(node: &NodeHandle, revision: i64, summary_bytes: usize) -> Result<(), Refusal> {
+    let view = node.view().await.ok_or(Refusal::Stopped)?.kv.clone();
+    let command = tokio::task::spawn_blocking(move || view.auto_compaction(revision, summary_bytes));
+    node.propose(command.await.map_err(|_| Refusal::Stopped)?).await?;
     tracing::debug!(revision, "history was compacted");
     Ok(())
 }

@@ -185,7 +185,12 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
         stop: CancellationToken::new(),
     };
     if let Some(retention) = config.retention {
-        tokio::spawn(compactor::run(services.member.clone(), retention, config.quota_bytes));
+        tokio::spawn(compactor::run(
+            services.member.clone(),
+            retention,
+            config.quota_bytes,
+            config.max_request_bytes,
+        ));
     }
     if config.listen_app.is_some() {
         tokio::spawn(app_limit::run(services.member.clone(), config.app_limit_bytes));

@@ -10,7 +10,7 @@ use outrigger_proto::etcdserverpb::request_op::Request;
 use outrigger_proto::etcdserverpb::{
     AlarmType, Compare, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest,
 };
-use outrigger_proto::v1::{ProposeRequest, TransferRequest};
+use outrigger_proto::v1::{FaultKind, Phase, ProposeRequest, TransferRequest};
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 use outrigger_tests::etcd_wire::lazy_channel;
 use outrigger_tests::nemesis::progress;
@@ -46,18 +46,54 @@ async fn rolling_upgrade_from_696bd0b_keeps_all_data() -> Result<()> {
 }
 
 #[tokio::test]
-async fn rollback_to_696bd0b_opens_volumes_of_the_current_version() -> Result<()> {
-    let old = Version::of(SECOND)?;
-    let mut upgrade = Upgrade::start(&Version::current()?).await?;
-    for ordinal in [2, 1, 0] {
-        upgrade.restart(&[ordinal], &old).await?;
-    }
-    upgrade.finish().await
+async fn rollback_to_696bd0b_works_until_the_feature_level_rises() -> Result<()> {
+    rollback(SECOND).await
 }
 
 #[tokio::test]
 async fn rollback_to_7259569_works_until_the_feature_level_rises() -> Result<()> {
-    let old = Version::of(FIRST)?;
+    rollback(FIRST).await
+}
+
+#[tokio::test]
+async fn automatic_compactions_stay_readable_for_696bd0b_until_level_2() -> Result<()> {
+    let (old, folder) = (Version::of(SECOND)?, tempfile::tempdir()?);
+    let mut cluster = Cluster::prepare(&old.program, folder.path(), 1).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    cluster.extra_flags.push("--quota-bytes=256KiB".to_owned());
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
+    let switch = |cluster: &mut Cluster, version: &Version| {
+        cluster.kill_all()?;
+        version.select(cluster);
+        cluster.spawn_all()
+    };
+    for (raise_level_after, level) in [("1h", 1), ("0s", 2)] {
+        switch(&mut cluster, &Version { raise_level_after, ..Version::current()? })?;
+        cluster.until(0, "the feature level", |status| status.level == level).await?;
+        // One compaction ends up in a snapshot, and one in the WAL after it.
+        writes::force_auto_compaction(&cluster, 0).await?;
+        writes::force_snapshot(&cluster).await?;
+        writes::force_auto_compaction(&cluster, 0).await?;
+        let revision = contents::current_revision(cluster.member(0)?.address).await?;
+        let compacted = cluster.member(0)?.metric("outrigger_kv_compacted_revision").await?;
+        switch(&mut cluster, &old)?;
+        if level == 1 {
+            ensure!(cluster.get(0, "overwritten").await?.is_some());
+            ensure!(cluster.member(0)?.metric("outrigger_kv_compacted_revision").await? >= compacted);
+        } else {
+            let status = cluster.until(0, "a fault", |status| status.phase() == Phase::Faulted).await?;
+            assert_eq!(status.fault_kind(), FaultKind::Undecodable, "{}", status.fault);
+            switch(&mut cluster, &Version::current()?)?;
+            cluster.serving().await?;
+        }
+        assert_eq!(contents::current_revision(cluster.member(0)?.address).await?, revision);
+    }
+    Ok(())
+}
+
+async fn rollback(release: Release) -> Result<()> {
+    let old = Version::of(release)?;
     let mut upgrade = Upgrade::start(&old).await?;
     upgrade.restart(&[0, 1, 2], &Version { raise_level_after: "1h", ..Version::current()? }).await?;
     writes::force_snapshot(&upgrade.cluster).await?;

@@ -13,10 +13,12 @@ pub struct Level(pub u32);
 impl Level {
     /// The level of release 7259569, which predates levels and writes none: keys and transactions, in the first snapshot layout.
     pub const ZERO: Self = Self(0);
-    /// The level of release 696bd0b. It is closed: a new kind of log entry, or a new format, needs level 2.
+    /// The level of release 696bd0b. It is closed: it gains no kind of log entry and no format.
     pub const FIRST: Self = Self(1);
+    /// Adds automatic compactions with a summary, and snapshot format 2.
+    pub const SECOND: Self = Self(2);
     /// The highest level that this build understands.
-    pub const UNDERSTOOD: Self = Self::FIRST;
+    pub const UNDERSTOOD: Self = Self::SECOND;
 
     /// Converts the number of the wire and disk formats, in which an absent number means [`Level::ZERO`].
     #[must_use]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use outrigger_core::applier::{Applier, ApplyItem, ApplyKind};
+use outrigger_core::level::Level;
 use outrigger_core::log::ConfState;
 use outrigger_core::membership::Membership;
 use outrigger_core::mvcc::{Command, Compact, DeleteRange, KeyRange, KeySpace, KvOp, LeaseGrant, Put};
@@ -111,7 +112,13 @@ pub(crate) fn content_seeds() -> Vec<Vec<u8>> {
         let chunks: Vec<Bytes> = KeySpace::snapshot_chunks(&view).collect();
         framed(chunks.iter().map(|chunk| &chunk[..]))
     };
-    vec![of(applier().view()), of(KeySpace::default().view())]
+    let mut summarized = KeySpace::default();
+    summarized.set_level(Level::SECOND);
+    for key in 0..4 {
+        summarized.apply_command(&Command { op: Some(put(key, 0)) });
+    }
+    summarized.apply_command(&summarized.view().auto_compaction(5, 0));
+    vec![of(applier().view()), of(summarized.view()), of(KeySpace::default().view())]
 }
 
 #[cfg(test)]

@@ -156,6 +156,12 @@ mutants! {
     ProgressOvertakes = "progress-overtakes",
     /// a watcher that is catching up gets headers with the newest revision
     HeaderAhead = "header-ahead",
+    /// a watcher below an automatic compaction is canceled although its keys did not change
+    SummaryIgnored = "summary-ignored",
+    /// the summary of compacted history leaves out deletes
+    DeletesNotSummarized = "deletes-not-summarized",
+    /// a client's compaction keeps the summary of an earlier automatic one
+    SummaryOutlivesCompact = "summary-outlives-compact",
     /// a watcher without a start revision begins after what the hub has given out, not after what is published
     StartsAfterGivenOut = "starts-after-given-out",
     /// an install lets watchers that read the log go on after it

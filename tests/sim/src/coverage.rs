@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 42] = [
+pub const STEPS: [&str; 43] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -34,6 +34,7 @@ pub const STEPS: [&str; 42] = [
     "watch resumed at another connection",
     "watcher held up by its client",
     "watcher cut off by a compaction",
+    "quiet watch started below a compaction",
     "compaction during a scan",
     "snapshot installed under watchers that are behind",
     "changes dropped before the watches took them",

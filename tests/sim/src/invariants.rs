@@ -27,6 +27,7 @@ mod watched_progress;
 mod watched_protocol;
 mod watched_published;
 mod watched_queues;
+mod watched_quiet;
 mod watched_truth;
 mod written;
 
@@ -71,6 +72,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<watched_progress::WatchedProgress>::default(),
         Box::<watched_protocol::WatchedProtocol>::default(),
         Box::<watched_queues::WatchedQueues>::default(),
+        Box::<watched_quiet::WatchedQuiet>::default(),
         Box::<leases_live::LeasesLive>::default(),
     ]
 }

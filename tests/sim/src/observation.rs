@@ -206,6 +206,11 @@ pub enum Watched {
         /// Its writes, in order. Empty: what it and those before it wrote is not known.
         events: Arc<[Event]>,
     },
+    /// A compaction without an exact summary is committed: it may cancel any watcher below it.
+    Unsummarized {
+        /// The compacted revision.
+        revision: Revision,
+    },
     /// A client asked for a watcher, or for one to go on that it had on another stream.
     Asked {
         /// The stream.

@@ -11,6 +11,7 @@ mod apps;
 mod calls;
 mod claims;
 mod clients;
+mod compactions;
 mod empty;
 mod end;
 mod event;

@@ -16,7 +16,7 @@ use pb::maintenance_client::MaintenanceClient;
 use pb::request_op::Request;
 
 use super::Features;
-use super::contents::{alarms, channel, metadata_request};
+use super::contents::{alarms, channel, current_revision, metadata_request};
 use crate::cluster::{Cluster, ClusterMember, STEP};
 use crate::wait;
 
@@ -143,6 +143,22 @@ pub async fn force_snapshot(cluster: &Cluster) -> Result<()> {
         cluster.seen(&format!("a snapshot of {} after index {index}", member.name), has_snapshot).await?;
     }
     Ok(())
+}
+
+/// Overwrites one key until the member has compacted everything written before. Needs a small `--quota-bytes`.
+///
+/// # Errors
+/// When the member does not compact in time.
+pub async fn force_auto_compaction(cluster: &Cluster, place: usize) -> Result<()> {
+    let member = cluster.member(place)?;
+    let before = cluster.seen("the revision", async || current_revision(member.address).await).await?;
+    let has_compacted = async || {
+        cluster.put(place, "overwritten", &"v".repeat(32 << 10)).await?;
+        let compacted = member.metric("outrigger_kv_compacted_revision").await?;
+        ensure!(compacted.cast_signed() > before, "the compacted revision is {compacted}");
+        Ok(())
+    };
+    cluster.seen("an automatic compaction", has_compacted).await
 }
 
 fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> pb::PutRequest {

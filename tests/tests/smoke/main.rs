@@ -8,6 +8,7 @@ mod certificates;
 mod diverged;
 mod fixture;
 mod lease;
+mod quiet_watch;
 mod restore;
 mod three_members;
 mod watch_command;

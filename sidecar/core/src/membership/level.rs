@@ -96,6 +96,7 @@ mod tests {
         };
         assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 2");
         assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 2");
+        assert_eq!(tags_of(Level::SECOND), [11]);
     }
 
     #[test]
@@ -165,9 +166,9 @@ mod tests {
         let put = Put { key: "next-level/a".into(), ..Put::default() };
         let command = Command { op: Some(KvOp::Put(put)) }.encode_to_bytes();
         assert!(matches!(
-            refuses(&members(1, &[2, 1]), Level(2), &command),
-            Some(Refusal::LevelTooLow { needed: Level(2), level: Level(1), .. })
+            refuses(&members(2, &[3, 2]), Level(3), &command),
+            Some(Refusal::LevelTooLow { needed: Level(3), level: Level(2), .. })
         ));
-        assert_eq!(refuses(&members(2, &[2, 2]), Level(2), &command), None);
+        assert_eq!(refuses(&members(3, &[3, 3]), Level(3), &command), None);
     }
 }

@@ -50,6 +50,7 @@ impl Alarms {
             KvOp::Put(_)
             | KvOp::DeleteRange(_)
             | KvOp::Compact(_)
+            | KvOp::AutoCompact(_)
             | KvOp::LeaseGrant(_)
             | KvOp::LeaseRevoke(_)
             | KvOp::AppCommand(_)

@@ -50,6 +50,7 @@ pub fn validate(command: &Command) -> Result<(), KvRefusal> {
         }
         Some(
             KvOp::Compact(Compact { revision: _ })
+            | KvOp::AutoCompact(_)
             | KvOp::LeaseRevoke(_)
             | KvOp::SetAlarm(_)
             | KvOp::AppCommand(_)

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::alarm_command::SetAlarm;
 use super::app_command::{AppCommand, SaveApp, SetAppLimit};
+use super::auto_compact_command::AutoCompact;
 use crate::level::Level;
 
 /// Puts below this prefix count as commands of the next level, in the build that has one.
@@ -272,6 +273,9 @@ pub enum KvOp {
     /// A step of saving the application's state.
     #[prost(message, tag = "10")]
     SaveApp(SaveApp),
+    /// A compaction that no client asked for.
+    #[prost(message, tag = "11")]
+    AutoCompact(AutoCompact),
 }
 
 impl KvOp {
@@ -284,6 +288,7 @@ impl KvOp {
             // The number of alarms is bounded, and they have to work while there is no space.
             Self::DeleteRange(_)
             | Self::Compact(_)
+            | Self::AutoCompact(_)
             | Self::LeaseRevoke(_)
             | Self::SetAlarm(_)
             | Self::SetAppLimit(_) => false,
@@ -295,7 +300,7 @@ impl KvOp {
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct Command {
     /// The operation; `None` only if a newer version wrote one that this version does not know.
-    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub op: Option<KvOp>,
 }
 
@@ -319,7 +324,7 @@ impl Command {
     pub fn needs(&self) -> Level {
         match &self.op {
             Some(KvOp::Put(put)) if cfg!(feature = "next-level") && put.key.starts_with(NEXT_LEVEL_KEYS) => {
-                Level(Level::FIRST.0 + 1)
+                Level(Level::UNDERSTOOD.0 + 1)
             }
             Some(KvOp::Put(_) | KvOp::DeleteRange(_) | KvOp::Txn(_) | KvOp::Compact(_)) => Level::ZERO,
             Some(
@@ -331,6 +336,7 @@ impl Command {
                 | KvOp::SaveApp(_),
             )
             | None => Level::FIRST,
+            Some(KvOp::AutoCompact(_)) => Level::SECOND,
         }
     }
 

@@ -7,6 +7,8 @@
 //!
 //! The writes *of* the compacted revision stay in the order of writes: a watch may start there.
 
+use outrigger_mutants::mutant;
+
 use super::response::KvRefusal;
 use super::row::{Mark, Row};
 use super::view::View;
@@ -22,6 +24,9 @@ impl View {
             return Err(KvRefusal::FutureRevision);
         }
         self.compacted = revision;
+        if !mutant!(SummaryOutlivesCompact) {
+            self.summary = None;
+        }
         Ok(())
     }
 }

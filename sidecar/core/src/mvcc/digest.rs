@@ -11,6 +11,9 @@ pub(super) fn digest(view: &View) -> u64 {
     let mut digest = Digest(0);
     digest.number(view.revision);
     digest.number(view.compacted);
+    if let Some(summary) = &view.summary {
+        digest.bytes(&prost::Message::encode_to_vec(&**summary));
+    }
     for lease in view.leases.iter() {
         digest.number(lease.id.0);
         digest.number(lease.ttl_seconds);

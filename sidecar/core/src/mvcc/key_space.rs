@@ -56,7 +56,7 @@ impl KeySpace {
             None => Err(KvRefusal::UnknownCommand),
         });
         self.keep_events_since(first_new);
-        let is_compaction = matches!(command.op, Some(KvOp::Compact(_)));
+        let is_compaction = matches!(command.op, Some(KvOp::Compact(_) | KvOp::AutoCompact(_)));
         self.sweep(if is_compaction { SWEEP_PER_COMPACTION } else { SWEEP_PER_COMMAND });
         Answer { revision: self.state.revision, result }
     }
@@ -95,6 +95,11 @@ impl KeySpace {
             }
             KvOp::Compact(compact) => {
                 state.compact(compact.revision)?;
+                self.sweeper.restart();
+                Ok(OpAnswer::Done)
+            }
+            KvOp::AutoCompact(compact) => {
+                state.auto_compact(compact)?;
                 self.sweeper.restart();
                 Ok(OpAnswer::Done)
             }

@@ -6,12 +6,14 @@
 //! The modules: `command` and `app_command` (commands), `response` (unpacked answers), `check` (refusals that need no state), `span` (ranges of
 //! keys), `row` (a version of a key in one allocation), `view` (the state), `range`, `selection`, `pair` and `answer` (reading),
 //! `write` (the one place that changes rows), `txn`, `compaction`, `alarms`, `key_space` (which command goes where), `snapshot`, `digest`, `versions`
-//! (for files of another format).
+//! (for files of another format), `auto_compact` and `summary` (what an automatic compaction remembers for watches).
 
 mod alarm_command;
 mod alarms;
 mod answer;
 mod app_command;
+mod auto_compact;
+mod auto_compact_command;
 mod check;
 pub mod command;
 mod compaction;
@@ -25,6 +27,7 @@ mod row;
 mod selection;
 mod snapshot;
 mod span;
+mod summary;
 mod txn;
 mod versions;
 mod view;
@@ -34,6 +37,7 @@ pub use alarm_command::{AlarmKind, SetAlarm};
 pub use alarms::{Alarms, MAX_ALARMS};
 pub use answer::{Answer, Effort, OpAnswer};
 pub use app_command::*;
+pub use auto_compact_command::{AutoCompact, HistorySummary, SummaryEntry};
 pub use check::{MAX_TXN_OPS, validate, validate_range};
 pub use command::*;
 #[cfg(test)]
@@ -46,6 +50,7 @@ pub use response::*;
 pub(crate) use row::Mark;
 pub use selection::{Paused, Selection};
 pub(crate) use span::Span;
+pub use summary::MAX_SUMMARY_BYTES;
 pub use txn::MAX_COMPARED_KEYS;
 pub use versions::{Content, ImportError, Version};
 pub use view::View;

@@ -47,7 +47,6 @@ impl<'a> Span<'a> {
     }
 
     /// Whether the key is in the span.
-    #[cfg(test)]
     pub(crate) fn contains(self, key: &[u8]) -> bool {
         key >= self.start() && !self.ends_before(key)
     }

@@ -2,6 +2,7 @@
 
 mod alarms;
 mod app_log;
+mod auto_compact;
 mod build;
 mod leases;
 mod level_zero;

@@ -12,8 +12,10 @@
 //! every legal read is at or above the compacted revision, and they ended at or below it.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use super::alarms::Alarms;
+use super::auto_compact_command::HistorySummary;
 use super::response::KvRefusal;
 use super::row::{Mark, Row};
 use super::span::Span;
@@ -98,6 +100,8 @@ pub struct View {
     pub(super) app_log: AppLog,
     pub(super) revision: i64,
     pub(super) compacted: i64,
+    /// Covers the writes below `compacted`; `None` unless the last compaction left a summary.
+    pub(super) summary: Option<Arc<HistorySummary>>,
     pub(super) size_bytes: u64,
     /// The cluster's feature level. A snapshot stores it in the membership, not in the chunks.
     pub(super) level: Level,
@@ -114,6 +118,7 @@ impl Default for View {
             app_log: AppLog::default(),
             revision: 1,
             compacted: NEVER_COMPACTED,
+            summary: None,
             size_bytes: 0,
             level: Level::FIRST,
         }

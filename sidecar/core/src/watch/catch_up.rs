@@ -30,7 +30,7 @@ impl Hub {
         if self.sweep.watchers.is_empty() {
             self.begin_sweep();
         }
-        self.cancel_compacted(view.compacted_revision());
+        self.cancel_compacted(view);
         if self.sweep.watchers.is_empty() {
             self.report_progress();
             return 0;
@@ -60,22 +60,27 @@ impl Hub {
         }
     }
 
-    /// Ends the watchers that lack events below the compacted revision. Those *of* that revision are still in the log.
-    fn cancel_compacted(&mut self, compacted: Revision) {
+    /// Ends the watchers that may lack events below the compacted revision. Those *of* that revision are still in the log.
+    fn cancel_compacted(&mut self, view: &View) {
+        let compacted = view.compacted_revision();
         let first_unread = Revision(self.sweep.upto.0 + 1);
         if first_unread >= compacted {
             return;
         }
         for number in self.sweep.watchers.clone() {
             let Some(watcher) = self.watchers.get(&number) else { continue };
-            if watcher.next.max(first_unread) < compacted {
+            let next = watcher.next.max(first_unread);
+            let is_quiet =
+                || view.is_unchanged_in_compacted(&watcher.request.range, next) && !mutant!(SummaryIgnored);
+            if next < compacted && !is_quiet() {
                 let (stream, id) = (watcher.stream, watcher.request.id);
                 self.move_to(number, Place::Ended, Revision(0));
                 self.counts.compacted += 1;
                 self.respond(stream, Response::Compacted { id, compacted });
             }
         }
-        self.sweep.upto = Revision(compacted.0 - 1);
+        // The view can be ahead of the hub, and a sweep never is.
+        self.sweep.upto = Revision(compacted.0 - 1).min(self.distributed);
     }
 
     /// The events of the next whole revisions that anybody in the sweep may want, and the last of these revisions.

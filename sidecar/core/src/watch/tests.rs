@@ -1,10 +1,12 @@
 //! The hub against tables of etcd's rules, and against a replay of everything that was written.
 
+mod auto_compaction;
 mod model;
 
 use bytes::Bytes;
 
 use super::*;
+use crate::level::Level;
 use crate::mvcc::{Command, Compact, DeleteRange, KeySpace, KvOp, Put, Txn, TxnOp, TxnOperation};
 use crate::state_machine::StateMachine;
 
@@ -67,6 +69,12 @@ impl World {
     fn run(&mut self, op: KvOp) {
         let changes = self.apply(op);
         self.hub.distribute(changes);
+    }
+
+    fn auto_compact(&mut self, revision: i64) {
+        self.store.set_level(Level::SECOND);
+        let command = self.store.view().auto_compaction(revision, crate::mvcc::MAX_SUMMARY_BYTES);
+        self.apply(command.op.unwrap());
     }
 
     fn create(&mut self, stream: StreamId, request: Create) {

@@ -54,19 +54,29 @@ impl Written {
         let events = known.filter_map(|revision| self.of(revision)).flatten();
         events.filter(move |event| self.asked.get(&watcher).is_some_and(|request| wants(request, event)))
     }
+
+    /// Whether these revisions are all known, and none wrote a key of the watcher's range. Filters do not count.
+    pub(super) fn is_quiet(&self, watcher: u64, mut revisions: Range<i64>) -> bool {
+        let Some(request) = self.asked.get(&watcher) else { return false };
+        let is_outside = |events: &[Event]| !events.iter().any(|event| is_inside(request, event));
+        revisions.all(|revision| self.of(revision).is_some_and(is_outside))
+    }
+}
+
+fn is_inside(request: &Create, event: &Event) -> bool {
+    let (key, first) = (event.key(), &request.range.key[..]);
+    match &request.range.end[..] {
+        [] => key == first,
+        [0] => key >= first,
+        end => key >= first && key < end,
+    }
 }
 
 /// Whether the request is for events like this one, whatever its revision.
 fn wants(request: &Create, event: &Event) -> bool {
-    let (key, first) = (event.key(), &request.range.key[..]);
-    let is_inside = match &request.range.end[..] {
-        [] => key == first,
-        [0] => key >= first,
-        end => key >= first && key < end,
-    };
     let is_left_out = match event.kind() {
         EventKind::Put => request.without_puts,
         EventKind::Delete => request.without_deletes,
     };
-    is_inside && !is_left_out
+    is_inside(request, event) && !is_left_out
 }

@@ -65,7 +65,7 @@ fn other(draw: u64) -> KvOp {
         1 => KvOp::LeaseRevoke(LeaseRevoke { id: lease }),
         2 => KvOp::Put(Put { lease, ..put }),
         3 => KvOp::DeleteRange(DeleteRange { range: all, prev_kv: true }),
-        // In the build that has a second feature level, these need it.
+        // In the build that has one more feature level, these need it.
         4 if which == 7 => KvOp::Put(Put { key: Bytes::from_static(b"next-level/o"), ..put }),
         4 => KvOp::Put(put),
         _ => KvOp::Txn(Txn {

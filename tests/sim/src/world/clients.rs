@@ -232,7 +232,7 @@ impl World {
             return Ending::GoesOn;
         }
         let caller = (client, number);
-        let wanted = command(key, what);
+        let wanted = self.auto_compaction(process, what).or_else(|| command(key, what));
         // A version that does not know a command has no request for it either.
         let understood = self.versions.understood(process.at.pod);
         if wanted.as_ref().is_some_and(|command| command.needs() > understood) {

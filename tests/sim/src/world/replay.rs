@@ -45,8 +45,12 @@ impl World {
             return;
         }
         applier.keep_events(matches!(item.kind, ApplyKind::Command { .. } | ApplyKind::Expiry(_)));
+        let compacted = applier.view().compacted_revision();
         let applied = applier.apply(InstallEpoch(0), vec![item.clone()]);
         let events = applier.take_events();
+        if let Some(revision) = Some(applier.view().compacted_revision()).filter(|now| *now > compacted) {
+            self.see_compaction(cluster, item, revision);
+        }
         self.see_leases(cluster, &applied.leases);
         for events in events.chunk_by(|one, next| one.revision() == next.revision()) {
             let Some(revision) = events.first().map(Event::revision) else { continue };

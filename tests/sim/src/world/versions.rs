@@ -16,10 +16,12 @@ use super::event::At;
 use super::process::Running;
 use crate::random::Random;
 
+/// The level of the last release.
 const OLDER: Level = Level::FIRST;
-const NEWER: Level = Level(OLDER.0 + 1);
+/// One above this build's level, so that an upgrade enables both the real commands and the test build's.
+const NEWER: Level = Level(Level::UNDERSTOOD.0 + 1);
 /// The level of every pod in a run with one version.
-const USUAL: Level = if cfg!(feature = "next-level") { NEWER } else { OLDER };
+const USUAL: Level = if cfg!(feature = "next-level") { NEWER } else { Level::UNDERSTOOD };
 
 /// Every so many seeds, a run has two versions.
 const MIXED_EVERY: u64 = 4;

@@ -43,6 +43,8 @@ pub(super) struct Watchers {
     is_calm: bool,
     /// Since when every request for progress must be answered.
     strict_since: Option<Time>,
+    /// Summaries of compacted history are too small to be exact in this run.
+    pub(super) has_small_summaries: bool,
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +91,17 @@ impl Watchers {
         };
         let all = (0..CLIENTS_THAT_WATCH).map(|_| client(&mut random)).collect();
         let (last_stream, last_watcher, newest) = (0, 0, 0);
-        Self { all, random, last_stream, last_watcher, newest, is_calm: false, strict_since: None }
+        let has_small_summaries = random.chance(300);
+        Self {
+            all,
+            random,
+            last_stream,
+            last_watcher,
+            newest,
+            is_calm: false,
+            strict_since: None,
+            has_small_summaries,
+        }
     }
 
     /// Whether the run is near its end, when clients wait for everything and start nothing new.

@@ -163,6 +163,12 @@ impl Watching {
             match step % 3 {
                 0 => {
                     while let Some(request) = self.requests.pop_front() {
+                        if let Request::Create(_, Create { range, start, .. }) = &request
+                            && (Revision(1)..view.compacted_revision()).contains(start)
+                            && view.is_unchanged_in_compacted(range, *start)
+                        {
+                            self.met.push("quiet watch started below a compaction");
+                        }
                         self.answer(request);
                         self.watches.deliver(&self.published);
                     }

@@ -30,15 +30,21 @@
 //! | 4 writes since | as 5 above |
 //! | 5 end | how many leases, rows, writes: `u64` each |
 //!
-//! Both layouts are released and must not change. Another layout needs a new format number and a new feature level.
+//! The third layout has format number 2. It is written only for a view with a summary of compacted history, which needs feature
+//! level 2. Kinds 1 to 9 are those of the second layout:
+//!
+//! | kind | content |
+//! | --- | --- |
+//! | 10 summary | one `HistorySummary` in protobuf encoding |
+//! | 11 end | as in the second layout, then the bytes of the summary `u64` |
+//!
+//! A released layout must not change. Another layout needs a new format number and a new feature level.
 
 mod read;
 mod write;
 
 pub(super) use read::restore;
 pub(super) use write::{chunks, rows_before, rows_since};
-
-const FORMAT: u8 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
@@ -51,6 +57,7 @@ enum Kind {
     AppCommands,
     AppSaved,
     AppSaving,
+    Summary,
     End,
 }
 
@@ -60,9 +67,18 @@ enum Layout {
     First,
     #[default]
     Second,
+    Third,
 }
 
 impl Layout {
+    /// The format number in the header.
+    const fn format(self) -> u8 {
+        match self {
+            Self::First | Self::Second => 1,
+            Self::Third => 2,
+        }
+    }
+
     /// The byte that a chunk of each kind starts with.
     const fn kinds(self) -> &'static [(u8, Kind)] {
         match self {
@@ -80,6 +96,19 @@ impl Layout {
                 (8, Kind::AppSaved),
                 (9, Kind::AppSaving),
                 (10, Kind::End),
+            ],
+            Self::Third => &[
+                (1, Kind::Header),
+                (2, Kind::Leases),
+                (3, Kind::Alarms),
+                (4, Kind::Before),
+                (5, Kind::Since),
+                (6, Kind::AppLog),
+                (7, Kind::AppCommands),
+                (8, Kind::AppSaved),
+                (9, Kind::AppSaving),
+                (10, Kind::Summary),
+                (11, Kind::End),
             ],
         }
     }
@@ -103,15 +132,17 @@ struct Counts {
     since: u64,
     app_commands: u64,
     app_state_bytes: u64,
+    summary_bytes: u64,
 }
 
 impl Counts {
     /// The content of the end chunk.
     fn encode(self, layout: Layout) -> Vec<u8> {
-        let Self { leases, alarms, before, since, app_commands, app_state_bytes } = self;
+        let Self { leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes } = self;
         let counts: &[u64] = match layout {
             Layout::First => &[leases, before, since],
             Layout::Second => &[leases, alarms, before, since, app_commands, app_state_bytes],
+            Layout::Third => &[leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes],
         };
         counts.iter().flat_map(|count| count.to_le_bytes()).collect()
     }

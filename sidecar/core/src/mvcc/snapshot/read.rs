@@ -1,11 +1,13 @@
 //! From chunks to a view.
 
+use std::sync::Arc;
+
 use bytes::{Buf, Bytes};
 
 use super::super::alarm_command::SetAlarm;
 use super::super::row::{Mark, Row};
 use super::super::view::View;
-use super::{Counts, FORMAT, Kind, Layout};
+use super::{Counts, Kind, Layout};
 use crate::app_log::{AppSnapshot, Applied, Caller, Position};
 use crate::lease::Lease;
 use crate::state_machine::{ChunkSource, RestoreError};
@@ -13,11 +15,11 @@ use crate::types::{Index, LeaseId, MemberId, Term};
 
 /// Rebuilds a view, checking that every row could have been written where it stands.
 ///
-/// The header does not tell the layouts apart, so each chunk goes to every layout that has accepted the chunks before it. Their end
+/// The header does not tell the first two layouts apart, so each chunk goes to every layout that has accepted the chunks before it. Their end
 /// chunks differ, so at most one accepts the whole snapshot. No row is valid in both, so none is held twice.
 pub(in crate::mvcc) fn restore(chunks: ChunkSource<'_>) -> Result<View, RestoreError> {
-    let mut candidates =
-        Vec::from([Layout::First, Layout::Second].map(|layout| Restoring { layout, ..Restoring::default() }));
+    let layouts = [Layout::Third, Layout::First, Layout::Second];
+    let mut candidates = Vec::from(layouts.map(|layout| Restoring { layout, ..Restoring::default() }));
     let mut count = 0;
     for (number, chunk) in chunks.enumerate() {
         let chunk = chunk.map_err(|source| RestoreError::Source { chunk: number, source })?;
@@ -68,6 +70,7 @@ impl Restoring {
         self.last = Some(kind);
         match kind {
             Kind::Header => self.header(rest),
+            Kind::Summary => self.summary(rest),
             Kind::End => self.end(rest),
             Kind::Leases => {
                 while !rest.is_empty() {
@@ -112,7 +115,7 @@ impl Restoring {
         if rest.len() != 17 {
             return Err("the header has the wrong length");
         }
-        if rest.get_u8() != FORMAT {
+        if rest.get_u8() != self.layout.format() {
             return Err("the format is of another version");
         }
         self.view.revision = rest.get_i64_le();
@@ -132,7 +135,7 @@ impl Restoring {
         let (id, ttl_seconds) = (LeaseId(next()?), next()?);
         let granted_at = match self.layout {
             Layout::First => Index(0),
-            Layout::Second => Index(next()?.cast_unsigned()),
+            Layout::Second | Layout::Third => Index(next()?.cast_unsigned()),
         };
         let lease = Lease { id, ttl_seconds, granted_at };
         self.counts.leases += 1;
@@ -209,7 +212,20 @@ impl Restoring {
         }
     }
 
+    fn summary(&mut self, rest: &[u8]) -> Result<(), &'static str> {
+        let summary = prost::Message::decode(rest).map_err(|_| "the summary does not decode")?;
+        self.counts.summary_bytes = rest.len() as u64;
+        if self.view.summary.replace(Arc::new(summary)).is_some() {
+            Err("the summary is there twice")
+        } else {
+            Ok(())
+        }
+    }
+
     fn end(&self, rest: &[u8]) -> Result<(), &'static str> {
+        if self.layout == Layout::Third && self.view.summary.is_none() {
+            return Err("the summary is missing");
+        }
         let expected = self.counts.encode(self.layout);
         if rest.len() != expected.len() {
             return Err("the end has the wrong length");

@@ -6,9 +6,10 @@ use bytes::{BufMut, Bytes};
 use outrigger_mutants::mutant;
 
 use super::super::alarm_command::AlarmKind;
+use super::super::auto_compact_command::HistorySummary;
 use super::super::row::{Mark, Row};
 use super::super::view::View;
-use super::{Counts, FORMAT, Kind, Layout};
+use super::{Counts, Kind, Layout};
 use crate::app_log::{AppLog, AppSnapshot, Applied};
 use crate::lease::Lease;
 use crate::level::Level;
@@ -27,6 +28,7 @@ enum Record<'a> {
     AppCommand(&'a Applied),
     /// A piece of the saved state, or of the one that is being saved.
     AppState(Kind, &'a Bytes),
+    Summary(&'a HistorySummary),
     End,
 }
 
@@ -52,10 +54,13 @@ fn pieces(state: Option<&Arc<AppSnapshot>>) -> impl Iterator<Item = &Bytes> + Se
     state.into_iter().flat_map(|state| state.pieces())
 }
 
-/// The first layout at level 0, so that every member can read the snapshot.
+/// A layout that every member can read: the first at level 0, and the third only once there is a summary.
 ///
-/// That level refuses the commands that need the second layout. The view is checked anyway, so that no data is ever left out.
+/// Level 0 refuses the commands that need the second layout. The view is checked anyway, so that no data is ever left out.
 fn layout_of(view: &View) -> Layout {
+    if view.summary.is_some() {
+        return Layout::Third;
+    }
     let has_only_keys = view.leases.is_empty()
         && view.alarms.iter().next().is_none()
         && view.app_log.limit_bytes() == 0
@@ -71,7 +76,7 @@ pub(in crate::mvcc) fn chunks(view: &View) -> impl Iterator<Item = Bytes> + Send
         .chain(view.alarms.iter().map(|(kind, member)| Record::Alarm(kind, member)))
         .chain(rows_before(view).map(Record::Before))
         .chain(rows_since(view).map(Record::Since))
-        .chain((layout == Layout::Second).then_some(Record::AppLog))
+        .chain((layout != Layout::First).then_some(Record::AppLog))
         .chain(kept_commands(view).map(Record::AppCommand))
         .chain(pieces(view.app_log.snapshot()).map(|piece| Record::AppState(Kind::AppSaved, piece)))
         .chain(
@@ -79,6 +84,7 @@ pub(in crate::mvcc) fn chunks(view: &View) -> impl Iterator<Item = Bytes> + Send
                 .filter(|_| !mutant!(AppSaveForgotten))
                 .map(|piece| Record::AppState(Kind::AppSaving, piece)),
         )
+        .chain(view.summary.as_deref().map(Record::Summary))
         .chain(std::iter::once(Record::End));
     Chunks { view, layout, records, pending: None, counts: Counts::default() }
 }
@@ -97,7 +103,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
         let mut out = Vec::new();
         let kind = match record {
             Record::Header => {
-                out.put_u8(FORMAT);
+                out.put_u8(self.layout.format());
                 out.put_i64_le(self.view.revision);
                 out.put_i64_le(self.view.compacted);
                 Kind::Header
@@ -141,6 +147,11 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 out.put_u64_le(applied.caller.call);
                 put_bytes(&mut out, &applied.command);
                 Kind::AppCommands
+            }
+            Record::Summary(summary) => {
+                out = prost::Message::encode_to_vec(*summary);
+                self.counts.summary_bytes = out.len() as u64;
+                Kind::Summary
             }
             Record::End => {
                 out = self.counts.encode(self.layout);

@@ -156,6 +156,7 @@ impl Model {
                 }
                 OpResponse::Done
             }
+            KvOp::AutoCompact(auto) => return self.run(&KvOp::Compact(Compact { revision: auto.revision })),
             KvOp::AppCommand(_) => return Err(KvRefusal::AppLogFull),
             KvOp::SaveApp(_) => return Err(KvRefusal::UnknownCommand),
             KvOp::SetAppLimit(_) => OpResponse::Done,

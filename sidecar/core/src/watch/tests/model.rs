@@ -15,6 +15,11 @@ enum Step {
         op: KvOp,
         is_kept: bool,
     },
+    /// An automatic compaction, so many revisions back.
+    AutoCompact {
+        back: i64,
+        summary_bytes: usize,
+    },
     /// The oldest changes that wait reach the hub.
     HandOver,
     CatchUp,
@@ -71,6 +76,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         20 => (op(), prop::bool::weighted(0.9)).prop_map(|(op, is_kept)| Step::Write { op, is_kept }),
         1 => (1_i64..40).prop_map(|at| Step::Write { op: compact(at), is_kept: true }),
+        3 => (0_i64..8, 0_usize..300).prop_map(|(back, summary_bytes)| Step::AutoCompact { back, summary_bytes }),
         20 => Just(Step::HandOver),
         10 => Just(Step::CatchUp),
         8 => (stream(), request()).prop_map(|(stream, request)| Step::Create { stream, request }),
@@ -220,6 +226,11 @@ impl Run {
     fn take(&mut self, step: Step) {
         match step {
             Step::Write { op, is_kept } => self.write(op, is_kept),
+            Step::AutoCompact { back, summary_bytes } => {
+                self.store.set_level(Level::SECOND);
+                let command = self.view().auto_compaction(self.view().revision().0 - back, summary_bytes);
+                self.write(command.op.unwrap(), true);
+            }
             Step::HandOver => {
                 self.handed_over.pop_front().into_iter().for_each(|one| self.hub.distribute(one))
             }

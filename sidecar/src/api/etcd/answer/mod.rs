@@ -218,6 +218,7 @@ fn may_be_large(op: &KvOp) -> bool {
         KvOp::Txn(txn) => may_read_much(txn),
         KvOp::Put(_)
         | KvOp::Compact(_)
+        | KvOp::AutoCompact(_)
         | KvOp::LeaseGrant(_)
         | KvOp::LeaseRevoke(_)
         | KvOp::SetAlarm(_)
