@@ -156,6 +156,8 @@ mutants! {
     ProgressOvertakes = "progress-overtakes",
     /// a watcher that is catching up gets headers with the newest revision
     HeaderAhead = "header-ahead",
+    /// a watcher that is canceled while it is behind gets a header with the newest revision
+    CancelHeaderAhead = "cancel-header-ahead",
     /// a watcher below an automatic compaction is canceled although its keys did not change
     SummaryIgnored = "summary-ignored",
     /// the summary of compacted history leaves out deletes

@@ -225,9 +225,20 @@ impl Hub {
     pub fn cancel(&mut self, stream: StreamId, id: i64) {
         let known = self.streams.get_mut(&stream).and_then(|stream| stream.watchers.remove(&id));
         let Some(number) = known else { return };
+        let served = self.watchers.get(&number).filter(|_| !mutant!(CancelHeaderAhead));
+        let revision = served.map_or(self.distributed, |watcher| self.served_upto(watcher));
         self.forget(number);
-        self.respond(stream, Response::Canceled { id, revision: self.distributed });
+        self.respond(stream, Response::Canceled { id, revision });
         self.report_progress();
+    }
+
+    /// The revision up to which the watcher's events were queued.
+    fn served_upto(&self, watcher: &Watcher) -> Revision {
+        match watcher.place {
+            Place::Synced | Place::Ended => self.distributed,
+            Place::Sweeping => self.sweep.upto.max(Revision(watcher.next.0 - 1)),
+            Place::Waiting | Place::Held => Revision(watcher.next.0 - 1),
+        }
     }
 
     /// The stream's next response.

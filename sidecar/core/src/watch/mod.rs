@@ -162,7 +162,7 @@ pub enum Response {
     Canceled {
         /// The watcher.
         id: i64,
-        /// The newest revision that the hub knows.
+        /// The watcher has all of its events up to this revision, unless a compaction had ended it.
         revision: Revision,
     },
     /// A watcher ended because what it would have to report is compacted.

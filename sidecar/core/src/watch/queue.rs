@@ -1,6 +1,6 @@
 //! What waits for a stream's client, in order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use outrigger_mutants::mutant;
 
@@ -94,7 +94,8 @@ impl Queue {
 
     /// Takes the newest events out, until at most `bytes` of them are left.
     ///
-    /// Progress behind a withdrawn event is withdrawn, too: the client would resume after it and miss the event.
+    /// Progress behind a withdrawn event is withdrawn, too: the client would resume after it and miss the event. For the same
+    /// reason, a cancel response behind it gets a lower revision.
     pub(super) fn withdraw(&mut self, bytes: usize) -> Withdrawn {
         let (mut left, mut first) = (self.bytes, self.waiting.len());
         for (at, waiting) in self.waiting.iter().enumerate().rev() {
@@ -106,16 +107,24 @@ impl Queue {
             }
         }
         let mut withdrawn = Withdrawn::default();
-        for waiting in self.waiting.split_off(first) {
-            match &waiting.response {
-                Response::Events(Events { events, .. }) => {
-                    withdrawn.events.extend(waiting.watcher.zip(events.first().map(Event::revision)));
+        // By watcher id, the first revision that was withdrawn.
+        let mut missing = BTreeMap::new();
+        for mut waiting in self.waiting.split_off(first) {
+            match &mut waiting.response {
+                Response::Events(Events { id, events, .. }) => {
+                    let first = events.first().map(Event::revision);
+                    withdrawn.events.extend(waiting.watcher.zip(first));
+                    missing.entry(*id).or_insert(first);
                 }
                 Response::Progress { id, .. } => withdrawn.progress |= id.is_none(),
-                Response::Created { .. }
-                | Response::Refused { .. }
-                | Response::Canceled { .. }
-                | Response::Compacted { .. } => {
+                Response::Canceled { id, revision } => {
+                    if let Some(first) = missing.remove(id).flatten() {
+                        *revision = Revision(first.0 - 1);
+                    }
+                    self.waiting.push_back(waiting);
+                    continue;
+                }
+                Response::Created { .. } | Response::Refused { .. } | Response::Compacted { .. } => {
                     self.waiting.push_back(waiting);
                     continue;
                 }

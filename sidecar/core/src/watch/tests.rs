@@ -1,6 +1,7 @@
 //! The hub against tables of etcd's rules, and against a replay of everything that was written.
 
 mod auto_compaction;
+mod headers;
 mod model;
 
 use bytes::Bytes;

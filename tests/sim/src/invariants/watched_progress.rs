@@ -54,7 +54,16 @@ impl Invariant for WatchedProgress {
                     }
                     *next = (*next).max(revision.0 + 1);
                 }
-                Response::Refused { .. } | Response::Canceled { .. } | Response::Compacted { .. } => {}
+                Response::Canceled { revision, .. } => {
+                    let next = self.next.get(watcher).copied().unwrap_or_default();
+                    if let Some(missing) = self.written.wanted(*watcher, next..revision.0 + 1).next() {
+                        let missing = missing.revision();
+                        return Err(format!(
+                            "watcher {watcher} was canceled at {revision} without event {missing}"
+                        ));
+                    }
+                }
+                Response::Refused { .. } | Response::Compacted { .. } => {}
             }
         }
         Ok(())
@@ -63,7 +72,28 @@ impl Invariant for WatchedProgress {
 
 #[cfg(test)]
 mod tests {
+    use outrigger_core::types::Revision;
+
     use super::super::traces::*;
+    use super::*;
+
+    #[test]
+    fn a_header_beyond_what_was_given() {
+        let (all, trace) = watched();
+        let events = |header| {
+            let mut seen = heard_events(1, &all[..3]);
+            if let Observation::Watched(Watched::Heard { response: Response::Events(events), .. }) = &mut seen
+            {
+                events.revision = Revision(header);
+            }
+            seen
+        };
+        let canceled = |header| heard(1, Response::Canceled { id: 7, revision: Revision(header) });
+        breaks_nothing(&[trace.clone(), vec![events(4), canceled(4)]].concat());
+        for wrong in [vec![events(5)], vec![events(4), canceled(5)]] {
+            breaks_only("progress is told behind the events", &[trace.clone(), wrong].concat());
+        }
+    }
 
     #[test]
     fn progress_beyond_what_was_given_or_committed() {

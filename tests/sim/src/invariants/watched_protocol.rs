@@ -51,7 +51,8 @@ impl Stream {
                 self.watchers.values_mut().for_each(|(_, next)| *next = (*next).max(revision.0 + 1));
                 Ok(())
             }
-            Response::Progress { id: Some(id), revision } => self.reports(*id, revision.0, revision.0),
+            // A watcher that has had no event yet may be told of the revision before its start.
+            Response::Progress { id: Some(id), revision } => self.reports(*id, revision.0 + 1, revision.0),
             Response::Events(events) => {
                 let first = events.events.first().map_or(0, |event| event.revision().0);
                 let last = events.events.last().map_or(0, |event| event.revision().0);
@@ -96,7 +97,7 @@ mod tests {
     fn answers_that_do_not_fit_what_was_asked() {
         let (all, trace) = watched();
         let created = |id| heard(1, Response::Created { id, revision: Revision(5) });
-        let canceled = heard(1, Response::Canceled { id: 7, revision: Revision(5) });
+        let canceled = heard(1, Response::Canceled { id: 7, revision: Revision(1) });
         let compacted = |at| heard(1, Response::Compacted { id: 7, compacted: Revision(at) });
         let told = heard_events(1, &all[..1]);
         breaks_nothing(&[trace.clone(), vec![told.clone(), compacted(5), canceled.clone()]].concat());

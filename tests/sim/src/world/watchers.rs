@@ -55,6 +55,8 @@ struct Client {
     pause: Time,
     reads: usize,
     stuck_until: Time,
+    /// It resumes after the header of its last events, like Node's etcd3. Others resume after the last event, like the Go client.
+    resumes_from_header: bool,
     /// Up to this revision everything was reported to it, on its present stream.
     told: Revision,
 }
@@ -87,7 +89,7 @@ impl Watchers {
         let client = |random: &mut Random| {
             let paces = [(300 * MS, 100), (SECOND, 100), (2 * SECOND, 4)];
             let (pause, reads) = random.pick(&paces).copied().unwrap_or((SECOND, 100));
-            Client { pause, reads, ..Client::default() }
+            Client { pause, reads, resumes_from_header: random.chance(500), ..Client::default() }
         };
         let all = (0..CLIENTS_THAT_WATCH).map(|_| client(&mut random)).collect();
         let (last_stream, last_watcher, newest) = (0, 0, 0);
@@ -144,6 +146,7 @@ impl Watchers {
             without_puts: random.chance(100),
             without_deletes: random.chance(100),
             prev_kv: random.chance(500),
+            progress_notify: random.chance(500),
             ..Create::default()
         };
         Wanted { number: self.last_watcher, request, id: None, is_canceled: false }
@@ -177,7 +180,8 @@ impl Client {
             Response::Events(events) => {
                 let watcher = self.wanted.iter_mut().find(by_id(events.id));
                 let last = events.events.last().map(|event| event.revision().0);
-                watcher.into_iter().map(|wanted| wanted.goes_on_after(last.unwrap_or_default())).collect()
+                let after = last.filter(|_| !self.resumes_from_header).unwrap_or(events.revision.0);
+                watcher.into_iter().map(|wanted| wanted.goes_on_after(after)).collect()
             }
             Response::Progress { id, revision } => {
                 let is_meant =
@@ -366,6 +370,9 @@ impl World {
         if is_calm || self.watchers.random.chance(200) {
             stream.asked_progress.get_or_insert(self.now);
             requests.push(Request::AskProgress(stream.id));
+        }
+        if !is_calm && self.watchers.random.chance(100) {
+            requests.push(Request::NotifyProgress(stream.id));
         }
         self.check_patience(&stream);
         client.stream = Some(stream);

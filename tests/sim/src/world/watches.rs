@@ -71,6 +71,8 @@ pub(super) enum Request {
     Create(StreamId, Create),
     Cancel(StreamId, i64),
     AskProgress(StreamId),
+    /// The stream's interval for progress notifications has passed.
+    NotifyProgress(StreamId),
     HasRoom(StreamId),
     Ended(StreamId),
 }
@@ -200,6 +202,7 @@ impl Watching {
             Request::Create(stream, request) => self.watches.create(stream, request, &self.published),
             Request::Cancel(stream, id) => self.watches.hub().cancel(stream, id),
             Request::AskProgress(stream) => self.watches.hub().request_progress(stream),
+            Request::NotifyProgress(stream) => self.watches.hub().notify_progress(stream),
             Request::HasRoom(stream) => self.watches.has_room(stream),
             Request::Ended(stream) => self.watches.close(stream),
         }

@@ -140,7 +140,10 @@ impl Client {
                 };
                 assert!(expected, "{request:?} was refused: {refusal:?}");
             }
-            Response::Canceled { id, .. } => {
+            Response::Canceled { id, revision } => {
+                if let Some(watching) = self.watching.get(&id) {
+                    assert_eq!(watching.expected(truth, revision.0), [], "the header is ahead");
+                }
                 let was_compacted = self.compacted.iter().position(|one| *one == id);
                 was_compacted.map(|at| self.compacted.remove(at));
                 assert!(self.watching.remove(&id).is_some() || was_compacted.is_some(), "{id} is unknown");

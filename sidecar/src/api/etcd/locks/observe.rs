@@ -68,7 +68,7 @@ impl Observer {
             };
             match events {
                 None => self.state = State::Unknown { is_first: false },
-                Some(events) if has_leader => self.follow(&events.events, events.revision),
+                Some(events) if has_leader => self.follow(&events.events),
                 Some(events) => self.elect(&events.events).await?,
             }
         }
@@ -101,10 +101,12 @@ impl Observer {
     }
 
     /// Tells what the leader proclaims, until it has gone.
-    fn follow(&mut self, events: &[Event], revision: Revision) {
+    ///
+    /// Each response has its own event's revision: that of the batch would be ahead of the responses that follow.
+    fn follow(&mut self, events: &[Event]) {
         for event in events {
             match event.kind() {
-                EventKind::Put => self.tell(event.pairs().0.to_key_value(), revision),
+                EventKind::Put => self.tell(event.pairs().0.to_key_value(), event.revision()),
                 EventKind::Delete => {
                     self.state = State::Unknown { is_first: false };
                     return;
@@ -116,5 +118,35 @@ impl Observer {
     fn tell(&mut self, leader: KeyValue, revision: Revision) {
         let header = answer_header(&self.node, revision.0);
         self.found.push_back(LeaderResponse { header, kv: Some(translate::key_value(leader)) });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use outrigger_core::mvcc::{KvOp, Put};
+
+    use super::*;
+    use crate::api::etcd::context::ClientContext;
+    use crate::api::etcd::locks::Locks;
+    use crate::api::testing;
+    use crate::metrics::Metrics;
+
+    #[tokio::test]
+    async fn an_observer_that_catches_up_gets_no_header_ahead_of_its_value() {
+        let (member, mut watched) = testing::watched();
+        for value in ["a", "b", "c"] {
+            watched.run(KvOp::Put(Put { key: "n/1".into(), value: value.into(), ..Put::default() }));
+        }
+        let node = member.node().unwrap();
+        let (identity, metrics) = (testing::identity(), Arc::new(Metrics::new()));
+        let lifecycle = testing::no_lifecycle();
+        let context = ClientContext { member, identity, metrics, lifecycle, max_request_bytes: 1024 };
+        let mut observer = Observer::new(Locks::new(context, 1024).calls, node, Queue::of(b"n"));
+        let leader = KeyValue { key: "n/1".into(), mod_revision: 2, ..KeyValue::default() };
+        observer.state = observer.lead(leader, Revision(2)).await.unwrap();
+        for revision in 2..=4 {
+            let LeaderResponse { header, kv } = observer.next().await.unwrap();
+            assert_eq!((header.unwrap().revision, kv.unwrap().mod_revision), (revision, revision));
+        }
     }
 }

@@ -179,6 +179,8 @@ async fn a_large_revision_comes_whole_or_in_parts() {
     let (mut events, mut count) = (Vec::new(), 0);
     loop {
         let part = parts.next().await;
+        // The Go client keeps the first part's header for the whole response.
+        assert_eq!(part.header, response.header);
         events.extend(part.events);
         count += 1;
         if !part.fragment {
