@@ -24,16 +24,17 @@ impl Invariant for WatchedQuiet {
 
     fn observe(&mut self, seen: &Observation) -> Result<(), String> {
         self.written.note(seen);
+        let Observation::Watched(seen) = seen else { return Ok(()) };
         match seen {
-            Observation::Watched(Watched::Unsummarized { revision }) => self.summarized_since = revision.0,
+            Watched::Unsummarized { revision } => self.summarized_since = revision.0,
             // The entries that the replay skipped may have compacted anything.
-            Observation::Watched(Watched::Written { revision, events }) if events.is_empty() => {
+            Watched::Written { revision, events } if events.is_empty() => {
                 self.summarized_since = revision.0;
             }
-            Observation::Watched(Watched::Heard { about, response, .. }) => {
+            Watched::Heard { about, response, .. } => {
                 return about.iter().try_for_each(|watcher| self.hears(*watcher, response));
             }
-            _ => {}
+            Watched::Written { .. } | Watched::Asked { .. } | Watched::Queued { .. } => {}
         }
         Ok(())
     }
