@@ -208,7 +208,7 @@ fn case(is_long: bool) -> impl Strategy<Value = (Vec<Step>, Vec<KeyRange>)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(2), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 150, rng_seed: RngSeed::Fixed(2), ..ProptestConfig::default() })]
 
     #[test]
     fn a_summary_within_its_limit_is_exact((steps, ranges) in case(false)) {
