@@ -2,6 +2,7 @@
 //!
 //! A view is published *before* its results are reported, so that a client that hears of a write can also read it.
 
+mod cpu_time;
 mod snapshot_taker;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use crate::metrics::Metrics;
 use crate::publication::{Publication, Published};
 use crate::snapshots::Snapshots;
 use crate::space::Space;
+use cpu_time::CpuTime;
 use snapshot_taker::SnapshotTaker;
 
 /// What connects the applier's thread to the rest of the member.
@@ -57,9 +59,15 @@ pub struct ApplyHandle {
     /// Unbounded, but proposals are refused while much waits here (`outrigger_shell::node_loop`).
     requests: mpsc::Sender<Request>,
     newest_install: Arc<AtomicU64>,
+    cpu_time: CpuTime,
 }
 
 impl ApplyHandle {
+    /// Whether the thread has done work since the last call, with or without a result.
+    pub fn has_worked(&mut self) -> bool {
+        self.cpu_time.has_grown()
+    }
+
     /// Announces an install that will be submitted.
     ///
     /// Must be called before the batch of the same effects goes to the log. Once the log has the install's mark, the
@@ -107,8 +115,12 @@ impl ApplyThread {
             newest_install: Arc::clone(&newest_install),
         };
         worker.publish();
-        let thread = std::thread::Builder::new().name("apply".to_string()).spawn(move || worker.run())?;
-        let handle = ApplyHandle { requests: requests.clone(), newest_install };
+        let cpu_time = CpuTime::default();
+        let handle = ApplyHandle { requests: requests.clone(), newest_install, cpu_time: cpu_time.clone() };
+        let thread = std::thread::Builder::new().name("apply".to_string()).spawn(move || {
+            cpu_time.observe_this_thread();
+            worker.run();
+        })?;
         Ok((Self { requests, thread }, handle))
     }
 
@@ -221,6 +233,7 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>> Wo
             }
         }
         let (count, started) = (items.len() as u64, Instant::now());
+        outrigger_storage::fail_point::before_apply();
         self.wiring.published.take_back_unread();
         let applied = publishing::apply(&mut self.applier, (epoch, items), &mut self.wiring);
         self.wiring.metrics.applied(count, started.elapsed());

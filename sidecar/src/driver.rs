@@ -123,6 +123,9 @@ impl Driver {
             () = self.stop.cancelled() => return false,
             _ = ticks.tick() => {
                 turn.ticked = true;
+                if self.node.node().is_applying() && self.applier.has_worked() {
+                    self.node.on(Input::Event(Event::ApplierBusy));
+                }
                 self.node.on(Input::Event(Event::Tick));
             }
             Some(event) = self.events.recv() => self.take(Input::Event(event), turn),

@@ -19,6 +19,7 @@ use crate::etcd_wire::{Client, lazy_channel};
 use crate::process::{Process, Spec};
 use crate::wait;
 
+mod fail_points;
 mod founding;
 mod probes;
 mod requests;

@@ -70,6 +70,11 @@ impl Journal {
         });
     }
 
+    /// Records a write before it is sent, for a caller that does not report the outcome.
+    pub fn attempts(&self, changes: Vec<Change>) {
+        self.with(|entries| entries.writes.push(Write { changes, revision: None }));
+    }
+
     /// The client makes no more calls.
     pub fn left(&self, client: u32) {
         self.with(|entries| entries.returned.remove(&client));

@@ -4,6 +4,7 @@
 
 pub mod addresses;
 pub mod attacks;
+pub mod availability;
 pub mod bench;
 pub mod binaries;
 pub mod chaos;

@@ -64,6 +64,8 @@ pub enum Event {
     },
     /// The applier has finished a task and published its view.
     Applied(Applied),
+    /// The applier has no result yet, but is working on its task: it is not stalled.
+    ApplierBusy,
     /// The answer to [`crate::applier::ApplyTask::ReadLeases`].
     LeasesRead {
         /// The task's term.

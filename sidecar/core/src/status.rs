@@ -83,6 +83,17 @@ pub struct Shortage {
     pub log: bool,
 }
 
+/// Which components have recently made no progress for an election timeout, and at least a second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stall {
+    /// A WAL write did not complete.
+    pub wal: bool,
+    /// Committed entries were not applied.
+    pub applier: bool,
+    /// Clients should use another member: a healthy quorum exists, or there was no progress for 30 timeouts.
+    pub is_unhealthy: bool,
+}
+
 /// One consistent set of facts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
@@ -146,6 +157,8 @@ pub struct NodeStatus {
     pub draining: bool,
     /// What this member is short of.
     pub shortage: Shortage,
+    /// Whether the WAL or the applier is stalled.
+    pub stall: Stall,
     /// Whether it leads, and no majority can write without a disk that is full: what grows the state is refused.
     pub needs_full_disk: bool,
     /// Whether this member was removed.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use outrigger_core::status::Stall;
+
 use super::Driver;
 
 impl Driver {
@@ -18,6 +20,8 @@ impl Driver {
         }
         self.last_glance = Some(glance);
         let status = node.status();
+        let stall_before = self.status.borrow().stall;
+        log_stalls(stall_before, status.stall);
         self.status.send_if_modified(|last| {
             let is_changed = **last != status;
             if is_changed {
@@ -25,5 +29,17 @@ impl Driver {
             }
             is_changed
         });
+    }
+}
+
+fn log_stalls(before: Stall, now: Stall) {
+    for (component, was_stalled, is_stalled) in
+        [("WAL", before.wal, now.wal), ("applier", before.applier, now.applier)]
+    {
+        match (was_stalled, is_stalled) {
+            (false, true) => tracing::warn!("the {component} is stalled"),
+            (true, false) => tracing::info!("the {component} has recovered"),
+            (false, false) | (true, true) => {}
+        }
     }
 }

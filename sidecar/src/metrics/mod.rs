@@ -125,6 +125,7 @@ struct RaftMetrics {
     kv_quota: Gauge,
     alarms_raised: Gauge,
     no_space: Family<One, Gauge>,
+    stalled: Family<One, Gauge>,
 }
 
 impl std::fmt::Debug for Metrics {

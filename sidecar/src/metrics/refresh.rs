@@ -85,6 +85,7 @@ impl Metrics {
             gauge.set(0);
         }
         raft.role.clear();
+        raft.stalled.clear();
         raft.leader.clear();
         self.forget_peers();
     }
@@ -122,6 +123,11 @@ impl Metrics {
         let Shortage { disk, quota, log } = node.shortage;
         for (cause, stands) in [("disk", disk), ("log", log), ("quota", quota)] {
             raft.no_space.get_or_create_owned(&[("cause", cause.to_owned())]).set(i64::from(stands));
+        }
+        for (component, is_stalled) in [("wal", node.stall.wal), ("applier", node.stall.applier)] {
+            raft.stalled
+                .get_or_create_owned(&[("component", component.to_owned())])
+                .set(i64::from(is_stalled));
         }
     }
 

@@ -125,6 +125,11 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
         raft.no_space.clone(),
     );
     to.register(
+        "stalled",
+        "1 while this component has work and makes no progress: `wal` or `applier`",
+        raft.stalled.clone(),
+    );
+    to.register(
         "alarms_raised",
         "Alarms that clients raised and have not cleared, for which writes are refused",
         raft.alarms_raised.clone(),

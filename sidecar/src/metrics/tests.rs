@@ -34,6 +34,7 @@ fn leader_status() -> NodeStatus {
         applied: Index(99),
         campaigns: 2,
         shortage: Shortage { disk: true, ..Shortage::default() },
+        stall: outrigger_core::status::Stall { wal: true, applier: false, is_unhealthy: true },
         refused_messages: 5,
         members: vec![member(1, "orders-0", None), member(2, "orders-1", Some(40))],
         ..NodeStatus::default()
@@ -97,6 +98,8 @@ fn a_scrape_shows_what_the_status_and_the_rooms_say() {
         "outrigger_raft_commit_index 100",
         "outrigger_nospace{cause=\"disk\"} 1",
         "outrigger_nospace{cause=\"quota\"} 0",
+        "outrigger_stalled{component=\"wal\"} 1",
+        "outrigger_stalled{component=\"applier\"} 0",
         "outrigger_kv_quota_bytes 2147483648",
         "outrigger_raft_applied_index 99",
         "outrigger_peer_lag_entries{peer_id=\"0000000000000002\",peer=\"orders-1\"} 60",

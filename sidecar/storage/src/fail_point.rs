@@ -1,8 +1,9 @@
 //! Places where a test makes the disk fail, or wait, while the log is written: `wal-write`, `wal-sync`, `wal-allocate`.
+//! The place `apply` delays the applier.
 //!
 //! Without the feature `fail-points` these are plain calls. The action at a place is written in the syntax of the crate
-//! `fail`: `return(eio)`, `return(enospc)`, `return(short)` (writes a part and then reports a full disk) or
-//! `sleep(200)` (a slow disk). A frequency or a count may precede it, as in `10%return(eio)` or `1*return(short)`.
+//! `fail`: `return(eio)`, `return(enospc)`, `return(short)` (writes a part and then reports a full disk),
+//! `sleep(200)` (a slow disk) or `pause` (a hung one). A frequency or a count may precede it, as in `10%return(eio)` or `1*return(short)`.
 
 use std::io;
 
@@ -35,6 +36,13 @@ pub(crate) fn allocate(file: &dyn File, len: u64) -> io::Result<()> {
     #[cfg(feature = "fail-points")]
     fail::fail_point!("wal-allocate", |what| Err(following::error(what.as_deref())));
     file.allocate(len)
+}
+
+/// Returns at once, unless a test delays the applier.
+#[inline]
+pub fn before_apply() {
+    #[cfg(feature = "fail-points")]
+    fail::fail_point!("apply");
 }
 
 #[cfg(feature = "fail-points")]

@@ -176,6 +176,14 @@ mutants! {
     LeaseChangesLost = "lease-changes-lost",
     /// a member that leads again goes on with the time of leases that it counted before
     OldCountdown = "old-countdown",
+    /// a leader with a stalled WAL or applier keeps the leadership
+    StalledLeaderStays = "stalled-leader-stays",
+    /// a leader that receives nothing keeps the leadership
+    QuorumUnchecked = "quorum-unchecked",
+    /// leases expire while their renewals are stuck
+    StuckRenewalsIgnored = "stuck-renewals-ignored",
+    /// a stalled member counts peers that are just as slow as healthy
+    SlowPeersHealthy = "slow-peers-healthy",
 }
 
 static ALIVE: AtomicU8 = AtomicU8::new(u8::MAX);

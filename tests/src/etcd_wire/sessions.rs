@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use outrigger_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tonic::Status;
 
 use super::{
@@ -20,6 +21,16 @@ impl Client {
         let granted: LeaseGrantResponse =
             self.call("/etcdserverpb.Lease/LeaseGrant", request, within).await?;
         Ok(granted.id)
+    }
+
+    /// One request on a `Lease/LeaseKeepAlive` stream; returns the TTL, which is 0 if the lease has expired.
+    ///
+    /// # Errors
+    /// As for [`Client::range`].
+    pub async fn keep_alive(&mut self, id: i64, within: Duration) -> Result<i64, Status> {
+        let renewed: LeaseKeepAliveResponse =
+            self.call("/etcdserverpb.Lease/LeaseKeepAlive", LeaseKeepAliveRequest { id }, within).await?;
+        Ok(renewed.ttl)
     }
 
     /// `Lock/Lock`.

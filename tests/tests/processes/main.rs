@@ -26,6 +26,7 @@ mod range_stream;
 mod scale;
 mod snapshot;
 mod stage;
+mod stalls;
 mod versions;
 mod watch;
 mod wipe;

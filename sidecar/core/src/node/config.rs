@@ -1,5 +1,6 @@
 //! The configuration of a node, and how raft-rs is set up from it.
 
+use outrigger_mutants::mutant;
 use raft::ReadOnlyOption;
 
 use crate::level::Level;
@@ -65,6 +66,11 @@ impl NodeConfig {
         Boot { count: self.boot, nonce: self.nonce }
     }
 
+    /// The stall timeout: one election timeout, and at least a second, because healthy disks pause for less.
+    pub(super) fn stall_ticks(&self) -> u64 {
+        u64::from(self.election_ticks).max(self.ticks_per_second)
+    }
+
     pub(super) fn raft(&self, applied: Index) -> raft::Config {
         raft::Config {
             id: self.own.id.0,
@@ -73,7 +79,7 @@ impl NodeConfig {
             applied: applied.0,
             max_size_per_msg: MAX_APPEND_BYTES,
             max_inflight_msgs: MAX_INFLIGHT_APPENDS,
-            check_quorum: true,
+            check_quorum: !mutant!(QuorumUnchecked),
             pre_vote: true,
             read_only_option: ReadOnlyOption::Safe,
             // The node broadcasts a new commit index itself, once a flush, unless entries carry it anyway.

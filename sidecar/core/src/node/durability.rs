@@ -119,6 +119,11 @@ impl Durability {
         self.durable = self.durable.max(batch);
     }
 
+    /// Whether a batch is not durable yet.
+    pub(super) fn is_writing(&self) -> bool {
+        self.issued > self.durable
+    }
+
     /// The next held messages whose batch is durable, in order.
     pub(super) fn next_durable(&mut self) -> Option<Held> {
         if self.waiting.front().is_some_and(|first| first.batch <= self.durable) {

@@ -53,6 +53,9 @@ pub(super) struct Elections {
     /// The voters to which this draining leader has offered the leadership, and the tick until which it makes no other offer.
     offered: BTreeSet<MemberId>,
     offers_rest_until: u64,
+    /// How many transfers this leader has attempted because it is stalled, and the first tick for the next attempt.
+    stall_transfers: usize,
+    next_stall_transfer_at: u64,
     suspicion: Option<Suspicion>,
     /// The leader that knows a newer boot of this member, and that boot's count.
     newer_boot: Option<(MemberId, u64)>,
@@ -75,6 +78,8 @@ impl Elections {
             draining: false,
             offered: BTreeSet::new(),
             offers_rest_until: 0,
+            stall_transfers: 0,
+            next_stall_transfer_at: 0,
             suspicion: None,
             newer_boot: None,
         }
@@ -230,9 +235,23 @@ impl Elections {
         next
     }
 
+    /// The voter to which a stalled leader transfers the leadership now, if any.
+    ///
+    /// A transfer that fails blocks proposals for one election timeout, so the next attempt leaves as much time for them.
+    pub(super) fn next_stall_transfer(&mut self, successors: &[MemberId]) -> Option<MemberId> {
+        if self.now < self.next_stall_transfer_at {
+            return None;
+        }
+        let to = *successors.get(self.stall_transfers.checked_rem(successors.len())?)?;
+        self.stall_transfers += 1;
+        self.next_stall_transfer_at = self.now + 2 * self.election_ticks;
+        Some(to)
+    }
+
     /// Forgets the refused offers, because another member leads now.
     pub(super) fn forget_offers(&mut self) {
         self.offered.clear();
+        (self.stall_transfers, self.next_stall_transfer_at) = (0, 0);
     }
 }
 
@@ -334,6 +353,18 @@ mod tests {
             elections.next_try(TERM, 3).is_none()
         });
         assert_eq!(tries, Some(MAX_TRIES as usize));
+    }
+
+    #[test]
+    fn a_stalled_leader_tries_its_successors_in_turn_with_pauses() {
+        let mut elections = following();
+        assert_eq!(elections.next_stall_transfer(&[]), None);
+        for expected in [TWO, THREE, TWO] {
+            assert_eq!(elections.next_stall_transfer(&[TWO, THREE]), Some(expected));
+            wait(&mut elections, 19);
+            assert_eq!(elections.next_stall_transfer(&[TWO, THREE]), None);
+            wait(&mut elections, 1);
+        }
     }
 
     #[test]

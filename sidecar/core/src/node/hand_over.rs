@@ -1,6 +1,8 @@
-//! How a leader hands over the leadership: when it drains, when its disk is full, and when it is told to.
+//! How a leader hands over the leadership: when it drains, when it is stalled, when its disk is full, and when it is told to.
 
 use std::cmp::Reverse;
+
+use outrigger_mutants::mutant;
 
 use super::Node;
 use super::admin::{Answer, Stage};
@@ -16,8 +18,11 @@ impl Node {
         }
     }
 
-    /// Offers the leadership if this leader drains, or if its disk is full and another's is not.
+    /// Offers the leadership if this leader is stalled or drains, or if its disk is full and another's is not.
     pub(super) fn hand_over_if_due(&mut self) {
+        if self.should_step_aside() && !mutant!(StalledLeaderStays) {
+            return self.step_aside();
+        }
         // The members tell a new leader of their disks at once, and again at each election timeout.
         let knows_the_disks = self.elections.leading_ticks() > 2 * u64::from(self.config.election_ticks);
         let is_due = self.elections.is_draining() || (self.space.shortage().disk && knows_the_disks);
@@ -26,10 +31,21 @@ impl Node {
         }
     }
 
+    /// Transfers the leadership of a stalled leader to a healthy voter, trying them in turn.
+    fn step_aside(&mut self) {
+        let mut successors = self.successors();
+        successors.retain(|id| self.is_healthy_peer(*id));
+        if self.raw.raft.lead_transferee.is_none()
+            && let Some(to) = self.elections.next_stall_transfer(&successors)
+        {
+            self.raw.transfer_leader(to.0);
+        }
+    }
+
     fn offer_leadership(&mut self) {
         let mut successors = self.successors();
         if !self.elections.is_draining() {
-            successors.retain(|id| !self.peers.report(*id).disk_full);
+            successors.retain(|id| !self.peers.report(*id).disk_full && !self.peers.report(*id).slow);
             if successors.is_empty() {
                 return;
             }
@@ -40,7 +56,7 @@ impl Node {
         }
     }
 
-    /// The voters that are alive, admitted and not draining: those with room on their disks come first, and of these the longest log.
+    /// The voters that are alive, admitted and not draining, best first: not slow, with room on the disk, with the longest log.
     pub(super) fn successors(&self) -> Vec<MemberId> {
         let (liveness, membership) = (self.liveness(), self.members.membership());
         let is_admitted =
@@ -52,7 +68,10 @@ impl Node {
         let matched = |id: &MemberId| self.raw.raft.prs().get(id.0).map_or(0, |progress| progress.matched);
         let mut successors: Vec<MemberId> =
             self.members.conf_state().voters.iter().copied().filter(is_fit).collect();
-        successors.sort_by_key(|id| (self.peers.report(*id).disk_full, Reverse((matched(id), *id))));
+        successors.sort_by_key(|id| {
+            let report = self.peers.report(*id);
+            (report.slow, report.disk_full, Reverse((matched(id), *id)))
+        });
         successors
     }
 

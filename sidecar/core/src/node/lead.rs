@@ -37,6 +37,7 @@ impl Node {
         if self.members.is_removed() {
             return;
         }
+        self.tick_stalls();
         self.tick_raft();
         self.leader_may_have_changed();
         if self.is_leader() {
@@ -52,7 +53,7 @@ impl Node {
 
     fn tick_raft(&mut self) {
         let election_ticks = self.config.election_ticks;
-        if self.is_leader() || (self.may_campaign() && !self.elections.is_draining()) {
+        if self.is_leader() || (self.may_campaign() && !self.abstains()) {
             // raft-rs draws its timeout from the thread's randomness, which core must not use. The nonce of this boot and the
             // term give a timeout that differs between members, and is the same in every replay.
             let seed = self.config.nonce ^ self.config.own.id.0;
@@ -130,6 +131,7 @@ impl Node {
             configuration: self.durability.durable_configuration(),
             disk_full: self.space.shortage().disk,
             draining: self.elections.is_draining(),
+            slow: self.stalls.is_slow(),
         }
     }
 
@@ -147,9 +149,9 @@ impl Node {
     }
 
     pub(super) fn report_to(&mut self, to: MemberId) {
-        let Report { configuration, disk_full, draining } = self.report_of(self.config.own.id);
+        let Report { configuration, disk_full, draining, slow } = self.report_of(self.config.own.id);
         let durable_configuration_index = configuration.0;
-        self.send(to, PeerOp::Report(ReportWire { durable_configuration_index, disk_full, draining }));
+        self.send(to, PeerOp::Report(ReportWire { durable_configuration_index, disk_full, draining, slow }));
     }
 
     /// Announces this member's address until the log's address map has it.
@@ -176,7 +178,7 @@ impl Node {
 
     /// Whether this member may ask for votes now.
     fn is_candidate(&self) -> bool {
-        let may = self.raw.raft.promotable() && !self.elections.is_draining() && self.may_campaign();
+        let may = self.raw.raft.promotable() && !self.abstains() && self.may_campaign();
         may && !self.is_leader() && !self.members.is_removed()
     }
 

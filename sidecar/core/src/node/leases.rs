@@ -1,13 +1,17 @@
 //! Leases at the node: `lease_calls` has what this member's clients ask, `lessor` what the leader knows.
 
+use outrigger_mutants::mutant;
+
 use super::Node;
 use super::lease_calls::{MAX_BATCH, Outcome};
 use super::lessor::Answered;
+use super::peers::is_quorum;
 use super::reads;
 use crate::applier::ApplyTask;
 use crate::effects::Reply;
 use crate::error::Refusal;
 use crate::lease::{LeaseRequest, Lifetime};
+use crate::membership::Liveness;
 use crate::types::{Index, LeaseCallId, MemberId};
 use crate::wire::{self, LeaseRequestWire, LeaseRequestsWire, LifetimeWire, LifetimesWire, PeerOp};
 
@@ -30,7 +34,17 @@ impl Node {
     pub(super) fn tick_leases(&mut self, now: u64) {
         let answers = self.lease_calls.tick(now, u64::from(self.config.election_ticks));
         self.tell_lease_callers(answers);
-        self.lessor.tick();
+        // A leader that receives nothing gets no renewals either, but may still be able to replicate an expiry.
+        if self.is_leader() && (self.hears_a_quorum() || mutant!(StuckRenewalsIgnored)) {
+            self.lessor.tick();
+        }
+    }
+
+    /// Whether a quorum has responded within half an election timeout.
+    fn hears_a_quorum(&self) -> bool {
+        let Liveness { silent_ticks, election_ticks, .. } = self.liveness();
+        let is_heard = |id| silent_ticks.get(&id).is_some_and(|ticks| *ticks <= election_ticks.div_ceil(2));
+        is_quorum(self.members.conf_state(), is_heard)
     }
 
     /// Handles a change of leader or term.

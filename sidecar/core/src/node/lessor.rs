@@ -2,12 +2,16 @@
 //!
 //! The countdown begins once the leader's first own entry is applied: every lease that an earlier leader acknowledged, and every
 //! end of one that it left in the log, lies below that entry.
+//!
+//! The countdown pauses while requests are stuck at this leader, because more renewals queue behind them at the members and clients.
+
+use std::collections::BTreeSet;
 
 use outrigger_mutants::mutant;
 
 use crate::error::Refusal;
 use crate::lease::{Countdown, Grant, LeaseChange, LeaseRequest, Lifetime};
-use crate::types::{Index, MemberId, Term};
+use crate::types::{Index, LeaseId, MemberId, Term};
 
 /// The most leases that one entry ends.
 const MAX_EXPIRED: usize = 256;
@@ -64,6 +68,8 @@ pub(super) struct Lessor {
     batches: Vec<Batch>,
     /// Whether a ReadIndex is under way; the batches that it began for may have been replaced since.
     is_reading: bool,
+    /// Ticks for which batches have waited without any being answered. The first one may be a fraction of a tick.
+    unanswered_ticks: u64,
 }
 
 impl Lessor {
@@ -124,17 +130,23 @@ impl Lessor {
     }
 
     pub(super) fn tick(&mut self) {
-        if let State::Counting { countdown, .. } = &mut self.state {
+        self.unanswered_ticks = if self.batches.is_empty() { 0 } else { self.unanswered_ticks + 1 };
+        let is_stuck = self.unanswered_ticks > 1 && !mutant!(StuckRenewalsIgnored);
+        if !is_stuck && let State::Counting { countdown, .. } = &mut self.state {
             countdown.tick();
         }
     }
 
-    /// The leases to end now; none while an entry that ends some is under way.
+    /// The leases to end now; none while an entry that ends some is under way, and none whose renewal is waiting.
     pub(super) fn due(&self) -> Vec<Grant> {
-        match &self.state {
-            State::Counting { countdown, expiring: None, .. } => countdown.due().take(MAX_EXPIRED).collect(),
-            State::Idle | State::Reading { .. } | State::Counting { .. } => Vec::new(),
+        let State::Counting { countdown, expiring: None, .. } = &self.state else { return Vec::new() };
+        if countdown.due().next().is_none() {
+            return Vec::new();
         }
+        let requests = self.batches.iter().flat_map(|batch| &batch.requests);
+        let renewals = requests.filter(|request| request.renews && !mutant!(StuckRenewalsIgnored));
+        let renewed: BTreeSet<LeaseId> = renewals.map(|request| request.id).collect();
+        countdown.due().filter(|grant| !renewed.contains(&grant.id)).take(MAX_EXPIRED).collect()
     }
 
     /// Takes note of the entry that ends these leases once it is applied.
@@ -186,6 +198,9 @@ impl Lessor {
             Read::Wanted | Read::UnderWay => mutant!(KeptUnproved),
         };
         let ready = self.batches.extract_if(.., |batch| is_ready(batch)).collect::<Vec<_>>();
+        if !ready.is_empty() {
+            self.unanswered_ticks = 0;
+        }
         let mut answer = |LeaseRequest { id, renews }| {
             if renews { countdown.renew(id) } else { countdown.lifetime(id) }
         };
@@ -211,7 +226,6 @@ fn change(countdown: &mut Countdown, changes: &[LeaseChange]) {
 mod tests {
     use super::*;
     use crate::lease::{Lease, Leases};
-    use crate::types::LeaseId;
 
     const ONE: MemberId = MemberId(1);
 
@@ -336,6 +350,28 @@ mod tests {
         assert!(lessor.answers(Index(19)).is_empty());
         lessor.applied(Index(20), vec![LeaseChange::Expired(lease(1, 5).grant())]);
         assert_eq!(lessor.answers(Index(20)), [Answered { to: ONE, number: 7, lifetimes: vec![None] }]);
+    }
+
+    #[test]
+    fn a_lease_whose_renewal_is_waiting_is_not_due() {
+        let mut lessor = counting(&[lease(1, 5), lease(2, 6)]);
+        lessor.tick();
+        ask(&mut lessor, 7, 1);
+        lessor.tick();
+        assert_eq!(ids(&lessor.due()), [2]);
+    }
+
+    #[test]
+    fn the_countdown_pauses_while_no_request_is_answered() {
+        let mut lessor = counting(&[lease(1, 5), lease(2, 6)]);
+        ask(&mut lessor, 7, 1);
+        (0..100).for_each(|_| lessor.tick());
+        assert!(lessor.due().is_empty(), "the renewal of 2 may be queued behind the batch");
+        lessor.read_ends(&Ok(Index(10)));
+        assert_eq!(lessor.answers(Index(10)).len(), 1);
+        ask(&mut lessor, 8, 1);
+        lessor.tick();
+        assert_eq!(ids(&lessor.due()), [2], "slow renewals of other leases do not keep it forever");
     }
 
     #[test]

@@ -5,10 +5,10 @@
 //!
 //! Each part owns its state, knows nothing of raft-rs's `RawNode`, and returns verdicts: `members` (membership and addresses),
 //! `durability` (what waits for the disk), `elections` (time and leadership), `peers` (reports of other members), `applying`
-//! (what waits for the applier), `space` (shortages and snapshots), `lessor` (the time of leases), `proposals`, `reads`,
+//! (what waits for the applier), `space` (shortages and snapshots), `stalls` (progress), `lessor` (the time of leases), `proposals`, `reads`,
 //! `lease_calls` and `admin` (requests that wait for an answer). The node gives the parts the facts from raft-rs, and carries out
 //! their verdicts: here for clients' requests, in `peer` for messages, in `lead` and `hand_over` for time and leadership, in `leases` for leases,
-//! in `ready` for raft-rs's Ready; `replies` has the answers.
+//! in `health` for stalls, in `ready` for raft-rs's Ready; `replies` has the answers.
 
 mod admin;
 mod applying;
@@ -18,6 +18,7 @@ mod divergence;
 mod durability;
 mod elections;
 mod hand_over;
+mod health;
 mod intake;
 mod lead;
 mod lease_calls;
@@ -33,6 +34,7 @@ mod ready;
 mod replies;
 mod space;
 mod split_appends;
+mod stalls;
 mod status;
 mod strangers;
 #[cfg(test)]
@@ -56,6 +58,7 @@ use peers::Peers;
 use proposals::Proposals;
 use reads::Reads;
 use space::Space;
+use stalls::Stalls;
 
 use crate::admin::AdminRequest;
 use crate::applier::Applied;
@@ -83,6 +86,7 @@ pub struct Node {
     peers: Peers,
     applying: Applying,
     space: Space,
+    stalls: Stalls,
     proposals: Proposals,
     reads: Reads,
     lease_calls: LeaseCalls,
@@ -114,6 +118,7 @@ impl Node {
             peers: Peers::default(),
             applying: Applying::new(applied),
             space: Space::default(),
+            stalls: Stalls::new(config.stall_ticks()),
             proposals: Proposals::new(config.max_pending),
             reads: Reads::new(config.max_pending, config.nonce),
             lease_calls: LeaseCalls::new(config.max_pending, config.nonce),
@@ -139,10 +144,12 @@ impl Node {
             Event::Lease { id, request, deadline_ticks } => self.lease_call(id, request, deadline_ticks),
             Event::LeasesRead { term, index, countdown } => self.lessor.read(term, index, countdown),
             Event::Persisted { batch } => {
+                self.stalls.wal_progressed();
                 self.durability.persisted(batch);
                 self.release_durable();
             }
             Event::Applied(applied) => self.applied(applied),
+            Event::ApplierBusy => self.stalls.applier_progressed(),
             Event::Fetched { fetch, entries } => self.fetched(fetch, entries),
             Event::SnapshotTaken { header, size_bytes } => self.snapshot_taken(header, size_bytes),
             Event::SnapshotReceived { header } => self.space.file_received(header),
@@ -359,6 +366,7 @@ impl Node {
 
     fn applied(&mut self, applied: Applied) {
         let Applied { epoch, index, results, leases } = applied;
+        self.stalls.applier_progressed();
         if epoch != self.applying.epoch() {
             return;
         }

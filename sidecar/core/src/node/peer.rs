@@ -141,6 +141,9 @@ impl Node {
             self.elections.leader_spoke();
         }
         self.peers.heard(from, self.elections.now());
+        if kind == MessageType::MsgHeartbeat && self.drops_heartbeat() {
+            return;
+        }
         if kind == MessageType::MsgAppend && !self.takes_in(from, &message) {
             return;
         }
@@ -174,6 +177,7 @@ impl Node {
             last: Index(self.raw.raft.raft_log.last_index()),
             may_take_over: kind == MessageType::MsgTimeoutNow
                 && !self.elections.is_draining()
+                && !self.should_step_aside()
                 && self.may_campaign(),
             received: self.space.received(),
         }
@@ -233,9 +237,9 @@ impl Node {
                 let answer = self.admin.leader_answered(wire.request, wire::admin_result_from_wire(wire));
                 self.answer_admin(answer);
             }
-            PeerOp::Report(wire::ReportWire { durable_configuration_index, disk_full, draining }) => {
+            PeerOp::Report(wire::ReportWire { durable_configuration_index, disk_full, draining, slow }) => {
                 let configuration = Index(durable_configuration_index);
-                self.peers.reported(from, Report { configuration, disk_full, draining });
+                self.reported(from, Report { configuration, disk_full, draining, slow });
             }
             PeerOp::Removed(RemovedWire { id }) => {
                 if MemberId(id) == self.config.own.id {

@@ -30,6 +30,8 @@ pub(super) struct Report {
     pub(super) disk_full: bool,
     /// The member never campaigns again.
     pub(super) draining: bool,
+    /// The member's WAL or applier is slow or stalled.
+    pub(super) slow: bool,
 }
 
 /// One other member.
@@ -45,6 +47,8 @@ struct Peer {
     /// The tick since which this learner's log has been close to the leader's.
     caught_up_since: Option<u64>,
     report: Report,
+    /// The tick at which the report arrived.
+    reported_at: Option<u64>,
 }
 
 /// How a message's boot relates to the known boot of the peer.
@@ -182,8 +186,13 @@ impl Peers {
         self.known.iter().filter_map(move |(id, peer)| Some((*id, now - peer.heard_at?)))
     }
 
-    pub(super) fn reported(&mut self, id: MemberId, report: Report) {
-        self.known.entry(id).or_default().report = report;
+    pub(super) fn reported(&mut self, id: MemberId, report: Report, now: u64) {
+        let peer = self.known.entry(id).or_default();
+        (peer.report, peer.reported_at) = (report, Some(now));
+    }
+
+    pub(super) fn has_reported_since(&self, id: MemberId, tick: u64) -> bool {
+        self.known.get(&id).is_some_and(|peer| peer.reported_at >= Some(tick))
     }
 
     /// The member's last report; before the first one, the default.
@@ -312,7 +321,11 @@ mod tests {
     fn a_restart_takes_back_what_was_reported_of_the_configuration() {
         let mut peers = Peers::default();
         peers.meets(PEER, boot(1, 1));
-        peers.reported(PEER, Report { configuration: Index(7), disk_full: true, draining: true });
+        peers.reported(
+            PEER,
+            Report { configuration: Index(7), disk_full: true, draining: true, slow: false },
+            3,
+        );
         peers.learner_is_close(PEER, true, 3);
         peers.meets(PEER, boot(2, 2));
         assert_eq!(peers.report(PEER), Report { disk_full: true, ..Report::default() });

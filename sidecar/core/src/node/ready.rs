@@ -1,7 +1,8 @@
 //! Turns a Ready of raft-rs into effects: writes for the disk, messages, and tasks for the applier.
 //!
 //! The order protects acknowledged entries (Raft thesis §10.2.1; raft-rs `Ready::messages`, `persisted_messages`). A leader may
-//! send messages before its own disk has the entries, once its term is durable. [`super::durability`] holds all other messages.
+//! send messages before its own disk has the entries, once its term is durable. [`super::durability`] holds all other messages,
+//! except the heartbeat responses of a follower with a slow disk.
 
 use bytes::Bytes;
 use outrigger_mutants::mutant;
@@ -38,8 +39,8 @@ impl Node {
         if let Some(state) = ready.hs() {
             self.durability.hard_state_changed(raft_types::hard_state_from_raft(state));
         }
-        let at_once = ready.take_messages();
-        let after = ready.take_persisted_messages();
+        let mut at_once = ready.take_messages();
+        let mut after = ready.take_persisted_messages();
         let committed = ready.take_committed_entries();
 
         let installed = snapshot.map(|snapshot| self.install(&snapshot)).transpose()?;
@@ -48,6 +49,12 @@ impl Node {
         self.raw.advance_append_async(ready);
 
         let is_written = self.write_ready(entries, installed);
+        if self.responds_to_heartbeats_early() {
+            let is_response = |message: &mut eraftpb::Message| {
+                message.get_msg_type() == eraftpb::MessageType::MsgHeartbeatResponse
+            };
+            at_once.extend(after.extract_if(.., is_response));
+        }
         let mut held = self.outgoing(after);
         let at_once = self.outgoing(at_once);
         if self.durability.is_term_durable(self.term()) {
@@ -84,6 +91,7 @@ impl Node {
             index: header.index,
             term: header.term,
         });
+        self.stalls.wal_queued(entries.iter().map(|entry| entry.weight() as u64).sum());
         self.write(Batch { mark, entries, ..Batch::default() });
         true
     }

@@ -56,6 +56,7 @@ pub(super) fn status(node: &Node) -> NodeStatus {
         removal_settled: node.is_leader() && node.is_settled(),
         draining: node.elections.is_draining(),
         shortage: node.space.shortage(),
+        stall: node.stall(),
         needs_full_disk: node.is_leader() && !node.has_room(),
         removed: node.members.is_removed(),
     }

@@ -13,6 +13,7 @@ mod limits;
 mod membership;
 mod replication;
 mod safety;
+mod stalls;
 mod strangers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -155,6 +156,8 @@ struct Member {
     released: Index,
     /// The tasks that a stalled applier was handed; `None` while the applier runs.
     stalled: Option<Vec<ApplyTask>>,
+    /// No batch becomes durable.
+    is_disk_hung: bool,
 }
 
 /// The envelope of a forged message, as member `from` would send it to member `to`.
@@ -232,6 +235,7 @@ impl Member {
             fatal: None,
             released: Index(0),
             stalled: None,
+            is_disk_hung: false,
         })
     }
 }
@@ -336,6 +340,9 @@ impl Cluster {
 
     fn write(&mut self, id: MemberId) -> bool {
         let member = self.members.get_mut(&id).unwrap();
+        if member.is_disk_hung {
+            return false;
+        }
         let Some(batch) = member.unwritten.pop_front() else { return false };
         member.disk.write(&batch);
         member.node.handle(Event::Persisted { batch: batch.number });

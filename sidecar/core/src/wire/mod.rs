@@ -306,6 +306,8 @@ pub(crate) struct ReportWire {
     pub(crate) disk_full: bool,
     #[prost(bool, tag = "3")]
     pub(crate) draining: bool,
+    #[prost(bool, tag = "4")]
+    pub(crate) slow: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

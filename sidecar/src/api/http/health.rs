@@ -1,8 +1,8 @@
 //! `/livez`, `/readyz` and `/appz`.
 //!
-//! A member is alive while its driver runs. It is ready when it has caught up and knows a leader. Hysteresis keeps an
-//! election or a burst of writes from removing every pod from the Service. Its state is updated by a task of its own,
-//! so that the answer does not depend on earlier probes.
+//! A member is alive while its driver runs. It is ready when it has caught up, knows a leader and is not stalled.
+//! Hysteresis keeps an election or a burst of writes from removing every pod from the Service. Its state is updated by
+//! a task of its own, so that the answer does not depend on earlier probes.
 
 use std::convert::Infallible;
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use outrigger_core::status::NodeStatus;
+use outrigger_core::status::{NodeStatus, Stall};
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1::application_status::State as Application;
 use tokio::time::MissedTickBehavior;
@@ -55,6 +55,7 @@ struct NodeFacts {
     published: bool,
     leaderless: Duration,
     lag: u64,
+    stall: Stall,
     /// A learner that is to become a voter.
     learner_to_promote: bool,
 }
@@ -110,11 +111,20 @@ pub(super) async fn appz(State(shared): State<Shared>) -> Response {
 
 /// A member that refuses writes is ready all the same: reads, and the deletes that end a shortage, are served.
 async fn ready(context: &HttpContext) -> String {
-    let refused = match context.member.node() {
-        Some(node) => alarms::writes_refused(&node).await,
-        None => None,
-    };
-    refused.map_or_else(|| "ready\n".to_owned(), |why| format!("ready, but writes are refused: {why}\n"))
+    let Some(node) = context.member.node() else { return "ready\n".to_owned() };
+    match (alarms::writes_refused(&node).await, stall_reason(node.status().stall)) {
+        (Some(why), _) => format!("ready, but writes are refused: {why}\n"),
+        (None, Some(why)) => format!("ready, but {why}\n"),
+        (None, None) => "ready\n".to_owned(),
+    }
+}
+
+fn stall_reason(stall: Stall) -> Option<&'static str> {
+    if stall.wal {
+        Some("the WAL is stalled: disk writes do not complete in time; check the volume")
+    } else {
+        stall.applier.then_some("the applier is stalled: committed entries are not applied")
+    }
 }
 
 /// Keeps [`Readiness`] up to date as long as the port is served.
@@ -136,6 +146,7 @@ fn facts(context: &HttpContext) -> ReadyFacts {
             published: node.summary().is_some(),
             leaderless: Duration::from_millis(context.identity.ticks_to_ms(status.leaderless_ticks)),
             lag: status.commit.0.saturating_sub(status.applied.0),
+            stall: status.stall,
             learner_to_promote: learner_to_promote(&status, &context.identity.name),
         }
     });
@@ -209,6 +220,9 @@ fn obstacle(facts: &ReadyFacts, is_held: bool) -> Result<(), String> {
     if !node.published {
         return Err("the key space is being loaded".to_owned());
     }
+    if let Some(why) = stall_reason(node.stall).filter(|_| node.stall.is_unhealthy) {
+        return Err(why.to_owned());
+    }
     if node.learner_to_promote {
         return Err("still a learner: catching up until the leader promotes it".to_owned());
     }
@@ -232,6 +246,7 @@ mod tests {
             published: true,
             leaderless: Duration::ZERO,
             lag: 0,
+            stall: Stall::default(),
             learner_to_promote: false,
         }
     }
@@ -243,6 +258,10 @@ mod tests {
     fn leaderless(seconds: u64, millis: u64) -> ReadyFacts {
         let leaderless = Duration::from_millis(seconds * 1000 + millis);
         member(Some(NodeFacts { leaderless, ..ready() }))
+    }
+
+    fn stalled(stall: Stall) -> ReadyFacts {
+        member(Some(NodeFacts { stall, ..ready() }))
     }
 
     #[test]
@@ -268,6 +287,14 @@ mod tests {
                 "still a learner: catching up until the leader promotes it",
             ),
             (leaderless(31, 0), "no leader for 31 s"),
+            (
+                stalled(Stall { wal: true, applier: false, is_unhealthy: true }),
+                "the WAL is stalled: disk writes do not complete in time; check the volume",
+            ),
+            (
+                stalled(Stall { wal: false, applier: true, is_unhealthy: true }),
+                "the applier is stalled: committed entries are not applied",
+            ),
         ];
         for (facts, text) in table {
             for is_held in [true, false] {
@@ -290,6 +317,8 @@ mod tests {
             (leaderless(30, 0), true, true, Step::Hold),
             (leaderless(30, 1), true, false, Step::Release),
             (leaderless(0, 100), false, false, Step::Release),
+            // The other members are slow too.
+            (stalled(Stall { wal: true, applier: true, is_unhealthy: false }), true, true, Step::Hold),
             (lagging(LAG_LIMIT), true, true, Step::Hold),
             (lagging(LAG_LIMIT + 1), true, false, Step::Release),
             (lagging(LAG_LIMIT), false, false, Step::Release),

@@ -282,6 +282,7 @@ fn is_from_outside(input: &NodeInput) -> bool {
         Event::Tick
         | Event::Persisted { .. }
         | Event::Applied(_)
+        | Event::ApplierBusy
         | Event::Fetched { .. }
         | Event::LeasesRead { .. }
         | Event::SnapshotTaken { .. }

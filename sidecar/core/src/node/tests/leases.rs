@@ -9,10 +9,10 @@ const TTL_TICKS: usize = 11;
 /// A new leader's extension.
 const ELECTION_TICKS: usize = 10;
 
-type Outcome = Result<Option<Lifetime>, Refusal>;
+pub(super) type Outcome = Result<Option<Lifetime>, Refusal>;
 
 impl Cluster {
-    fn ask(&mut self, at: u64, id: i64, renews: bool) -> LeaseCallId {
+    pub(super) fn ask(&mut self, at: u64, id: i64, renews: bool) -> LeaseCallId {
         self.sequence += 1;
         let call = LeaseCallId(self.sequence);
         let request = LeaseRequest { id: LeaseId(id), renews };
@@ -20,7 +20,7 @@ impl Cluster {
         call
     }
 
-    fn told(&self, at: u64, id: LeaseCallId) -> Option<Outcome> {
+    pub(super) fn told(&self, at: u64, id: LeaseCallId) -> Option<Outcome> {
         self.members[&MemberId(at)].replies.iter().find_map(|reply| {
             let Reply::Lease { id: of, outcome } = reply else { return None };
             (*of == id).then(|| outcome.clone())
@@ -34,11 +34,11 @@ impl Cluster {
     }
 
     /// How many leases each member has.
-    fn leases(&self) -> Vec<usize> {
+    pub(super) fn leases(&self) -> Vec<usize> {
         self.members.values().map(|member| member.applier.view().1.len()).collect()
     }
 
-    fn ticks(&mut self, count: usize) {
+    pub(super) fn ticks(&mut self, count: usize) {
         (0..count).for_each(|_| self.tick());
     }
 }
