@@ -73,6 +73,16 @@ pub const BOUNDARIES: [&str; 12] = [
 pub const VERSIONS: [&str; 3] =
     ["older version put back", "feature level rose", "older version stopped at a level"];
 
+/// The lasting faults of a settled cluster; every set of runs has to have met each.
+pub const LASTING: [&str; 6] = [
+    "lasting hung disk",
+    "lasting hung applier",
+    "lasting loss of a member's incoming messages",
+    "lasting loss of a member's outgoing messages",
+    "lasting one-way link",
+    "all disks slow",
+];
+
 impl Coverage {
     /// Counts one more.
     pub fn note(&mut self, what: &'static str) {

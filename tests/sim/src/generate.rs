@@ -17,6 +17,7 @@ pub struct Shape {
 
 const PURPOSE: u64 = 0x5c4e_d01e;
 const OF_APPS: u64 = 0x5c4e_a995;
+const OF_HUNG_DISKS: u64 = 0x5c4e_d15c;
 
 /// The schedule of a seed.
 #[must_use]
@@ -75,10 +76,23 @@ pub fn schedule(seed: u64, shape: Shape) -> Schedule {
     if restores {
         around_a_restore(&mut faults, &mut random);
     }
+    hung_disks(&mut faults, end_ms, replicas.max(3), &mut Random::new(seed, OF_HUNG_DISKS));
     faults.sort_by_key(|fault| fault.at_ms);
     // Drawn apart, so that the other seeds stay as they were.
     let apps = Random::new(seed, OF_APPS).chance(250);
     Schedule { seed, replicas, clients, seconds: shape.seconds, mutant: None, restores, apps, faults }
+}
+
+/// Adds hung disks to a fifth of the runs. They are drawn apart, so that the other faults of every seed stay as they were.
+fn hung_disks(faults: &mut Vec<Fault>, end_ms: u64, pods: u8, random: &mut Random) {
+    if !random.chance(200) {
+        return;
+    }
+    let mut at_ms = random.within(0, 30_000);
+    while at_ms < end_ms {
+        faults.push(Fault { at_ms, kind: fault(HUNG_DISK, pods, random) });
+        at_ms += random.within(1_000, 40_000);
+    }
 }
 
 /// Disturbs a founding with a snapshot: the founder's disk is lost before or after the permit, operators die between steps or are two.
@@ -105,9 +119,10 @@ const HOSTS: u8 = 9;
 /// The operator's host.
 const OPERATOR: u8 = HOSTS - 1;
 
-/// The places of [`Kind::Kill`] and [`Kind::Scale`] in [`Kind::NAMES`].
+/// The places of [`Kind::Kill`], [`Kind::Scale`] and [`Kind::HungDisk`] in [`Kind::NAMES`].
 const KILL: usize = 0;
 const SCALE: usize = 16;
+const HUNG_DISK: usize = 32;
 
 /// Wipes the founder's disk when the cluster has just been formed.
 ///
@@ -145,10 +160,10 @@ fn crash_loop(begin_ms: u64, faults: &mut Vec<Fault>, random: &mut Random) -> u6
     at_ms
 }
 
-/// Draws four to ten kinds of faults, which may repeat.
+/// Draws four to ten kinds of faults, which may repeat; [`hung_disks`] draws the last kind.
 fn temper(random: &mut Random) -> Vec<usize> {
     let kinds = random.within(4, 11);
-    (0..kinds).map(|_| random.below(Kind::NAMES.len())).collect()
+    (0..kinds).map(|_| random.below(HUNG_DISK)).collect()
 }
 
 /// Draws a fault of this kind for one of `pods` pods; on a missing pod it does nothing.
@@ -200,6 +215,7 @@ fn fault(kind: usize, pods: u8, random: &mut Random) -> Kind {
         29 => Kind::FailedRead { pod },
         30 => Kind::MisplacedWrite { pod },
         31 => Kind::UsedUpQuota { pod, ms },
+        HUNG_DISK => Kind::HungDisk { pod, ms },
         28 => Kind::TornWrites { pod, times: random.within(1, 5) as u8 },
         _ => Kind::FuseAtStart { pod, changes: random.within(0, 40) as u32, power: random.chance(500) },
     }

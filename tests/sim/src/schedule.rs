@@ -76,6 +76,8 @@ pub enum Kind {
     SlowNetwork { extra_ms: u16, ms: u32 },
     /// Every sync takes up to `sync_ms` longer.
     SlowDisk { pod: u8, sync_ms: u16, ms: u32 },
+    /// No WAL write completes.
+    HungDisk { pod: u8, ms: u32 },
     /// The disk has no room for anything more.
     FullDisk { pod: u8, ms: u32 },
     /// The next sync fails.
@@ -136,6 +138,7 @@ impl Kind {
             Self::Lossy { .. } => "lossy network",
             Self::SlowNetwork { .. } => "slow network",
             Self::SlowDisk { .. } => "slow disk",
+            Self::HungDisk { .. } => "hung disk",
             Self::FullDisk { .. } => "full disk",
             Self::FailedSync { .. } => "failed sync",
             Self::FailedRead { .. } => "failed read",
@@ -168,6 +171,7 @@ impl Kind {
             | Self::FuseAtStart { pod, .. }
             | Self::TornWrites { pod, .. }
             | Self::SlowDisk { pod, .. }
+            | Self::HungDisk { pod, .. }
             | Self::FullDisk { pod, .. }
             | Self::FailedSync { pod }
             | Self::FailedRead { pod }
@@ -199,7 +203,7 @@ impl Kind {
     }
 
     /// All names, to check that a set of runs has met each.
-    pub const NAMES: [&'static str; 32] = [
+    pub const NAMES: [&'static str; 33] = [
         "kill",
         "power cut",
         "power cut of all",
@@ -232,5 +236,6 @@ impl Kind {
         "failed read",
         "misplaced write",
         "used-up quota",
+        "hung disk",
     ];
 }

@@ -16,6 +16,7 @@ mod empty;
 mod end;
 mod event;
 mod forged_messages;
+mod lasting;
 mod leases;
 mod liveness;
 mod losses;
@@ -23,6 +24,7 @@ mod nemesis;
 mod observe;
 mod operator;
 mod pods;
+mod probes;
 mod process;
 mod replay;
 mod report;
@@ -116,6 +118,7 @@ pub struct World {
     replays: replay::Replays,
     operator: operator::Cluster,
     nemesis: nemesis::Nemesis,
+    probes: probes::Probes,
     /// By cluster, as an abandoned one has terms and indexes of its own; id 0 holds what is checked across clusters.
     invariants: BTreeMap<ClusterId, Vec<Box<dyn Invariant>>>,
     violation: Option<Violation>,
@@ -180,6 +183,7 @@ impl World {
             replays: replay::Replays::default(),
             operator: operator::Cluster::new(&schedule),
             nemesis: nemesis::Nemesis::default(),
+            probes: probes::Probes::default(),
             invariants: BTreeMap::from([(ClusterId(0), invariants::all())]),
             violation: None,
             coverage: Coverage::default(),

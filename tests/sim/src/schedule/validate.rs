@@ -96,6 +96,7 @@ impl Kind {
             | Self::FalseAlarm { pod: at } => pod(at),
             Self::Pause { pod: at, ms }
             | Self::SlowDisk { pod: at, ms, .. }
+            | Self::HungDisk { pod: at, ms }
             | Self::FullDisk { pod: at, ms }
             | Self::SlowApplier { pod: at, ms }
             | Self::UsedUpQuota { pod: at, ms } => pod(at).and_then(|()| duration(ms)),

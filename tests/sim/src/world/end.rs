@@ -103,6 +103,7 @@ impl World {
         let (old, disk) = (process.member(), self.disk_number(process.at.pod));
         let fresh = MemberId(process.random.id());
         self.observe(ClusterId(0), &Observation::GivesUp { member: old, disk });
+        self.may_interrupt_move(process.at.pod, fresh);
         if process.dir.move_aside(fresh).is_err() {
             self.put_back(process, Ending::Crash(boundary::ASIDE));
             return;

@@ -2,12 +2,12 @@
 //! linearizable.
 //!
 //! Answers alone prove little: a cluster that refuses every write answers, and so does one with a member that never catches up.
-//! So first some writes and reads must succeed. Then the operator must come to rest over the members that the spec asks for. From
-//! then on no call may fail, and at the end all members hold the same.
+//! So first some writes and reads must succeed. Then the operator must come to rest over the members that the spec asks for. A
+//! `lasting` fault follows. After it no call may fail, and at the end all members hold the same.
 
 use std::collections::HashMap;
 
-use outrigger_core::status::Shortage;
+use outrigger_core::status::{Shortage, Stall};
 use outrigger_core::types::Index;
 use outrigger_plan::decide::Decision;
 use outrigger_plan::founding::Founding;
@@ -40,6 +40,10 @@ impl World {
         self.watchers.calm();
         self.wait_for_answers("a healed cluster serves", 0);
         self.wait_until_settled(committed);
+        if self.check_lasting_fault() {
+            self.run_until(self.now + GRACE);
+            self.wait_until_settled(committed);
+        }
         self.clients.expect_answers(self.now);
         self.watchers.expect_progress(self.now);
         self.wait_for_answers("a settled cluster answers every call", self.operator.replicas);
@@ -143,6 +147,7 @@ impl World {
             () if !status.conf_state.voters.contains(&status.member) => Some("is no voter"),
             () if status.leader.is_none() => Some("knows no leader"),
             () if running.view_index < committed => Some("has not caught up"),
+            () if status.stall != Stall::default() => Some("is stalled"),
             () if status.level < self.versions.due() => Some("has a lower feature level than all understand"),
             () if [status.shortage, running.shortage] != [Shortage::default(); 2] => {
                 Some("is short of space")
@@ -170,7 +175,7 @@ impl World {
         }
     }
 
-    fn all_shown(&self) -> String {
+    pub(super) fn all_shown(&self) -> String {
         let lives: Vec<String> = (0..self.pods.len() as u8).map(|pod| self.shown(pod)).collect();
         format!("the operator: {:?}; {}", self.operator.last, lives.join("; "))
     }

@@ -14,6 +14,7 @@ use super::process::AdminCaller;
 use super::streams::{HOSTS, Lossy};
 use super::{MS, SECOND, Time, World, pods};
 use crate::disk::Damage;
+use crate::random::Random;
 use crate::schedule::Kind;
 
 #[derive(Debug, Default)]
@@ -141,6 +142,7 @@ impl World {
             | Kind::Lossy { .. }
             | Kind::SlowNetwork { .. }
             | Kind::SlowDisk { .. }
+            | Kind::HungDisk { .. }
             | Kind::ClockDrift { .. }
             | Kind::SlowApplier { .. }
             | Kind::UsedUpQuota { .. } => self.for_a_while(&kind),
@@ -150,6 +152,14 @@ impl World {
             | Kind::SlowOperator { .. }
             | Kind::ForgetRegister
             | Kind::Roll => self.of_the_cluster(&kind),
+        }
+    }
+
+    /// Ends one in ten processes while they move their data aside; a scheduled fault almost never hits these few writes.
+    pub(super) fn may_interrupt_move(&mut self, pod: u8, fresh: MemberId) {
+        let mut random = Random::new(self.schedule.seed, fresh.0);
+        if !self.nemesis.is_over && random.chance(100) {
+            self.light_fuse(pod, random.within(0, 12) as u32, random.chance(500));
         }
     }
 
@@ -248,6 +258,11 @@ impl World {
             }),
             Kind::SlowDisk { pod, sync_ms, ms } => {
                 self.change_pod(*pod, |pod| pod.slow_disk = (until(ms), u64::from(*sync_ms) * MS))
+            }
+            Kind::HungDisk { pod, ms } => {
+                // Healing cannot speed up a write that is already scheduled.
+                let end = until(ms).min(u64::from(self.schedule.seconds) * SECOND);
+                self.change_pod(*pod, |pod| pod.hung_disk = end)
             }
             Kind::ClockDrift { pod, per_mille, ms } => {
                 self.change_pod(*pod, |pod| pod.drift = (until(ms), u64::from(*per_mille)))

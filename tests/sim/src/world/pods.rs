@@ -40,6 +40,8 @@ pub(super) struct Pod {
     /// How many writes of its log are yet to be torn.
     pub(super) to_tear: u8,
     pub(super) slow_disk: (Time, Time),
+    /// Until when no WAL write completes.
+    pub(super) hung_disk: Time,
     pub(super) slow_applier: Time,
     /// Until when the state counts as having used up its quota, whatever its size.
     pub(super) without_quota_until: Time,
@@ -162,6 +164,7 @@ impl World {
                 paused_until: 0,
                 to_tear: 0,
                 slow_disk: (0, 0),
+                hung_disk: 0,
                 slow_applier: 0,
                 without_quota_until: 0,
                 drift: (0, 1_000),

@@ -208,6 +208,7 @@ impl World {
     }
 
     fn answer_caller(&mut self, process: &mut Process, answer: Answer<WorldCallers>) {
+        let Some(answer) = self.probes.take_own(process.at.pod, answer) else { return };
         let Life::Member(running) = &mut process.life else { return };
         match answer {
             Answer::Proposal(call, outcome) => {

@@ -53,7 +53,11 @@ impl World {
         }
         log.is_writing = true;
         log.under_way = std::mem::take(&mut log.queue);
-        let delay = self.sync_time(at.pod);
+        let hung = self.pod(at.pod).map_or(0, |pod| pod.hung_disk).saturating_sub(self.now);
+        if hung > 0 {
+            self.feel("hung disk", at.pod);
+        }
+        let delay = hung + self.sync_time(at.pod);
         self.after(delay, Happening::Process(at, Input::LogDone));
         if self.pod(at.pod).is_some_and(|pod| pod.to_tear > 0) {
             self.after(delay / 2, Happening::Tear(at));
