@@ -1,4 +1,4 @@
-//! Runs real processes under faults (kills, pauses, packet loss, failing, full and slow disks), and checks the clients' history and
+//! Runs real processes under faults (kills, pauses, packet loss, failing, full, slow and hung disks), and checks the clients' history and
 //! what their watchers saw.
 
 use std::collections::BTreeMap;
@@ -16,6 +16,7 @@ mod network;
 mod plan;
 mod queue;
 
+use crate::availability::Availability;
 use crate::history::{Operation, Outcome};
 use crate::journal::Journal;
 use crate::nemesis::progress;
@@ -47,7 +48,7 @@ pub struct Options {
     /// Number of members.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=7))]
     pub members: u8,
-    /// Faults, one after the other; from 13 on each kind comes.
+    /// Faults, one after the other; from 15 on each kind comes.
     #[arg(
         long,
         default_value_t = 36,
@@ -172,6 +173,8 @@ async fn hit(
     strike: &Strike,
 ) -> Result<Past> {
     progress(&clients.load, "before it").await?;
+    let availability =
+        if strike.kind.is_partial() { Some(Availability::start(&members.cluster).await?) } else { None };
     let victim = match strike.victim {
         Victim::Leader => members.cluster.leader().await?,
         Victim::Member(place) => place,
@@ -181,6 +184,9 @@ async fn hit(
     };
     let (before, traces) = (clients.journal.newest(), members.traces(victim).await?);
     members.strike(strike, victim).await?;
+    if let Some(availability) = &availability {
+        availability.check(1, &clients.journal).await.context("while it lasts")?;
+    }
     let goes_on = strike.kind.spares_a_majority();
     if goes_on {
         progress(&clients.load, "while it lasts").await?;
@@ -190,6 +196,9 @@ async fn hit(
     let hold = tokio::time::sleep(strike.hold);
     queue.stop_during((victim + strike.towards) % members.cluster.members.len(), hold).await?;
     members.felt(strike.kind, victim, traces).await?;
+    if let Some(availability) = availability {
+        availability.check(1, &clients.journal).await.context("at its end")?;
+    }
     members.heal(strike.kind, victim).await?;
     if !goes_on {
         clients.chronicle.go_on().await?;

@@ -1,8 +1,5 @@
 //! Starts the members of a cluster in the private network, injects faults into them, and heals them.
 
-use std::fs;
-use std::path::PathBuf;
-
 use anyhow::{Context, Result, ensure};
 
 use super::network::{Network, range};
@@ -22,8 +19,6 @@ const FLAGS: [&str; 8] = [
     "--listen-app=127.0.0.1:2382",
     "--app-limit-bytes=1MiB",
 ];
-/// The environment variable with the path of a member's fail-point file; see `outrigger_storage::fail_point`.
-const FAIL_POINTS: &str = "OUTRIGGER_FAIL_POINTS";
 /// Percentage of the packets between members that a lossy network drops.
 const LOSS_PERCENT: u8 = 20;
 /// Exit status of a member that ends itself; from the sidecar's `fatal`.
@@ -53,7 +48,6 @@ pub(super) struct Members {
     // Declared before `network`, so that the members end before their network does.
     pub(super) cluster: Cluster,
     network: Network,
-    folder: PathBuf,
 }
 
 impl Members {
@@ -65,7 +59,7 @@ impl Members {
         let network = Network::build(size.into(), folder).await?;
         let mut cluster = Cluster::prepare_on(range(), program, folder, size).await?;
         cluster.extra_flags = FLAGS.map(str::to_owned).to_vec();
-        let mut members = Self { cluster, network, folder: folder.to_owned() };
+        let mut members = Self { cluster, network };
         for place in 0..size.into() {
             members.spawn(place)?;
         }
@@ -105,6 +99,8 @@ impl Members {
             | Kind::NoRoomToWrite
             | Kind::ShortWrite
             | Kind::FullDisk
+            | Kind::HungDisk
+            | Kind::HungApplier
             | Kind::SlowDisk => self.fail_point(victim, strike.kind.fail_point().unwrap_or_default()).await?,
         }
         Ok(())
@@ -189,6 +185,8 @@ impl Members {
                 };
                 wait::until_ok(&format!("a slow sync of {}", member.name), STEP, is_felt).await
             }
+            Kind::HungDisk => member.reports_a_stall("wal").await.map(drop),
+            Kind::HungApplier => member.reports_a_stall("applier").await.map(drop),
             Kind::Partition | Kind::OneWay | Kind::LossyNetwork | Kind::LeftBehind => {
                 let is_felt = async || self.network.dropped().ok().filter(|count| *count > before.dropped);
                 wait::until("packets dropped", STEP, is_felt).await.map(drop)
@@ -215,7 +213,6 @@ impl Members {
         for place in 0..self.cluster.members.len() {
             let may_end = place == victim && ends_the_process(kind);
             if !self.runs(place, may_end).await? {
-                fs::write(self.fail_points(place)?, "").context("clearing a fail point")?;
                 self.spawn(place)?;
             }
         }
@@ -268,32 +265,12 @@ impl Members {
 
     fn spawn(&mut self, place: usize) -> Result<()> {
         let spec = self.cluster.spec(place, self.cluster.members.len())?;
-        let mut spec = self.network.inside(place, spec)?;
-        spec.environment.push((FAIL_POINTS.into(), self.fail_points(place)?.into()));
-        self.cluster.member_mut(place)?.process = Some(Process::spawn(spec)?);
-        Ok(())
+        let spec = self.network.inside(place, spec)?;
+        self.cluster.member_mut(place)?.spawn_with_fail_points(spec)
     }
 
-    fn fail_points(&self, place: usize) -> Result<PathBuf> {
-        Ok(self.folder.join(format!("{}.fail", self.cluster.member(place)?.name)))
-    }
-
-    /// Sets the member's fail points, and waits until the member has read them.
     async fn fail_point(&self, place: usize, text: &str) -> Result<()> {
-        let path = self.fail_points(place)?;
-        let new = path.with_extension("new");
-        fs::write(&new, text).context("writing a fail point")?;
-        fs::rename(&new, &path).context("naming a fail point")?;
-        let done = path.with_extension("fail.done");
-        let member = self.cluster.member(place)?;
-        let holds = async || {
-            // The fail point may end the process before it confirms the text.
-            let ended = member.process.as_ref().is_none_or(Process::has_ended);
-            let said = fs::read_to_string(&done).unwrap_or_default();
-            ensure!(ended || said == text, "it says {said:?}; was it built with the feature fail-points?");
-            Ok(())
-        };
-        wait::until_ok(&format!("{} to take up {text:?}", member.name), STEP, holds).await
+        self.cluster.member(place)?.set_fail_points(text).await
     }
 }
 
@@ -321,6 +298,8 @@ const fn ends_the_process(kind: Kind) -> bool {
         | Kind::LossyNetwork
         | Kind::LeftBehind
         | Kind::FullDisk
-        | Kind::SlowDisk => false,
+        | Kind::SlowDisk
+        | Kind::HungDisk
+        | Kind::HungApplier => false,
     }
 }

@@ -37,10 +37,14 @@ pub(super) enum Kind {
     FullDisk,
     /// Each sync of the log takes longer.
     SlowDisk,
+    /// No sync of the WAL returns.
+    HungDisk,
+    /// The applier blocks.
+    HungApplier,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Kill,
         Self::KillAll,
         Self::Pause,
@@ -54,6 +58,8 @@ impl Kind {
         Self::ShortWrite,
         Self::FullDisk,
         Self::SlowDisk,
+        Self::HungDisk,
+        Self::HungApplier,
     ];
 
     /// The name in the summary.
@@ -73,6 +79,8 @@ impl Kind {
             Self::ShortWrite => "short write",
             Self::FullDisk => "full disk",
             Self::SlowDisk => "slow disk",
+            Self::HungDisk => "hung disk",
+            Self::HungApplier => "hung applier",
         }
     }
 
@@ -80,6 +88,12 @@ impl Kind {
     #[must_use]
     pub(super) const fn spares_a_majority(self) -> bool {
         !matches!(self, Self::KillAll | Self::LossyNetwork)
+    }
+
+    /// Whether the victim keeps running and talking to a majority, although a part of it has failed.
+    #[must_use]
+    pub(super) const fn is_partial(self) -> bool {
+        matches!(self, Self::OneWay | Self::HungDisk | Self::HungApplier)
     }
 
     /// The victim's fail point during the fault, in the syntax of `outrigger_storage::fail_point`.
@@ -92,6 +106,8 @@ impl Kind {
             Self::ShortWrite => Some("wal-write=1*return(short)"),
             Self::FullDisk => Some("wal-allocate=return(enospc)"),
             Self::SlowDisk => Some("wal-sync=sleep(150)"),
+            Self::HungDisk => Some("wal-sync=pause"),
+            Self::HungApplier => Some("apply=pause"),
             Self::Kill
             | Self::KillAll
             | Self::Pause
