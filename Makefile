@@ -76,7 +76,7 @@ msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (need
 ci-sim:
 	@$(MAKE) sim FIRST=1 SEEDS=70 AT_LEAST=70 ALL_MET=1 BUDGET=3600
 ci-chaos:
-	@$(MAKE) chaos STRIKES=13
+	@$(MAKE) chaos STRIKES=15
 ci-e2e:
 	@$(MAKE) e2e E2E_FLAGS="story replace backup roll rest"
 
