@@ -85,7 +85,8 @@ pub fn provisioned<'a>(
     bound().next()?;
     let asked = set.and_then(template_size).into_iter().chain(bound().filter_map(|claim| requested(claim)));
     let most = asked.max_by_key(|size| bytes(size))?;
-    Some(if bytes(most) > bytes(wanted) { wanted } else { most })
+    // Sizes that round up to the same byte may still differ for that rule.
+    Some(if bytes(most) >= bytes(wanted) { wanted } else { most })
 }
 
 /// What the set's claim template asks for.

@@ -8,6 +8,8 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::quantity;
+
 /// Timing and limits of the consensus group.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -33,10 +35,10 @@ pub struct ConsensusSpec {
         .reason(Reason::FieldValueInvalid))]
     pub heartbeat_interval: String,
     /// How large the key space may grow.
-    #[serde(default = "default_quota")]
-    #[schemars(length(max = 32))]
-    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('16Mi')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0")
-        .message("must be a whole number of bytes from 16Mi to 64Gi, such as 512Mi")
+    #[serde(default = "default_quota", deserialize_with = "quantity::text")]
+    #[schemars(schema_with = "quantity::schema")]
+    #[x_kube(validation = Rule::new(quantity::rule_within(16 << 20, Some(64 << 30)))
+        .message("must be a quantity from 16Mi to 64Gi, such as 512Mi")
         .reason(Reason::FieldValueInvalid))]
     pub quota: String,
     /// What history of the keys is kept, so that clients can read and watch from a past revision.

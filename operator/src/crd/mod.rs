@@ -27,7 +27,9 @@ pub use status::{
     OperationStatus, OperationType, Phase, RaftClusterStatus,
 };
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSON};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, JSON, JSONSchemaProps,
+};
 use kube::CustomResourceExt;
 
 /// The API group of [`RaftCluster`].
@@ -45,6 +47,8 @@ pub const NEVER_OBSERVED: i64 = -1;
 pub fn definitions() -> [(&'static str, CustomResourceDefinition); 2] {
     let mut clusters = RaftCluster::crd();
     default_status(&mut clusters);
+    let schemas = clusters.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
+    schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()).for_each(omit_not_nullable);
     [("raftclusters.outrigger.dev.yaml", clusters), ("raftbackups.outrigger.dev.yaml", RaftBackup::crd())]
 }
 
@@ -57,4 +61,10 @@ fn default_status(definition: &mut CustomResourceDefinition) {
     for status in properties.filter_map(|properties| properties.get_mut("status")) {
         status.default = Some(JSON(serde_json::json!({"observedGeneration": NEVER_OBSERVED})));
     }
+}
+
+/// Omits `nullable: false`, as the API server does, so that GitOps tools see no difference from the stored CRD.
+fn omit_not_nullable(schema: &mut JSONSchemaProps) {
+    schema.nullable = schema.nullable.filter(|nullable| *nullable);
+    schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(omit_not_nullable);
 }

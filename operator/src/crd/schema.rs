@@ -157,23 +157,22 @@ fn check_sizes(document: &Value, found: &mut Vec<Violation>) {
         "spec.consensus.quota",
         "spec.application.limit",
         "spec.sidecar.resources.limits.memory",
+        "spec.sidecar.resources.requests.memory",
     ] {
         let value = at(document, field);
         if value.and_then(Value::as_str).is_some_and(|text| quantity::bytes(text).is_none()) {
-            let rule = "must be a whole number of bytes, such as 512Mi or 4Gi";
+            let rule = "must be a quantity, such as 512Mi or 1.5Gi";
             found.push(Violation::new(field, rule, value));
         }
     }
 }
 
 fn walk(schema: &Value, value: &Value, path: &str, found: &mut Vec<Violation>) {
-    if flag(schema, "x-kubernetes-int-or-string") {
-        if !(value.is_i64() || value.is_string()) {
-            found.push(Violation::new(path, "must be a whole number or a string", Some(value)));
-        }
+    if value.is_null() && flag(schema, "nullable") {
         return;
     }
-    if value.is_null() && flag(schema, "nullable") {
+    if flag(schema, "x-kubernetes-int-or-string") && !(value.is_i64() || value.is_string()) {
+        found.push(Violation::new(path, "must be a whole number or a string", Some(value)));
         return;
     }
     if let Some(wanted) = schema.get("type").and_then(Value::as_str)

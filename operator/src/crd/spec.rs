@@ -10,7 +10,6 @@
 
 use std::fmt;
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -19,6 +18,7 @@ use super::application::ApplicationSpec;
 use super::backup::BackupSpec;
 use super::bootstrap::BootstrapSpec;
 use super::consensus::ConsensusSpec;
+use super::quantity;
 use super::status::RaftClusterStatus;
 
 /// A replicated, quorum-backed sidecar cluster: its size, its pods and how it heals.
@@ -96,7 +96,7 @@ use super::status::RaftClusterStatus;
     validation = Rule::new("self.metadata.name.size() <= 40 && !self.metadata.name.contains('.')")
         .message("metadata.name must be at most 40 characters and hold no dot: pod names and labels take the rest of a name's 63 characters")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(self.status) || !has(self.status.provisionedStorage) || !isQuantity(self.spec.storage.size) || quantity(self.spec.storage.size).compareTo(quantity(self.status.provisionedStorage)) >= 0")
+    validation = Rule::new(format!("!has(self.status) || !has(self.status.provisionedStorage) || {}", quantity::rule_at_least("self.spec.storage.size", &[(1, "self.status.provisionedStorage")], 0)))
         .message("spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow")
         .field_path(".spec.storage.size")
         .reason(Reason::FieldValueInvalid),
@@ -106,15 +106,15 @@ use super::status::RaftClusterStatus;
         .reason(Reason::FieldValueForbidden)
 )]
 #[x_kube(
-    validation = Rule::new("!isQuantity(self.storage.size) || !isQuantity(self.consensus.quota) || !quantity(self.storage.size).isInteger() || !quantity(self.consensus.quota).isInteger() || quantity(self.storage.size).asInteger() >= 4 * quantity(self.consensus.quota).asInteger() + 536870912")
+    validation = Rule::new(quantity::rule_at_least("self.storage.size", &[(4, "self.consensus.quota")], 512 << 20))
         .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the log, two snapshots and one being received share the volume")
         .field_path(".storage.size")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(self.application) || !isQuantity(self.application.limit) || !isQuantity(self.storage.size) || !isQuantity(self.consensus.quota) || !quantity(self.application.limit).isInteger() || !quantity(self.storage.size).isInteger() || !quantity(self.consensus.quota).isInteger() || quantity(self.storage.size).asInteger() >= 4 * quantity(self.consensus.quota).asInteger() + 12 * quantity(self.application.limit).asInteger() + 536870912")
+    validation = Rule::new(format!("!has(self.application) || {}", quantity::rule_at_least("self.storage.size", &[(4, "self.consensus.quota"), (12, "self.application.limit")], 512 << 20)))
         .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 12 × spec.application.limit + 512Mi: each snapshot has the application's state, too")
         .field_path(".storage.size")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || !isQuantity(self.sidecar.resources.limits.memory) || !isQuantity(self.consensus.quota) || !quantity(self.sidecar.resources.limits.memory).isInteger() || !quantity(self.consensus.quota).isInteger() || quantity(self.sidecar.resources.limits.memory).asInteger() >= 2 * quantity(self.consensus.quota).asInteger() + 134217728")
+    validation = Rule::new(format!("!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || {}", quantity::rule_at_least("self.sidecar.resources.limits.memory", &[(2, "self.consensus.quota")], 128 << 20)))
         .message("spec.sidecar.resources.limits.memory must be at least 2 × spec.consensus.quota + 128Mi: the key space and a snapshot of it are in memory at once")
         .field_path(".sidecar.resources.limits.memory")
         .reason(Reason::FieldValueInvalid)
@@ -221,14 +221,15 @@ pub struct SidecarResources {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceLimits {
-    /// For example `500m` or `2`.
+    /// A quantity, such as `500m`, `0.5` or `2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cpu: Option<IntOrString>,
-    /// For example `1Gi`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 32))]
-    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('0')) >= 0")
-        .message("must be a whole number of bytes, such as 1Gi or 512Mi")
+    #[schemars(schema_with = "quantity::cpu_schema")]
+    pub cpu: Option<serde_json::Value>,
+    /// A quantity, such as `1Gi`.
+    #[serde(default, deserialize_with = "quantity::optional_text", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "quantity::optional_schema")]
+    #[x_kube(validation = Rule::new(quantity::rule_within(0, None))
+        .message("must be a quantity, such as 512Mi or 1.5Gi")
         .reason(Reason::FieldValueInvalid))]
     pub memory: Option<String>,
 }
@@ -273,10 +274,10 @@ impl fmt::Display for LogLevel {
 )]
 pub struct StorageSpec {
     /// The volume's size; it may grow later, never shrink.
-    #[serde(default = "default_storage_size")]
-    #[schemars(length(max = 32))]
-    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('0')) > 0 && quantity(self).compareTo(quantity('64Ti')) <= 0")
-        .message("must be a whole number of bytes of at most 64Ti, such as 4Gi")
+    #[serde(default = "default_storage_size", deserialize_with = "quantity::text")]
+    #[schemars(schema_with = "quantity::schema")]
+    #[x_kube(validation = Rule::new(quantity::rule_within(1, Some(64 << 40)))
+        .message("must be a quantity of at most 64Ti, such as 4Gi")
         .reason(Reason::FieldValueInvalid))]
     pub size: String,
     /// The storage class; the cluster's default when absent.

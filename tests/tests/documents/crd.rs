@@ -39,7 +39,9 @@ fn add_rows(path: &str, schema: &Value, is_required: bool, rows: &mut Vec<[Strin
         None if is_required => "required".to_owned(),
         None => String::new(),
     };
-    rows.push([format!("`{path}`"), text("type"), default, text("description"), validation(schema)]);
+    let is_int_or_string = schema.get("x-kubernetes-int-or-string").is_some();
+    let kind = if is_int_or_string { "string or integer".to_owned() } else { text("type") };
+    rows.push([format!("`{path}`"), kind, default, text("description"), validation(schema)]);
     let (suffix, object) = schema.get("items").map_or(("", schema), |items| ("[]", items));
     let required = strings(object, "required");
     for (name, field) in object.get("properties").and_then(Value::as_object).into_iter().flatten() {

@@ -113,6 +113,9 @@ fn schema_fields(path: &str, schema: &Value, document: &Value, items: &mut Items
     let name = path.trim_end();
     items.insert(name.to_owned());
     items.extend(list(schema, "/type").iter().map(|kind| format!("{name}: {}", text(kind))));
+    if schema.get("x-kubernetes-int-or-string").is_some() {
+        items.extend(["integer", "string"].map(|kind| format!("{name}: {kind}")));
+    }
     items.extend(list(schema, "/enum").iter().map(|value| format!("{name} = {value}")));
     for (name, field) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
         schema_fields(&format!("{path}.{name}"), field, document, items);

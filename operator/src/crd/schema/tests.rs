@@ -38,10 +38,14 @@ fn every_rule_names_its_field_and_what_stands_there() {
         (json!({"replica": 3}), "spec.replica", "unknown field", ""),
         (json!({"storage": {"sise": "4Gi"}}), "spec.storage.sise", "unknown field", ""),
         (json!({"deletionPolicy": "Keep"}), "spec.deletionPolicy", "one of Retain, Delete", "Keep"),
-        (json!({"storage": {"size": "lots"}}), "spec.storage.size", "whole number of bytes", "lots"),
-        (json!({"storage": {"size": "1e999"}}), "spec.storage.size", "whole number of bytes", "1e999"),
-        (json!({"consensus": {"quota": "1e999"}}), "spec.consensus.quota", "whole number of bytes", "1e999"),
-        (json!({"storage": {"size": "1.3"}}), "spec.storage.size", "whole number of bytes", "1.3"),
+        (json!({"storage": {"size": "lots"}}), "spec.storage.size", "must be a quantity", "lots"),
+        (json!({"storage": {"size": "1e999"}}), "spec.storage.size", "must be a quantity", "1e999"),
+        (json!({"consensus": {"quota": "1e999"}}), "spec.consensus.quota", "must be a quantity", "1e999"),
+        (json!({"storage": {"size": "1.3"}}), "spec.storage.size", "4 × spec.consensus.quota", "1.3"),
+        (json!({"storage": {"size": "2.4Gi"}}), "spec.storage.size", "4 × spec.consensus.quota", "2.4Gi"),
+        (json!({"storage": {"size": 1024}}), "spec.storage.size", "4 × spec.consensus.quota", "1024"),
+        (json!({"storage": {"size": "64.1Ti"}}), "spec.storage.size", "at most 64Ti", "64.1Ti"),
+        (json!({"storage": {"size": true}}), "spec.storage.size", "whole number or a string", "true"),
         (json!({"storage": {"size": "2Gi"}}), "spec.storage.size", "4 × spec.consensus.quota + 512Mi", "2Gi"),
         (json!({"consensus": {"quota": "1Mi"}}), "spec.consensus.quota", "16Mi to 64Gi", "1Mi"),
         (
@@ -95,9 +99,31 @@ fn edges_of_the_arithmetic_are_accepted() {
 }
 
 #[test]
+fn quantities_are_accepted_in_every_form_of_kubernetes() {
+    for memory in
+        [json!("1.5Gi"), json!("1.3Gi"), json!("+2G"), json!("15e8"), json!(1_610_612_736), json!(null)]
+    {
+        for cpu in [json!("500m"), json!(0.5), json!(2)] {
+            let spec = json!({"sidecar": {"resources": {"limits": {"memory": memory, "cpu": cpu}}}});
+            assert_eq!(violations(&spec), Vec::<String>::new(), "{spec}");
+        }
+    }
+    for spec in [
+        json!({"consensus": {"quota": "0.5Gi"}, "storage": {"size": "2.5Gi"}}),
+        json!({"consensus": {"quota": 536_870_912}, "storage": {"size": 2_684_354_560_u64}}),
+        json!({"application": {"limit": "0.25Gi"}, "storage": {"size": "5.5Gi"}}),
+    ] {
+        assert_eq!(violations(&spec), Vec::<String>::new(), "{spec}");
+        let cluster = check(&document(&spec), None).unwrap();
+        assert_eq!(quantity::bytes(&cluster.spec.consensus.quota), Some(512 << 20), "{spec}");
+    }
+}
+
+#[test]
 fn one_below_the_edges_is_refused() {
     let rows = [
         json!({"storage": {"size": "2559Mi"}}),
+        json!({"storage": {"size": 2_684_354_559_u64}}),
         json!({"sidecar": {"resources": {"limits": {"memory": "1151Mi"}}}}),
         json!({"consensus": {"electionTimeout": "499ms"}}),
     ];
