@@ -136,5 +136,5 @@ nodeSelector: {}
 tolerations: []
 # An affinity, as in a pod.
 affinity: {}
-# How the operators are spread, as in a pod. null: over nodes, then over zones, as far as possible.
+# How the operators are spread, as in a pod. null: over nodes, and over zones unless affinity has a podAntiAffinity, as far as possible.
 topologySpreadConstraints: null

@@ -98,14 +98,20 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
+      {{- $spreads := kindIs "invalid" .Values.topologySpreadConstraints }}
+      {{- $affinity := deepCopy (.Values.affinity | default dict) }}
+      {{- /* Zones are not a second constraint, because the scheduler skips all constraints for a node that lacks the label of one. */}}
+      {{- if and $spreads (not (hasKey $affinity "podAntiAffinity")) }}
+      {{- $term := dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" (dict "matchLabels" (include "outrigger.selector" . | fromYaml)) }}
+      {{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 50 "podAffinityTerm" $term))) }}
+      {{- end }}
+      {{- with $affinity }}
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- if kindIs "invalid" .Values.topologySpreadConstraints }}
+      {{- if $spreads }}
       topologySpreadConstraints:
-        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-        - topologyKey: {{ . }}
+        - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           # An operator beside the other one is better than none.
           whenUnsatisfiable: ScheduleAnyway
@@ -113,8 +119,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels:
-              {{- include "outrigger.selector" $ | nindent 14 }}
-        {{- end }}
+              {{- include "outrigger.selector" . | nindent 14 }}
       {{- else }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints:

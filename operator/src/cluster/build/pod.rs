@@ -93,18 +93,22 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
 }
 
 /// Spreads the pods over nodes and zones, unless the user's template says where pods go: a quorum on one node would be lost with it.
+///
+/// Zones are not a second constraint, because the scheduler skips all constraints for a node that lacks the label of one. The anti-affinity
+/// names the node too, so that a free node counts for more than a free zone. Nothing here is required, so no pod becomes unschedulable.
 fn spread(spec: &mut Value, blueprint: Blueprint<'_>) {
-    if spec.pointer("/affinity/podAntiAffinity").is_some() {
+    if spec.pointer("/affinity/podAntiAffinity").is_some() || spec.get("topologySpreadConstraints").is_some()
+    {
         return;
     }
-    let over = |key: &str| {
-        json!({
-            "maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway",
-            "labelSelector": {"matchLabels": labels::matching(blueprint.name())},
-        })
-    };
-    let constraints = json!([over("kubernetes.io/hostname"), over("topology.kubernetes.io/zone")]);
-    default(spec, "topologySpreadConstraints", constraints);
+    let (node, zone) = ("kubernetes.io/hostname", "topology.kubernetes.io/zone");
+    let members = json!({"matchLabels": labels::matching(blueprint.name())});
+    let constraint = json!({"maxSkew": 1, "topologyKey": node, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": members});
+    set(spec, "topologySpreadConstraints", json!([constraint]));
+    let apart = |key: &str, weight: u8| json!({"weight": weight, "podAffinityTerm": {"topologyKey": key, "labelSelector": members}});
+    let preferred =
+        json!({"preferredDuringSchedulingIgnoredDuringExecution": [apart(node, 100), apart(zone, 50)]});
+    set(object(spec, "affinity"), "podAntiAffinity", preferred);
 }
 
 fn sidecar(blueprint: Blueprint<'_>) -> Value {

@@ -253,18 +253,25 @@ fn every_port_but_the_peers_is_open_to_anyone() {
 
 #[test]
 fn members_are_spread_over_nodes_and_zones_unless_the_user_says_where_pods_go() {
-    let constraints = |template: Value| {
-        let children =
-            made(json!({"replicas": 3, "storage": {"size": "4Gi"}, "template": {"spec": template}}));
-        pod(&children).pointer("/spec/topologySpreadConstraints").cloned()
+    let placement = |template: Value| {
+        let children = made(json!({"template": {"spec": template}}));
+        let spec = &pod(&children)["spec"];
+        (spec["topologySpreadConstraints"].clone(), spec["affinity"].clone())
     };
-    let ours = constraints(json!({})).unwrap();
-    assert_eq!(ours[0]["topologyKey"], "kubernetes.io/hostname");
-    assert_eq!(ours[1]["topologyKey"], "topology.kubernetes.io/zone");
-    assert_eq!(ours[0]["whenUnsatisfiable"], "ScheduleAnyway");
-    assert_eq!(constraints(json!({"topologySpreadConstraints": []})), Some(json!([])));
+    let (constraints, affinity) = placement(json!({"affinity": {"nodeAffinity": {}}}));
+    assert_eq!(
+        constraints.as_array().unwrap().len(),
+        1,
+        "a zone constraint disables it on nodes without a zone"
+    );
+    assert_eq!(constraints[0]["topologyKey"], "kubernetes.io/hostname");
+    assert_eq!(constraints[0]["whenUnsatisfiable"], "ScheduleAnyway");
+    let preferred = &affinity["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
+    assert_eq!(preferred[1]["podAffinityTerm"]["topologyKey"], "topology.kubernetes.io/zone");
+    assert_eq!(affinity["nodeAffinity"], json!({}), "the user's stays");
+    assert_eq!(placement(json!({"topologySpreadConstraints": []})), (json!([]), Value::Null));
     let apart = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": []}});
-    assert_eq!(constraints(json!({"affinity": apart})), None);
+    assert_eq!(placement(json!({"affinity": apart})), (Value::Null, apart));
 }
 
 #[test]
