@@ -32,6 +32,13 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: somebody has deleted its claims, and the data goes with its pods"
           description: "Make a backup now: kubectl outrigger backup {{ $labels.name }} -n {{ $labels.namespace }} --wait"
+      - alert: OutriggerNoReadyApplication
+        expr: max by (namespace, name) (outrigger_operator_condition{condition="ApplicationUnavailable"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the application works in none of its pods"
+          description: "Check the application's logs, and run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
       - alert: OutriggerNoOperator
         expr: absent(outrigger_operator_leading == 1)
         for: 5m
@@ -52,6 +59,20 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
           description: "The member that is not in step: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+      - alert: OutriggerRolloutStuck
+        # The condition turns true after ten minutes without progress.
+        expr: max by (namespace, name) (outrigger_operator_condition{condition="RolloutStuck"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its rolling update makes no progress"
+          description: "Fix or revert the spec. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+      - alert: OutriggerQuorumOnOneNode
+        expr: max by (namespace, name) (outrigger_operator_condition{condition="QuorumOnOneNode"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node"
+          description: "Move a member to another node. For the node, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
       - alert: OutriggerNotBackedUp
         expr: max by (namespace, name) (outrigger_operator_condition{condition="BackedUp"}) == 0
         # For a daily schedule, whose first backup may be a day away.

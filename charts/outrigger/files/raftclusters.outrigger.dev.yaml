@@ -70,11 +70,11 @@ spec:
                       How large its state may grow, and as much again the commands that are kept since it was saved. The client libraries' own part of the state
                       takes up to 6Mi of it.
                     maxLength: 32
-                    type: string
+                    x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: must be a whole number of bytes from 8Mi to 256Mi, such as 16Mi
+                    - message: must be a quantity from 8Mi to 256Mi, such as 16Mi
                       reason: FieldValueInvalid
-                      rule: isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('8Mi')) >= 0 && quantity(self).compareTo(quantity('256Mi')) <= 0
+                      rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 8388608.0 && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) < 268435456.5'
                 type: object
               backup:
                 description: Where backups go, and when they are made; none when absent.
@@ -411,11 +411,11 @@ spec:
                     default: 512Mi
                     description: How large the key space may grow.
                     maxLength: 32
-                    type: string
+                    x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: must be a whole number of bytes from 16Mi to 64Gi, such as 512Mi
+                    - message: must be a quantity from 16Mi to 64Gi, such as 512Mi
                       reason: FieldValueInvalid
-                      rule: isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('16Mi')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0
+                      rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 16777216.0 && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) < 68719476736.5'
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .electionTimeout
@@ -499,36 +499,36 @@ spec:
                         nullable: true
                         properties:
                           cpu:
-                            description: For example `500m` or `2`.
+                            description: A quantity, such as `500m`, `0.5` or `2`.
                             nullable: true
-                            x-kubernetes-int-or-string: true
+                            x-kubernetes-preserve-unknown-fields: true
                           memory:
-                            description: For example `1Gi`.
+                            description: A quantity, such as `1Gi`.
                             maxLength: 32
                             nullable: true
-                            type: string
+                            x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - message: must be a whole number of bytes, such as 1Gi or 512Mi
+                            - message: must be a quantity, such as 512Mi or 1.5Gi
                               reason: FieldValueInvalid
-                              rule: isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('0')) >= 0
+                              rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 0.0'
                         type: object
                       requests:
                         description: What is set aside.
                         nullable: true
                         properties:
                           cpu:
-                            description: For example `500m` or `2`.
+                            description: A quantity, such as `500m`, `0.5` or `2`.
                             nullable: true
-                            x-kubernetes-int-or-string: true
+                            x-kubernetes-preserve-unknown-fields: true
                           memory:
-                            description: For example `1Gi`.
+                            description: A quantity, such as `1Gi`.
                             maxLength: 32
                             nullable: true
-                            type: string
+                            x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - message: must be a whole number of bytes, such as 1Gi or 512Mi
+                            - message: must be a quantity, such as 512Mi or 1.5Gi
                               reason: FieldValueInvalid
-                              rule: isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('0')) >= 0
+                              rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 0.0'
                         type: object
                     type: object
                 type: object
@@ -541,11 +541,11 @@ spec:
                     default: 4Gi
                     description: The volume's size; it may grow later, never shrink.
                     maxLength: 32
-                    type: string
+                    x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: must be a whole number of bytes of at most 64Ti, such as 4Gi
+                    - message: must be a quantity of at most 64Ti, such as 4Gi
                       reason: FieldValueInvalid
-                      rule: isQuantity(self) && quantity(self).isInteger() && quantity(self).compareTo(quantity('0')) > 0 && quantity(self).compareTo(quantity('64Ti')) <= 0
+                      rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 1.0 && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) < 70368744177664.5'
                   storageClassName:
                     description: The storage class; the cluster's default when absent.
                     maxLength: 253
@@ -569,6 +569,12 @@ spec:
                   type: LeaderLast
                 description: How changed members are restarted.
                 properties:
+                  activeStandby:
+                    description: |-
+                      Whether the application is ready in only one pod at a time. If true, an update continues past pods that are running but not ready.
+                      Defaults to `status.observedActiveStandby`.
+                    nullable: true
+                    type: boolean
                   type:
                     default: LeaderLast
                     description: The order.
@@ -582,15 +588,15 @@ spec:
             - fieldPath: .storage.size
               message: 'spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the log, two snapshots and one being received share the volume'
               reason: FieldValueInvalid
-              rule: '!isQuantity(self.storage.size) || !isQuantity(self.consensus.quota) || !quantity(self.storage.size).isInteger() || !quantity(self.consensus.quota).isInteger() || quantity(self.storage.size).asInteger() >= 4 * quantity(self.consensus.quota).asInteger() + 536870912'
+              rule: '!(string(self.storage.size) != self.storage.size || isQuantity(self.storage.size)) || !(string(self.consensus.quota) != self.consensus.quota || isQuantity(self.consensus.quota)) || (string(self.storage.size) == self.storage.size ? quantity(self.storage.size).asApproximateFloat() : double(self.storage.size)) + 0.5 > 4.0 * (string(self.consensus.quota) == self.consensus.quota ? quantity(self.consensus.quota).asApproximateFloat() : double(self.consensus.quota)) + 536870912.0'
             - fieldPath: .storage.size
               message: 'spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 12 × spec.application.limit + 512Mi: each snapshot has the application''s state, too'
               reason: FieldValueInvalid
-              rule: '!has(self.application) || !isQuantity(self.application.limit) || !isQuantity(self.storage.size) || !isQuantity(self.consensus.quota) || !quantity(self.application.limit).isInteger() || !quantity(self.storage.size).isInteger() || !quantity(self.consensus.quota).isInteger() || quantity(self.storage.size).asInteger() >= 4 * quantity(self.consensus.quota).asInteger() + 12 * quantity(self.application.limit).asInteger() + 536870912'
+              rule: '!has(self.application) || !(string(self.storage.size) != self.storage.size || isQuantity(self.storage.size)) || !(string(self.consensus.quota) != self.consensus.quota || isQuantity(self.consensus.quota)) || !(string(self.application.limit) != self.application.limit || isQuantity(self.application.limit)) || (string(self.storage.size) == self.storage.size ? quantity(self.storage.size).asApproximateFloat() : double(self.storage.size)) + 0.5 > 4.0 * (string(self.consensus.quota) == self.consensus.quota ? quantity(self.consensus.quota).asApproximateFloat() : double(self.consensus.quota)) + 12.0 * (string(self.application.limit) == self.application.limit ? quantity(self.application.limit).asApproximateFloat() : double(self.application.limit)) + 536870912.0'
             - fieldPath: .sidecar.resources.limits.memory
               message: 'spec.sidecar.resources.limits.memory must be at least 2 × spec.consensus.quota + 128Mi: the key space and a snapshot of it are in memory at once'
               reason: FieldValueInvalid
-              rule: '!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || !isQuantity(self.sidecar.resources.limits.memory) || !isQuantity(self.consensus.quota) || !quantity(self.sidecar.resources.limits.memory).isInteger() || !quantity(self.consensus.quota).isInteger() || quantity(self.sidecar.resources.limits.memory).asInteger() >= 2 * quantity(self.consensus.quota).asInteger() + 134217728'
+              rule: '!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || !(string(self.sidecar.resources.limits.memory) != self.sidecar.resources.limits.memory || isQuantity(self.sidecar.resources.limits.memory)) || !(string(self.consensus.quota) != self.consensus.quota || isQuantity(self.consensus.quota)) || (string(self.sidecar.resources.limits.memory) == self.sidecar.resources.limits.memory ? quantity(self.sidecar.resources.limits.memory).asApproximateFloat() : double(self.sidecar.resources.limits.memory)) + 0.5 > 2.0 * (string(self.consensus.quota) == self.consensus.quota ? quantity(self.consensus.quota).asApproximateFloat() : double(self.consensus.quota)) + 134217728.0'
           status:
             default:
               observedGeneration: -1
@@ -842,6 +848,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              observedActiveStandby:
+                description: False once all pods have been ready together. Otherwise true once exactly one pod has been ready for a minute outside a rolling update.
+                nullable: true
+                type: boolean
               observedGeneration:
                 description: The generation of the spec that this speaks of; -1 before an operator has seen the resource.
                 format: int64
@@ -936,6 +946,22 @@ spec:
                 - at
                 - sha256
                 type: object
+              rollout:
+                description: The rolling update that has begun and is not complete.
+                nullable: true
+                properties:
+                  lastProgressTime:
+                    description: When that number last changed. Absent while the update is paused, queued or manual.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  outdatedPods:
+                    description: Pods that still run an older template.
+                    format: int32
+                    type: integer
+                required:
+                - outdatedPods
+                type: object
               selector:
                 description: The pods' labels, for the scale subresource.
                 nullable: true
@@ -949,6 +975,11 @@ spec:
                 description: Members that vote.
                 format: int32
                 type: integer
+              wakingSince:
+                description: When the pods were started after hibernation. Removed once there is a leader.
+                format: date-time
+                nullable: true
+                type: string
             type: object
         required:
         - spec
@@ -961,7 +992,7 @@ spec:
         - fieldPath: .spec.storage.size
           message: 'spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow'
           reason: FieldValueInvalid
-          rule: '!has(self.status) || !has(self.status.provisionedStorage) || !isQuantity(self.spec.storage.size) || quantity(self.spec.storage.size).compareTo(quantity(self.status.provisionedStorage)) >= 0'
+          rule: '!has(self.status) || !has(self.status.provisionedStorage) || !(string(self.spec.storage.size) != self.spec.storage.size || isQuantity(self.spec.storage.size)) || !(string(self.status.provisionedStorage) != self.status.provisionedStorage || isQuantity(self.status.provisionedStorage)) || (string(self.spec.storage.size) == self.spec.storage.size ? quantity(self.spec.storage.size).asApproximateFloat() : double(self.spec.storage.size)) + 0.5 > 1.0 * (string(self.status.provisionedStorage) == self.status.provisionedStorage ? quantity(self.status.provisionedStorage).asApproximateFloat() : double(self.status.provisionedStorage)) + 0.0'
         - fieldPath: .spec.bootstrap
           message: 'spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot'
           reason: FieldValueForbidden

@@ -9,6 +9,7 @@ use outrigger_operator::cluster::facts::Facts;
 use outrigger_operator::cluster::founding::Founding;
 use outrigger_operator::cluster::ids::{ClusterId, Ordinal};
 use outrigger_operator::cluster::plan::{Decision, Step};
+use outrigger_operator::cluster::rollout::Rollout;
 use outrigger_operator::cluster::status::{Context, decide, text};
 use outrigger_operator::crd::RaftClusterStatus;
 use outrigger_operator::crd::conditions::{self, Verdict};
@@ -90,6 +91,7 @@ impl Runner {
             repair: wanted.repair,
             restart_outdated: wanted.restart_outdated,
             may_roll: true,
+            rollout: Rollout::default(),
             founding: self.record.founding()?,
             pods_wanted: self.record.content().pods,
             pods,

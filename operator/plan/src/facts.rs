@@ -8,6 +8,7 @@ use std::time::Duration;
 pub use crate::application::Application;
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Sha256, Term};
+use crate::rollout::Rollout;
 
 /// Everything that a decision is made from.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ pub struct Facts {
     pub restart_outdated: bool,
     /// Whether this cluster may restart outdated pods now; only a limited number of clusters do so at once.
     pub may_roll: bool,
+    /// What else a rolling update depends on.
+    pub rollout: Rollout,
     /// The founding register, as read for this snapshot.
     pub founding: Founding,
     /// How many pods are asked for at present (a StatefulSet's `spec.replicas`); ordinals below it should exist.

@@ -9,5 +9,7 @@ pub mod facts;
 pub mod founding;
 pub mod ids;
 pub mod keep;
+pub mod readiness;
+pub mod rollout;
 pub mod standing;
 pub mod trackers;

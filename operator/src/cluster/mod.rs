@@ -7,6 +7,7 @@
 pub mod budget;
 pub mod build;
 pub mod memory;
+pub mod placement;
 pub mod register;
 pub mod report;
 pub mod schedule;
@@ -14,4 +15,4 @@ pub mod status;
 pub mod validate;
 pub mod volumes;
 
-pub use outrigger_plan::{decide as plan, facts, founding, ids, keep, standing};
+pub use outrigger_plan::{decide as plan, facts, founding, ids, keep, readiness, rollout, standing};

@@ -2,10 +2,13 @@
 //!
 //! Pure. CEL has checked the ranges already. The template has no schema that CEL could check, so it is checked here.
 
+mod parts;
+
 use std::time::Duration;
 
 use serde_json::Value;
 
+pub use self::parts::{Part, describe, disables};
 use super::facts::Repair;
 use super::ids::ClusterName;
 use super::schedule::{Schedule, ScheduleError};
@@ -117,7 +120,7 @@ pub enum Invalid {
         found: String,
     },
     /// A text that is not a number of bytes.
-    #[error("{field}: must be a whole number of bytes such as 512Mi or 2Gi (found {found:?})")]
+    #[error("{field}: must be a quantity such as 512Mi or 1.5Gi (found {found:?})")]
     Quantity {
         /// The field.
         field: &'static str,
@@ -169,7 +172,7 @@ pub fn validate(cluster: &RaftCluster) -> Result<Wanted, Vec<Invalid>> {
 
 /// Reads a spec that may be wrong, with a fallback for each field that cannot be read.
 ///
-/// The result is for observing a cluster whose spec is wrong, never for changing it.
+/// A fallback is for observing the cluster. The [`Part`] that an error disables must not be changed.
 #[must_use]
 pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
     let spec = &cluster.spec;
@@ -229,6 +232,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         history,
         log_level: spec.sidecar.log_level,
         repair: match spec.repair.policy {
+            RepairMode::Automatic if disables(&wrong, Part::Repair) => Repair::ByHand,
             RepairMode::Automatic => Repair::After(after),
             RepairMode::Manual => Repair::ByHand,
         },

@@ -53,6 +53,8 @@ pub(super) struct Reach {
     pub(super) writes: bool,
     /// Whether the StatefulSet is included.
     pub(super) with_set: bool,
+    /// Whether the wanted pod template is invalid, so that only the StatefulSet's replica count is written.
+    pub(super) keeps_template: bool,
 }
 
 /// The result of an apply.
@@ -61,6 +63,8 @@ pub(super) struct Applied {
     pub(super) obstacles: Vec<Obstacle>,
     /// Whether objects differed from what is wanted, written or not.
     pub(super) differed: bool,
+    /// Whether the wanted StatefulSet is invalid or was rejected. The live one could then not be created again.
+    pub(super) is_set_stale: bool,
 }
 
 /// Writes the children that differ.
@@ -87,7 +91,14 @@ pub(super) async fn apply(
         Budget::AsItIs => {}
     }
     if reach.with_set {
-        applier.one::<StatefulSet>(&children.stateful_set).await?;
+        let obstacles = applier.applied.obstacles.len();
+        if !reach.keeps_template {
+            applier.one::<StatefulSet>(&children.stateful_set).await?;
+        }
+        applier.applied.is_set_stale = reach.keeps_template || applier.applied.obstacles.len() > obstacles;
+        if applier.applied.is_set_stale && reach.writes {
+            applier.scale(&children.stateful_set).await?;
+        }
     }
     Ok(applier.applied)
 }
@@ -182,6 +193,27 @@ impl Applier<'_> {
             }
             Err(error) => Err(error).doing(|| format!("applying {}", named())),
         }
+    }
+
+    /// Writes only the replica count of the StatefulSet, so that an error in the template does not stop scaling.
+    async fn scale(&mut self, wanted: &Value) -> Result<(), PassError> {
+        let (api, name) = (self.api::<StatefulSet>(), build::stateful_set_name(self.cluster));
+        let named = format!("StatefulSet {}/{name}", self.namespace);
+        let replicas = wanted.pointer("/spec/replicas").and_then(Value::as_i64);
+        let differs =
+            |live: &StatefulSet| live.spec.as_ref().and_then(|spec| spec.replicas).map(i64::from) != replicas;
+        let live = api.get_opt(&name).await.doing(|| format!("reading {named}"))?;
+        let Some(live) = live.filter(|live| self.is_ours(live) && differs(live)) else { return Ok(()) };
+        let patch =
+            json!({"metadata": {"resourceVersion": live.resource_version()}, "spec": {"replicas": replicas}});
+        let how = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        self.applied.differed = true;
+        if let Err(error) =
+            api.patch(&name, &how, &Patch::Merge(&patch)).await.doing(|| format!("scaling {named}"))
+        {
+            self.applied.obstacles.push(Obstacle::Refused(error.refusal()?));
+        }
+        Ok(())
     }
 
     async fn gone<K>(&mut self, name: &str) -> Result<(), PassError>

@@ -3,6 +3,9 @@
 //! Each kind has its own reason, so that it can be searched for. An Event that cannot be sent is only logged, because it must not stop a
 //! repair.
 
+#[cfg(test)]
+mod properties;
+
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
@@ -13,7 +16,7 @@ use super::apply::MANAGER;
 use crate::cluster::plan::{Decision, Step};
 use crate::cluster::status::text;
 use crate::crd::conditions;
-use crate::crd::{FoundingState, OperationType, RaftClusterStatus};
+use crate::crd::{FoundingState, OperationStatus, OperationType, RaftClusterStatus};
 
 /// The content of an Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,8 +60,13 @@ pub(super) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
         notes.push(Note::normal("LeaderElected", format!("{} leads in term {}", leader.name, leader.term)));
     }
     notes.extend(operation(before, now));
+    notes.extend(rollout(before, now));
+    // Hibernation clears the condition `QuorumLost` and restores nothing.
+    let is_awake = found(now, conditions::QUORUM_LOST)
+        .is_some_and(|lost| !matches!(lost.reason.as_str(), "Hibernated" | "WakingUp"));
     for (kind, when_true, when_false) in [
-        (conditions::QUORUM_LOST, Some("QuorumLost"), Some("QuorumRestored")),
+        (conditions::QUORUM_LOST, Some("QuorumLost"), Some("QuorumRestored").filter(|_| is_awake)),
+        (conditions::ROLLOUT_STUCK, Some("RolloutStuck"), None),
         // While a cluster is being founded no member is in step yet, and nothing is wrong: only a ready cluster becomes degraded.
         (conditions::DEGRADED, Some("Degraded").filter(|_| holds(before, conditions::READY)), None),
         (conditions::READY, None, None),
@@ -95,13 +103,28 @@ fn operation(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
     if was == is {
         return Vec::new();
     }
-    let ended =
-        was.map(|was| Note::normal(format!("{}Ended", named(was)), format!("{} is over", named(was))));
-    let begun = now
-        .operation
-        .as_ref()
-        .map(|begun| Note::normal(format!("{}Begun", named(begun.kind)), begun.step.clone()));
-    ended.into_iter().chain(begun).collect()
+    // A rolling update outlasts other operations, so its Events follow `status.rollout`.
+    let end = was.filter(|was| *was != OperationType::Update).map(|was| ended(was, is));
+    let begin = now.operation.as_ref().filter(|operation| operation.kind != OperationType::Update).map(begun);
+    end.into_iter().chain(begin).collect()
+}
+
+fn rollout(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option<Note> {
+    match (&before.rollout, &now.rollout) {
+        (None, Some(_)) => now.operation.as_ref().map(begun),
+        (Some(_), None) => Some(ended(OperationType::Update, None)),
+        (None, None) | (Some(_), Some(_)) => None,
+    }
+}
+
+fn begun(operation: &OperationStatus) -> Note {
+    Note::normal(format!("{}Begun", named(operation.kind)), operation.step.clone())
+}
+
+/// An operation that another one replaces may not be complete.
+fn ended(kind: OperationType, next: Option<OperationType>) -> Note {
+    let outcome = next.map_or_else(|| "is over".to_owned(), |next| format!("gives way to {}", named(next)));
+    Note::normal(format!("{}Ended", named(kind)), format!("{} {outcome}", named(kind)))
 }
 
 fn named(kind: OperationType) -> &'static str {
@@ -311,6 +334,18 @@ mod tests {
         let scaling = of(&facts, &before);
         assert_eq!(reasons(&turned(&before, &scaling)), ["ScaleUpBegun"]);
         assert_eq!(reasons(&turned(&scaling, &before)), ["ScaleUpEnded", "Ready"]);
+    }
+
+    #[test]
+    fn an_interrupted_operation_is_not_over() {
+        let scaling = Facts { replicas: 5, ..healthy(3) };
+        let begun = of(&scaling, &RaftClusterStatus::default());
+        let mut leaderless = Facts { pods_wanted: 5, ..scaling.clone() };
+        silence(&mut leaderless, 1);
+        for facts in [Facts { paused: true, ..scaling }, leaderless] {
+            let notes = turned(&begun, &of(&facts, &begun));
+            assert!(!reasons(&notes).contains(&"ScaleUpEnded"), "{notes:?}");
+        }
     }
 
     #[test]

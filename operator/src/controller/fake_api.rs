@@ -18,6 +18,8 @@ struct State {
     objects: BTreeMap<String, Value>,
     /// Paths that are answered with this code, whatever is there.
     refused: BTreeMap<String, u16>,
+    /// Paths at which a server-side apply is rejected as invalid.
+    invalid: Vec<String>,
     version: u64,
     writes: usize,
 }
@@ -54,6 +56,11 @@ impl FakeApi {
         self.0.lock().unwrap().refused.insert(path.to_owned(), code);
     }
 
+    /// Rejects every server-side apply of this path from now on, and still accepts merge patches.
+    pub(super) fn reject_applies(&self, path: &str) {
+        self.0.lock().unwrap().invalid.push(path.to_owned());
+    }
+
     pub(super) fn get(&self, path: &str) -> Option<Value> {
         self.0.lock().unwrap().objects.get(path).cloned()
     }
@@ -83,6 +90,9 @@ impl State {
             }
             self.writes += 1;
             return (201, self.store(&path, body));
+        }
+        if body.get("kind").is_some() && self.invalid.iter().any(|invalid| invalid == path) {
+            return error(422);
         }
         // The status is part of the object.
         let path = path.trim_end_matches("/status");

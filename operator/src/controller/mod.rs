@@ -27,6 +27,7 @@ mod observe;
 mod obstacles;
 mod owners;
 mod pass;
+mod placement;
 mod pod_status;
 mod requeue;
 mod restores;

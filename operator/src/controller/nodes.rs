@@ -16,6 +16,7 @@ use super::errors::{Doing as _, PassError};
 use super::observe::Observed;
 use crate::cluster::facts::{Answer, Pod};
 use crate::cluster::ids::Ordinal;
+use crate::cluster::placement::is_ready;
 
 /// A person sets this taint on a node that is switched off: Kubernetes then deletes its pods and detaches its volumes.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
@@ -52,7 +53,9 @@ async fn note_node(client: &Client, node: &str, pod: &mut Pod) -> Result<(), Pas
     let api: Api<Node> = Api::all(client.clone());
     let found = api.get_opt(node).await.doing(|| format!("reading node {node}"))?;
     // The container statuses of a node that is not ready are out of date.
-    pod.serves &= found.as_ref().is_some_and(is_ready);
+    let is_current = found.as_ref().is_some_and(is_ready);
+    pod.serves &= is_current;
+    pod.containers_ready &= is_current;
     // If the node is deleted, Kubernetes deletes its pods. Whether a volume is lost with it is checked when the next pod waits for the
     // volume.
     if found.is_some_and(|found| !is_ready(&found) && !is_out_of_service(&found)) {
@@ -130,11 +133,6 @@ fn place(term: &NodeSelectorTerm) -> Option<Place> {
 fn is_out_of_service(node: &Node) -> bool {
     let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
     taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
-}
-
-fn is_ready(node: &Node) -> bool {
-    let conditions = node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 #[cfg(test)]

@@ -6,16 +6,21 @@ use std::time::Duration;
 use futures::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as KubePod};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::errors::{Doing as _, PassError};
-use super::pod_status::{are_containers_ready, is_sidecar_ready, killed_by_probes, waiting, why_no_address};
+use super::pod_status::{
+    app_down, are_containers_ready, is_sidecar_ready, killed_by_probes, waiting, why_no_address,
+};
 use crate::admin_client::{AdminClients, Callee};
 use crate::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
 use crate::cluster::facts::{Answer, Pod};
 use crate::cluster::ids::{ClusterId, ClusterName, Ordinal};
+use crate::cluster::rollout::Rollout;
 use crate::cluster::volumes::is_kept;
+use crate::crd::RaftCluster;
 use crate::members::{Unwell, ask, now};
 
 /// The label by which the StatefulSet's controller says which template a pod was made from.
@@ -145,11 +150,29 @@ impl Observed {
         }
     }
 
+    /// The facts that a rolling update depends on, except `one_ready_for`.
+    pub(super) fn rollout(&self, live: &RaftCluster, now: Timestamp) -> Rollout {
+        let revisions: BTreeSet<_> = self.pods.values().map(|pod| pod.labels().get(REVISION_LABEL)).collect();
+        Rollout {
+            active_standby: live.spec.update_strategy.active_standby,
+            observed_active_standby: live.status.as_ref().and_then(|status| status.observed_active_standby),
+            one_ready_for: Duration::ZERO,
+            mixed_templates: revisions.len() > 1,
+            template_pending: self.set.is_none() || !self.is_set_taken_up(),
+            down: self
+                .pods
+                .iter()
+                .filter_map(|(ordinal, pod)| Some((*ordinal, app_down(pod, now)?)))
+                .collect(),
+        }
+    }
+
     /// Asks all members at the same time, so that several silent ones cost only one deadline.
     pub(super) async fn ask(
         &self,
         name: &ClusterName,
         clients: Option<&AdminClients>,
+        rollout: &Rollout,
         unwell: &mut Unwell,
     ) -> BTreeMap<Ordinal, Pod> {
         let asked = self.pods.iter().map(|(ordinal, pod)| async move {
@@ -177,7 +200,8 @@ impl Observed {
                 let unhealthy_for = unwell.note(ordinal, &answer, now());
                 let pod = self.pods.get(&ordinal);
                 let serves = pod.is_some_and(is_sidecar_ready);
-                let containers_ready = pod.is_some_and(are_containers_ready);
+                let containers_ready =
+                    pod.is_some_and(are_containers_ready) && !rollout.down.contains_key(&ordinal);
                 let (stuck_for, lost_node) = (Duration::ZERO, None);
                 let fact =
                     Pod { answer, outdated, unhealthy_for, stuck_for, serves, containers_ready, lost_node };

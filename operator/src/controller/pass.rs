@@ -1,5 +1,7 @@
 //! One pass over one cluster: observe → validate → plan → apply → execute → status.
 
+#[cfg(test)]
+mod tests;
 mod wrong_register;
 
 use std::time::Duration;
@@ -16,6 +18,7 @@ use super::events::{self, Teller};
 use super::execute::{self, Executor};
 use super::observe::{self, Observed};
 use super::owners::{Owners, Rivals};
+use super::placement::Placement;
 use super::rollout_slots::RolloutSlots;
 use super::volumes::Tended;
 use super::{backup_schedule, containers, fail_point, nodes, obstacles, restores, status};
@@ -27,9 +30,10 @@ use crate::cluster::facts::Facts;
 use crate::cluster::founding::Founding;
 use crate::cluster::ids::ClusterId;
 use crate::cluster::plan::{Decision, Wait};
+use crate::cluster::readiness::OneReady;
 use crate::cluster::register::{self, RegisterError};
 use crate::cluster::status::{Context, decide, text};
-use crate::cluster::validate::{self, Wanted};
+use crate::cluster::validate::{self, Invalid, Part, Wanted, disables};
 use crate::cluster::volumes::{provisioned, template_labels, template_size};
 use crate::crd::backup::BackupSummary;
 use crate::crd::conditions::{self, Verdict};
@@ -51,6 +55,8 @@ pub(super) struct Memory {
     unwell: Unwell,
     lost_nodes: LostNodes,
     stuck: Stuck,
+    one_ready: OneReady,
+    placement: Placement,
     written: Written,
     certificates: CertificateCache,
     rivals: Rivals,
@@ -100,10 +106,9 @@ pub(super) async fn pass(
         wrong_register::report(tools, live, memory, (&wrong.to_string(), &now)).await?;
         return Ok(Some(FOR_A_PERSON));
     }
-    let (wanted, wrong) = validate::read(&live);
-    let wrong: Vec<String> = wrong.iter().map(ToString::to_string).collect();
-    let invalid = (!wrong.is_empty()).then(|| wrong.join("; "));
-    Turn { tools, memory, now: &now, wanted: &wanted, invalid: invalid.as_deref() }.turn(live).await.map(Some)
+    let (wanted, errors) = validate::read(&live);
+    let is_stopped = disables(&errors, Part::Everything);
+    Turn { tools, memory, now: &now, wanted: &wanted, errors: &errors, is_stopped }.turn(live).await.map(Some)
 }
 
 /// What the register in the status says.
@@ -129,20 +134,24 @@ pub(super) struct Turn<'a> {
     memory: &'a mut Memory,
     now: &'a Time,
     pub(super) wanted: &'a Wanted,
-    /// What is wrong with the spec; the cluster is still observed, but nothing is changed.
-    invalid: Option<&'a str>,
+    /// The errors in the spec. Each disables its own part.
+    errors: &'a [Invalid],
+    /// An error leaves nothing that can be changed. The cluster is still observed.
+    is_stopped: bool,
 }
 
 impl Turn<'_> {
     /// Whether anything may be changed.
     fn acts(&self) -> bool {
-        self.invalid.is_none() && !self.wanted.paused
+        !self.is_stopped && !self.wanted.paused
     }
 
     async fn turn(mut self, live: RaftCluster) -> Result<Duration, PassError> {
         let wanted = self.wanted;
         let client = &self.tools.client;
         let mut observed = observe::observe(client, &wanted.namespace, &wanted.name).await?;
+        // Without a StatefulSet there is no valid template to keep.
+        self.is_stopped |= observed.set.is_none() && disables(self.errors, Part::PodTemplate);
         let kept = self.certificates(&live, &observed).await?;
         let mut facts = self.facts(&live, &observed, kept.clients.as_deref()).await?;
         // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
@@ -186,7 +195,7 @@ impl Turn<'_> {
             return Err(error);
         }
         if !self.acts() {
-            return Ok(if self.invalid.is_some() { FOR_A_PERSON } else { AT_REST });
+            return Ok(if self.is_stopped { FOR_A_PERSON } else { AT_REST });
         }
         executor.mark_claims(&facts).await?;
         executor.delete_due(&tended.due).await?;
@@ -222,11 +231,15 @@ impl Turn<'_> {
         settled: bool,
     ) -> Result<Tended, PassError> {
         let owner = live.controller_owner_ref(&()).unwrap_or_default();
+        self.memory.placement.refresh(&self.tools.client, executor.observed, self.wanted.replicas).await;
         executor.own_claims(self.wanted, &owner, self.acts()).await?;
         let applied = self.apply(live, (facts, kept), executor.observed, facts.pods_wanted).await?;
         let mut tended = Tended::default();
         if self.acts() {
             tended = executor.tend_claims(self.wanted, settled).await?;
+        }
+        if applied.is_set_stale {
+            tended.due.keep_set();
         }
         let refused = obstacles::refused_pods(
             &self.tools.client,
@@ -267,7 +280,8 @@ impl Turn<'_> {
     ) -> Result<Facts, PassError> {
         let wanted = self.wanted;
         let founding = founding(live)?;
-        let mut pods = observed.ask(&wanted.name, clients, &mut self.memory.unwell).await;
+        let rollout = observed.rollout(live, self.now.0);
+        let mut pods = observed.ask(&wanted.name, clients, &rollout, &mut self.memory.unwell).await;
         nodes::note_lost(&self.tools.client, observed, &mut pods).await?;
         self.memory.lost_nodes.note(&mut pods, members::now());
         let restore = restores::wanted(&self.tools.client, (live, wanted), &founding, &pods).await?;
@@ -284,6 +298,7 @@ impl Turn<'_> {
             restore,
             repair: wanted.repair,
             restart_outdated: wanted.restart_outdated,
+            rollout,
             founding,
             pods_wanted: observed.pods_wanted(),
             pods,
@@ -293,6 +308,7 @@ impl Turn<'_> {
             fresh_cluster: mint(),
         };
         self.memory.stuck.note(&mut facts, members::now());
+        self.memory.one_ready.note(&mut facts, members::now());
         Ok(facts)
     }
 
@@ -306,8 +322,7 @@ impl Turn<'_> {
         observed: &Observed,
         pods: u8,
     ) -> Result<Applied, PassError> {
-        // An error in the spec may affect any object.
-        if self.invalid.is_some() {
+        if self.is_stopped {
             return Ok(Applied::default());
         }
         let wanted = self.wanted;
@@ -329,7 +344,8 @@ impl Turn<'_> {
         // Without pods there is none either, unless it made some that are to stop.
         let is_needed = pods > 0 || observed.set.is_some();
         let with_set = is_needed && !observed.is_set_going() && kept.obstacles.is_empty();
-        let reach = Reach { writes: self.acts(), with_set };
+        let keeps_template = disables(self.errors, Part::PodTemplate);
+        let reach = Reach { writes: self.acts(), with_set, keeps_template };
         let client = &self.tools.client;
         let mut applied =
             apply::apply(client, place, &owner.uid, &children, (reach, &mut self.memory.written)).await?;
@@ -362,9 +378,9 @@ impl Turn<'_> {
         status::note_skipped_restore(&mut made, self.wanted.restores, context);
         status::note_apps(&mut made, &obstacles::unready_apps(observed), context);
         containers::tell(&mut made, observed, context);
-        if let Some(wrong) = self.invalid {
-            status::note_wrong(&mut made, Verdict::yes("SpecInvalid", wrong), context);
-        }
+        status::note(&mut made, conditions::QUORUM_ON_ONE_NODE, self.memory.placement.verdict(), context);
+        status::note_quorum_command(&mut made, self.wanted);
+        status::note_invalid(&mut made, self.errors, self.is_stopped, context);
         conditions::keep_times(&mut made.conditions, &context.previous.conditions);
         made
     }

@@ -12,9 +12,12 @@ use kube::{Api, Client, ResourceExt as _};
 
 use crate::cluster::build::SIDECAR;
 use crate::cluster::ids::Ordinal;
+use crate::cluster::rollout::Down;
 
 /// How long the end of a container is reported after the container runs again.
 const RECENT: SignedDuration = SignedDuration::from_mins(10);
+/// How long a container in a crash loop has to run before it counts as recovered.
+const RECOVERED_AFTER: SignedDuration = SignedDuration::from_secs(30);
 /// The exit codes of processes that were ended by SIGTERM and SIGKILL.
 const BY_SIGNAL: [i32; 2] = [143, 137];
 
@@ -37,6 +40,33 @@ pub(super) fn is_starting(pod: &KubePod) -> bool {
 pub(super) fn are_containers_ready(pod: &KubePod) -> bool {
     let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_ref());
     statuses.is_some_and(|all| all.iter().all(|container| container.ready))
+}
+
+/// Why the application's containers are not running, if they are not.
+pub(super) fn app_down(pod: &KubePod, now: Timestamp) -> Option<Down> {
+    let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_ref());
+    let Some(statuses) = statuses.filter(|_| pod.metadata.deletion_timestamp.is_none()) else {
+        return Some(Down::Starting);
+    };
+    statuses
+        .iter()
+        .filter(|status| status.name != SIDECAR)
+        .filter_map(|status| container_down(status, now))
+        .max()
+}
+
+fn container_down(status: &ContainerStatus, now: Timestamp) -> Option<Down> {
+    let state = status.state.as_ref();
+    let last_run = status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+    let Some(running) = state.and_then(|state| state.running.as_ref()) else {
+        let has_exited = last_run.is_some() || state.is_some_and(|state| state.terminated.is_some());
+        return Some(if has_exited { Down::Crashing } else { Down::Starting });
+    };
+    // Between two crashes a container is running, and without a readiness probe it is also ready.
+    let (started, last_run) = (running.started_at.as_ref()?.0, last_run?);
+    let was_short = last_run.finished_at.as_ref()?.0.duration_since(last_run.started_at.as_ref()?.0) < RECENT;
+    let is_looping = status.restart_count > 1 && was_short && now.duration_since(started) < RECOVERED_AFTER;
+    is_looping.then_some(Down::Crashing)
 }
 
 /// The first container that is not ready beside a ready sidecar.
@@ -154,6 +184,27 @@ mod tests {
     fn only_an_app_beside_a_ready_sidecar_is_to_blame() {
         for (sidecar, app, wanted) in [(true, false, Some("app")), (true, true, None), (false, false, None)] {
             assert_eq!(unready_app(&pod("Running", sidecar, app)), wanted, "{sidecar} {app}");
+        }
+    }
+
+    #[test]
+    fn a_crash_loop_is_told_from_a_start_and_from_a_single_restart() {
+        let at = |second: i64| Timestamp::from_second(second).unwrap();
+        let running = |since: i64| json!({"running": {"startedAt": at(since).to_string()}});
+        let ran = |since: i64| json!({"terminated": {"exitCode": 1, "startedAt": at(since).to_string(), "finishedAt": at(900).to_string()}});
+        for (state, last, restarts, expected) in [
+            (json!({"waiting": {"reason": "ErrImagePull"}}), json!({}), 0, Some(Down::Starting)),
+            (json!({"waiting": {"reason": "CrashLoopBackOff"}}), ran(899), 1, Some(Down::Crashing)),
+            (ran(899), json!({}), 0, Some(Down::Crashing)),
+            (running(999), json!({}), 0, None),
+            (running(999), ran(899), 1, None),
+            (running(999), ran(899), 2, Some(Down::Crashing)),
+            (running(999), ran(0), 2, None),
+            (running(970), ran(899), 2, None),
+        ] {
+            let app = json!({"name": "app", "ready": true, "image": "", "imageID": "", "restartCount": restarts, "state": state, "lastState": last});
+            let pod = serde_json::from_value(json!({"metadata": {}, "status": {"containerStatuses": [app]}}));
+            assert_eq!(app_down(&pod.unwrap(), at(1_000)), expected, "{app}");
         }
     }
 

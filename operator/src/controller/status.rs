@@ -14,6 +14,8 @@ use crate::cluster::founding::Founding;
 use crate::cluster::plan::Decision;
 use crate::cluster::register;
 use crate::cluster::status::Context;
+pub(super) use crate::cluster::status::set_condition as note;
+use crate::cluster::validate::{Invalid, Wanted, describe};
 use crate::crd::bootstrap::RestoredStatus;
 use crate::crd::conditions::{self, Verdict};
 use crate::crd::{FoundingState, Phase, RaftCluster, RaftClusterStatus};
@@ -152,17 +154,50 @@ pub(super) fn note_differs(status: &mut RaftClusterStatus, context: Context<'_>)
     note(status, conditions::READY, Some(Verdict::no("Paused", said)), context);
 }
 
+/// Reports the errors in the spec. `is_stopped`: they disable every change, and not only their own parts.
+pub(super) fn note_invalid(
+    status: &mut RaftClusterStatus,
+    errors: &[Invalid],
+    is_stopped: bool,
+    context: Context<'_>,
+) {
+    let invalid = (!errors.is_empty()).then(|| Verdict::yes("SpecInvalid", describe(errors, is_stopped)));
+    note(status, conditions::SPEC_INVALID, invalid.clone(), context);
+    let is_stalled = |found: &Condition| found.type_ == conditions::STALLED && found.status == "True";
+    match invalid {
+        Some(invalid) if is_stopped => note_wrong(status, invalid, context),
+        // A typo must not hide a more serious reason for `Stalled`.
+        Some(invalid) if !status.conditions.iter().any(is_stalled) => note_stalled(status, invalid, context),
+        Some(_) | None => {}
+    }
+}
+
 /// Marks a cluster as stalled because its spec, or the register in its status, is wrong; only a person can correct that.
 pub(super) fn note_wrong(status: &mut RaftClusterStatus, wrong: Verdict, context: Context<'_>) {
     status.observed_generation = context.generation;
+    // No step is taken, so no operation begins. One that has begun is not over.
+    status.operation = status.operation.take().and(context.previous.operation.clone());
+    status.rollout = status.rollout.take().filter(|_| context.previous.rollout.is_some());
+    note_stalled(status, wrong, context);
+}
+
+fn note_stalled(status: &mut RaftClusterStatus, why: Verdict, context: Context<'_>) {
     for (kind, holds) in
         [(conditions::STALLED, true), (conditions::READY, false), (conditions::RECONCILING, false)]
     {
-        note(status, kind, Some(Verdict { holds, ..wrong.clone() }), context);
+        note(status, kind, Some(Verdict { holds, ..why.clone() }), context);
     }
-    // No step is taken, whatever the plan would do.
-    status.operation = None;
     stall(status);
+}
+
+/// Adds the command that diagnoses a lost quorum to the condition `QuorumLost`.
+pub(super) fn note_quorum_command(status: &mut RaftClusterStatus, wanted: &Wanted) {
+    let is_lost = |found: &&mut Condition| found.type_ == conditions::QUORUM_LOST && found.status == "True";
+    if let Some(lost) = status.conditions.iter_mut().find(is_lost) {
+        let Wanted { name, namespace, .. } = wanted;
+        lost.message +=
+            &format!("; before deleting anything, run `kubectl outrigger quorum {name} -n {namespace}`");
+    }
 }
 
 /// Sets the phase `Stalled`, unless the phase is a worse one or `Paused`.
@@ -182,16 +217,6 @@ pub(super) fn note_apps(status: &mut RaftClusterStatus, unready: &[String], cont
         Verdict::yes("ContainersNotReady", message)
     });
     note(status, conditions::APP_NOT_READY, said, context);
-}
-
-/// Sets a condition, or removes it if there is no verdict.
-pub(super) fn note(status: &mut RaftClusterStatus, kind: &str, said: Option<Verdict>, context: Context<'_>) {
-    match said {
-        Some(verdict) => {
-            conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
-        }
-        None => conditions::remove(&mut status.conditions, kind),
-    }
 }
 
 impl Obstacle {

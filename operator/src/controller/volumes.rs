@@ -42,6 +42,13 @@ impl Due {
     pub(super) fn is_empty(&self) -> bool {
         !self.set && self.claims.is_empty()
     }
+
+    /// Postpones the deletion of the StatefulSet, and of the claims that would be recreated from its old template.
+    pub(super) fn keep_set(&mut self) {
+        if self.set {
+            *self = Self::default();
+        }
+    }
 }
 
 impl Executor<'_> {

@@ -35,6 +35,14 @@ pub const OBJECT_REFUSED: &str = "ObjectRefused";
 pub const STORAGE_RESIZING: &str = "StorageResizing";
 /// Members serve, and the user's own containers beside them are not ready.
 pub const APP_NOT_READY: &str = "AppNotReady";
+/// Members serve, and the application works in none of the pods.
+pub const APPLICATION_UNAVAILABLE: &str = "ApplicationUnavailable";
+/// A rolling update has made no progress for too long.
+pub const ROLLOUT_STUCK: &str = "RolloutStuck";
+/// One node runs a majority of the voters, although another node could take one.
+pub const QUORUM_ON_ONE_NODE: &str = "QuorumOnOneNode";
+/// The spec has an error that the schema cannot detect.
+pub const SPEC_INVALID: &str = "SpecInvalid";
 /// Members feed a state machine of the application's (`spec.application`), and some of them are not up to date.
 pub const STATE_MACHINE_NOT_READY: &str = "StateMachineNotReady";
 /// Containers of members do not run, or ended a short time ago.

@@ -24,7 +24,7 @@ pub use spec::{
 };
 pub use status::{
     ApplicationState, FoundingState, FoundingStatus, Health, Lag, LeaderStatus, MemberRole, MemberStatus,
-    OperationStatus, OperationType, Phase, RaftClusterStatus,
+    OperationStatus, OperationType, Phase, RaftClusterStatus, RolloutStatus,
 };
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{

@@ -298,6 +298,10 @@ pub struct UpdateStrategy {
     /// The order.
     #[serde(default, rename = "type")]
     pub kind: UpdateStrategyType,
+    /// Whether the application is ready in only one pod at a time. If true, an update continues past pods that are running but not ready.
+    /// Defaults to `status.observedActiveStandby`.
+    #[serde(default, rename = "activeStandby", skip_serializing_if = "Option::is_none")]
+    pub active_standby: Option<bool>,
 }
 
 /// The order in which changed members are restarted.

@@ -79,6 +79,15 @@ pub struct RaftClusterStatus {
     /// While it is hibernated: how many pods ran before, all of which come back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hibernated_pods: Option<i32>,
+    /// When the pods were started after hibernation. Removed once there is a leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waking_since: Option<Time>,
+    /// False once all pods have been ready together. Otherwise true once exactly one pod has been ready for a minute outside a rolling update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_active_standby: Option<bool>,
+    /// The rolling update that has begun and is not complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<RolloutStatus>,
     /// The newest backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSummary>,
@@ -146,7 +155,7 @@ pub enum FoundingState {
 pub enum Phase {
     /// No cluster yet.
     Founding,
-    /// All members serve.
+    /// All members serve, and the application is ready in at least one pod.
     Healthy,
     /// Something is being changed.
     Reconciling,
@@ -154,7 +163,7 @@ pub enum Phase {
     Stalled,
     /// It refuses writes that grow the state: space is short, or an alarm stands. The condition `Available` says what to do.
     ReadOnly,
-    /// It serves, and tolerates fewer failures than it should.
+    /// It serves, but tolerates fewer failures than it should, or the application is not ready in any pod.
     Degraded,
     /// A quorum answers, and nobody leads yet.
     Electing,
@@ -290,6 +299,17 @@ pub struct OperationStatus {
     /// When it began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
+}
+
+/// The progress of a rolling update.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct RolloutStatus {
+    /// Pods that still run an older template.
+    pub outdated_pods: i32,
+    /// When that number last changed. Absent while the update is paused, queued or manual.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_progress_time: Option<Time>,
 }
 
 /// Kinds of operations.

@@ -10,6 +10,7 @@ use crate::facts::{
 };
 use crate::founding::{Founding, Permit};
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
+use crate::rollout::Rollout;
 
 pub fn cluster(id: u64) -> ClusterId {
     ClusterId::from_wire(id).unwrap()
@@ -123,6 +124,7 @@ pub fn facts(size: u8, founding: Founding, report: impl Fn(u8) -> Report) -> Fac
         repair: Repair::After(Duration::from_secs(300)),
         restart_outdated: true,
         may_roll: true,
+        rollout: Rollout::default(),
         founding,
         pods_wanted: size,
         pods: (0..size).map(|ordinal| (Ordinal(ordinal), pod(report(ordinal)))).collect(),
@@ -164,4 +166,11 @@ pub fn seen_by_the_leader(facts: &mut Facts, ordinal: u8, change: impl FnOnce(&m
 pub fn silence(facts: &mut Facts, ordinal: u8) {
     let pod = facts.pods.get_mut(&Ordinal(ordinal)).unwrap();
     (pod.answer, pod.serves) = (Answer::Silent("timed out".to_owned()), false);
+}
+
+/// Makes the application ready in these pods and in no others.
+pub fn only_ready(facts: &mut Facts, ordinals: &[u8]) {
+    for (ordinal, pod) in &mut facts.pods {
+        pod.containers_ready = ordinals.contains(&ordinal.0);
+    }
 }

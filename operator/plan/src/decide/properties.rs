@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::fixture::*;
 use super::*;
@@ -13,6 +14,7 @@ use crate::facts::{
 };
 use crate::founding::Permit;
 use crate::ids::{ClusterId, ConfigurationIndex, Index, MemberId, Ordinal, Sha256, Term};
+use crate::rollout::Rollout;
 
 const PODS: u8 = 5;
 
@@ -236,6 +238,34 @@ fn wounded_facts() -> impl Strategy<Value = Facts> {
     )
 }
 
+/// A cluster at any point of a rolling update, with any pods ready, and perhaps a member that lags or is down.
+fn rolling_facts() -> impl Strategy<Value = Facts> {
+    let pods = proptest::collection::vec((any::<bool>(), proptest::bool::weighted(0.3)), usize::from(PODS));
+    let standby = || prop_oneof![2 => Just(None), 2 => Just(Some(false)), 1 => Just(Some(true))];
+    let sizes = prop_oneof![3 => Just(3_u8), 1 => Just(5)];
+    (sizes, pods, standby(), standby(), 0..3 * PODS).prop_map(|(size, pods, spec, observed, trouble)| {
+        let mut facts = healthy(size);
+        for (pod, (outdated, ready)) in facts.pods.values_mut().zip(pods) {
+            (pod.outdated, pod.containers_ready) = (outdated, ready);
+        }
+        facts.rollout = Rollout {
+            active_standby: spec,
+            observed_active_standby: observed,
+            mixed_templates: facts.pods.values().any(|pod| !pod.outdated),
+            ..Rollout::default()
+        };
+        match (trouble / size, trouble % size) {
+            (0, pod) => edit(&mut facts, pod, |report| report.applied = Index(1)),
+            (1, pod) => {
+                silence(&mut facts, pod);
+                facts.pods.get_mut(&Ordinal(pod)).unwrap().unhealthy_for = Duration::from_secs(600);
+            }
+            _ => {}
+        }
+        facts
+    })
+}
+
 fn only_what_is_proven_worthless_is_replaced(facts: &Facts) -> Result<(), TestCaseError> {
     if let Decision::Act(Step::ReplaceVolume { pod, .. }) = plan(facts) {
         let halted = facts.halted().find(|(other, _)| *other == pod).map(|(_, report)| report.fault_kind);
@@ -370,5 +400,31 @@ proptest! {
     fn paused_never_acts(mut facts in any_facts()) {
         facts.paused = true;
         prop_assert_eq!(plan(&facts), Decision::Wait(Wait::Paused));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 2_000, failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn the_last_ready_pod_never_gets_a_template_that_is_not_ready_unless_active_standby(facts in rolling_facts()) {
+        let standby = facts.rollout.active_standby.or(facts.rollout.observed_active_standby) == Some(true);
+        if let Decision::Act(Step::RestartPod { pod } | Step::Transfer { pod, .. }) = plan(&facts) {
+            let restarted = &facts.pods[&pod];
+            let another_is_ready = facts.pods.iter().any(|(other, fact)| *other != pod && fact.containers_ready);
+            prop_assert!(standby || another_is_ready || !(restarted.serves && restarted.containers_ready));
+        }
+    }
+
+    #[test]
+    fn no_serving_pod_gets_a_template_that_fails_wherever_it_runs_unless_active_standby(facts in rolling_facts()) {
+        let standby = facts.rollout.active_standby.or(facts.rollout.observed_active_standby) == Some(true);
+        let updated: Vec<&Pod> = facts.pods.values().filter(|pod| !pod.outdated).collect();
+        let fails = !updated.is_empty() && updated.iter().all(|pod| !pod.containers_ready);
+        if let Decision::Act(Step::RestartPod { pod }) = plan(&facts) {
+            prop_assert!(standby || !fails || !facts.pods[&pod].serves);
+        }
     }
 }

@@ -8,6 +8,7 @@ use super::step::{Decision, Step};
 use super::wait::Wait;
 use crate::facts::{Facts, FaultKind, Pod, Report};
 use crate::ids::Ordinal;
+use crate::readiness;
 
 /// After this time a silent pod counts as dead; one late answer proves nothing.
 pub(super) const DEAD_AFTER: Duration = Duration::from_secs(5);
@@ -28,7 +29,9 @@ pub(super) fn dead_and_outdated(facts: &Facts) -> Option<Decision> {
     let silent = |pod: &Ordinal| facts.report(*pod).is_none();
     let dead = |fact: &Pod, after: Duration| !fact.serves && fact.unhealthy_for >= after;
     let may_be_deadly = facts.pods.iter().any(|(pod, fact)| {
-        !fact.outdated && silent(pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none()
+        let killed_sidecar = silent(pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none();
+        let broke_application = fact.serves && !readiness::works(facts, *pod);
+        !fact.outdated && (killed_sidecar || broke_application)
     });
     let patience = if may_be_deadly { COMES_BACK_WITHIN } else { DEAD_AFTER };
     let mut outdated =
@@ -61,9 +64,6 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
         let pods = outdated.into_iter().map(|pod| live.facts.name.pod(pod)).collect();
         return Some(Decision::Wait(Wait::RestartByHand { pods }));
     }
-    if !live.facts.may_roll {
-        return Some(Decision::Wait(Wait::RollQueued));
-    }
     let well = |pod: &Ordinal| live.is_well(*pod);
     // A restart takes one member away, so all others have to be well.
     let others_unwell = |pod: Ordinal| -> Vec<String> {
@@ -75,13 +75,19 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
     let followers = outdated.iter().filter(|pod| **pod != live.pod);
     let follower = followers.min_by_key(|pod| (containers_ready(pod), Reverse(**pod)));
     let pod = *unready.or(follower).unwrap_or(&live.pod);
+    let unsafe_for_application = protect_application(live.facts, pod);
+    if !live.facts.may_roll {
+        // A stopped update that has lost its slot is still reported as stopped.
+        let stopped = unsafe_for_application.filter(|wait| matches!(wait, Wait::RestartedNotReady { .. }));
+        return Some(Decision::Wait(stopped.unwrap_or(Wait::RollQueued)));
+    }
     let unwell = others_unwell(pod);
     if !unwell.is_empty() {
         return Some(Decision::Wait(Wait::MembersUnwell { pods: unwell }));
     }
     let is_sole = live.leader.configuration.voters.len() == 1;
     let vanishes = || volumes_terminating(live.facts).filter(|_| is_sole);
-    if let Some(wait) = live.not_durable().or_else(|| broken_template(live.facts)).or_else(vanishes) {
+    if let Some(wait) = live.not_durable().or(unsafe_for_application).or_else(vanishes) {
         return Some(Decision::Wait(wait));
     }
     if pod == live.pod
@@ -92,17 +98,26 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
     Some(Decision::Act(Step::RestartPod { pod }))
 }
 
-/// The reason to restart no more pods: containers of one that has the present template are not ready, and all that have another one are.
-///
-/// An application may be ready in one pod only, where it is active. Then a pod with another template is not ready either; or all but that
-/// one have the present template, and none of them is ready.
-fn broken_template(facts: &Facts) -> Option<Wait> {
-    let (outdated, present): (Vec<_>, Vec<_>) = facts.pods.iter().partition(|(_, fact)| fact.outdated);
-    let (broken, ready): (Vec<_>, Vec<_>) = present.into_iter().partition(|(_, fact)| !fact.containers_ready);
-    let is_standby =
-        outdated.iter().any(|(_, fact)| !fact.containers_ready) || (ready.is_empty() && broken.len() > 1);
-    let pods: Vec<String> = broken.into_iter().map(|(pod, _)| facts.name.pod(*pod)).collect();
-    (!pods.is_empty() && !is_standby).then_some(Wait::RestartedNotReady { pods })
+/// The reason not to restart `next`, if that could take the application down.
+fn protect_application(facts: &Facts, next: Ordinal) -> Option<Wait> {
+    let is_proven = facts.pods.iter().any(|(pod, fact)| !fact.outdated && readiness::works(facts, *pod));
+    if is_proven && !readiness::works(facts, next) {
+        // A failing pod loses nothing by a template that works elsewhere. This lets a revert through.
+        return None;
+    }
+    let failing = readiness::failing_updated_pods(facts);
+    if !failing.is_empty() {
+        return Some(Wait::RestartedNotReady { pods: failing });
+    }
+    if readiness::is_undecided(facts) {
+        return Some(Wait::ObservingReadiness);
+    }
+    // Only a member that is out of sync goes before the pods that are not ready. A single pod has no other way to be updated.
+    let is_last_ready = facts.pods.iter().all(|(pod, fact)| {
+        if *pod == next { fact.serves && fact.containers_ready } else { !fact.containers_ready }
+    });
+    let is_protected = facts.replicas > 1 && readiness::active_standby(facts) != Some(true);
+    (is_last_ready && is_protected).then(|| Wait::MembersUnwell { pods: vec![facts.name.pod(next)] })
 }
 
 /// The follower that is least behind, of those with room on their disks if there is one. Drained members are left out: the leader refuses to hand over to them.

@@ -7,6 +7,8 @@ use super::tests::{act, wait};
 use super::*;
 use crate::facts::RaftRole;
 use crate::ids::{ConfigurationIndex, Index, Ordinal};
+use crate::readiness::ACTIVE_STANDBY_AFTER;
+use crate::rollout::Down;
 
 fn unhealthy(facts: &mut Facts, ordinal: u8) {
     facts.pods.get_mut(&Ordinal(ordinal)).unwrap().unhealthy_for = Duration::from_secs(5);
@@ -17,7 +19,19 @@ fn outdated(ordinals: &[u8]) -> Facts {
     for ordinal in ordinals {
         facts.pods.get_mut(&Ordinal(*ordinal)).unwrap().outdated = true;
     }
+    facts.rollout.mixed_templates = (1..3).contains(&ordinals.len());
     facts
+}
+
+/// A rolling update with these pods left to restart, and the application ready in `ready`.
+fn rolling(left: &[u8], ready: &[u8]) -> Facts {
+    let mut facts = outdated(left);
+    only_ready(&mut facts, ready);
+    facts
+}
+
+fn stopped_at(ordinals: &[u8]) -> Wait {
+    Wait::RestartedNotReady { pods: ordinals.iter().map(|ordinal| format!("orders-{ordinal}")).collect() }
 }
 
 #[test]
@@ -62,26 +76,75 @@ fn a_pod_that_was_dead_for_a_moment_comes_back_with_its_old_configuration_while_
 }
 
 #[test]
-fn a_roll_stops_at_a_pod_whose_containers_do_not_become_ready() {
-    let unready = |facts: &mut Facts, ordinal: u8| {
-        facts.pods.get_mut(&Ordinal(ordinal)).unwrap().containers_ready = false;
-    };
-    let mut facts = outdated(&[0, 1]);
-    unready(&mut facts, 2);
-    assert_eq!(wait(&facts), Wait::RestartedNotReady { pods: vec!["orders-2".to_owned()] });
-    // The application is ready in one pod only.
-    unready(&mut facts, 0);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
-    let mut facts = outdated(&[1]);
-    [0, 2].into_iter().for_each(|ordinal| unready(&mut facts, ordinal));
-    assert!(matches!(act(&facts), Step::Transfer { .. }), "the last one is active");
-    // One of two is there again, and the other one still starts.
-    facts.pods.get_mut(&Ordinal(0)).unwrap().containers_ready = true;
-    assert_eq!(wait(&facts), Wait::RestartedNotReady { pods: vec!["orders-2".to_owned()] });
-    // After an edit the broken one is the first to get the next template.
-    let mut facts = outdated(&[0, 1, 2]);
-    unready(&mut facts, 0);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+fn a_stopped_update_stays_stopped_whatever_happens_to_the_other_pods() {
+    let rows: [(&str, Facts, &[u8]); 5] = [
+        ("the first updated pod fails", rolling(&[0, 1], &[0, 1]), &[2]),
+        ("an old pod is busy", rolling(&[0, 1], &[1]), &[2]),
+        ("all old pods are busy", rolling(&[0, 1], &[]), &[2]),
+        ("an old pod was deleted and got the new template", rolling(&[1], &[1]), &[0, 2]),
+        ("one of two updated pods still starts", rolling(&[1], &[0, 1]), &[2]),
+    ];
+    for (what, mut facts, failing) in rows {
+        for observed in [None, Some(false)] {
+            facts.rollout.observed_active_standby = observed;
+            facts.rollout.one_ready_for = ACTIVE_STANDBY_AFTER;
+            assert_eq!(wait(&facts), stopped_at(failing), "{what}, {observed:?}");
+        }
+        facts.may_roll = false;
+        assert_eq!(wait(&facts), stopped_at(failing), "{what}, without a slot");
+    }
+}
+
+#[test]
+fn a_fix_or_a_revert_replaces_the_failing_pod_first() {
+    assert_eq!(act(&rolling(&[0, 1, 2], &[1, 2])), Step::RestartPod { pod: Ordinal(0) });
+    assert_eq!(act(&rolling(&[2], &[1])), Step::RestartPod { pod: Ordinal(2) }, "while orders-0 is busy");
+}
+
+#[test]
+fn an_active_standby_application_is_updated_while_its_updated_pods_run() {
+    for (spec, observed) in [(Some(true), Some(false)), (None, Some(true))] {
+        let standby = |left: &[u8]| {
+            let mut facts = rolling(left, &[1]);
+            (facts.rollout.active_standby, facts.rollout.observed_active_standby) = (spec, observed);
+            facts
+        };
+        assert_eq!(act(&standby(&[0, 1])), Step::RestartPod { pod: Ordinal(0) });
+        assert!(matches!(act(&standby(&[1])), Step::Transfer { .. }));
+        for down in [Down::Starting, Down::Crashing] {
+            let mut facts = standby(&[0, 1]);
+            facts.rollout.down.insert(Ordinal(2), down);
+            assert_eq!(wait(&facts), stopped_at(&[2]), "{down:?}");
+        }
+    }
+    let mut facts = rolling(&[0, 1], &[1]);
+    (facts.rollout.active_standby, facts.rollout.observed_active_standby) = (Some(false), Some(true));
+    assert_eq!(wait(&facts), stopped_at(&[2]), "the spec overrides the observation");
+}
+
+/// This is the state after an upgrade from an operator that recorded no observation.
+#[test]
+fn an_update_does_not_begin_until_a_single_ready_pod_is_explained() {
+    let mut facts = rolling(&[0, 1, 2], &[1]);
+    assert_eq!(wait(&facts), Wait::ObservingReadiness);
+    facts.rollout.one_ready_for = ACTIVE_STANDBY_AFTER;
+    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(2) });
+}
+
+#[test]
+fn the_last_ready_pod_is_not_restarted_first_because_its_member_lags() {
+    let mut facts = rolling(&[0, 1, 2], &[0]);
+    facts.rollout.observed_active_standby = Some(false);
+    edit(&mut facts, 0, |report| report.applied = Index(1));
+    assert_eq!(wait(&facts), Wait::MembersUnwell { pods: vec!["orders-0".to_owned()] });
+}
+
+#[test]
+fn a_sidecar_restart_does_not_cost_a_pod_its_working_template() {
+    let mut facts = rolling(&[0, 1], &[0, 1]);
+    silence(&mut facts, 0);
+    unhealthy(&mut facts, 0);
+    assert!(matches!(plan(&facts), Decision::Wait(_)), "{:?}", plan(&facts));
 }
 
 #[test]

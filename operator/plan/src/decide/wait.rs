@@ -278,13 +278,20 @@ pub enum Wait {
     RollQueued,
     /// A restarted pod shows that the present template may not work: no other pod gets it.
     #[error(
-        "{} restarted with the present template, and containers beside the sidecar are not ready; the other pods keep the old one until they are",
+        "the rolling update is stopped: {} not ready with the new template; fix or revert the spec, or set \
+         spec.updateStrategy.activeStandby if only one pod is meant to be ready",
         plural(pods)
     )]
     RestartedNotReady {
         /// The names.
         pods: Vec<String>,
     },
+    /// Exactly one pod is ready, and it is too early to tell whether the others are standbys.
+    #[error(
+        "only one pod is ready: the rolling update waits up to a minute to see whether the application is active/standby; set \
+         spec.updateStrategy.activeStandby to skip this"
+    )]
+    ObservingReadiness,
     /// Not all pods are stopped, or the only one, while volumes vanish with them.
     #[error(
         "the volume claims of {} were deleted, and the data vanishes when the pods stop: bring it to new volumes first, by restarting one pod \
@@ -345,6 +352,7 @@ impl Wait {
             | Self::RepairLater { .. }
             | Self::RollQueued
             | Self::RestartedNotReady { .. }
+            | Self::ObservingReadiness
             | Self::RestartByHand { .. } => false,
         }
     }

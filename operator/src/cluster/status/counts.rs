@@ -12,6 +12,8 @@ pub(super) struct Counts<'a> {
     pub(super) voters: usize,
     pub(super) learners: usize,
     pub(super) quorum: usize,
+    /// Voters that respond to the operator.
+    pub(super) responding: usize,
     /// Voters that are in step with the leader.
     pub(super) well: usize,
     /// Voters in step that may lead, because they are not drained.
@@ -26,8 +28,8 @@ pub(super) struct Counts<'a> {
 
 impl<'a> Counts<'a> {
     pub(super) fn of(facts: &'a Facts, leader: Option<&'a Report>) -> Self {
-        let members = facts.founding.cluster().into_iter().flat_map(|cluster| facts.members_of(cluster));
-        let newest = members.map(|(_, report)| report).max_by_key(|report| report.configuration_index);
+        let members = || facts.founding.cluster().into_iter().flat_map(|cluster| facts.members_of(cluster));
+        let newest = members().map(|(_, report)| report).max_by_key(|report| report.configuration_index);
         let configuration = leader.or(newest).map(|report| &report.configuration);
         let voters = configuration.map_or(0, |found| found.voters.len());
         let votes =
@@ -50,6 +52,7 @@ impl<'a> Counts<'a> {
             voters,
             learners: configuration.map_or(0, |found| found.learners.len()),
             quorum: if voters == 0 { 0 } else { quorum(voters) },
+            responding: members().filter(|(_, report)| votes(report)).count(),
             well: well.len(),
             electable: well.len() - drained.len(),
             drained,

@@ -6,16 +6,24 @@
 mod counts;
 mod members;
 mod operation;
+mod outage;
 mod phase;
+mod progress;
+mod quorum;
 mod verdicts;
+
+use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use self::counts::Counts;
+use self::outage::Outage;
+use self::quorum::Quorum;
+pub use self::verdicts::set as set_condition;
 use super::facts::Facts;
 use super::founding::Founding;
 use super::plan::{Decision, Step, plan};
-use super::register;
+use super::{readiness, register};
 use crate::crd::{Phase, RaftClusterStatus, conditions};
 
 /// What the status is made of, beside the facts.
@@ -45,6 +53,8 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster)).map(|(_, report)| report);
     let counts = Counts::of(facts, leader);
     let members: Vec<_> = facts.pods.keys().map(|pod| members::member(facts, *pod, leader)).collect();
+    let quorum = Quorum::of(facts, decision, &counts, context);
+    let operation = operation::operation(facts, decision, &counts, context);
     let mut status = RaftClusterStatus {
         observed_generation: context.generation,
         cluster_id: match &facts.founding {
@@ -53,7 +63,7 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         },
         founding: register::to_status(&facts.founding),
         operator: previous.operator.clone(),
-        phase: Some(phase::phase(facts, decision, &counts)),
+        phase: Some(phase::phase(facts, decision, &counts, quorum)),
         replicas: count(facts.pods.len()),
         ready_replicas: count(counts.well),
         ready_applications: members::ready_applications(&members).map(count),
@@ -74,14 +84,17 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
             _ if facts.pods_wanted == 0 => previous.hibernated_pods,
             Decision::Settled | Decision::Wait(_) | Decision::Act(_) => None,
         },
+        waking_since: quorum::waking_since(facts, &counts, context),
+        observed_active_standby: readiness::observed_active_standby(facts),
+        rollout: progress::rollout(facts, decision, &counts, operation.as_ref(), context),
         backup: previous.backup.clone(),
         restored: previous.restored.clone(),
-        operation: operation::operation(facts, decision, &counts, context),
+        operation,
         disruptions: previous.disruptions,
         conditions: previous.conditions.clone(),
     };
     let would_settle = facts.paused && plan(&Facts { paused: false, ..facts.clone() }) == Decision::Settled;
-    verdicts::write(&mut status, decision, (&counts, would_settle), context);
+    verdicts::write(&mut status, decision, (&counts, would_settle), quorum, context);
     let is_stalled = |found: &Condition| found.type_ == conditions::STALLED && found.status == "True";
     if status.phase == Some(Phase::Founding) && status.conditions.iter().any(is_stalled) {
         status.phase = Some(Phase::Stalled);
@@ -90,6 +103,9 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
     verdicts::volumes_terminating(&mut status, facts, context);
     verdicts::space_low(&mut status, (facts, &counts), context);
     verdicts::state_machines(&mut status, facts, context);
+    verdicts::outage(&mut status, Outage::of(facts), context);
+    let stuck = progress::stuck(facts, decision, status.rollout.as_ref(), context);
+    verdicts::set(&mut status, conditions::ROLLOUT_STUCK, stuck, context);
     status
 }
 
@@ -115,6 +131,10 @@ pub fn text(decision: &Decision) -> String {
             Step::RestartPod { pod } => format!("pod {pod} restarts with the new configuration"),
         },
     }
+}
+
+fn has_elapsed(since: &Time, duration: Duration, context: Context<'_>) -> bool {
+    Duration::try_from(context.now.0.duration_since(since.0)).is_ok_and(|elapsed| elapsed >= duration)
 }
 
 fn count(number: usize) -> i32 {

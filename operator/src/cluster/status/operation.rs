@@ -18,16 +18,26 @@ pub(super) fn operation(
     counts: &Counts<'_>,
     context: Context<'_>,
 ) -> Option<OperationStatus> {
-    let (kind, member) = match (&facts.founding, decision) {
-        (_, Decision::Settled | Decision::Wait(Wait::Paused | Wait::Hibernated)) => return None,
-        (Founding::Abandoning(_), _) => (OperationType::Abandon, None),
-        (Founding::None | Founding::Staging | Founding::Permitted(_), _) => (OperationType::Found, None),
-        (Founding::Latched(_), Decision::Act(step)) => of_step(facts, step, counts),
+    let previous = context.previous.operation.as_ref();
+    let current = match (&facts.founding, decision) {
+        // No pod counts as outdated until the StatefulSet controller has caught up.
+        (_, Decision::Settled) if facts.rollout.template_pending => {
+            return previous.filter(|previous| previous.kind == OperationType::Update).cloned();
+        }
+        (_, Decision::Settled | Decision::Wait(Wait::Hibernated)) => return None,
+        (_, Decision::Wait(Wait::Paused)) => None,
+        (Founding::Abandoning(_), _) => Some((OperationType::Abandon, None)),
+        (Founding::None | Founding::Staging | Founding::Permitted(_), _) => {
+            Some((OperationType::Found, None))
+        }
+        (Founding::Latched(_), Decision::Act(step)) => Some(of_step(facts, step, counts)),
         (Founding::Latched(_), Decision::Wait(wait)) => {
-            of_wait(facts, wait, counts).or_else(|| of_roll(facts, wait, context.previous))?
+            of_wait(facts, wait, counts).or_else(|| of_roll(facts, wait, context.previous))
         }
     };
-    let before = context.previous.operation.as_ref().filter(|before| before.kind == kind);
+    let interrupted = previous.filter(|previous| is_unfinished(previous, facts, counts));
+    let (kind, member) = current.or_else(|| interrupted.map(|found| (found.kind, found.member.clone())))?;
+    let before = previous.filter(|before| before.kind == kind);
     let started_at =
         before.and_then(|before| before.started_at.clone()).or_else(|| Some(context.now.clone()));
     let step = match (kind, decision) {
@@ -37,8 +47,32 @@ pub(super) fn operation(
     Some(OperationStatus { kind, member, step, started_at })
 }
 
+/// Whether an operation has work left. A pause or a lost quorum interrupts it, and does not end it.
+fn is_unfinished(operation: &OperationStatus, facts: &Facts, counts: &Counts<'_>) -> bool {
+    match operation.kind {
+        OperationType::Found => {
+            !matches!(facts.founding, Founding::Latched(_))
+                || !counts.leader.is_some_and(|leader| leader.formed)
+        }
+        OperationType::Abandon => matches!(facts.founding, Founding::Abandoning(_)),
+        OperationType::ScaleUp | OperationType::ScaleDown => {
+            counts.leader.is_none() || direction(facts, counts).is_some()
+        }
+        OperationType::Repair => counts.unwell.iter().any(|(pod, _)| operation.member.as_ref() == Some(pod)),
+        OperationType::Update => {
+            facts.rollout.template_pending || facts.pods.values().any(|pod| pod.outdated)
+        }
+    }
+}
+
 /// During a rolling update, a pod that is not in step is part of the update: it was restarted for its new template, or will be.
 fn of_roll(facts: &Facts, wait: &Wait, previous: &RaftClusterStatus) -> Option<About> {
+    if let Wait::RestartedNotReady { pods } = wait {
+        return Some((OperationType::Update, pods.first().cloned()));
+    }
+    if *wait == Wait::ObservingReadiness {
+        return Some((OperationType::Update, None));
+    }
     let rolled = previous.operation.as_ref().filter(|before| before.kind == OperationType::Update);
     let pod = if let Wait::MembersUnwell { pods } = wait {
         pods.first().cloned()
@@ -79,7 +113,7 @@ fn of_step(facts: &Facts, step: &Step, counts: &Counts<'_>) -> About {
 }
 
 fn of_wait(facts: &Facts, wait: &Wait, counts: &Counts<'_>) -> Option<About> {
-    // Without a leader no operation can be under way.
+    // Without a leader no operation can begin.
     if matches!(wait, Wait::QuorumSilent { .. } | Wait::NoLeader { .. } | Wait::AllDrained { .. }) {
         return None;
     }

@@ -1,18 +1,33 @@
 //! One word for people: where the cluster stands.
 
 use super::counts::Counts;
+use super::outage::Outage;
+use super::quorum::Quorum;
 use crate::cluster::facts::Facts;
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Step, Wait};
 use crate::crd::Phase;
 
-pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase {
-    if facts.paused {
-        return Phase::Paused;
+pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>, quorum: Quorum) -> Phase {
+    let phase = match quorum {
+        _ if facts.paused => Phase::Paused,
+        Quorum::Lost => Phase::QuorumLost,
+        Quorum::WakingUp => Phase::Reconciling,
+        Quorum::Hibernated => Phase::Hibernated,
+        Quorum::NotLost => of_decision(facts, decision, counts),
+    };
+    if matches!(phase, Phase::Healthy | Phase::Degraded) && counts.writes_refused().is_some() {
+        return Phase::ReadOnly;
     }
-    let phase = of_decision(facts, decision, counts);
-    let is_serving = matches!(phase, Phase::Healthy | Phase::Degraded);
-    if is_serving && counts.writes_refused().is_some() { Phase::ReadOnly } else { phase }
+    if phase != Phase::Healthy {
+        return phase;
+    }
+    match Outage::of(facts) {
+        Some(Outage::NotReady | Outage::Crashing | Outage::StateMachines) => Phase::Degraded,
+        Some(Outage::Starting) => Phase::Reconciling,
+        None if facts.rollout.template_pending => Phase::Reconciling,
+        None => Phase::Healthy,
+    }
 }
 
 fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase {
@@ -23,13 +38,7 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
         (Founding::Latched(_), Decision::Wait(Wait::NoLeader { .. } | Wait::AllDrained { .. })) => {
             Phase::Electing
         }
-        (Founding::Latched(_), Decision::Wait(Wait::QuorumSilent { .. })) => Phase::QuorumLost,
-        (Founding::Latched(_), Decision::Wait(Wait::Hibernated)) => Phase::Hibernated,
         (Founding::Latched(_), Decision::Act(Step::Form { .. })) => Phase::Founding,
-        // All pods are gone: until they are created again, no member exists.
-        (Founding::Latched(_), Decision::Act(Step::SetPods { .. })) if counts.configuration.is_none() => {
-            Phase::QuorumLost
-        }
         (Founding::Latched(_), Decision::Act(_)) => Phase::Reconciling,
         (Founding::Latched(_), Decision::Settled) => Phase::Healthy,
         (Founding::Latched(_), Decision::Wait(wait)) => match wait {
@@ -38,10 +47,8 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::Joining { .. }
             | Wait::Leaving { .. }
             | Wait::UnknownMember { .. }
-            | Wait::RestartedNotReady { .. } => Phase::Reconciling,
-            Wait::RepairRefused { .. } | Wait::SidecarTooOld { .. } if counts.leader.is_none() => {
-                Phase::QuorumLost
-            }
+            | Wait::RestartedNotReady { .. }
+            | Wait::ObservingReadiness => Phase::Reconciling,
             Wait::RollQueued
             | Wait::RestartByHand { .. }
             | Wait::ForeignCluster { .. }

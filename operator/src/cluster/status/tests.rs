@@ -6,6 +6,7 @@ use crate::cluster::founding::Founding;
 use crate::cluster::ids::{ConfigurationIndex, Index, Ordinal};
 use crate::cluster::plan::fixture::*;
 use crate::cluster::plan::plan;
+use crate::cluster::rollout::Down;
 use crate::crd::{ApplicationState, Health, Lag, OperationType, Phase};
 
 fn of(facts: &Facts, previous: &RaftClusterStatus, second: i64) -> RaftClusterStatus {
@@ -371,4 +372,45 @@ fn a_roll_is_one_operation_from_its_first_pod_to_its_last() {
     assert_eq!(of(&dead, &RaftClusterStatus::default(), 1).operation, None, "that a member dies is no roll");
     assert!(of(&dead, &coming, 9).operation.is_some(), "its last pod is still coming up");
     assert_eq!(of(&healthy(3), &coming, 10).operation, None);
+}
+
+#[test]
+fn a_cluster_without_a_working_application_is_not_healthy() {
+    let down = |down: Down| (0..3).map(|pod| (Ordinal(pod), down)).collect();
+    let rows = [
+        ("standbys", &[1_u8][..], Default::default(), Phase::Healthy, true),
+        ("failing probes", &[], Default::default(), Phase::Degraded, true),
+        ("starting", &[], down(Down::Starting), Phase::Reconciling, true),
+        ("crashing", &[], down(Down::Crashing), Phase::Degraded, false),
+    ];
+    for (what, ready, down, phase, is_ready) in rows {
+        let mut facts = healthy(3);
+        only_ready(&mut facts, ready);
+        facts.rollout.down = down;
+        let status = of(&facts, &RaftClusterStatus::default(), 1);
+        assert_eq!((status.phase, holds(&status, "Ready")), (Some(phase), is_ready), "{what}");
+        assert_eq!(holds(&status, "ApplicationUnavailable"), ready.is_empty(), "{what}");
+        assert!(holds(&status, "Available"), "{what}");
+        assert_eq!(of(&facts, &status, 2), status, "{what}: nothing is written again");
+    }
+    let mut facts = healthy(3);
+    edit_all(&mut facts, |report| report.application = Some(Application::Crashing(7)));
+    assert_eq!(of(&facts, &RaftClusterStatus::default(), 1).phase, Some(Phase::Degraded));
+}
+
+#[test]
+fn an_update_is_stuck_after_ten_minutes_without_progress_and_a_pause_does_not_count() {
+    let mut facts = healthy(3);
+    facts.pods.values_mut().take(2).for_each(|pod| pod.outdated = true);
+    only_ready(&mut facts, &[0, 1]);
+    let stopped = of(&facts, &RaftClusterStatus::default(), 0);
+    assert!(!holds(&of(&facts, &stopped, 599), "RolloutStuck"));
+    let stuck = of(&facts, &stopped, 600);
+    assert!(holds(&stuck, "RolloutStuck") && condition(&stuck, "RolloutStuck").contains("orders-2"));
+    let paused = of(&Facts { paused: true, ..facts.clone() }, &stuck, 700);
+    assert!(!holds(&paused, "RolloutStuck") && !holds(&of(&facts, &paused, 5_000), "RolloutStuck"));
+    facts.pods.values_mut().for_each(|pod| pod.outdated = false);
+    let last_pod = of(&facts, &stuck, 700);
+    assert!(!holds(&last_pod, "RolloutStuck") && holds(&of(&facts, &last_pod, 1_300), "RolloutStuck"));
+    assert_eq!(of(&healthy(3), &last_pod, 1_300).rollout, None);
 }

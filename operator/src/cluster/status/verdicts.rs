@@ -3,11 +3,35 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::counts::Counts;
+use super::outage::Outage;
+use super::quorum::Quorum;
 use super::{Context, text};
 use crate::cluster::facts::{Application, Facts};
 use crate::cluster::plan::{Decision, Step, Wait};
 use crate::crd::conditions::{self, Verdict};
 use crate::crd::{Phase, RaftClusterStatus};
+
+/// Sets a condition, or removes it if there is no verdict.
+pub fn set(status: &mut RaftClusterStatus, kind: &str, verdict: Option<Verdict>, context: Context<'_>) {
+    match verdict {
+        Some(verdict) => {
+            conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
+        }
+        None => conditions::remove(&mut status.conditions, kind),
+    }
+}
+
+/// Sets the condition `ApplicationUnavailable`.
+///
+/// Only crashes turn `Ready` off. A readiness probe may fail during a failover, or wait for data that is loaded once the cluster is `Ready`.
+pub(super) fn outage(status: &mut RaftClusterStatus, outage: Option<Outage>, context: Context<'_>) {
+    set(status, conditions::APPLICATION_UNAVAILABLE, outage.map(Outage::verdict), context);
+    let is_ready = |found: &Condition| found.type_ == conditions::READY && found.status == "True";
+    if outage == Some(Outage::Crashing) && status.conditions.iter().any(is_ready) {
+        set(status, conditions::READY, Some(Verdict { holds: false, ..Outage::Crashing.verdict() }), context);
+        conditions::keep_times(&mut status.conditions, &context.previous.conditions);
+    }
+}
 
 /// Sets the condition `Diverged`, whatever else is decided or waited for, because it must not be overlooked.
 pub(super) fn diverged(status: &mut RaftClusterStatus, facts: &Facts, context: Context<'_>) {
@@ -136,6 +160,7 @@ pub(super) fn write(
     status: &mut RaftClusterStatus,
     decision: &Decision,
     (counts, would_settle): (&Counts<'_>, bool),
+    quorum: Quorum,
     context: Context<'_>,
 ) {
     let said = text(decision);
@@ -144,12 +169,16 @@ pub(super) fn write(
         Decision::Act(_) => "Changing",
         Decision::Wait(wait) => wait.reason(),
     };
+    let of_quorum = quorum.verdict(decision, counts);
+    // While the pods start, the plan waits for a quorum, which is not worth a warning.
+    let (reason, said) = match &of_quorum {
+        Some(waking) if quorum == Quorum::WakingUp => (waking.reason, waking.message.clone()),
+        Some(_) | None => (reason, said),
+    };
     let paused = status.phase == Some(Phase::Paused);
     let latched = status.cluster_id.is_some();
     let all_well = latched && counts.well > 0 && counts.well == counts.voters;
     let available = latched && counts.leader.is_some() && counts.well >= counts.quorum && counts.quorum > 0;
-    let lost = matches!(decision, Decision::Wait(Wait::QuorumSilent { .. }))
-        || status.phase == Some(Phase::QuorumLost);
     let stalled = matches!(decision, Decision::Wait(wait) if wait.needs_a_person());
     let settled = matches!(decision, Decision::Settled | Decision::Wait(Wait::Hibernated));
     let verdict = |holds: bool, message: &str| Verdict { holds, reason, message: message.to_owned() };
@@ -167,7 +196,7 @@ pub(super) fn write(
         (conditions::RECONCILING, verdict(!settled && !stalled && !paused, &said)),
         (conditions::STALLED, verdict(stalled, &said)),
         (conditions::DEGRADED, verdict(degraded, &tolerance)),
-        (conditions::QUORUM_LOST, verdict(lost, &said)),
+        (conditions::QUORUM_LOST, of_quorum.unwrap_or_else(|| verdict(quorum == Quorum::Lost, &said))),
     ];
     let is_retried = is_retried(status, decision, context);
     for (kind, verdict) in rows {

@@ -22,7 +22,7 @@ pub(super) async fn report(
     (wrong, now): (&str, &Time),
 ) -> Result<(), PassError> {
     let (wanted, _) = validate::read(&live);
-    let turn = Turn { tools, memory, now, wanted: &wanted, invalid: Some(wrong) };
+    let turn = Turn { tools, memory, now, wanted: &wanted, errors: &[], is_stopped: true };
     let protected = turn.protect(&live).await;
     let previous = live.status.clone().unwrap_or_default();
     let context = Context { previous: &previous, generation: live.metadata.generation, now };

@@ -120,6 +120,7 @@ impl Cluster {
             repair: Repair::After(UNHEALTHY_AFTER),
             restart_outdated: true,
             may_roll: true,
+            rollout: Default::default(),
             founding: self.register.clone(),
             pods_wanted: self.pods_wanted,
             pods: BTreeMap::new(),

@@ -1,0 +1,60 @@
+//! Whether the application is down in every pod while the members serve.
+
+use crate::cluster::facts::{Application, Facts};
+use crate::cluster::rollout::Down;
+use crate::crd::conditions::Verdict;
+
+/// Why the application works in no pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outage {
+    /// No pod is ready, and some have containers that have not started.
+    Starting,
+    /// No pod passes its readiness probe.
+    NotReady,
+    /// Every pod has a container that exits.
+    Crashing,
+    /// State machines crash or hang, and the others are not connected.
+    StateMachines,
+}
+
+impl Outage {
+    pub(super) fn of(facts: &Facts) -> Option<Self> {
+        // A sidecar without an application is the pod's only container, so such a cluster never has an outage.
+        let serves = facts.pods.values().any(|pod| pod.serves && pod.report().is_some());
+        if !serves || facts.pods.values().any(|pod| pod.containers_ready) {
+            return state_machines_fail(facts).then_some(Self::StateMachines);
+        }
+        let count = |wanted: Down| facts.rollout.down.values().filter(|down| **down == wanted).count();
+        Some(if count(Down::Starting) > 0 {
+            Self::Starting
+        } else if count(Down::Crashing) == facts.pods.len() {
+            Self::Crashing
+        } else {
+            Self::NotReady
+        })
+    }
+
+    /// The condition `ApplicationUnavailable`.
+    pub(super) fn verdict(self) -> Verdict {
+        match self {
+            Self::Starting | Self::NotReady => Verdict::yes(
+                "NoReadyPod",
+                "the application is not ready in any pod; check its logs and its readiness probe",
+            ),
+            Self::Crashing => Verdict::yes(
+                "ApplicationCrashing",
+                "the application crashes in every pod; check its logs with `kubectl logs --previous`",
+            ),
+            Self::StateMachines => Verdict::yes(
+                "StateMachinesFailing",
+                "no state machine applies commands; see the condition StateMachineNotReady",
+            ),
+        }
+    }
+}
+
+fn state_machines_fail(facts: &Facts) -> bool {
+    let states = || facts.reports().filter_map(|(_, report)| report.application);
+    let fails = |state: Application| matches!(state, Application::Hung(_) | Application::Crashing(_));
+    states().any(fails) && states().all(|state| fails(state) || state == Application::Absent)
+}
