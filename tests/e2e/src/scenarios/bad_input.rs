@@ -28,6 +28,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     deleted_by_hand(kubectl, &well).await?;
     edited_by_hand(kubectl, &well).await?;
     wrong_while_it_runs(kubectl, &well).await?;
+    wrong_in_part(kubectl, &well).await?;
     Ok(outcome)
 }
 
@@ -37,6 +38,7 @@ async fn refused_at_once(kubectl: &Kubectl) -> Result<()> {
         (json!({"replicas": 4}), "1, 3, 5, 7 or 9"),
         (json!({"storage": {"size": "100Mi"}}), "storage.size"),
         (json!({"storage": {"size": "lots"}}), "storage.size"),
+        (json!({"storage": {"size": "0.7Gi"}}), "4 × spec.consensus.quota"),
         (json!({"consensus": {"electionTimeout": "soon"}}), "electionTimeout"),
         (json!({"repair": {"policy": "Maybe"}}), "Unsupported value"),
         (json!({"replica": 3}), "unknown field"),
@@ -44,6 +46,14 @@ async fn refused_at_once(kubectl: &Kubectl) -> Result<()> {
         let said = kubectl.refused(&manifest("bad", &spec).to_string()).await?;
         ensure!(said.contains(named), "{spec} was refused with: {said}");
     }
+    for memory in [json!("1.5Gi"), json!(1_610_612_736)] {
+        let resources = json!({"limits": {"memory": memory, "cpu": 0.5}});
+        let spec = json!({"sidecar": {"resources": resources}, "consensus": {"quota": "0.5Gi"}, "storage": {"size": "2.5Gi"}});
+        let manifest = manifest("fraction", &spec).to_string();
+        let applied = kubectl.try_run(&["apply", "--dry-run=server", "-f", "-"], Some(&manifest)).await?;
+        ensure!(applied.ok, "{spec} was refused with: {}", applied.err);
+    }
+    seen("quantities are accepted as fractions and as integers");
     let shrunk = manifest("well", &json!({"storage": {"size": "900Mi"}}));
     let said = kubectl.refused(&shrunk.to_string()).await?;
     ensure!(said.contains("only grow"), "a smaller size was refused with: {said}");
@@ -342,5 +352,26 @@ async fn wrong_while_it_runs(kubectl: &Kubectl, well: &Subject) -> Result<()> {
     well.patch(&json!({"template": {"spec": {"nodeSelectr": null}}})).await?;
     well.ready().await?;
     seen("a spec that turns wrong is said, is not Ready, and hides nothing that happens meanwhile");
+    Ok(())
+}
+
+/// A wrong schedule and a wrong template disable only themselves.
+async fn wrong_in_part(kubectl: &Kubectl, well: &Subject) -> Result<()> {
+    let backup = json!({"to": {"persistentVolumeClaim": {"claimName": "files"}}, "schedule": "0 24 * * *"});
+    well.patch(&json!({"backup": backup, "template": {"spec": {"hostNetwork": true}}})).await?;
+    let said = well.told("SpecInvalid").await?;
+    ensure!(said.contains("spec.backup.schedule") && said.contains("everything else continues"), "{said}");
+    kubectl.run(&["delete", "service", "well-client"]).await?;
+    well.patch(&json!({"replicas": 1})).await?;
+    well.until("one member, though parts of the spec are wrong", |status| {
+        ensure!(status.voters == 1 && status.replicas == 1, "{status:?}");
+        Ok(())
+    })
+    .await?;
+    kubectl.run(&["get", "service", "well-client"]).await?;
+    well.patch(&json!({"backup": null, "template": {"spec": {"hostNetwork": null}}})).await?;
+    let status = well.ready().await?;
+    ensure!(condition(&status, "SpecInvalid").is_none(), "{status:?}");
+    seen("with a wrong schedule and a wrong template, the cluster is still scaled and its Service recreated");
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod application;
 mod backup;
 mod bad_input;
+mod bad_rollout;
 mod certificates;
 mod crashes;
 mod election;
@@ -82,6 +83,11 @@ pub(crate) fn all() -> Vec<Scenario> {
             "two of three volumes are lost for good: the recipe, step by step, to a cluster with everything"
         ),
         scenario!(roll, "roll", "a changed image rolls leader last; a node is drained"),
+        scenario!(
+            bad_rollout,
+            "bad-rollout",
+            "an update to a template that is never ready stops, and is reverted"
+        ),
         scenario!(bad_input, "bad-input", "what is wrong is said, with the fix, and hurts nobody else"),
         scenario!(
             certificates,

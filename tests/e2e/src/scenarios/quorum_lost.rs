@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::kubectl::Kubectl;
 use crate::scenarios::backup::everything;
-use crate::subject::{CHANGE, Subject, condition, manifest};
+use crate::subject::{CHANGE, Subject, manifest};
 use crate::writer::Writer;
 use crate::{Outcome, World, seen};
 
@@ -21,11 +21,8 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         kubectl.run(&["delete", "pvc", &format!("outrigger-data-{pod}"), "--wait=false"]).await?;
         kubectl.run(&["delete", "pod", pod, "--wait=false"]).await?;
     }
-    lost.until("QuorumLost", |status| {
-        ensure!(condition(status, "QuorumLost").is_some_and(|(holds, _)| holds), "it is not said");
-        Ok(())
-    })
-    .await?;
+    let said = lost.told("QuorumLost").await?;
+    ensure!(said.contains("kubectl outrigger quorum lost -n e2e-quorum-lost"), "{said}");
     let advice = wait::until_ok("the last resort", CHANGE, async || {
         let said = world.plugin(kubectl, &["quorum", "lost"]).await?;
         ensure!(said.contains("The quorum is lost for good"), "{said}");

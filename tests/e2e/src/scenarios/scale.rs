@@ -50,6 +50,11 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 /// All pods stop, and the same members come back with everything.
 async fn hibernated(orders: &Subject) -> Result<()> {
     let before = (ids(&orders.ready().await?), everything(orders).await?);
+    let quorum_events = async || {
+        let reasons = orders.event_reasons().await?;
+        anyhow::Ok(reasons.iter().filter(|reason| reason.starts_with("Quorum")).count())
+    };
+    let events_before = quorum_events().await?;
     orders.patch(&json!({"hibernated": true})).await?;
     orders
         .until("Hibernated", |status| {
@@ -60,6 +65,7 @@ async fn hibernated(orders: &Subject) -> Result<()> {
     orders.patch(&json!({"hibernated": false})).await?;
     let after = (ids(&orders.ready().await?), everything(orders).await?);
     ensure!(after == before, "{after:?} and not {before:?}");
+    ensure!(quorum_events().await? == events_before, "hibernation was reported as a lost quorum");
     seen("3 → 0 → 3 by spec.hibernated: the same members, with everything");
     Ok(())
 }
