@@ -53,7 +53,6 @@ rules:
   - apiGroups: [outrigger.dev]
     resources: [raftclusters, raftclusters/status, raftclusters/scale, raftbackups, raftbackups/status]
     verbs: [get, list, watch]
-
 ---
 # Source: outrigger/templates/people.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -153,7 +152,6 @@ rules:
     # Why a StatefulSet's pods are refused is told in Events only.
     resources: [events]
     verbs: [list]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -174,7 +172,6 @@ subjects:
   - kind: ServiceAccount
     name: outrigger
     namespace: outrigger-system
-
 ---
 # Source: outrigger/templates/rbac.yaml
 # Which of the operators acts.
@@ -198,7 +195,6 @@ rules:
     # What is being made has no name yet to go by.
     resources: [leases]
     verbs: [create]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -330,18 +326,18 @@ spec:
             requests:
               cpu: 20m
               memory: 32Mi
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/instance: outrigger
+                  app.kubernetes.io/name: outrigger-operator
+              topologyKey: topology.kubernetes.io/zone
+            weight: 50
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          # An operator beside the other one is better than none.
-          whenUnsatisfiable: ScheduleAnyway
-          # Only pods of one revision count: else a roll's old pods push the new ones together.
-          matchLabelKeys: [pod-template-hash]
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: outrigger-operator
-              app.kubernetes.io/instance: outrigger
-        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           # An operator beside the other one is better than none.
           whenUnsatisfiable: ScheduleAnyway

@@ -62,7 +62,6 @@ rules:
     # Whether another release that looks after a RaftCluster is alive.
     resources: [leases]
     verbs: [get]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -83,7 +82,6 @@ subjects:
   - kind: ServiceAccount
     name: outrigger-acts
     namespace: outrigger-system
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -149,7 +147,6 @@ rules:
     # Why a StatefulSet's pods are refused is told in Events only.
     resources: [events]
     verbs: [list]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -215,7 +212,6 @@ rules:
     # Why a StatefulSet's pods are refused is told in Events only.
     resources: [events]
     verbs: [list]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 # Which of the operators acts.
@@ -239,7 +235,6 @@ rules:
     # What is being made has no name yet to go by.
     resources: [leases]
     verbs: [create]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -261,7 +256,6 @@ subjects:
   - kind: ServiceAccount
     name: outrigger-acts
     namespace: outrigger-system
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -283,7 +277,6 @@ subjects:
   - kind: ServiceAccount
     name: outrigger-acts
     namespace: outrigger-system
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -330,7 +323,6 @@ spec:
     app.kubernetes.io/instance: outrigger
   ports:
     - {name: http, port: 8080, targetPort: http, protocol: TCP}
-
 ---
 # Source: outrigger/templates/deployment.yaml
 apiVersion: apps/v1
@@ -497,6 +489,13 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: somebody has deleted its claims, and the data goes with its pods"
             description: "Make a backup now: kubectl outrigger backup {{ $labels.name }} -n {{ $labels.namespace }} --wait"
+        - alert: OutriggerNoReadyApplication
+          expr: max by (namespace, name) (outrigger_operator_condition{condition="ApplicationUnavailable"}) == 1
+          for: 5m
+          labels: {severity: critical}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the application works in none of its pods"
+            description: "Check the application's logs, and run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
         - alert: OutriggerNoOperator
           expr: absent(outrigger_operator_leading == 1)
           for: 5m
@@ -517,6 +516,20 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
             description: "The member that is not in step: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+        - alert: OutriggerRolloutStuck
+          # The condition turns true after ten minutes without progress.
+          expr: max by (namespace, name) (outrigger_operator_condition{condition="RolloutStuck"}) == 1
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its rolling update makes no progress"
+            description: "Fix or revert the spec. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+        - alert: OutriggerQuorumOnOneNode
+          expr: max by (namespace, name) (outrigger_operator_condition{condition="QuorumOnOneNode"}) == 1
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node"
+            description: "Move a member to another node. For the node, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
         - alert: OutriggerNotBackedUp
           expr: max by (namespace, name) (outrigger_operator_condition{condition="BackedUp"}) == 0
           # For a daily schedule, whose first backup may be a day away.

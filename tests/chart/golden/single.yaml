@@ -15,7 +15,6 @@ rules:
   - apiGroups: [outrigger.dev]
     resources: [raftclusters, raftclusters/status, raftclusters/scale, raftbackups, raftbackups/status]
     verbs: [get, list, watch]
-
 ---
 # Source: outrigger/templates/people.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -115,7 +114,6 @@ rules:
     # Why a StatefulSet's pods are refused is told in Events only.
     resources: [events]
     verbs: [list]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -136,7 +134,6 @@ subjects:
   - kind: ServiceAccount
     name: existing
     namespace: outrigger-system
-
 ---
 # Source: outrigger/templates/rbac.yaml
 # Which of the operators acts.
@@ -160,7 +157,6 @@ rules:
     # What is being made has no name yet to go by.
     resources: [leases]
     verbs: [create]
-
 ---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
