@@ -93,6 +93,22 @@ impl Store {
         }
     }
 
+    /// Checks that the store itself responds that there is no such file.
+    ///
+    /// An empty listing is weaker evidence: any XML or HTML page parses as one.
+    ///
+    /// # Errors
+    /// There is such a file, or the response is anything else.
+    pub async fn ensure_missing(&self, key: &str) -> Result<(), StoreError> {
+        match &self.0 {
+            Kind::Bucket(bucket) => bucket.ensure_missing(key).await,
+            Kind::Folder(folder) => match folder.read(key, &mut |_| Ok(())) {
+                Err(StoreError::Missing(_)) => Ok(()),
+                read => read.and(Err(StoreError::Exists(key.to_owned()))),
+            },
+        }
+    }
+
     /// Deletes a file.
     ///
     /// # Errors

@@ -3,6 +3,9 @@
 //! Files of the schedule have a folder of their own, in which old ones are deleted; what a person asked for is under `requested`. Each attempt has
 //! a key of its own, so that no two ever write the same one.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use time::{OffsetDateTime, PrimitiveDateTime};
@@ -54,6 +57,23 @@ impl Home {
     pub fn folder(&self, cluster_id: u64, is_scheduled: bool) -> String {
         let kind = if is_scheduled { "scheduled" } else { "requested" };
         format!("{}/{cluster_id:016x}/{kind}", self.0)
+    }
+
+    /// The folders of other cluster ids that have backups among `keys`, the one with the newest backup first.
+    #[must_use]
+    pub fn other_clusters<'a>(&self, keys: impl Iterator<Item = &'a str>, cluster_id: u64) -> Vec<String> {
+        let mut newest = BTreeMap::new();
+        for key in keys {
+            let below = key.strip_prefix(&self.0).and_then(|rest| rest.strip_prefix('/')?.split_once('/'));
+            let id = below.and_then(|(id, _)| u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16));
+            if let (Some(id), Some(taken)) = (id.filter(|id| *id != cluster_id), taken(key)) {
+                let time = newest.entry(id).or_insert(taken);
+                *time = taken.max(*time);
+            }
+        }
+        let mut newest: Vec<(u64, i64)> = newest.into_iter().collect();
+        newest.sort_by_key(|(_, taken)| Reverse(*taken));
+        newest.into_iter().map(|(id, _)| format!("{}/{id:016x}", self.0)).collect()
     }
 }
 
@@ -149,5 +169,22 @@ mod tests {
         ] {
             assert_eq!(taken(key), None, "{key}");
         }
+    }
+
+    #[test]
+    fn other_clusters_are_those_with_backups_under_the_same_name() {
+        let key = |cluster, id, taken| {
+            format!("{}/{}", Home::new("", cluster).unwrap().folder(id, true), file(taken, "a", "b").unwrap())
+        };
+        let keys = [
+            key("shop/orders", 1, 10),
+            key("shop/orders", 2, 30),
+            key("shop/orders", 2, 5),
+            key("shop/orders", 3, 40),
+            key("shop/orders-2", 4, 50),
+            "shop/orders/0000000000000005/notes.txt".to_owned(),
+        ];
+        let others = Home::new("", "shop/orders").unwrap().other_clusters(keys.iter().map(String::as_str), 3);
+        assert_eq!(others, ["shop/orders/0000000000000002", "shop/orders/0000000000000001"]);
     }
 }

@@ -10,6 +10,8 @@ pub struct Keep {
     pub last: usize,
     /// All that are younger than so many days.
     pub days: u32,
+    /// All that were taken at or after this time, in seconds since 1970. With it, a burst of files cannot push out older ones.
+    pub since: Option<i64>,
 }
 
 const DAY_SECONDS: i64 = 86_400;
@@ -33,6 +35,7 @@ pub fn surplus<'a>(files: &'a [Stored], folder: &str, written: &str, keep: Keep)
     let oldest = now.saturating_sub(i64::from(keep.days).saturating_mul(DAY_SECONDS));
     ours.truncate(ours.len().saturating_sub(keep.last.max(1)));
     ours.retain(|file| keep.days == 0 || file.modified < oldest);
+    ours.retain(|file| keep.since.is_none() || name::taken(&file.key) < keep.since);
     ours.into_iter().map(|file| file.key.as_str()).collect()
 }
 
@@ -68,7 +71,11 @@ mod tests {
             let files: Vec<Stored> = files.into_iter().map(ours).collect();
             let expected: Vec<String> = expected.into_iter().map(|day| ours(day).key).collect();
             let written = files.iter().max_by_key(|file| file.modified).map_or("", |file| &file.key);
-            assert_eq!(surplus(&files, FOLDER, written, Keep { last, days }), expected, "{last} {days}");
+            assert_eq!(
+                surplus(&files, FOLDER, written, Keep { last, days, since: None }),
+                expected,
+                "{last} {days}"
+            );
         }
     }
 
@@ -78,9 +85,13 @@ mod tests {
         let files: Vec<Stored> = [1, 2, 3, 8, 9].into_iter().map(ours).collect();
         for (last, days, expected) in [(1, 0, vec![1, 2]), (2, 0, vec![1]), (1, 1, vec![1])] {
             let expected: Vec<String> = expected.into_iter().map(|day| ours(day).key).collect();
-            assert_eq!(surplus(&files, FOLDER, &ours(3).key, Keep { last, days }), expected, "{last} {days}");
+            assert_eq!(
+                surplus(&files, FOLDER, &ours(3).key, Keep { last, days, since: None }),
+                expected,
+                "{last} {days}"
+            );
         }
-        assert!(surplus(&files, FOLDER, "not listed", Keep { last: 1, days: 0 }).is_empty());
+        assert!(surplus(&files, FOLDER, "not listed", Keep { last: 1, ..Keep::default() }).is_empty());
     }
 
     #[test]
@@ -91,14 +102,22 @@ mod tests {
         let neighbour = Stored { key: ours(1).key.replace("scheduled/", "scheduled-2/"), ..ours(1) };
         let files =
             [file(1, "notes.txt"), file(9, "copy.db"), requested, other, deeper, neighbour, ours(2), ours(3)];
-        assert_eq!(surplus(&files, FOLDER, &ours(3).key, Keep { last: 1, days: 0 }), [ours(2).key]);
+        assert_eq!(surplus(&files, FOLDER, &ours(3).key, Keep { last: 1, ..Keep::default() }), [ours(2).key]);
     }
 
     #[test]
     fn two_of_one_second_are_told_apart_by_their_names() {
         let files = [file(1, "20260101T000000Z-x-b.db"), file(1, "20260101T000000Z-x-a.db")];
         let [b, a] = &files;
-        assert_eq!(surplus(&files, FOLDER, &b.key, Keep { last: 1, days: 0 }), [a.key.as_str()]);
-        assert_eq!(surplus(&files, FOLDER, &a.key, Keep { last: 1, days: 0 }), [b.key.as_str()]);
+        assert_eq!(surplus(&files, FOLDER, &b.key, Keep { last: 1, ..Keep::default() }), [a.key.as_str()]);
+        assert_eq!(surplus(&files, FOLDER, &a.key, Keep { last: 1, ..Keep::default() }), [b.key.as_str()]);
+    }
+
+    #[test]
+    fn a_burst_of_files_does_not_push_out_those_of_the_last_days() {
+        let mut files: Vec<Stored> = [1, 2, 3].into_iter().map(ours).collect();
+        files.extend((0..5).map(|n| file(4, &name::file(4 * DAY_SECONDS + n, "x", "y").unwrap())));
+        let keep = Keep { last: 3, days: 0, since: Some(2 * DAY_SECONDS) };
+        assert_eq!(surplus(&files, FOLDER, &files[7].key, keep), [ours(1).key]);
     }
 }

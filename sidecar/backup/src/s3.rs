@@ -201,6 +201,16 @@ impl Bucket {
         found.try_collect().await.map_err(|error| self.failed(folder, &error))
     }
 
+    pub(crate) async fn ensure_missing(&self, key: &str) -> Result<(), StoreError> {
+        let not_s3 = StoreError::Answer { endpoint: self.endpoint.clone() };
+        let Err(error) = self.store.get(&path(key)?).await else { return Err(not_s3) };
+        if matches!(trouble(&error), Some(Trouble::Refused { code, .. }) if code == "NoSuchKey") {
+            return Ok(());
+        }
+        let error = self.failed(key, &error);
+        Err(if matches!(error, StoreError::Missing(_)) { not_s3 } else { error })
+    }
+
     pub(crate) async fn delete(&self, key: &str) -> Result<(), StoreError> {
         self.store.delete(&path(key)?).await.map_err(|error| self.failed(key, &error))
     }

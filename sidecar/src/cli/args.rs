@@ -220,7 +220,7 @@ pub(super) enum SnapshotVerb {
         /// With `-`: a folder with room for the file
         #[arg(long, value_name = "DIR", default_value = "/tmp")]
         work_dir: PathBuf,
-        /// With `-`: wait for a line on standard input first, so that whoever attaches to this process later misses nothing
+        /// With `-`: wait for a line on standard input first, so that whoever attaches later misses nothing. Do not use it as a container's command: the file would go to the log
         #[arg(long)]
         when_asked: bool,
     },

@@ -6,6 +6,7 @@ mod alone;
 mod app_snapshot;
 mod application;
 mod backup;
+mod backup_recovery;
 mod by_hand;
 mod clients;
 mod compaction;

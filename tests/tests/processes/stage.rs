@@ -121,6 +121,7 @@ async fn an_empty_disk_is_sent_a_whole_backup_that_fits() -> Result<()> {
 
     let (report, succeeded) = stage(folder.path(), &member, &["--latest", "shop/orders"]).await?;
     ensure!(succeeded && report["keys"] == 1 && report["bytes"] == bytes.len(), "{report}");
+    ensure!(report["taken"].as_str().is_some_and(|taken| taken.ends_with('Z')), "{report}");
     let sent = std::mem::take(&mut *played.sent.lock().await);
     ensure!(sent[0].member_id == 0xff && sent[0].source == report["key"].as_str().unwrap_or_default());
     ensure!(sent.iter().all(|request| request.chunk.len() <= 1 << 20));

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// The help's heading for the options that say where backups are.
 const STORE: &str = "The store of backups: a bucket of S3, or a folder";
@@ -100,6 +102,12 @@ pub(in crate::cli) struct SaveArgs {
     /// With --scheduled: keep all of the schedule's files that are younger than so many days, too
     #[arg(long, value_name = "N", env = "OUTRIGGER_KEEP_DAYS")]
     pub(in crate::cli) keep_days: Option<u32>,
+    /// With --keep-last or --keep-days: also keep all files taken since this time, such as 2026-11-29T12:00:00Z
+    #[arg(long, value_name = "TIME", env = "OUTRIGGER_KEEP_SINCE", value_parser = unix_seconds)]
+    pub(in crate::cli) keep_since: Option<i64>,
+    /// The cluster was restored from a backup: do not warn about files of earlier clusters with its name
+    #[arg(long, env = "OUTRIGGER_RESTORED")]
+    pub(in crate::cli) restored: bool,
     #[command(flatten)]
     pub(in crate::cli) report: ReportArgs,
 }
@@ -141,6 +149,12 @@ pub(in crate::cli) struct StageArgs {
     /// The newest backup in this folder of the store and below it, as PREFIX/NAMESPACE/CLUSTER
     #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_LATEST", conflicts_with = "key")]
     pub(in crate::cli) latest: Option<String>,
+    /// With --latest: succeed without staging a file if the store responds that the folder is empty
+    #[arg(long, env = "OUTRIGGER_ALLOW_NONE", conflicts_with = "key")]
+    pub(in crate::cli) allow_none: bool,
+    /// With --allow-none: the folder of this cluster's own backups, which must then be empty too
+    #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_OWN_FOLDER")]
+    pub(in crate::cli) own_folder: Option<String>,
     /// The admin port of the member
     #[arg(long, value_name = "HOST:PORT", env = "OUTRIGGER_MEMBER")]
     pub(in crate::cli) member: String,
@@ -161,6 +175,12 @@ pub(in crate::cli) struct StageArgs {
     pub(in crate::cli) quota_bytes: Option<u64>,
     #[command(flatten)]
     pub(in crate::cli) report: ReportArgs,
+}
+
+fn unix_seconds(text: &str) -> Result<i64, String> {
+    let time = OffsetDateTime::parse(text, &Rfc3339);
+    time.map(OffsetDateTime::unix_timestamp)
+        .map_err(|_| "write a time such as 2026-11-29T12:00:00Z".to_owned())
 }
 
 fn hexadecimal(text: &str) -> Result<u64, String> {

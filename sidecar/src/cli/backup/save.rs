@@ -79,9 +79,13 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     let key = format!("{folder}/{}", name::file(taken, &args.label, &attempt)?);
     let sha256 = send(&store, &key, &file.0).await?;
     let mut warnings = Vec::new();
+    if !args.restored {
+        warnings.extend(other_clusters(&store, &home, member.status.cluster_id).await);
+    }
     if args.scheduled && (args.keep_last.is_some() || args.keep_days.is_some()) {
         let last = usize::try_from(args.keep_last.unwrap_or(1)).unwrap_or(usize::MAX);
-        warnings = tidy(&store, (&folder, &key), Keep { last, days: args.keep_days.unwrap_or(0) }).await;
+        let keep = Keep { last, days: args.keep_days.unwrap_or(0), since: args.keep_since };
+        warnings.extend(tidy(&store, (&folder, &key), keep).await);
     }
     let Found { revision, keys, bytes, .. } = found;
     let (sha256, taken, member) = (hex(&sha256), rfc3339(taken), member.status.name);
@@ -132,6 +136,27 @@ async fn send(store: &Store, key: &str, from: &Path) -> Result<digest::Digest, C
     // The first error is the one to report.
     drop(store.delete(key).await);
     Err(problem)
+}
+
+/// A warning if another cluster with this name has backups: this one may have been recreated empty by mistake.
+async fn other_clusters(store: &Store, home: &Home, cluster_id: u64) -> Option<String> {
+    let files = match store.list(home.path()).await {
+        Ok(files) => files,
+        Err(error) => {
+            return Some(format!("cannot check for backups of other clusters: {}", error_chain(&error)));
+        }
+    };
+    let mut folders = home.other_clusters(files.iter().map(|file| file.key.as_str()), cluster_id);
+    // The warning must fit in an Event.
+    folders.truncate(3);
+    let fix = "to recover that data, restore the latest backup in such a folder; otherwise move or delete it";
+    (!folders.is_empty()).then(|| {
+        format!(
+            "another cluster with this name has backups in {}, and the latest backup in {} is now this cluster's: {fix}",
+            folders.join(", "),
+            home.path()
+        )
+    })
 }
 
 /// Deletes what the schedule does not keep; what cannot be deleted is a warning, because the new backup is there.

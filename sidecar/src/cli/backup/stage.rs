@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use outrigger_backup::{Store, name};
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{StageRequest, Staged};
 use serde::Serialize;
@@ -14,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use super::report::Report;
-use super::{download, hex, newest_first, nothing_in, open, work_file};
+use super::{download, hex, newest_first, nothing_in, open, rfc3339, work_file};
 use crate::cli::args::backup::StageArgs;
 use crate::cli::connect::{self, Asked, Endpoints};
 use crate::cli::error::CliError;
@@ -27,6 +28,20 @@ const STAGE_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The protocol's limit.
 const MAX_SOURCE_BYTES: usize = 1_024;
 
+/// A name that no backup has.
+const PROBE: &str = "no-such-backup";
+
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Outcome {
+    Staged(Done),
+    /// With `--allow-none`: this folder is empty.
+    NoBackup {
+        #[serde(rename = "none")]
+        folder: String,
+    },
+}
+
 /// A file that a member has.
 #[derive(Debug, Serialize)]
 struct Done {
@@ -36,6 +51,7 @@ struct Done {
     bytes: u64,
     sha256: String,
     source: String,
+    taken: Option<String>,
 }
 
 pub(super) async fn stage(
@@ -45,10 +61,12 @@ pub(super) async fn stage(
 ) -> Result<(), CliError> {
     let report = Report::open(&args.report)?;
     let done = report.finish(work(endpoints, args).await)?;
-    match output.format() {
-        Format::Json => output.json(&done)?,
-        Format::Table => {
-            let Done { key, revision, keys, bytes, .. } = &done;
+    match (output.format(), &done) {
+        (Format::Json, _) => output.json(&done)?,
+        (Format::Table, Outcome::NoBackup { folder }) => {
+            output.line(&format!("there is no backup in {folder}: nothing was staged"))?;
+        }
+        (Format::Table, Outcome::Staged(Done { key, revision, keys, bytes, .. })) => {
             let said = format!(
                 "{keys} keys at revision {revision}, {bytes} bytes of {key}: staged at {}",
                 args.member
@@ -59,14 +77,21 @@ pub(super) async fn stage(
     Ok(())
 }
 
-async fn work(endpoints: &Endpoints, args: &StageArgs) -> Result<Done, CliError> {
+async fn work(endpoints: &Endpoints, args: &StageArgs) -> Result<Outcome, CliError> {
     let member = connect::address("--member", &args.member)?;
-    let (store, _) = open(&args.store)?;
+    let (store, prefix) = open(&args.store)?;
     let key = match (&args.key, &args.latest) {
         (Some(key), _) => key.clone(),
         (None, latest) => {
             let folder = latest.as_deref().unwrap_or_default();
-            let newest = newest_first(store.list(folder).await?).into_iter().next();
+            let files = store.list(folder).await?;
+            // Files with other names may be snapshots too, so they do not count as an empty folder.
+            if args.allow_none && files.is_empty() {
+                let meant = [Some(name::under(prefix, folder)), args.own_folder.clone()];
+                confirm_none(&store, folder, meant.iter().flatten()).await?;
+                return Ok(Outcome::NoBackup { folder: folder.to_owned() });
+            }
+            let newest = newest_first(files).into_iter().next();
             newest.ok_or_else(|| nothing_in(folder))?.1.key
         }
     };
@@ -88,7 +113,25 @@ async fn work(endpoints: &Endpoints, args: &StageArgs) -> Result<Done, CliError>
         chunk: Bytes::new(),
     };
     let Staged { source, bytes, keys, revision, .. } = send(endpoints, &member, first, &file.0).await?;
-    Ok(Done { key, revision, keys, bytes, sha256: digest, source })
+    let taken = found.taken.and_then(|seconds| i64::try_from(seconds).ok()).map(rfc3339);
+    Ok(Outcome::Staged(Done { key, revision, keys, bytes, sha256: digest, source, taken }))
+}
+
+/// Rules out two mistakes that look like an empty `folder`: the endpoint is not the store, or the backups are in a folder that was `meant`.
+async fn confirm_none(
+    store: &Store,
+    folder: &str,
+    meant: impl Iterator<Item = &String>,
+) -> Result<(), CliError> {
+    store.ensure_missing(&name::under(folder, PROBE)).await?;
+    for other in meant.filter(|other| *other != folder) {
+        if !store.list(other).await?.is_empty() {
+            return Err(CliError::Usage(format!(
+                "there is no backup in {folder:?}, but there are files in {other:?}: correct --latest (restoreFrom.from.latest), which includes the prefix"
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn send(
