@@ -15,6 +15,8 @@ pub mod commands;
 #[cfg(feature = "kubernetes")]
 pub mod controller;
 pub mod crd;
+#[cfg(feature = "kubernetes")]
+mod deadline;
 pub mod members;
 pub mod output;
 #[cfg(feature = "kubernetes")]

@@ -118,6 +118,11 @@ pub enum ControllerError {
     /// There is no way to reach an API server.
     #[error("no API server can be reached: run in a pod with a service account, or set KUBECONFIG")]
     Config(#[source] Box<kube::Error>),
+    /// The first request to the API server failed or timed out.
+    #[error(
+        "a request to the API server failed at startup: check its health, and the network policies on the way to it"
+    )]
+    Unavailable(#[source] Box<kube::Error>),
     /// The system refuses signal handlers.
     #[error("signals cannot be listened to")]
     Signals(#[source] std::io::Error),

@@ -34,6 +34,7 @@ use super::scopes::{check_scopes, scopes, until_readable};
 use super::watched::{Seen, api};
 use crate::certificates::Lifetimes;
 use crate::cluster::build::{CLUSTER_LABEL, Settings};
+use crate::deadline::with_deadline;
 
 /// The time limit of a pass; each call to a member has its own deadline of a few seconds.
 const LONGEST_PASS: Duration = Duration::from_secs(60);
@@ -152,7 +153,7 @@ async fn lease_client() -> Result<Client, ControllerError> {
     Client::try_from(config).map_err(|error| ControllerError::Config(Box::new(error)))
 }
 
-/// A client that counts its calls.
+/// A client that counts its calls and gives each a deadline.
 async fn client(metrics: Arc<Metrics>) -> Result<Client, ControllerError> {
     let config = config().await?;
     let counting = MapRequestLayer::new(move |request| {
@@ -161,7 +162,7 @@ async fn client(metrics: Arc<Metrics>) -> Result<Client, ControllerError> {
     });
     let builder =
         ClientBuilder::try_from(config).map_err(|error| ControllerError::Config(Box::new(error)))?;
-    Ok(builder.with_layer(&counting).build())
+    Ok(with_deadline(builder.with_layer(&counting).build()))
 }
 
 /// Runs passes over all clusters until `stop`; a running pass is finished first.

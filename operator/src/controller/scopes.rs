@@ -57,12 +57,15 @@ where
     let resource = K::plural(&()).into_owned();
     listed.map(drop).map_err(|error| {
         let is_forbidden = matches!(&error, kube::Error::Api(status) if status.code == 403);
+        let is_missing = matches!(&error, kube::Error::Api(status) if status.code == 404);
         let source = Box::new(error);
         if is_forbidden {
             let place = scope.map_or_else(|| "all namespaces".into(), |name| format!("namespace {name}"));
             ControllerError::NoRights { resource, place, source }
-        } else {
+        } else if is_missing {
             ControllerError::NoDefinition { resource, source }
+        } else {
+            ControllerError::Unavailable(source)
         }
     })
 }
@@ -104,6 +107,8 @@ mod tests {
         api.refuse(&path("billing", "raftbackups"), 404);
         let error = check().await.unwrap_err().to_string();
         assert!(error.contains("apply crds/raftbackups.outrigger.dev.yaml"), "{error}");
+        api.refuse(&path("billing", "raftbackups"), 500);
+        assert!(matches!(check().await, Err(ControllerError::Unavailable(_))));
     }
 
     #[tokio::test(start_paused = true)]

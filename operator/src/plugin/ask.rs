@@ -17,11 +17,13 @@ use super::errors::PluginError;
 use crate::cluster::build::SIDECAR;
 
 /// The sidecar's program in its image.
-const PROGRAM: &str = "/outrigger";
+pub(super) const PROGRAM: &str = "/outrigger";
 /// How long a pod may take to answer, so that a silent one does not delay the rest.
 const LOOK: Duration = Duration::from_secs(4);
 /// How long a hand-over may take: a leader gives up after one election timeout, of which the spec allows up to 60 s.
 const HAND_OVER: Duration = Duration::from_secs(90);
+/// How long an upload may take: a little more than the command's own `--timeout`, whose error says more.
+const UPLOAD_DEADLINE: Duration = Duration::from_secs(31 * 60);
 
 /// Asks a pod's member for its status.
 pub(super) async fn status(pods: &Api<Pod>, pod: &str) -> Result<StatusJson, PluginError> {
@@ -35,14 +37,15 @@ pub(super) async fn transfer(pods: &Api<Pod>, pod: &str) -> Result<String, Plugi
     Ok(said.trim_end().to_owned())
 }
 
-/// Runs a command with a file as its standard input, however long it takes.
+/// Runs a command with a file as its standard input.
 pub(super) async fn send(
     pods: &Api<Pod>,
     pod: &str,
     command: &[&str],
     file: &Path,
 ) -> Result<String, PluginError> {
-    exec(pods, pod, command, Some(file)).await
+    let late = |_| PluginError::Late { pod: pod.to_owned(), seconds: UPLOAD_DEADLINE.as_secs() };
+    timeout(UPLOAD_DEADLINE, exec(pods, pod, command, Some(file))).await.map_err(late)?
 }
 
 async fn run(pods: &Api<Pod>, pod: &str, command: &[&str], within: Duration) -> Result<String, PluginError> {

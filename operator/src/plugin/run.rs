@@ -15,6 +15,7 @@ use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
 use super::{ask, backup, errors, export, kubeconfig, quorum, upload};
+use crate::deadline::with_deadline;
 use crate::output::{self, CLEAR};
 
 /// How long --watch waits between two looks.
@@ -73,7 +74,7 @@ async fn connect(place: &Place) -> Result<(Client, String), PluginError> {
     let config = kubeconfig::config(place).await?;
     let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
     let client = Client::try_from(config).map_err(|error| PluginError::Client(Box::new(error)))?;
-    Ok((client, namespace))
+    Ok((with_deadline(client), namespace))
 }
 
 async fn look(reader: &ClusterReader<'_>, how: &Status) -> Result<View, PluginError> {
