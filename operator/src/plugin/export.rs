@@ -1,6 +1,7 @@
 //! `kubectl outrigger export`: brings what a stopped member's volume has to this machine, as a snapshot file.
 //!
-//! A pod of its own mounts the volume and sends the file over the API server. The person's rights decide: to create pods, and to attach to them.
+//! A pod mounts the volume and waits, and the export runs in it by exec. The container's own process must never print the file, because the
+//! runtime copies its output to the pod's log. The user needs permission to create pods and to exec in them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,9 +13,10 @@ use kube::api::{AttachParams, DeleteParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::args::Export;
+use super::ask::PROGRAM;
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
 use crate::cluster::build::{SIDECAR, claim_name};
@@ -28,12 +30,17 @@ const START: Duration = Duration::from_secs(300);
 const STOPPING: Duration = Duration::from_secs(120);
 /// How long the pod of an interrupted export may take to go.
 const GOING: Duration = Duration::from_secs(60);
+/// How long an export may take. Kubernetes also stops its pod after this time.
+const EXPORT_DEADLINE: Duration = Duration::from_secs(3600);
 /// By this label the pod of an export is known.
 const NAME_LABEL: &str = "app.kubernetes.io/name";
 const EXPORT: &str = "outrigger-export";
 const DATA_PATH: &str = "/var/lib/outrigger";
 const DATA_DIR: &str = "/var/lib/outrigger/data";
 const WORK_PATH: &str = "/var/lib/outrigger-work";
+/// The container's own process. The image has no `sleep`, but in every release with `snapshot export` this command silently waits for the end of standard input.
+const WAIT_ARGUMENTS: [&str; 1] = ["txn"];
+const EXPORT_COMMAND: [&str; 7] = [PROGRAM, "snapshot", "export", DATA_DIR, "-", "--work-dir", WORK_PATH];
 
 pub(super) async fn export(reader: &ClusterReader<'_>, how: &Export) -> Result<(), PluginError> {
     let Export { name, member, output: file } = how;
@@ -63,7 +70,8 @@ pub(super) async fn export(reader: &ClusterReader<'_>, how: &Export) -> Result<(
     former_is_gone(&api, &worker).await?;
     let what = || format!("creating pod {}/{worker}", reader.namespace);
     api.create(&PostParams::default(), &pod).await.map_err(api_error(what))?;
-    let received = receive(&api, &worker, file).await;
+    let late = |_| Err(PluginError::Late { pod: worker.clone(), seconds: EXPORT_DEADLINE.as_secs() });
+    let received = timeout(EXPORT_DEADLINE, receive(&api, &worker, file)).await.unwrap_or_else(late);
     // It holds the volume: the member could not start again.
     let deleted = api.delete(&worker, &DeleteParams::default()).await;
     let bytes = received?;
@@ -112,21 +120,20 @@ fn pod(name: &str, claim: &str, template: &Value) -> Value {
     let is_sidecar = |container: &&Value| container.get("name").is_some_and(|name| name == SIDECAR);
     let sidecar = lists.flatten().find(is_sidecar).cloned().unwrap_or_default();
     let of_sidecar = |field: &str| sidecar.get(field).cloned().unwrap_or_default();
-    let arguments = ["snapshot", "export", DATA_DIR, "-", "--work-dir", WORK_PATH, "--when-asked"];
     let mut pod = json!({
         "restartPolicy": "Never",
         "automountServiceAccountToken": false,
-        "activeDeadlineSeconds": 3600,
+        "activeDeadlineSeconds": EXPORT_DEADLINE.as_secs(),
+        // As PID 1, the waiting process ignores SIGTERM.
+        "terminationGracePeriodSeconds": 1,
         "containers": [{
             "name": WORKER,
             "image": of_sidecar("image"),
             "securityContext": of_sidecar("securityContext"),
             // It holds what the member held.
             "resources": of_sidecar("resources"),
-            "args": arguments,
+            "args": WAIT_ARGUMENTS,
             "stdin": true,
-            "stdinOnce": true,
-            // Whatever ends it before it is asked is in its log.
             "terminationMessagePolicy": "FallbackToLogsOnError",
             "volumeMounts": [{"name": "data", "mountPath": DATA_PATH}, {"name": "work", "mountPath": WORK_PATH}],
         }],
@@ -144,11 +151,11 @@ fn pod(name: &str, claim: &str, template: &Value) -> Value {
     json!({"metadata": {"name": name, "labels": {NAME_LABEL: EXPORT}}, "spec": pod})
 }
 
-/// Waits for the pod, asks it for the file, and writes it beside its final name until it is whole.
+/// Waits for the pod, runs the export in it, and writes the file beside its final name until it is whole.
 async fn receive(api: &Api<Pod>, worker: &str, file: &Path) -> Result<u64, PluginError> {
     started(api, worker).await?;
-    let how = AttachParams::default().container(WORKER).stdin(true).stdout(true).stderr(true);
-    let mut process = match api.attach(worker, &how).await {
+    let how = AttachParams::default().container(WORKER).stdin(false).stdout(true).stderr(true);
+    let mut process = match api.exec(worker, EXPORT_COMMAND, &how).await {
         Ok(process) => process,
         Err(error) => {
             let ended = api.get_opt(worker).await.ok().flatten().and_then(|pod| last_words(&pod));
@@ -157,10 +164,6 @@ async fn receive(api: &Api<Pod>, worker: &str, file: &Path) -> Result<u64, Plugi
     };
     let broken = |source| PluginError::Broken { pod: worker.to_owned(), source };
     let (mut out, mut err) = (process.stdout(), process.stderr());
-    if let Some(mut stdin) = process.stdin() {
-        stdin.write_all(b"\n").await.map_err(broken)?;
-        stdin.flush().await.map_err(broken)?;
-    }
     let mut complaint = String::new();
     let said = async {
         match &mut err {
@@ -198,7 +201,7 @@ async fn started(api: &Api<Pod>, worker: &str) -> Result<(), PluginError> {
     }
 }
 
-/// Why the worker has ended, if it has: the volume cannot be read.
+/// Why the worker has ended, if it has.
 fn last_words(pod: &Pod) -> Option<PluginError> {
     let worker =
         pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|found| found.name == WORKER)?;
@@ -319,5 +322,7 @@ mod tests {
         assert_eq!(container["resources"]["limits"]["memory"], "4Gi");
         assert_eq!(pod["spec"]["securityContext"]["fsGroup"], 7);
         assert_eq!(pod["metadata"]["labels"].get("outrigger.dev/cluster"), None, "it is no member");
+        assert!(!container["args"].to_string().contains(DATA_PATH), "its output goes to the pod's log");
+        assert_eq!((&container["stdin"], container.get("stdinOnce")), (&json!(true), None), "it would exit");
     }
 }
