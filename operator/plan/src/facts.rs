@@ -68,10 +68,12 @@ pub enum Staging {
     /// Nobody brings it: a step is decided for that.
     #[default]
     Idle,
-    /// It is on its way to the disk of this member; if that disk is lost, a new step is decided.
+    /// It is on its way to the disk of this member, and is not permitted until that ends; if that disk is lost, a new step is decided.
     Running(MemberId),
     /// A person brings it.
     ByHand,
+    /// The store responded that it has no backup, and the spec allows an empty cluster in that case. An error is never reported as this.
+    NoBackup,
     /// It cannot be had, or is no snapshot: nothing is tried before a person has changed something.
     Failed(String),
 }

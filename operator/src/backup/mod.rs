@@ -5,9 +5,11 @@
 mod measure;
 mod report;
 mod review;
+mod slot;
 mod source;
 
 pub use self::measure::measure;
 pub use self::report::{Report, Saved};
-pub use self::review::{Review, SCHEDULED_LABEL, is_scheduled, review};
-pub use self::source::{File, Source, Stored, UPLOADED, source, staged_for};
+pub use self::review::{Review, review};
+pub use self::slot::{Admission, SCHEDULED_LABEL, admission, is_scheduled, slot};
+pub use self::source::{File, Source, Stored, UPLOADED, own_folder, source, staged_for};

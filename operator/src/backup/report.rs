@@ -8,6 +8,12 @@ use serde::Deserialize;
 pub enum Report {
     /// The file is stored, and was read back.
     Saved(Saved),
+    /// A restore with `startEmptyIfNone` found no backup.
+    NoBackup {
+        /// The folder that is empty.
+        #[serde(rename = "none")]
+        folder: String,
+    },
     /// It failed.
     Failed {
         /// Why, with what to do.
@@ -28,6 +34,9 @@ pub struct Saved {
     pub bytes: i64,
     /// Its SHA-256, in hexadecimal digits.
     pub sha256: String,
+    /// When it was taken, in RFC 3339.
+    #[serde(default)]
+    pub taken: Option<String>,
     /// The member that it was read from.
     #[serde(default)]
     pub member: Option<String>,
@@ -41,7 +50,7 @@ impl Report {
     #[must_use]
     pub fn problem(&self) -> Option<&str> {
         match self {
-            Self::Saved(_) => None,
+            Self::Saved(_) | Self::NoBackup { .. } => None,
             Self::Failed { error } => Some(error),
         }
     }

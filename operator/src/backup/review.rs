@@ -4,13 +4,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use super::slot::{Admission, admission, is_scheduled, name_for};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::schedule::Schedule;
 use crate::crd::backup::{BackupPhase, BackupSpec, BackupSummary, KeepSpec, RaftBackup};
 use crate::crd::conditions::Verdict;
 
-/// On a RaftBackup that the schedule has made; the value is the cluster's name.
-pub const SCHEDULED_LABEL: &str = "outrigger.dev/scheduled-for";
 /// How many records of the schedule's complete backups are kept, whatever becomes of their files.
 const COMPLETE_RECORDS: usize = 14;
 /// The same for failed ones.
@@ -29,12 +28,6 @@ pub struct Review {
     pub verdict: Option<Verdict>,
 }
 
-/// Whether the schedule has made this backup.
-#[must_use]
-pub fn is_scheduled(backup: &RaftBackup) -> bool {
-    backup.labels().get(SCHEDULED_LABEL) == Some(&backup.spec.cluster)
-}
-
 /// Looks through the backups of a namespace for those of one cluster, whose identity is `cluster`.
 #[must_use]
 pub fn review(
@@ -46,26 +39,28 @@ pub fn review(
     let ours: Vec<&RaftBackup> = backups.iter().filter(|backup| backup.spec.cluster == name.0).collect();
     let mut summary = newest(&ours, cluster, &without_the_future(previous, now), now);
     let old = old(&ours, cluster, spec.keep);
-    let schedule = match spec.schedule.as_deref().filter(|_| !spec.suspend).map(Schedule::read) {
+    let schedule = match Schedule::of(spec).filter(|_| !spec.suspend) {
         Some(Ok(schedule)) => schedule,
         unread => {
             // Times that pass while there is no schedule are not made up for.
             summary.last_scheduled = None;
-            let verdict = unread.map(|_| {
-                Verdict::no("BackupOverdue", "spec.backup.schedule cannot be read, so no backup is made")
-            });
+            let verdict = unread
+                .and_then(Result::err)
+                .map(|error| Verdict::no("BackupOverdue", format!("no scheduled backup runs: {error}")));
             return Review { summary, create: None, delete: old, verdict };
         }
     };
     let since = summary.last_scheduled.as_ref().map_or(now, |time| time.0);
     summary.last_scheduled = Some(Time(since));
-    let unfinished = ours.iter().find(|backup| is_scheduled(backup) && phase(backup).is_none());
+    let unfinished = ours.iter().find(|backup| {
+        is_scheduled(backup) && phase(backup).is_none() && admission(backup, Some(&summary)) == Admission::Run
+    });
     let mut create = None;
     if unfinished.is_none()
         && let Some(due) = schedule.due(since, now)
     {
         summary.last_scheduled = Some(Time(due));
-        create = Some(format!("{name}-{}", due.strftime("%Y%m%d-%H%M")));
+        create = Some(name_for(name, due));
     }
     let begun = unfinished.and_then(|backup| backup.metadata.creation_timestamp.as_ref());
     // Without either, `since` stays as it is while no backup can be created.
@@ -77,7 +72,9 @@ pub fn review(
         let said = "two of the schedule's times have passed without a complete backup: look at the RaftBackups (kubectl get rbk)";
         Verdict::no("BackupOverdue", said)
     } else if let (Some(backup), Some(revision)) = (&summary.name, summary.revision) {
-        Verdict::yes("BackupComplete", format!("{backup} has every key up to revision {revision}"))
+        let warning =
+            summary.warning.as_ref().map(|warning| format!("; warning: {warning}")).unwrap_or_default();
+        Verdict::yes("BackupComplete", format!("{backup} has every key up to revision {revision}{warning}"))
     } else {
         Verdict::no("NoBackupYet", "the schedule's first time has not come, or its backup is being made")
     };
@@ -120,6 +117,7 @@ fn newest(
                 summary.last_success.clone_from(&status.completed_at);
                 summary.name = Some(backup.name_any());
                 summary.key.clone_from(&status.key);
+                summary.warning.clone_from(&status.message);
                 (summary.revision, summary.bytes) = (status.revision, status.bytes);
             }
             Some(BackupPhase::Failed) if status.completed_at > summary.last_failure => {
@@ -163,6 +161,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::backup::SCHEDULED_LABEL;
 
     fn at(text: &str) -> Timestamp {
         text.parse().unwrap()
@@ -305,5 +304,25 @@ mod tests {
         backups.extend((0..5).map(|n| failed(&format!("f{n}"), &hour(n))));
         let review = look(&backups, &BackupSummary::default(), "2026-11-29T12:00:00Z");
         assert_eq!(review.delete, ["s5", "s4", "s3", "s2", "s1", "s0", "f1", "f0"]);
+    }
+
+    #[test]
+    fn a_recreated_backup_does_not_block_the_schedule() {
+        let seen = look(&[], &BackupSummary::default(), "2026-11-29T10:30:00Z").summary;
+        let recreated = [backup("orders-20261129-1000", &json!(null))];
+        assert_eq!(
+            look(&recreated, &seen, "2026-11-29T11:00:00Z").create.as_deref(),
+            Some("orders-20261129-1100")
+        );
+    }
+
+    #[test]
+    fn the_warning_of_the_newest_backup_is_in_the_condition() {
+        let mut warned = complete("a", "2026-11-29T10:00:00Z");
+        warned.status.as_mut().unwrap().message = Some("another cluster".to_owned());
+        let first = look(&[warned], &BackupSummary::default(), "2026-11-29T10:01:00Z");
+        assert!(first.verdict.unwrap().message.ends_with("warning: another cluster"));
+        let next = look(&[complete("b", "2026-11-29T10:02:00Z")], &first.summary, "2026-11-29T10:03:00Z");
+        assert_eq!(next.summary.warning, None);
     }
 }

@@ -36,6 +36,8 @@ pub struct Stored {
     pub file: File,
     /// Its SHA-256, in hexadecimal digits, if it is known.
     pub sha256: Option<String>,
+    /// Whether the cluster starts empty if the store has no backup.
+    pub is_optional: bool,
 }
 
 /// Which file.
@@ -72,7 +74,8 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
             File::Latest(prefix) => format!("the newest below {prefix} in {place}"),
         };
         let account = from.service_account_name.clone();
-        let stored = Stored { at: from.target(), account, file, sha256: None };
+        let is_optional = from.start_empty_if_none == Some(true) && from.key.is_none();
+        let stored = Stored { at: from.target(), account, file, sha256: None, is_optional };
         return Ok(Source { name, stored: Some(stored) });
     }
     let wanted = of.backup.as_deref().unwrap_or_default();
@@ -83,7 +86,7 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
     match (status.phase, status.to, status.key) {
         (Some(BackupPhase::Complete), Some(at), Some(key)) => {
             let (account, sha256) = (status.service_account_name, status.sha256);
-            let stored = Stored { at, account, file: File::Key(key), sha256 };
+            let stored = Stored { at, account, file: File::Key(key), sha256, is_optional: false };
             Ok(Source { name: format!("the backup {wanted}"), stored: Some(stored) })
         }
         (Some(BackupPhase::Failed), _, _) => {
@@ -94,6 +97,26 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
         }
         _ => Err(format!("the RaftBackup {wanted} is not complete yet")),
     }
+}
+
+/// The folder of a cluster's own backups, if they go to the store of `stored` with the same credentials.
+///
+/// Files in it show that `latest` is wrong when that finds none.
+#[must_use]
+pub fn own_folder(cluster: &RaftCluster, stored: &Stored) -> Option<String> {
+    let backup = cluster.spec.backup.as_ref()?;
+    let prefix = if let (Some(to), Some(from)) = (&backup.to.s3, &stored.at.s3) {
+        let is_same = (&to.endpoint, &to.bucket) == (&from.endpoint, &from.bucket)
+            && to.credentials_secret == from.credentials_secret
+            && backup.service_account_name == stored.account;
+        is_same.then_some(&to.prefix)?
+    } else {
+        let (to, from) =
+            (backup.to.persistent_volume_claim.as_ref()?, stored.at.persistent_volume_claim.as_ref()?);
+        (to.claim_name == from.claim_name).then_some(&to.path)?
+    };
+    let parts = [prefix, &cluster.metadata.namespace, &cluster.metadata.name];
+    Some(parts.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join("/"))
 }
 
 #[cfg(test)]
@@ -160,5 +183,25 @@ mod tests {
         let names: std::collections::BTreeSet<String> =
             files.into_iter().map(|file| source(&of(file), None).unwrap().name).collect();
         assert_eq!(names.len(), 5, "{names:?}");
+    }
+
+    #[test]
+    fn the_own_folder_is_checked_only_in_the_same_store() {
+        let s3 = |bucket: &str| json!({"s3": {"endpoint": "https://a", "bucket": bucket, "prefix": "prod"}});
+        let claim = |name: &str| json!({"persistentVolumeClaim": {"claimName": name}});
+        for (to, mut from, expected) in [
+            (s3("one"), s3("one"), Some("prod/shop/orders")),
+            (claim("one"), claim("one"), Some("shop/orders")),
+            (s3("one"), s3("two"), None),
+            (claim("one"), claim("two"), None),
+            (claim("one"), s3("one"), None),
+        ] {
+            from["latest"] = json!("typo");
+            let stored = source(&of(json!({ "from": from })), None).unwrap().stored.unwrap();
+            let mut cluster =
+                RaftCluster::new("orders", serde_json::from_value(json!({"backup": {"to": to}})).unwrap());
+            cluster.metadata.namespace = Some("shop".to_owned());
+            assert_eq!(own_folder(&cluster, &stored).as_deref(), expected, "{from}");
+        }
     }
 }

@@ -223,7 +223,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         paused: spec.paused,
         hibernated: spec.hibernated,
         hibernated_pods: hibernated_pods(cluster),
-        restores: spec.bootstrap.is_some(),
+        restores: spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.is_optional()),
         deletion_policy: spec.deletion_policy,
         election_timeout,
         heartbeat_interval,

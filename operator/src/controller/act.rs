@@ -36,7 +36,9 @@ impl Turn<'_> {
             }
             Work::Ours(Step::WriteFounding { next, .. }) => {
                 let before = live.status.clone().unwrap_or_default();
-                let live = status::write_founding(&self.tools.client, live, &next).await?;
+                let client = &self.tools.client;
+                let snapshot = restores::permitted_snapshot(client, &live, self.wanted, facts, &next).await?;
+                let live = status::write_founding(client, live, &next, snapshot).await?;
                 let after = live.status.clone().unwrap_or_default();
                 self.tools.teller.tell(&live, events::turned(&before, &after)).await;
             }

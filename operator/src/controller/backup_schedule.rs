@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::core::ObjectMeta;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use outrigger_text::error_chain;
 
 use super::apply::MANAGER;
@@ -51,7 +51,7 @@ async fn try_to_follow(
         api.list(&ListParams::default()).await.doing(|| format!("listing the RaftBackups of {namespace}"))?;
     let previous = status.backup.clone().unwrap_or_default();
     let cluster = status.cluster_id.as_deref();
-    let review = review((&wanted.name, cluster, spec), &backups.items, &previous, Timestamp::now());
+    let mut review = review((&wanted.name, cluster, spec), &backups.items, &previous, Timestamp::now());
     // Said also if what follows is refused.
     note(status, conditions::BACKED_UP, review.verdict.clone(), context);
     if let Some(name) = &review.create {
@@ -66,13 +66,20 @@ async fn try_to_follow(
             status: None,
         };
         let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-        match api.create(&how, &backup).await {
-            Ok(_) => tracing::info!(namespace, backup = name, "a scheduled backup begins"),
+        review.summary.last_scheduled_uid = match api.create(&how, &backup).await {
+            Ok(created) => {
+                tracing::info!(namespace, backup = name, "a scheduled backup begins");
+                created.uid()
+            }
             // An operator that died before it wrote the status.
-            Err(kube::Error::Api(status)) if status.is_already_exists() => {}
+            Err(kube::Error::Api(status)) if status.is_already_exists() => {
+                backups.iter().find(|found| found.name_any() == *name).and_then(|found| found.uid())
+            }
             Err(error) => return Err(error).doing(|| format!("creating RaftBackup {namespace}/{name}")),
-        }
+        };
     }
+    // The new RaftBackup waits for this, so a failed deletion must not prevent it.
+    status.backup = Some(review.summary);
     for name in &review.delete {
         match api.delete(name, &DeleteParams::default()).await {
             Ok(_) => {}
@@ -80,6 +87,5 @@ async fn try_to_follow(
             Err(error) => return Err(error).doing(|| format!("deleting RaftBackup {namespace}/{name}")),
         }
     }
-    status.backup = Some(review.summary);
     Ok(())
 }

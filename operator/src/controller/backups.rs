@@ -24,9 +24,10 @@ use super::jobs::{self, JobState};
 use super::pass::Tools;
 use super::requeue::LONGEST_BACKOFF;
 use super::watched::{Seen, api};
-use crate::backup::{Report, is_scheduled};
+use crate::backup::{Admission, Report, admission, is_scheduled, slot};
 use crate::cluster::build::JOB_LABEL;
 use crate::cluster::build::job::{JobBlueprint, addresses, backup_job_name};
+use crate::cluster::schedule::Schedule;
 use crate::cluster::validate;
 use crate::crd::RaftCluster;
 use crate::crd::backup::{BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus};
@@ -34,6 +35,8 @@ use crate::crd::conditions::{self, Verdict};
 
 /// How soon a backup that waits for its cluster, or whose Job is under way, is looked at again; the Job's end is seen at once.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
+/// The wait for a write that is already under way.
+const SOON: Duration = Duration::from_secs(1);
 
 /// Looks after the RaftBackups of one namespace, or of all, until `stop`.
 pub(super) async fn watch_backups(
@@ -57,7 +60,7 @@ async fn reconcile(seen: Arc<Seen<RaftBackup>>, tools: Arc<Tools>) -> Result<Act
     let (namespace, name) = (seen.namespace().unwrap_or_default(), seen.name_any());
     match tend(&tools, &namespace, &name).await {
         Ok(action) => Ok(action),
-        Err(error) if error.is_conflict() => Ok(Action::requeue(Duration::from_secs(1))),
+        Err(error) if error.is_conflict() => Ok(Action::requeue(SOON)),
         Err(error) if error.is_namespace_going() => Ok(Action::await_change()),
         Err(error) => {
             tracing::warn!(
@@ -100,23 +103,26 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
     let owner = live.controller_owner_ref(&()).unwrap_or_default();
     let job = backup_job_name(name);
     let next = match jobs::state(&tools.client, (namespace, &job), &owner, Who::BackupJob).await? {
-        // A Job keeps the spec that it was created with: one that cannot start is created anew after an edit.
-        JobState::Running(Some(held))
-            if generation(tools, &live).await?.is_some_and(|now| held.generation != Some(now)) =>
-        {
-            jobs::delete(&tools.client, (namespace, &job)).await?;
-            return Ok(Action::requeue(Duration::from_secs(1)));
+        JobState::Pending { why, generation: made_from } => {
+            if generation(tools, &live).await?.is_some_and(|now| made_from != Some(now)) {
+                jobs::delete(&tools.client, (namespace, &job)).await?;
+                return Ok(Action::requeue(SOON));
+            }
+            let pending = RaftBackupStatus { phase: Some(BackupPhase::Pending), message: why, ..status };
+            write(tools, live, pending).await?;
+            return Ok(Action::requeue(LOOK_AGAIN));
         }
-        JobState::Running(held_up) => {
-            write(tools, live, RaftBackupStatus { message: held_up.map(|held| held.why), ..status }).await?;
+        JobState::Running => {
+            let running = RaftBackupStatus { phase: Some(BackupPhase::Running), message: None, ..status };
+            write(tools, live, running).await?;
             return Ok(Action::requeue(LOOK_AGAIN));
         }
         // Nobody knows the file's name any more: another one is made.
         JobState::Lost => {
             jobs::delete(&tools.client, (namespace, &job)).await?;
-            return Ok(Action::requeue(Duration::from_secs(1)));
+            return Ok(Action::requeue(SOON));
         }
-        JobState::Ended(_, report) => {
+        JobState::Ended { report, .. } => {
             end(tools, live, report).await?;
             return Ok(Action::await_change());
         }
@@ -125,21 +131,30 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
         }
         JobState::Missing => next(tools, &live).await?,
     };
+    carry_out(tools, live, next).await
+}
+
+async fn carry_out(tools: &Tools, live: RaftBackup, next: Next) -> Result<Action, PassError> {
+    let status = live.status.clone().unwrap_or_default();
     match next {
         Next::Leave => Ok(Action::requeue(LOOK_AGAIN)),
         Next::Wait(why) => {
+            // The cluster's status names a scheduled backup right after its creation.
+            let age =
+                live.creation_timestamp().map(|time| Timestamp::now().duration_since(time.0).unsigned_abs());
+            let again = if age.is_some_and(|age| age < LOOK_AGAIN) { SOON } else { LOOK_AGAIN };
             let pending =
                 RaftBackupStatus { phase: Some(BackupPhase::Pending), message: Some(why), ..status };
             write(tools, live, pending).await?;
-            Ok(Action::requeue(LOOK_AGAIN))
+            Ok(Action::requeue(again))
         }
         Next::Fail(error) => {
             end(tools, live, Report::Failed { error }).await?;
             Ok(Action::await_change())
         }
         Next::Begin(cluster, spec) => {
-            let running = RaftBackupStatus {
-                phase: Some(BackupPhase::Running),
+            let started = RaftBackupStatus {
+                phase: Some(BackupPhase::Pending),
                 message: None,
                 cluster_id: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
                 to: Some(spec.to.clone()),
@@ -148,7 +163,7 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
                 ..status
             };
             // Written first, so that of two operators one is refused.
-            let live = write(tools, live, running).await?;
+            let live = write(tools, live, started).await?;
             if let Some(refused) = begin(tools, &live, &cluster, &spec).await? {
                 end(tools, live, Report::Failed { error: refused }).await?;
                 return Ok(Action::await_change());
@@ -189,7 +204,13 @@ async fn next(tools: &Tools, live: &RaftBackup) -> Result<Next, PassError> {
     if status.is_none_or(|status| status.cluster_id.is_none()) {
         return Ok(Next::Wait(format!("waits until {name} is founded")));
     }
-    Ok(Next::Begin(Box::new(cluster), Box::new(spec)))
+    Ok(match admission(live, status.and_then(|status| status.backup.as_ref())) {
+        Admission::Run => Next::Begin(Box::new(cluster), Box::new(spec)),
+        Admission::Wait => Next::Wait(format!("waits until the schedule of {name} reaches its time")),
+        Admission::Past => Next::Fail(
+            "not run, because its scheduled time has passed; if this object was recreated, the file of the original is unaffected".to_owned(),
+        ),
+    })
 }
 
 /// Creates the Job; returns why it is refused, if it is.
@@ -228,8 +249,24 @@ async fn begin(
         store: &spec.to,
         account: spec.service_account_name.as_deref(),
         arguments: &arguments,
+        options: &options(live, cluster, spec),
+        is_read_only: false,
     };
     jobs::create(&tools.client, blueprint, Who::BackupJob).await
+}
+
+fn options(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec) -> Vec<(&'static str, String)> {
+    let mut options = Vec::new();
+    // `keep.last` promises that many times of the schedule, however many files were written for them.
+    if let Some(Ok(schedule)) = Schedule::of(spec).filter(|_| is_scheduled(live)) {
+        let count = usize::try_from(spec.keep.last).unwrap_or(1);
+        let since = schedule.oldest_of_last(count, slot(live).unwrap_or_else(Timestamp::now));
+        options.push(("OUTRIGGER_KEEP_SINCE", since.to_string()));
+    }
+    if cluster.status.as_ref().is_some_and(|status| status.restored.is_some()) {
+        options.push(("OUTRIGGER_RESTORED", "true".to_owned()));
+    }
+    options
 }
 
 /// Writes a backup's end, and tells of it.
@@ -248,7 +285,8 @@ async fn end(tools: &Tools, live: RaftBackup, report: Report) -> Result<(), Pass
                 (Some(saved.revision), Some(saved.keys), Some(saved.bytes));
             (true, Note::normal("BackupComplete", said))
         }
-        Report::Failed { error } => {
+        // Only a restore reports that there is no backup.
+        Report::Failed { error } | Report::NoBackup { folder: error } => {
             // What it waited for is most likely why.
             let error = status
                 .message
@@ -283,3 +321,6 @@ async fn write(tools: &Tools, live: RaftBackup, status: RaftBackupStatus) -> Res
     let written = api.replace_status(&name, &how, &new).await;
     written.doing(|| format!("writing the status of RaftBackup {namespace}/{name}"))
 }
+
+#[cfg(test)]
+mod tests;

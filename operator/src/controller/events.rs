@@ -42,9 +42,7 @@ pub(super) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     if let (None, Some(cluster)) = (&before.cluster_id, &now.cluster_id) {
         // Without a permit, the cluster was not founded here: it was found on existing volumes, with its data.
         notes.push(if let Some(restored) = &now.restored {
-            let said =
-                format!("cluster {cluster} has begun with the snapshot of SHA-256 {}", restored.sha256);
-            Note::normal("Restored", said)
+            Note::normal("Restored", format!("cluster {cluster} was restored from {restored}"))
         } else if before.founding.state == FoundingState::None {
             Note::normal(
                 "TakenUp",
@@ -180,10 +178,17 @@ fn writes_refused(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option
     }
 }
 
-/// The Events for a backup that is complete, and for one that has failed.
+/// The Events for a backup that is complete, has a warning or has failed, and for a restore that found none.
 fn backed_up(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
     let (was, is) = (before.backup.clone().unwrap_or_default(), now.backup.clone().unwrap_or_default());
     let mut notes = Vec::new();
+    if (before.founding.state, now.founding.state) == (FoundingState::Staging, FoundingState::Permitted) {
+        let why = "the store has no backup, or spec.bootstrap was removed";
+        notes.push(Note::normal("StartingEmpty", format!("no snapshot is restored: {why}")));
+    }
+    if let Some(warning) = is.warning.as_ref().filter(|_| is.warning != was.warning) {
+        notes.push(Note::warning("BackupWarning", warning));
+    }
     if is.last_success > was.last_success {
         let name = is.name.unwrap_or_default();
         notes.push(Note::normal("BackupComplete", format!("RaftBackup {name} is complete")));
@@ -374,6 +379,10 @@ mod tests {
         assert_eq!(reasons(&turned(&none, &good)), ["BackupComplete"]);
         assert_eq!(reasons(&turned(&good, &bad)), ["BackupFailed"]);
         assert_eq!(turned(&bad, &bad), []);
+        let mut warned = good.clone();
+        warned.backup.get_or_insert_default().warning = Some("another cluster".to_owned());
+        assert_eq!(reasons(&turned(&good, &warned)), ["BackupWarning"]);
+        assert_eq!(turned(&warned, &warned), []);
     }
 
     #[test]

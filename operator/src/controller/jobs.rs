@@ -14,37 +14,30 @@ use super::apply::MANAGER;
 use super::certificates;
 use super::errors::{Doing as _, PassError};
 use super::fail_point;
-use super::obstacles;
+use super::job_start;
 use crate::backup::Report;
 use crate::certificates::for_job;
 use crate::cluster::build::job::{GENERATION_ANNOTATION, JobBlueprint, WORKER, job, job_pods, secret};
 use crate::cluster::build::{JOB_LABEL, authority_name};
 use crate::cluster::ids::ClusterName;
 
-/// A volume that is made for a pod, or a Secret that comes after it, takes less.
-const HELD_UP_AFTER_SECONDS: i64 = 10;
-
-/// Why a Job's pod cannot start.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct HeldUp {
-    pub(super) why: String,
-    /// The generation of the RaftCluster that the Job was made from. A Job cannot be changed: after an edit of the spec it is made anew.
-    pub(super) generation: Option<i64>,
-}
-
 /// How far a Job is.
+///
+/// `generation` is that of the RaftCluster when the Job was created. A Job is immutable, so it is recreated to pick up a changed spec.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum JobState {
     /// There is none.
     Missing,
     /// An object of that name belongs to somebody else.
     Foreign,
-    /// It is not at its end; if its pod cannot start, this says why.
-    Running(Option<HeldUp>),
+    /// No pod is running; `why` is set if one cannot start.
+    Pending { why: Option<String>, generation: Option<i64> },
+    /// Its pod is running.
+    Running,
     /// It has done its work, and its report is lost with its pod.
     Lost,
-    /// It is at its end, since this time, with this report.
-    Ended(Option<Time>, Report),
+    /// It has completed or failed.
+    Ended { at: Option<Time>, report: Report, generation: Option<i64> },
 }
 
 /// Reads a Job of this owner. One that runs gets its certificate, if an operator died before it wrote that.
@@ -61,24 +54,25 @@ pub(super) async fn state(
         let is_of_a_former = |found: &OwnerReference| found.kind == owner.kind && found.name == owner.name;
         // That of a deleted owner of this name goes soon.
         let is_going = live.owner_references().iter().any(is_of_a_former);
-        return Ok(if is_going { JobState::Running(None) } else { JobState::Foreign });
+        return Ok(if is_going {
+            JobState::Pending { why: None, generation: None }
+        } else {
+            JobState::Foreign
+        });
     }
+    let generation = live.annotations().get(GENERATION_ANNOTATION).and_then(|text| text.parse().ok());
+    let pods = pods(client, &live).await?;
     let conditions = live.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut ended = conditions.filter(|found| has_ended(&found.type_).is_some() && found.status == "True");
     let Some(ended) = ended.next() else {
         certify(client, &live, who).await?;
-        let (pods, now) = (pods(client, (namespace, name)).await?, Timestamp::now());
-        let generation = live.annotations().get(GENERATION_ANNOTATION).and_then(|text| text.parse().ok());
-        let running = |why: Option<String>| JobState::Running(why.map(|why| HeldUp { why, generation }));
-        if !pods.is_empty() {
-            return Ok(running(pods.iter().find_map(|pod| held_up(pod, now))));
+        if pods.iter().any(job_start::has_started) {
+            return Ok(JobState::Running);
         }
-        // A service account that is not there, a used-up quota of the namespace, a policy.
-        let refused =
-            obstacles::refusal(client, namespace, &live.uid().unwrap_or_default(), (None, now)).await?;
-        return Ok(running(refused.map(|said| format!("its pod is refused: {}", without_name(&said)))));
+        let why = job_start::obstacle(client, &live, &pods, Timestamp::now()).await?;
+        return Ok(JobState::Pending { why, generation });
     };
-    let report = Report::read(last_message(client, (namespace, name)).await?.as_deref());
+    let report = Report::read(last_message(&pods).as_deref());
     if has_ended(&ended.type_) == Some(true) && report.problem().is_some() {
         return Ok(JobState::Lost);
     }
@@ -89,12 +83,7 @@ pub(super) async fn state(
         },
         (report, _) => report,
     };
-    Ok(JobState::Ended(ended.last_transition_time.clone(), report))
-}
-
-/// The reason of a refusal. The pod's name before it is another one at each try.
-fn without_name(said: &str) -> &str {
-    said.split_once(" is forbidden: ").map_or(said, |(_, why)| why)
+    Ok(JobState::Ended { at: ended.last_transition_time.clone(), report, generation })
 }
 
 /// Whether a Job with this condition has done its work; `None` if it goes on. `Complete` and `Failed` come only once all of its pods are gone, which those on a
@@ -107,43 +96,26 @@ fn has_ended(condition: &str) -> Option<bool> {
     }
 }
 
-async fn pods(client: &Client, (namespace, job): (&str, &str)) -> Result<Vec<Pod>, PassError> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let selected = ListParams::default().labels(&job_pods(job));
-    let pods = api.list(&selected).await.doing(|| format!("listing the pods of Job {namespace}/{job}"))?;
-    Ok(pods.items)
-}
-
-/// Why a pod cannot start, if it has tried for a while: a claim or a Secret that is not there, no node with room, an image that cannot be pulled.
-fn held_up(pod: &Pod, now: Timestamp) -> Option<String> {
-    let created = pod.metadata.creation_timestamp.as_ref()?.0;
-    if now.as_second() - created.as_second() < HELD_UP_AFTER_SECONDS {
-        return None;
-    }
-    let status = pod.status.as_ref()?;
-    let unscheduled = status.conditions.iter().flatten().find_map(|found| {
-        let is_unscheduled = found.type_ == "PodScheduled" && found.status == "False";
-        is_unscheduled.then(|| found.message.clone().unwrap_or_default())
-    });
-    let waiting = status.container_statuses.iter().flatten().find_map(|container| {
-        let waiting = container.state.as_ref()?.waiting.as_ref()?;
-        let reason = waiting.reason.as_deref().filter(|reason| *reason != "ContainerCreating")?;
-        Some(format!("{reason}: {}", waiting.message.as_deref().unwrap_or_default()))
-    });
-    let why = unscheduled.or(waiting)?;
-    Some(format!("the pod {} cannot start: {why}", pod.name_any()))
+/// The pods of a Job, without those that a deleted Job of the same name has left.
+async fn pods(client: &Client, job: &Job) -> Result<Vec<Pod>, PassError> {
+    let (namespace, name) = (job.namespace().unwrap_or_default(), job.name_any());
+    let api: Api<Pod> = Api::namespaced(client.clone(), &namespace);
+    let selected = ListParams::default().labels(&job_pods(&name));
+    let pods = api.list(&selected).await.doing(|| format!("listing the pods of Job {namespace}/{name}"))?;
+    let is_own =
+        |pod: &Pod| pod.owner_references().iter().any(|owner| Some(&owner.uid) == job.metadata.uid.as_ref());
+    Ok(pods.into_iter().filter(is_own).collect())
 }
 
 /// What the newest of a Job's ended pods says.
-async fn last_message(client: &Client, job: (&str, &str)) -> Result<Option<String>, PassError> {
-    let pods = pods(client, job).await?;
+fn last_message(pods: &[Pod]) -> Option<String> {
     let ended = pods.iter().filter_map(|pod| {
         let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
         let worker = statuses.iter().find(|status| status.name == WORKER)?;
         let ended = worker.state.as_ref()?.terminated.as_ref()?;
         Some((ended.finished_at.clone(), ended.message.clone()))
     });
-    Ok(ended.max_by(|(one, _), (other, _)| one.cmp(other)).and_then(|(_, message)| message))
+    ended.max_by(|(one, _), (other, _)| one.cmp(other)).and_then(|(_, message)| message)
 }
 
 /// Creates a Job with its certificate; returns why the API server refuses it, if it does.
@@ -206,42 +178,4 @@ async fn certify(client: &Client, job: &Job, who: Who) -> Result<(), PassError> 
     let secret = secret((&namespace, &name), &cluster, &owner, &files);
     let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
     api.create(&how, &secret).await.map(drop).doing(|| format!("creating Secret {namespace}/{name}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_refusal_is_the_same_at_each_try() {
-        let said =
-            |name: &str| format!("Error creating: pods \"{name}\" is forbidden: exceeded quota: small");
-        assert_eq!(without_name(&said("a-save-7k2pq")), without_name(&said("a-save-x91mm")));
-        assert_eq!(without_name("no such image"), "no such image");
-    }
-
-    #[test]
-    fn a_pod_that_cannot_start_says_why_after_a_while() {
-        let pod = |status| -> Pod {
-            let metadata = json!({"name": "backup-x", "creationTimestamp": "2026-12-21T06:00:00Z"});
-            serde_json::from_value(json!({"metadata": metadata, "status": status})).unwrap()
-        };
-        let at = |second: i64| Timestamp::from_second(1_797_832_800 + second).unwrap();
-        let unscheduled = json!({"conditions": [
-            {"type": "PodScheduled", "status": "False", "message": "persistentvolumeclaim \"flies\" not found"},
-        ]});
-        assert_eq!(held_up(&pod(unscheduled.clone()), at(3)), None);
-        assert!(held_up(&pod(unscheduled), at(30)).unwrap().ends_with("\"flies\" not found"));
-        let container = |reason: &str| {
-            let waiting = json!({"reason": reason, "message": "secret \"s3\" not found"});
-            let container = json!({"name": "outrigger", "state": {"waiting": waiting}, "image": "", "imageID": "", "ready": false, "restartCount": 0});
-            json!({"containerStatuses": [container]})
-        };
-        assert!(
-            held_up(&pod(container("CreateContainerConfigError")), at(30)).unwrap().contains("secret \"s3\"")
-        );
-        assert_eq!(held_up(&pod(container("ContainerCreating")), at(30)), None);
-    }
 }

@@ -19,6 +19,7 @@ mod fail_point;
 #[cfg(test)]
 mod fake_api;
 mod http;
+mod job_start;
 mod jobs;
 mod leadership;
 mod metrics;

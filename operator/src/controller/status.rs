@@ -16,7 +16,7 @@ use crate::cluster::register;
 use crate::cluster::status::Context;
 pub(super) use crate::cluster::status::set_condition as note;
 use crate::cluster::validate::{Invalid, Wanted, describe};
-use crate::crd::bootstrap::RestoredStatus;
+use crate::crd::bootstrap::{RestoredStatus, SnapshotStatus};
 use crate::crd::conditions::{self, Verdict};
 use crate::crd::{FoundingState, Phase, RaftCluster, RaftClusterStatus};
 
@@ -37,14 +37,16 @@ pub(super) async fn write(
     written.doing(|| format!("writing the status of RaftCluster {namespace}/{name}"))
 }
 
-/// Writes the register's next state, as a step of its own.
+/// Writes the register's next state, as a step of its own; `snapshot` is the one that this state permits.
 pub(super) async fn write_founding(
     client: &Client,
     live: RaftCluster,
     next: &Founding,
+    snapshot: Option<SnapshotStatus>,
 ) -> Result<RaftCluster, PassError> {
     let mut status = live.status.clone().unwrap_or_default();
     status.founding = register::to_status(next);
+    status.restoring = snapshot;
     if let Founding::Latched(cluster) = next {
         status.cluster_id = Some(cluster.to_string());
         status.restored = restored(&live);
@@ -54,9 +56,9 @@ pub(super) async fn write_founding(
 
 /// The snapshot that a cluster has begun with whose register is about to be latched.
 fn restored(live: &RaftCluster) -> Option<RestoredStatus> {
-    let founding = &live.status.as_ref()?.founding;
+    let RaftClusterStatus { founding, restoring, .. } = live.status.as_ref()?;
     let sha256 = founding.staged_sha256.clone().filter(|_| founding.state == FoundingState::Restoring)?;
-    Some(RestoredStatus { sha256, at: Time(Timestamp::now()) })
+    Some(RestoredStatus { sha256, at: Time(Timestamp::now()), snapshot: restoring.clone() })
 }
 
 /// Sets the condition `RestoreSkipped` if the spec names a snapshot and the cluster has not begun with it.

@@ -15,14 +15,17 @@ use serde::{Deserialize, Serialize};
 pub struct BackupSpec {
     /// Where the files go.
     pub to: BackupTarget,
-    /// When a backup is made by itself: minute, hour, day of the month, month and day of the week, in UTC, such as `0 */6 * * *`. Absent: only
-    /// when a RaftBackup is created.
+    /// When backups run, in the syntax of a CronJob, such as `0 */6 * * *` or `@daily`. If absent, only a RaftBackup starts one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64))]
-    #[x_kube(validation = Rule::new("self.matches('^[^ ]+( +[^ ]+){4}$')")
-        .message("must have five fields (minute, hour, day of the month, month, day of the week), such as \"0 */6 * * *\"")
+    #[schemars(length(max = 256))]
+    #[x_kube(validation = Rule::new(r"self.matches('^\\s*(\\S+(\\s+\\S+){4}|@(yearly|annually|monthly|weekly|daily|midnight|hourly|every +\\S+))\\s*$')")
+        .message("must have five fields (minute, hour, day of the month, month, day of the week), such as \"0 */6 * * *\", or be a macro such as @daily; a time zone goes in timeZone")
         .reason(Reason::FieldValueInvalid))]
     pub schedule: Option<String>,
+    /// The time zone of the schedule, such as `Europe/Berlin`. Defaults to UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub time_zone: Option<String>,
     /// While true, the schedule makes no backups.
     #[serde(default)]
     pub suspend: bool,
@@ -238,9 +241,9 @@ pub struct RaftBackupStatus {
 /// How far a backup is.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupPhase {
-    /// It has not begun: the message says what it waits for.
+    /// No pod is running for it. The message says why if it is blocked.
     Pending,
-    /// A Job makes it.
+    /// The pod of its Job is running.
     Running,
     /// The file is stored, was read back and can be restored.
     Complete,
@@ -263,6 +266,9 @@ pub struct BackupSummary {
     /// The newest time of the schedule that was followed; at first, when the schedule was seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_scheduled: Option<Time>,
+    /// The UID of the RaftBackup that was created for that time. A recreated one has another UID and does not run.
+    #[serde(default, rename = "lastScheduledUID", skip_serializing_if = "Option::is_none")]
+    pub last_scheduled_uid: Option<String>,
     /// The newest RaftBackup that is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -278,6 +284,9 @@ pub struct BackupSummary {
     /// The file's length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
+    /// Its warnings, for example about files of another cluster with this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// When the newest backup failed that did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<Time>,

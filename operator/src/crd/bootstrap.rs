@@ -4,6 +4,8 @@
     reason = "KubeSchema repeats each struct inside a function, where `pub` reaches nobody"
 )]
 
+use std::fmt;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -17,6 +19,14 @@ use super::backup::{BackupTarget, ClaimTarget, S3Target};
 pub struct BootstrapSpec {
     /// A snapshot whose keys it has from the beginning.
     pub restore_from: RestoreSource,
+}
+
+impl BootstrapSpec {
+    /// Whether the cluster may start without a snapshot if there is none.
+    #[must_use]
+    pub fn is_optional(&self) -> bool {
+        self.restore_from.from.as_ref().is_some_and(|from| from.start_empty_if_none == Some(true))
+    }
 }
 
 /// A snapshot: one of `backup`, `from` and `upload`.
@@ -54,6 +64,9 @@ pub struct RestoreSource {
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("has(self.key) != has(self.latest)")
         .message("must have one of key and latest")
+        .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)")
+        .message("startEmptyIfNone requires latest")
         .reason(Reason::FieldValueInvalid)
 )]
 pub struct SnapshotLocation {
@@ -71,6 +84,10 @@ pub struct SnapshotLocation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 700))]
     pub latest: Option<String>,
+    /// With `latest`: start empty if the store responds that there is no backup. An error never starts an empty cluster. A source with this
+    /// field can be added to a running cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_empty_if_none: Option<bool>,
     /// The account that the file is read by, for a cloud's identity instead of a key; the namespace's default when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
@@ -93,4 +110,32 @@ pub struct RestoredStatus {
     pub sha256: String,
     /// When the cluster was founded with it.
     pub at: Time,
+    /// The file and its contents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SnapshotStatus>,
+}
+
+/// A snapshot file and its contents.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct SnapshotStatus {
+    /// The file's name in the store, or a description of its source.
+    pub file: String,
+    /// When the snapshot was taken. Absent for uploads and for snapshots of etcd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_at: Option<Time>,
+    /// The number of keys.
+    pub keys: i64,
+    /// The newest revision.
+    pub revision: i64,
+}
+
+impl fmt::Display for RestoredStatus {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(SnapshotStatus { file, taken_at, keys, revision }) = &self.snapshot else {
+            return write!(out, "the snapshot with SHA-256 {}", self.sha256);
+        };
+        let taken = taken_at.as_ref().map_or_else(|| "an unknown time".to_owned(), |time| time.0.to_string());
+        write!(out, "{file}, taken at {taken}: {keys} keys at revision {revision}, SHA-256 {}", self.sha256)
+    }
 }

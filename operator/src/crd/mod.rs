@@ -8,6 +8,7 @@ pub mod backup;
 pub mod bootstrap;
 pub mod conditions;
 mod consensus;
+mod jobs;
 pub mod load;
 pub mod quantity;
 pub mod schema;
@@ -18,6 +19,7 @@ pub use application::ApplicationSpec;
 pub use backup::{BackupSpec, RaftBackup};
 pub use bootstrap::BootstrapSpec;
 pub use consensus::{CompactionMode, CompactionSpec, ConsensusSpec};
+pub use jobs::JobsSpec;
 pub use spec::{
     DeletionPolicy, LogLevel, RaftCluster, RaftClusterSpec, RepairMode, RepairSpec, ResourceLimits,
     SidecarResources, SidecarSpec, StorageSpec, UpdateStrategy, UpdateStrategyType,

@@ -18,6 +18,7 @@ use super::application::ApplicationSpec;
 use super::backup::BackupSpec;
 use super::bootstrap::BootstrapSpec;
 use super::consensus::ConsensusSpec;
+use super::jobs::JobsSpec;
 use super::quantity;
 use super::status::RaftClusterStatus;
 
@@ -100,8 +101,8 @@ use super::status::RaftClusterStatus;
         .message("spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow")
         .field_path(".spec.storage.size")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.founding) || !has(oldSelf.status.founding.state) || oldSelf.status.founding.state in ['None', 'Staging'] || (has(self.spec.bootstrap) ? has(oldSelf.spec.bootstrap) && (oldSelf.status.founding.state == 'AbandoningRestore' || self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap) || oldSelf.status.founding.state == 'Latched')")
-        .message("spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot")
+    validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.founding) || !has(oldSelf.status.founding.state) || oldSelf.status.founding.state in ['None', 'Staging'] || (has(self.spec.bootstrap) ? has(oldSelf.spec.bootstrap) && (oldSelf.status.founding.state == 'AbandoningRestore' || self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap) || oldSelf.status.founding.state == 'Latched') || (oldSelf.status.founding.state == 'Latched' && has(self.spec.bootstrap) && has(self.spec.bootstrap.restoreFrom.from) && has(self.spec.bootstrap.restoreFrom.from.startEmptyIfNone) && self.spec.bootstrap.restoreFrom.from.startEmptyIfNone)")
+        .message("spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster")
         .field_path(".spec.bootstrap")
         .reason(Reason::FieldValueForbidden)
 )]
@@ -178,6 +179,10 @@ pub struct RaftClusterSpec {
     /// What a new cluster begins with; no keys when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
+
+    /// Settings for the backup and restore Jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<JobsSpec>,
 }
 
 /// What becomes of the volumes when the RaftCluster is deleted.

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::BackupSummary;
-use super::bootstrap::RestoredStatus;
+use super::bootstrap::{RestoredStatus, SnapshotStatus};
 
 /// What stands.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -91,6 +91,9 @@ pub struct RaftClusterStatus {
     /// The newest backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSummary>,
+    /// The snapshot that is being restored, until the bootstrap completes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restoring: Option<SnapshotStatus>,
     /// The snapshot that the cluster began with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredStatus>,

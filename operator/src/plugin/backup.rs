@@ -72,7 +72,7 @@ async fn wait(api: &Api<RaftBackup>, name: &str, namespace: &str) -> Result<Raft
             return Ok(found);
         }
         let waits = status.message.unwrap_or_default();
-        if waits != said {
+        if waits != said && !waits.is_empty() {
             output::line(&mut io::stderr(), &format!("{}: {waits}", found.name_any())).ok();
             said = waits;
         }

@@ -80,7 +80,7 @@ pub(super) fn permitted(facts: &Facts, permit: &Permit) -> Decision {
             write(facts, Founding::Abandoning(permit.clone()))
         }
         // An older operator, which knows no restores, has permitted an empty cluster.
-        MemberPhase::Empty if permit.staged.is_none() && facts.restore.is_some() => {
+        MemberPhase::Empty if permit.staged.is_none() && needs_a_snapshot(facts) => {
             write(facts, Founding::Abandoning(permit.clone()))
         }
         MemberPhase::Empty if permit.staged.is_none() && founder.staged.is_some() => {
@@ -223,7 +223,9 @@ fn snapshot(facts: &Facts, founder: Ordinal, report: &Report) -> Result<Option<S
     if given_up.is_none() && facts.founding != Founding::Staging {
         return Err(Box::new(write(facts, Founding::Staging)));
     }
-    if let Some(staged) = report.staged.as_ref().filter(|staged| restore.wants(staged)) {
+    // The transfer reports which file it chose only when it ends.
+    let is_running = restore.staging == Staging::Running(report.member);
+    if let Some(staged) = report.staged.as_ref().filter(|staged| restore.wants(staged) && !is_running) {
         return Ok(Some(staged.sha256));
     }
     // Its disk is empty, and the spec may have been mended by a higher quota, which only a new process has.
@@ -233,6 +235,11 @@ fn snapshot(facts: &Facts, founder: Ordinal, report: &Report) -> Result<Option<S
     let snapshot = restore.source.clone();
     Err(Box::new(match &restore.staging {
         Staging::ByHand => Decision::Wait(Wait::AwaitsUpload { cluster: facts.name.0.clone() }),
+        Staging::NoBackup if given_up.is_none() => return Ok(None),
+        Staging::NoBackup => {
+            let problem = "the store had a backup when this restore started, and has none now".to_owned();
+            Decision::Wait(Wait::RestoreFailed { snapshot, problem })
+        }
         Staging::Failed(problem) => {
             Decision::Wait(Wait::RestoreFailed { snapshot, problem: problem.clone() })
         }
@@ -243,6 +250,10 @@ fn snapshot(facts: &Facts, founder: Ordinal, report: &Report) -> Result<Option<S
             Decision::Act(Step::Stage { pod: founder, member: report.member })
         }
     }))
+}
+
+fn needs_a_snapshot(facts: &Facts) -> bool {
+    facts.restore.as_ref().is_some_and(|restore| restore.staging != Staging::NoBackup)
 }
 
 fn staged(report: &Report) -> Option<Sha256> {

@@ -68,6 +68,7 @@ fn restore() -> impl Strategy<Value = Option<Restore>> {
         2 => Just(Staging::Idle),
         1 => (0..PODS).prop_map(|pod| Staging::Running(member(pod))),
         1 => Just(Staging::ByHand),
+        1 => Just(Staging::NoBackup),
         1 => Just(Staging::Failed("no such key".to_owned())),
     ];
     let restore = (file(), any::<bool>(), staging).prop_map(|((sha256, source), is_known, staging)| {
@@ -307,8 +308,10 @@ proptest! {
         if let Decision::Act(Step::WriteFounding { next: Founding::Permitted(permit), .. }) = plan(&facts) {
             let begun = matches!(&facts.founding, Founding::Abandoning(before) if before.staged.is_some());
             let founder = facts.report(Ordinal(0)).and_then(|report| report.staged.as_ref());
-            prop_assert_eq!(permit.staged.is_some(), facts.restore.is_some() || begun);
-            if let Some(restore) = &facts.restore {
+            let is_none = |restore: &&Restore| restore.staging == Staging::NoBackup && permit.staged.is_none();
+            let restore = facts.restore.as_ref().filter(|restore| !is_none(restore));
+            prop_assert_eq!(permit.staged.is_some(), restore.is_some() || begun);
+            if let Some(restore) = restore {
                 prop_assert!(founder.is_some_and(|staged| restore.wants(staged)));
                 prop_assert_eq!(permit.staged, founder.map(|staged| staged.sha256));
             }

@@ -161,3 +161,32 @@ fn a_cluster_that_served_is_taken_up_and_one_that_never_did_is_not_taken_for_the
 fn a_cluster_that_exists_ignores_the_restore() {
     assert_eq!(plan(&Facts { restore: Some(restore()), ..healthy(3) }), Decision::Settled);
 }
+
+#[test]
+fn a_staged_file_is_permitted_once_its_transfer_has_ended() {
+    let mut facts = with_the_file(Founding::Staging);
+    facts.restore.as_mut().unwrap().staging = Staging::Running(member(0));
+    assert!(matches!(wait(&facts), Wait::Staging { .. }));
+}
+
+#[test]
+fn a_cluster_starts_empty_only_while_the_store_has_no_backup() {
+    let mut facts = restoring(Founding::Staging);
+    facts.restore.as_mut().unwrap().staging = Staging::NoBackup;
+    facts.founding = next(&facts);
+    let empty = Permit { cluster: cluster(0xf), ..permit(3) };
+    assert_eq!(facts.founding, Founding::Permitted(empty.clone()));
+    assert!(matches!(act(&facts), Step::Found { .. }));
+    for staging in [Staging::Idle, Staging::Failed("access denied".to_owned())] {
+        facts.restore.as_mut().unwrap().staging = staging;
+        assert_eq!(next(&facts), Founding::Abandoning(empty.clone()));
+    }
+}
+
+#[test]
+fn a_backup_that_vanishes_during_its_restore_does_not_start_an_empty_cluster() {
+    let mut facts = restoring(Founding::Abandoning(restored(3)));
+    edit_all(&mut facts, |report| report.abandoned = [cluster(A)].into());
+    facts.restore.as_mut().unwrap().staging = Staging::NoBackup;
+    assert!(matches!(wait(&facts), Wait::RestoreFailed { .. }));
+}

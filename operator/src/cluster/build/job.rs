@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
 use super::pod::{USER, sidecar_security};
-use super::{PEER_PORT, Settings, labels, zone};
+use super::{PEER_PORT, Settings, job_metadata, labels, zone};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::validate::Wanted;
 use crate::crd::RaftClusterSpec;
@@ -55,13 +56,18 @@ pub struct JobBlueprint<'a> {
     pub account: Option<&'a str>,
     /// What it does: the sidecar's arguments, without those for the store and the certificate.
     pub arguments: &'a [String],
+    /// Newer options, as environment variables: an older sidecar image ignores those, but rejects unknown flags.
+    pub options: &'a [(&'a str, String)],
+    /// Whether a PVC is mounted read-only, which also keeps the kubelet from applying `fsGroup` to its files.
+    pub is_read_only: bool,
 }
 
 /// Makes the Job.
 #[must_use]
 pub fn job(blueprint: JobBlueprint<'_>) -> Value {
     let JobBlueprint { name, owner, wanted, .. } = blueprint;
-    let labels = labels::of_jobs(&wanted.name);
+    let labels = job_metadata::labels(&wanted.name, blueprint.spec);
+    let annotations = job_metadata::annotations(blueprint.spec);
     let made_from: BTreeMap<_, _> =
         blueprint.generation.map(|made| (GENERATION_ANNOTATION, made.to_string())).into_iter().collect();
     json!({
@@ -74,13 +80,13 @@ pub fn job(blueprint: JobBlueprint<'_>) -> Value {
             "backoffLimit": TRIED_AGAIN,
             "activeDeadlineSeconds": DEADLINE_SECONDS + wanted.quota_bytes / SLOW_BYTES_A_SECOND,
             "ttlSecondsAfterFinished": KEPT_SECONDS,
-            "template": {"metadata": {"labels": labels, "annotations": annotations(blueprint.spec)}, "spec": pod(blueprint)},
+            "template": {"metadata": {"labels": labels, "annotations": annotations}, "spec": pod(blueprint)},
         },
     })
 }
 
 fn pod(blueprint: JobBlueprint<'_>) -> Value {
-    let JobBlueprint { name, wanted, spec, settings, store, .. } = blueprint;
+    let JobBlueprint { name, wanted, spec, settings, store, is_read_only, .. } = blueprint;
     let mut volumes = vec![
         json!({"name": "tls", "secret": {"secretName": name, "defaultMode": 0o440}}),
         json!({"name": "work", "emptyDir": {"sizeLimit": room(wanted)}}),
@@ -94,8 +100,9 @@ fn pod(blueprint: JobBlueprint<'_>) -> Value {
         mounts.push(json!({"name": "store-ca", "mountPath": CA_PATH, "readOnly": true}));
     }
     if let Some(claim) = &store.persistent_volume_claim {
-        volumes.push(json!({"name": "store", "persistentVolumeClaim": {"claimName": claim.claim_name}}));
-        mounts.push(json!({"name": "store", "mountPath": STORE_PATH}));
+        let claim = json!({"claimName": claim.claim_name, "readOnly": is_read_only});
+        volumes.push(json!({"name": "store", "persistentVolumeClaim": claim}));
+        mounts.push(json!({"name": "store", "mountPath": STORE_PATH, "readOnly": is_read_only}));
     }
     let image = spec.sidecar.image.as_deref().unwrap_or(&settings.sidecar_image);
     let mut arguments = blueprint.arguments.to_vec();
@@ -105,12 +112,6 @@ fn pod(blueprint: JobBlueprint<'_>) -> Value {
         format!("--work-dir={WORK_PATH}"),
         "--report=/dev/termination-log".to_owned(),
     ]);
-    let mut limits = json!({"memory": room(wanted)});
-    // A quota of the namespace may demand a limit. The members need one then, too, and theirs is allowed there.
-    let processor = spec.sidecar.resources.as_ref().and_then(|given| given.limits.as_ref()?.cpu.clone());
-    if let (Value::Object(limits), Some(processor)) = (&mut limits, processor) {
-        limits.insert("cpu".to_owned(), json!(processor));
-    }
     let mut pod = json!({
         "restartPolicy": "Never",
         "automountServiceAccountToken": false,
@@ -118,12 +119,11 @@ fn pod(blueprint: JobBlueprint<'_>) -> Value {
             "name": WORKER,
             "image": image,
             "args": arguments,
-            "env": store.s3.as_ref().map(credentials).unwrap_or_default(),
+            "env": environment(blueprint),
             // Whatever ends it before it can report is in its log.
             "terminationMessagePolicy": "FallbackToLogsOnError",
-            "securityContext": sidecar_security(settings),
-            // Named, so that a namespace's defaults, meant for other pods, do not end it.
-            "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": limits},
+            "securityContext": container_security(blueprint),
+            "resources": resources(wanted, spec),
             "volumeMounts": mounts,
         }],
         "volumes": volumes,
@@ -132,10 +132,11 @@ fn pod(blueprint: JobBlueprint<'_>) -> Value {
         if let Some(account) = blueprint.account {
             pod.insert("serviceAccountName".to_owned(), json!(account));
         }
-        if settings.user_ids {
+        let group = spec.jobs.as_ref().and_then(|jobs| jobs.fs_group).map(i64::from);
+        if let Some(group) = group.or(settings.user_ids.then_some(i64::from(USER))) {
             pod.insert(
                 "securityContext".to_owned(),
-                json!({"fsGroup": USER, "fsGroupChangePolicy": "OnRootMismatch"}),
+                json!({"fsGroup": group, "fsGroupChangePolicy": "OnRootMismatch"}),
             );
         }
         // Where the members may run, and by what their image is pulled, holds for the Job, too.
@@ -159,15 +160,31 @@ fn room(wanted: &Wanted) -> String {
     wanted.quota_bytes.saturating_mul(2).saturating_add(application).saturating_add(256 << 20).to_string()
 }
 
-/// The template's annotations. A service mesh is told to keep away: its proxy would not end with the Job.
-fn annotations(spec: &RaftClusterSpec) -> Value {
-    let mut annotations =
-        spec.template.pointer("/metadata/annotations").cloned().unwrap_or_else(|| json!({}));
-    if let Value::Object(annotations) = &mut annotations {
-        annotations.insert("sidecar.istio.io/inject".to_owned(), json!("false"));
-        annotations.insert("linkerd.io/inject".to_owned(), json!("disabled"));
+/// `spec.jobs.resources`, or defaults, so that a LimitRange meant for other pods does not get the Job killed.
+fn resources(wanted: &Wanted, spec: &RaftClusterSpec) -> Value {
+    if let Some(own) = spec.jobs.as_ref().and_then(|jobs| jobs.resources.as_ref()) {
+        return json!(own);
     }
-    annotations
+    let mut limits = BTreeMap::from([("memory".to_owned(), IntOrString::String(room(wanted)))]);
+    // A quota of the namespace may demand a limit. The members need one then, too, and theirs is allowed there.
+    let processor = spec.sidecar.resources.as_ref().and_then(|given| given.limits.as_ref()?.cpu.clone());
+    limits.extend(processor.map(|processor| ("cpu".to_owned(), processor)));
+    json!({"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": limits})
+}
+
+fn environment(blueprint: JobBlueprint<'_>) -> Vec<Value> {
+    let mut variables = blueprint.store.s3.as_ref().map(credentials).unwrap_or_default();
+    variables.extend(blueprint.options.iter().map(|(name, value)| json!({"name": name, "value": value})));
+    variables
+}
+
+fn container_security(blueprint: JobBlueprint<'_>) -> Value {
+    let mut security = sidecar_security(blueprint.settings);
+    let user = blueprint.spec.jobs.as_ref().and_then(|jobs| jobs.run_as_user);
+    if let (Value::Object(security), Some(user)) = (&mut security, user) {
+        security.insert("runAsUser".to_owned(), json!(user));
+    }
+    security
 }
 
 fn store_arguments(store: &BackupTarget) -> Vec<String> {
@@ -247,103 +264,4 @@ pub fn job_pods(job: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use k8s_openapi::api::batch::v1::Job;
-
-    use super::super::CLUSTER_LABEL;
-    use super::*;
-    use crate::cluster::validate::validate;
-    use crate::crd::RaftCluster;
-
-    fn made(spec: Value, user_ids: bool) -> Value {
-        let cluster = RaftCluster::new("orders", serde_json::from_value(spec).unwrap());
-        let wanted = validate(&cluster).unwrap();
-        let settings = Settings {
-            sidecar_image: "example.test/outrigger:1".into(),
-            cluster_domain: "cluster.local".into(),
-            operator_namespace: "outrigger-system".into(),
-            user_ids,
-            network_policies: true,
-        };
-        let store = &cluster.spec.backup.as_ref().unwrap().to;
-        job(JobBlueprint {
-            name: "x-save",
-            owner: &OwnerReference { uid: "u".into(), ..OwnerReference::default() },
-            wanted: &wanted,
-            spec: &cluster.spec,
-            generation: Some(7),
-            settings: &settings,
-            store,
-            account: cluster.spec.backup.as_ref().unwrap().service_account_name.as_deref(),
-            arguments: &["backup".to_owned(), "save".to_owned()],
-        })
-    }
-
-    fn strings(of: &Value) -> Vec<&str> {
-        of.as_array().unwrap().iter().filter_map(Value::as_str).collect()
-    }
-
-    #[test]
-    fn its_pods_are_no_members_and_run_where_members_may() {
-        let template = json!({
-            "metadata": {"annotations": {"a": "b", "sidecar.istio.io/inject": "true"}},
-            "spec": {
-                "imagePullSecrets": [{"name": "pull"}], "tolerations": [{"key": "gpu"}], "containers": [{"name": "app"}],
-                "affinity": {"nodeAffinity": {"a": 1}, "podAntiAffinity": {"b": 2}},
-            },
-        });
-        let to = json!({"persistentVolumeClaim": {"claimName": "files", "path": "prod"}});
-        let job = made(json!({"template": template, "backup": {"to": to}}), true);
-        assert!(serde_json::from_value::<Job>(job.clone()).is_ok());
-        let template = &job["spec"]["template"];
-        let labels = template["metadata"]["labels"].as_object().unwrap();
-        assert!(!labels.contains_key(CLUSTER_LABEL), "a Service would send clients to it");
-        assert_eq!(labels["outrigger.dev/job-of"], "orders");
-        assert_eq!(template["metadata"]["annotations"]["a"], "b");
-        assert_eq!(template["metadata"]["annotations"]["sidecar.istio.io/inject"], "false");
-        let pod = &template["spec"];
-        assert_eq!(
-            (&pod["imagePullSecrets"][0]["name"], &pod["tolerations"][0]["key"]),
-            (&json!("pull"), &json!("gpu"))
-        );
-        assert_eq!(pod["affinity"], json!({"nodeAffinity": {"a": 1}}));
-        assert_eq!(pod["containers"].as_array().unwrap().len(), 1, "the application stays out of it");
-        let arguments = strings(&pod["containers"][0]["args"]);
-        assert_eq!(
-            arguments[..4],
-            ["backup", "save", "--folder=/var/lib/outrigger/store", "--folder-path=prod"]
-        );
-        assert_eq!(pod["securityContext"]["fsGroup"], USER);
-    }
-
-    #[test]
-    fn the_users_keys_go_into_the_pod_by_name_alone() {
-        let s3 = json!({"endpoint": "https://s3.example", "bucket": "files", "prefix": "prod", "pathStyle": true,
-            "credentialsSecret": "keys", "caConfigMap": "ca"});
-        let job = made(json!({"backup": {"to": {"s3": s3}, "serviceAccountName": "cloud"}}), false);
-        let pod = &job["spec"]["template"]["spec"];
-        let container = &pod["containers"][0];
-        assert_eq!(
-            container["env"][0]["valueFrom"]["secretKeyRef"],
-            json!({"name": "keys", "key": "AWS_ACCESS_KEY_ID", "optional": false})
-        );
-        assert_eq!(container["env"][2]["valueFrom"]["secretKeyRef"]["optional"], true);
-        let arguments = strings(&container["args"]);
-        for wanted in [
-            "--s3-endpoint=https://s3.example",
-            "--s3-path-style",
-            "--s3-ca-file=/etc/outrigger/store-ca/ca.crt",
-        ] {
-            assert!(arguments.contains(&wanted), "{arguments:?}");
-        }
-        assert!(!arguments.contains(&"--s3-allow-plaintext"), "{arguments:?}");
-        assert_eq!(
-            (&pod["serviceAccountName"], &pod["automountServiceAccountToken"]),
-            (&json!("cloud"), &json!(false))
-        );
-        assert_eq!(
-            (&pod["securityContext"], &container["securityContext"]["runAsUser"]),
-            (&Value::Null, &Value::Null)
-        );
-    }
-}
+mod tests;

@@ -6,6 +6,7 @@
 
 mod config_map;
 pub mod job;
+mod job_metadata;
 mod labels;
 mod network_policy;
 mod pdb;

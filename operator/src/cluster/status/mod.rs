@@ -88,6 +88,7 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         observed_active_standby: readiness::observed_active_standby(facts),
         rollout: progress::rollout(facts, decision, &counts, operation.as_ref(), context),
         backup: previous.backup.clone(),
+        restoring: previous.restoring.clone(),
         restored: previous.restored.clone(),
         operation,
         disruptions: previous.disruptions,

@@ -278,3 +278,45 @@ fn a_snapshot_to_begin_with_can_be_mended_until_the_founding_begins_and_not_be_a
         assert_eq!(taken.is_ok(), is_taken, "{before:?} {state} {after:?}: {taken:?}");
     }
 }
+
+#[test]
+fn the_schedules_of_a_cron_job_are_admitted() {
+    let with =
+        |line: &str| violations(&json!({"backup": {"to": s3(), "schedule": line, "timeZone": "Etc/UTC"}}));
+    let minutes: Vec<String> = (0..60).map(|minute| minute.to_string()).collect();
+    let long = format!("{} * * * *", minutes.join(","));
+    for line in ["0 0/6 * * *", "@daily", "@midnight", "@every 1h30m", " 0\t3 ? JAN mon ", &long] {
+        assert_eq!(with(line), Vec::<String>::new(), "{line}");
+    }
+    for line in ["@dayly", "@every", "CRON_TZ=UTC 0 3 * * *", "0 3 * *"] {
+        assert!(with(line).concat().starts_with("spec.backup.schedule"), "{line}");
+    }
+}
+
+#[test]
+fn only_an_optional_restore_can_be_added_to_a_running_cluster() {
+    let spec = |field: &str, is_optional: bool| {
+        let from = json!({"s3": s3()["s3"], field: "shop/orders", "startEmptyIfNone": is_optional});
+        json!({"bootstrap": {"restoreFrom": {"from": from}}})
+    };
+    assert!(violations(&spec("key", true)).concat().contains("startEmptyIfNone requires latest"));
+    for (state, is_optional, allowed) in
+        [("Latched", true, true), ("Latched", false, false), ("Permitted", true, false)]
+    {
+        let mut old = check(&document(&json!({})), None).unwrap();
+        old.status = serde_json::from_value(json!({"founding": {"state": state}})).unwrap();
+        let new = check(&document(&spec("latest", is_optional)), Some(&old));
+        assert_eq!(new.is_ok(), allowed, "{state} {is_optional}: {new:?}");
+    }
+}
+
+#[test]
+fn jobs_take_any_labels_except_the_selectors() {
+    let jobs = json!({
+        "labels": {"egress": "s3"}, "annotations": {"iam.amazonaws.com/role": "backup"},
+        "resources": {"limits": {"cpu": 1, "memory": "1.5Gi"}},
+    });
+    assert_eq!(violations(&json!({ "jobs": jobs })), Vec::<String>::new());
+    let member = violations(&json!({"jobs": {"labels": {"outrigger.dev/cluster": "orders"}}}));
+    assert!(member.concat().starts_with("spec.jobs.labels"), "{member:?}");
+}

@@ -1,0 +1,49 @@
+//! `spec.jobs`: settings for the backup and restore Jobs.
+#![allow(
+    unreachable_pub,
+    reason = "KubeSchema repeats each struct inside a function, where `pub` reaches nobody"
+)]
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Settings for the backup and restore Jobs.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct JobsSpec {
+    /// Additional labels of the Jobs and their pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("!('outrigger.dev/cluster' in self) && !('outrigger.dev/job-of' in self)")
+        .message("must not contain outrigger.dev/cluster or outrigger.dev/job-of: the operator selects pods by them")
+        .reason(Reason::FieldValueInvalid))]
+    pub labels: Option<BTreeMap<String, String>>,
+    /// Annotations of the pods. If absent, they inherit those of `spec.template` that apply to a Job. Set `{}` to inherit none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub annotations: Option<BTreeMap<String, String>>,
+    /// Requests and limits of the container. They replace the defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<JobResources>,
+    /// The user ID of the container. Defaults to 65532.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub run_as_user: Option<i32>,
+    /// The `fsGroup` of the pods. Defaults to 65532.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub fs_group: Option<i32>,
+}
+
+/// Requests and limits, as in a container.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+pub struct JobResources {
+    /// Quantities by resource name, such as `cpu`, `memory` and `ephemeral-storage`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub requests: BTreeMap<String, IntOrString>,
+    /// Quantities by resource name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<String, IntOrString>,
+}
