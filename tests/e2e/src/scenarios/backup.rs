@@ -43,7 +43,7 @@ pub(crate) async fn everything(of: &Subject) -> Result<String> {
     of.kubectl.run(&["exec", &pod, "-c", "app", "--", "/etcdctl", "get", "", "--prefix"]).await
 }
 
-async fn status(kubectl: &Kubectl, name: &str) -> Result<RaftBackupStatus> {
+pub(crate) async fn status(kubectl: &Kubectl, name: &str) -> Result<RaftBackupStatus> {
     let found = kubectl.get(&[&format!("raftbackup/{name}")]).await?;
     Ok(serde_json::from_value::<RaftBackup>(found)?.status.unwrap_or_default())
 }
@@ -93,7 +93,9 @@ async fn refused(world: &World, kubectl: &Kubectl, orders: &Subject) -> Result<(
     orders.patch(&json!({"backup": {"serviceAccountName": "nobody", "suspend": true}})).await?;
     begin(kubectl, "held").await?;
     wait::until_ok("why the Job has no pod", CHANGE, async || {
-        let said = status(kubectl, "held").await?.message.unwrap_or_default();
+        let status = status(kubectl, "held").await?;
+        ensure!(status.phase == Some(BackupPhase::Pending), "{status:?}");
+        let said = status.message.unwrap_or_default();
         ensure!(said.contains("its pod is refused") && said.contains("nobody"), "{said:?}");
         anyhow::Ok(())
     })

@@ -11,6 +11,7 @@ mod from_release;
 mod lost_node;
 mod many;
 mod quorum_lost;
+mod recreate;
 mod replace;
 mod rest;
 mod roll;
@@ -76,6 +77,11 @@ pub(crate) fn all() -> Vec<Scenario> {
             backup,
             "backup",
             "backups go to an S3 server, by hand and by a schedule, whoever is killed; a new cluster begins with one"
+        ),
+        scenario!(
+            recreate,
+            "recreate",
+            "one manifest starts empty and later restores; recreated RaftBackups do not run; Jobs have their own settings"
         ),
         scenario!(
             quorum_lost,
