@@ -50,6 +50,16 @@ fn trees_of_several_levels_and_pages_that_run_on_are_read_back() {
 }
 
 #[test]
+fn pages_are_nearly_full_for_every_value_size() {
+    for value in [10, 1_000, 1_400, 2_030, 2_100, 3_000, 4_100, 6_200, 8_200, 40_000] {
+        let pairs = numbered(u32::try_from(1_000_000 / (value + 20)).unwrap(), value);
+        let file = written(&[("b".to_owned(), pairs.clone())].into());
+        assert!(file.len() < 1_200_000, "{} bytes for 1 MB of {value}-byte values", file.len());
+        assert!(read(&file, "b").unwrap() == Some(pairs), "{value}");
+    }
+}
+
+#[test]
 fn pairs_that_no_file_can_have_are_refused() {
     let refused = |pairs: Vec<(Vec<u8>, &str)>| {
         let mut writer = Writer::new(Cursor::new(Vec::new())).unwrap();

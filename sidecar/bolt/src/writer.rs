@@ -49,9 +49,13 @@ impl Page {
         HEADER + self.elements.len() * ELEMENT + self.data.len()
     }
 
-    /// Whether another element of this length begins a new page; one that has fewer than `least` elements runs on over the next.
+    /// Whether another element of this length starts a new page.
+    ///
+    /// A page instead overflows into the next while it has fewer than `least` elements, or more than an eighth of it would stay empty.
     fn is_full_for(&self, length: usize, least: usize) -> bool {
-        self.bytes() + ELEMENT + length > PAGE_BYTES && self.elements.len() >= least
+        let allocated = self.bytes().next_multiple_of(PAGE_BYTES);
+        let free = allocated - self.bytes();
+        ELEMENT + length > free && free <= allocated / 8 && self.elements.len() >= least
     }
 
     fn push(&mut self, tag: u64, key: &[u8], value: &[u8]) {
