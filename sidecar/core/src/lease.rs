@@ -103,9 +103,9 @@ pub struct Leases {
 }
 
 /// What a lease costs a leader, in bytes: its place in the table and in the countdown.
-const LEASE_BYTES: u64 = 256;
+pub(crate) const LEASE_BYTES: u64 = 256;
 /// What an attached key costs besides its bytes.
-const ATTACHMENT_BYTES: u64 = 80;
+pub(crate) const ATTACHMENT_BYTES: u64 = 80;
 
 impl Leases {
     /// The lease, if it exists.

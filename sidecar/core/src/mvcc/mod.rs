@@ -52,7 +52,7 @@ pub use selection::{Paused, Selection};
 pub(crate) use span::Span;
 pub use summary::MAX_SUMMARY_BYTES;
 pub use txn::MAX_COMPARED_KEYS;
-pub use versions::{Content, ImportError, Version};
+pub use versions::{Content, Import, ImportCheck, ImportError, Version};
 pub use view::View;
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
 //! The key space as a list of versions: for files of another format, and from them.
 
+use std::collections::BTreeSet;
+
 use super::row::{Mark, Meta, Row};
 use super::view::View;
-use crate::lease::Lease;
+use super::write::cost_bytes;
+use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
+use crate::types::LeaseId;
 
 /// One write of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,32 +71,98 @@ impl View {
         leases: impl IntoIterator<Item = Lease>,
         versions: impl IntoIterator<Item = Version<'a>>,
     ) -> Result<Self, ImportError> {
-        let mut view = Self { revision, compacted: revision, ..Self::default() };
-        for lease in leases {
-            if !view.leases.grant(lease) {
-                return Err(ImportError::Lease { id: lease.id.0 });
-            }
-        }
-        let mut last = Mark::default();
-        for version in versions {
-            let mark = Mark { revision: version.revision, sub: version.sub };
-            let row = Some(&version)
-                .filter(|_| mark > last && mark.revision <= revision)
-                .and_then(|found| row(&view, found));
-            // The writes of the compacted revision itself can still be watched.
-            let is_new = row.is_some_and(|row| {
-                let before =
-                    if mark.revision == revision { view.install(row) } else { view.install_unlogged(&row) };
-                before.is_none()
-            });
-            if !is_new {
-                let key = String::from_utf8_lossy(version.key).into_owned();
-                return Err(ImportError::Version { key, revision: version.revision });
-            }
-            last = mark;
-        }
-        Ok(view)
+        let mut import = Import::new(revision);
+        leases.into_iter().try_for_each(|lease| import.lease(lease))?;
+        versions.into_iter().try_for_each(|version| import.version(&version))?;
+        Ok(import.finish())
     }
+}
+
+/// [`View::of_versions`] for a stream: add all leases, then the live versions in revision order.
+#[derive(Debug)]
+pub struct Import {
+    view: View,
+    last: Mark,
+}
+
+impl Import {
+    /// Starts an empty keyspace at `revision`, with everything before it compacted.
+    #[must_use]
+    pub fn new(revision: i64) -> Self {
+        Self { view: View { revision, compacted: revision, ..View::default() }, last: Mark::default() }
+    }
+
+    /// Adds a lease.
+    ///
+    /// # Errors
+    /// If its ID is in use.
+    pub fn lease(&mut self, lease: Lease) -> Result<(), ImportError> {
+        if self.view.leases.grant(lease) { Ok(()) } else { Err(ImportError::Lease { id: lease.id.0 }) }
+    }
+
+    /// Adds a key.
+    ///
+    /// # Errors
+    /// If the version is invalid or out of order, or the key exists.
+    pub fn version(&mut self, version: &Version<'_>) -> Result<(), ImportError> {
+        let view = &mut self.view;
+        let row = next_row(&mut self.last, version, |lease| view.leases.get(lease).is_some());
+        let row = row.filter(|_| version.revision <= view.revision).ok_or_else(|| invalid(version))?;
+        // The writes of the compacted revision itself can still be watched.
+        let before =
+            if version.revision == view.revision { view.install(row) } else { view.install_unlogged(&row) };
+        if before.is_none() { Ok(()) } else { Err(invalid(version)) }
+    }
+
+    /// Returns the keyspace.
+    #[must_use]
+    pub fn finish(self) -> View {
+        self.view
+    }
+}
+
+/// A dry run of [`Import`] that keeps no keys or values. The caller must pass each key only once.
+#[derive(Debug, Default)]
+pub struct ImportCheck {
+    leases: BTreeSet<LeaseId>,
+    last: Mark,
+    size_bytes: u64,
+}
+
+impl ImportCheck {
+    /// Checks a lease.
+    ///
+    /// # Errors
+    /// If its ID is in use.
+    pub fn lease(&mut self, lease: Lease) -> Result<(), ImportError> {
+        self.size_bytes += LEASE_BYTES;
+        if self.leases.insert(lease.id) { Ok(()) } else { Err(ImportError::Lease { id: lease.id.0 }) }
+    }
+
+    /// Checks a key.
+    ///
+    /// # Errors
+    /// If the version is invalid or out of order.
+    pub fn version(&mut self, version: &Version<'_>) -> Result<(), ImportError> {
+        let row = next_row(&mut self.last, version, |lease| self.leases.contains(&lease));
+        let row = row.ok_or_else(|| invalid(version))?;
+        self.size_bytes += cost_bytes(&row);
+        if row.content().0.lease != 0 {
+            self.size_bytes += ATTACHMENT_BYTES + version.key.len() as u64;
+        }
+        Ok(())
+    }
+
+    /// The [`View::size_bytes`] that the import would have.
+    #[must_use]
+    pub const fn size_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+}
+
+fn invalid(version: &Version<'_>) -> ImportError {
+    let key = String::from_utf8_lossy(version.key).into_owned();
+    ImportError::Version { key, revision: version.revision }
 }
 
 fn version(row: &Row) -> Version<'_> {
@@ -102,14 +172,15 @@ fn version(row: &Row) -> Version<'_> {
     Version { revision, sub, key, content: (!row.is_tombstone()).then_some(content) }
 }
 
-/// The row of a put; `None` if no put could have written it.
-fn row(view: &View, version: &Version<'_>) -> Option<Row> {
+/// The row of a put that follows `last`; `None` if no put could have written it.
+fn next_row(last: &mut Mark, version: &Version<'_>, is_granted: impl Fn(LeaseId) -> bool) -> Option<Row> {
     let Content { create_revision, version: number, lease, value } = version.content?;
-    if create_revision > version.revision {
+    let mark = Mark { revision: version.revision, sub: version.sub };
+    if create_revision > version.revision || mark <= *last {
         return None;
     }
-    let lease = if view.leases.get(crate::types::LeaseId(lease)).is_some() { lease } else { 0 };
-    let mark = Mark { revision: version.revision, sub: version.sub };
+    *last = mark;
+    let lease = if is_granted(LeaseId(lease)) { lease } else { 0 };
     let row = Row::put(mark, version.key, Meta { create_revision, version: number, lease }, value);
     Row::parse(row.as_ref())
 }
@@ -121,7 +192,7 @@ mod tests {
     use super::*;
     use crate::mvcc::{Command, Compact, DeleteRange, KeyRange, KeySpace, KvOp, LeaseGrant, Put};
     use crate::state_machine::StateMachine;
-    use crate::types::{Index, LeaseId, Term};
+    use crate::types::{Index, Term};
 
     fn space(ops: Vec<KvOp>) -> KeySpace {
         let mut space = KeySpace::default();
