@@ -16,6 +16,8 @@ pub(crate) struct Faults {
     pub(crate) unreadable: AtomicBool,
     /// The error number with which syncing a snapshot's file fails; 0 for none.
     pub(crate) snapshot_sync: AtomicI32,
+    /// The threads that have written to a file.
+    pub(crate) writers: std::sync::Mutex<std::collections::HashSet<std::thread::ThreadId>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -61,6 +63,7 @@ impl File for FaultyFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.faults.writers.lock().unwrap().insert(std::thread::current().id());
         self.file.write_at(bytes, offset)
     }
 

@@ -1,18 +1,14 @@
-//! Connections to an S3 server: TCP, TLS by rustls with ring, HTTP/1.1.
+//! The HTTP/1.1 client that `object_store` sends its requests through.
 //!
 //! An answer that is no success becomes a [`Trouble`] here, with the store's error code alone, so that nothing else of it can reach a message.
 
+use std::error::Error;
 use std::io;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http::header::IF_NONE_MATCH;
-use http::{HeaderValue, Method, StatusCode, Uri};
+use http::header::PROXY_AUTHORIZATION;
+use http::{StatusCode, Uri};
 use http_body_util::{BodyExt, Limited};
-use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use object_store::ClientOptions;
@@ -21,17 +17,11 @@ use object_store::client::{
     HttpResponseBody, HttpService,
 };
 use outrigger_text::error_chain;
-use rustls::{CertificateError, ClientConfig, Error as TlsError};
-use rustls_pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, Sleep};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use tokio_util::either::Either;
 
-/// For a name, a TCP connection and a handshake together.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::dial::{Dialer, Line};
+use crate::upload_headers::UploadHeaders;
+use crate::url::is_tls;
+
 /// What is read of a refusal to find its code.
 const REFUSAL_BYTES: usize = 64 << 10;
 
@@ -56,12 +46,21 @@ impl Trouble {
         match self {
             Self::Unreachable(_) => HttpErrorKind::Connect,
             Self::Stalled | Self::UnknownAuthority | Self::Certificate(_) => HttpErrorKind::Unknown,
-            Self::Refused { status, .. } if *status >= 500 || *status == 429 || *status == 408 => {
-                HttpErrorKind::Request
-            }
+            Self::Refused { status, code } if is_transient(*status, code) => HttpErrorKind::Request,
             Self::Refused { .. } => HttpErrorKind::Unknown,
         }
     }
+}
+
+/// Whether a retry may succeed. S3 and STS send some of these errors with status 400.
+pub(crate) fn is_transient(status: u16, code: &str) -> bool {
+    matches!(status, 408 | 429 | 500 | 502..)
+        || matches!(code, "RequestTimeout" | "Throttling" | "IDPCommunicationError")
+}
+
+/// Finds one of this crate's errors among the causes of an error of `object_store`, whose texts are never shown.
+pub(crate) fn cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
+    std::iter::successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
 }
 
 impl From<Trouble> for HttpError {
@@ -73,125 +72,27 @@ impl From<Trouble> for HttpError {
 /// Makes clients for `object_store`.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
-    pub(crate) tls: Arc<ClientConfig>,
-    /// Whether a store may be asked without TLS.
-    pub(crate) allow_plaintext: bool,
-    /// How long no byte may move.
-    pub(crate) patience: Duration,
+    pub(crate) dialer: Dialer,
+    /// `None` for a credential service.
+    pub(crate) uploads: Option<UploadHeaders>,
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let connector = self.clone();
+        let dialer = self.dialer.clone();
         let dial = tower::service_fn(move |to: Uri| -> BoxFuture<'static, Result<TokioIo<Line>, Trouble>> {
-            let connector = connector.clone();
-            Box::pin(async move { connector.dial(&to).await.map(TokioIo::new) })
+            let dialer = dialer.clone();
+            Box::pin(async move { dialer.dial(&to).await.map(TokioIo::new) })
         });
         let client = Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(dial);
-        Ok(HttpClient::new(Http { client }))
-    }
-}
-
-impl Connector {
-    async fn dial(&self, to: &Uri) -> Result<Line, Trouble> {
-        let is_tls = to.scheme_str() == Some("https");
-        let host = to.host().unwrap_or_default();
-        if !is_tls && !self.allow_plaintext {
-            return Err(Trouble::Unreachable("it is asked without TLS, which is not allowed".to_owned()));
-        }
-        // Brackets belong to the URL, not to the address in it.
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let port = to.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, async {
-            // It may be the service that gives keys for a role, and not the store.
-            let failed =
-                |error: io::Error| Trouble::Unreachable(format!("{host}:{port}: {}", error_chain(&error)));
-            let socket = TcpStream::connect((host.as_str(), port)).await.map_err(failed)?;
-            socket.set_nodelay(true).map_err(failed)?;
-            if !is_tls {
-                return Ok(Either::Left(socket));
-            }
-            let name = ServerName::try_from(host).map_err(|error| Trouble::Unreachable(error.to_string()))?;
-            let stream = TlsConnector::from(Arc::clone(&self.tls)).connect(name, socket).await;
-            stream.map(Either::Right).map_err(|error| of_handshake(&error))
-        });
-        let late = |_| Err(Trouble::Unreachable(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())));
-        let stream = dialled.await.unwrap_or_else(late)?;
-        let (patience, limit) = (self.patience, Box::pin(tokio::time::sleep(self.patience)));
-        Ok(Line { stream, patience, limit })
-    }
-}
-
-fn of_handshake(error: &io::Error) -> Trouble {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<TlsError>());
-    match cause {
-        Some(TlsError::InvalidCertificate(CertificateError::UnknownIssuer)) => Trouble::UnknownAuthority,
-        Some(problem @ TlsError::InvalidCertificate(_)) => Trouble::Certificate(problem.to_string()),
-        Some(_) | None => Trouble::Unreachable(format!("no TLS: {}", error_chain(error))),
-    }
-}
-
-/// A connection that fails once no byte has moved for too long, in either direction.
-struct Line {
-    stream: Either<TcpStream, TlsStream<TcpStream>>,
-    patience: Duration,
-    limit: Pin<Box<Sleep>>,
-}
-
-impl Line {
-    fn watch<T>(&mut self, context: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if moved.is_ready() {
-            let until = Instant::now() + self.patience;
-            self.limit.as_mut().reset(until);
-            return moved;
-        }
-        self.limit
-            .as_mut()
-            .poll(context)
-            .map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, Trouble::Stalled)))
-    }
-}
-
-impl Connection for Line {
-    fn connected(&self) -> Connected {
-        Connected::new()
-    }
-}
-
-impl AsyncRead for Line {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let moved = Pin::new(&mut self.stream).poll_read(context, buffer);
-        self.watch(context, moved)
-    }
-}
-
-impl AsyncWrite for Line {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let moved = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.watch(context, moved)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // A flush that has nothing to do moves no byte.
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        Ok(HttpClient::new(Http { client, connector: self.clone() }))
     }
 }
 
 #[derive(Debug)]
 struct Http<C> {
     client: Client<C, HttpRequestBody>,
+    connector: Connector,
 }
 
 #[async_trait::async_trait]
@@ -200,11 +101,13 @@ where
     C: hyper_util::client::legacy::connect::Connect + Clone + Send + Sync + std::fmt::Debug + 'static,
 {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // `object_store` asks for this only when it writes a file at once.
-        let is_completion = request.method() == Method::POST
-            && request.uri().query().is_some_and(|query| query.starts_with("uploadId="));
-        if is_completion {
-            request.headers_mut().insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
+        if let Some(uploads) = &self.connector.uploads {
+            uploads.add(&mut request).await?;
+        }
+        // With TLS, the proxy's credentials go in the CONNECT request and must not reach the server.
+        let proxy = self.connector.dialer.proxy.as_ref().filter(|_| !is_tls(request.uri()));
+        if let Some(authorization) = proxy.and_then(|proxy| proxy.authorization.clone()) {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, authorization);
         }
         let answer = self.client.request(request).await.map_err(|error| of_client(&error))?;
         let (parts, body) = answer.into_parts();

@@ -71,6 +71,18 @@ pub enum StoreError {
         /// The store's word.
         code: String,
     },
+    /// STS or the Pod Identity Agent issued no credentials.
+    #[error("cannot get credentials from {service}: {problem}; {fix}")]
+    Role {
+        /// The service and its host.
+        service: String,
+        /// Its error code, or the connection error.
+        problem: String,
+        /// What to do about it.
+        fix: &'static str,
+        /// Whether a retry may succeed.
+        is_temporary: bool,
+    },
     /// The credentials are right and not enough.
     #[error(
         "the credentials may not do this in the bucket {bucket:?} ({code}): allow them to list it, and to get, put and delete objects"
@@ -178,6 +190,7 @@ impl StoreError {
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Stalled { .. } | Self::Busy { .. } => true,
+            Self::Role { is_temporary, .. } => *is_temporary,
             Self::Endpoint { .. }
             | Self::Authorities { .. }
             | Self::Settings(_)

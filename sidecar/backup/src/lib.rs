@@ -4,19 +4,31 @@
 //! in a file is nothing that this crate knows.
 
 mod connection;
+mod credentials;
+mod dial;
 mod error;
 mod folder;
 pub mod name;
+mod proxy;
 pub mod retention;
+mod retry;
+mod role;
 mod s3;
+#[cfg(test)]
+mod tests;
+mod upload_headers;
+mod url;
 
 use std::io;
 use std::path::Path;
 
+pub use credentials::Credentials;
 pub use error::StoreError;
 use folder::Folder;
+pub use proxy::Proxies;
+pub use retry::ConnectRetry;
 use s3::Bucket;
-pub use s3::{Credentials, S3};
+pub use s3::S3;
 
 /// A file in a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +71,7 @@ impl Store {
     /// Copies a local file into the store, whole or not at all.
     ///
     /// # Errors
-    /// [`StoreError::Exists`] if there is one with this key; else as [`StoreError`] says.
+    /// [`StoreError::Exists`] if there is one with this key (in a bucket: one with other content); else as [`StoreError`] says.
     pub async fn put(&self, key: &str, from: &Path) -> Result<(), StoreError> {
         match &self.0 {
             Kind::Bucket(bucket) => bucket.put(key, from).await,

@@ -1,28 +1,30 @@
 //! A bucket of S3.
 
-use std::error::Error;
-use std::fs::File;
-use std::io::{self, Read};
+mod upload;
+
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
 use http::Uri;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::multipart::MultipartStore;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path as ObjectPath;
-use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, PutMode, PutOptions, RetryConfig};
+use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
 use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
-use crate::connection::{Connector, Trouble};
-use crate::{StoreError, Stored, parts};
+use crate::connection::{Connector, Trouble, cause, is_transient};
+use crate::dial::Dialer;
+use crate::role::RoleError;
+use crate::upload_headers::UploadHeaders;
+use crate::{ConnectRetry, Credentials, Proxies, StoreError, Stored, parts, url};
 
 /// Bytes that are sent at once, and in memory: larger files go in parts. S3 takes 10,000 parts, of at least 5 MiB.
-const PART_BYTES: u64 = 8 << 20;
+pub(crate) const PART_BYTES: u64 = 8 << 20;
 
 /// Where a bucket is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,43 +43,17 @@ pub struct S3 {
     pub allow_plaintext: bool,
     /// After how long without a byte an attempt ends.
     pub patience: Duration,
-}
-
-/// Who asks.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Credentials {
-    /// A key.
-    Key {
-        /// Its id.
-        id: String,
-        /// The secret.
-        secret: String,
-        /// Of a session, if it is one's.
-        token: Option<String>,
-    },
-    /// A role, which a token of this workload may take.
-    WebIdentity {
-        /// The token's file.
-        token_file: String,
-        /// The role.
-        role: String,
-        /// The URL of the service that gives a key for it; AWS's own if absent.
-        service: Option<String>,
-    },
-}
-
-impl std::fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Key { .. } => "Key",
-            Self::WebIdentity { .. } => "WebIdentity",
-        })
-    }
+    /// How long a failed connection is retried.
+    pub connect_retry: ConnectRetry,
+    /// The proxies for the store and for STS.
+    pub proxies: Proxies,
 }
 
 #[derive(Debug)]
 pub(crate) struct Bucket {
     store: AmazonS3,
+    /// The same, with `If-None-Match: *` on every request.
+    conditional: AmazonS3,
     endpoint: String,
     region: String,
     name: String,
@@ -86,23 +62,20 @@ pub(crate) struct Bucket {
 
 impl Bucket {
     pub(crate) fn new(settings: &S3, credentials: Credentials) -> Result<Self, StoreError> {
-        let S3 { endpoint, region, bucket, is_path_style, authorities, allow_plaintext, patience } = settings;
-        let endpoint = endpoint.clone().unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+        let S3 { region, bucket, is_path_style, patience, .. } = settings;
+        check_name("--s3-region (s3.region)", region)?;
+        check_name("--s3-bucket (s3.bucket)", bucket)?;
+        let endpoint = settings.endpoint.clone().unwrap_or_else(|| url::aws("s3", region));
         let endpoint = endpoint.trim_end_matches('/').to_owned();
-        let host = host_of(&endpoint, *allow_plaintext)?;
+        let host = host_of(&endpoint, settings.allow_plaintext)?;
         // With the bucket in the host name, `object_store` wants it in the endpoint.
         let asked = if *is_path_style {
             endpoint.clone()
         } else {
             endpoint.replacen(&host, &format!("{bucket}.{host}"), 1)
         };
-        let connector = Connector {
-            tls: tls(authorities.as_deref())?,
-            allow_plaintext: *allow_plaintext,
-            patience: *patience,
-        };
         let builder = AmazonS3Builder::new()
-            .with_endpoint(asked)
+            .with_endpoint(&asked)
             .with_virtual_hosted_style_request(!is_path_style)
             .with_region(region)
             .with_bucket_name(bucket)
@@ -116,65 +89,34 @@ impl Bucket {
                 },
                 max_retries: 3,
                 retry_timeout: Duration::from_secs(60),
-            })
-            .with_http_connector(connector);
-        let builder = match credentials {
-            Credentials::Key { id, secret, token } => {
-                let builder = builder.with_access_key_id(id).with_secret_access_key(secret);
-                match token {
-                    Some(token) => builder.with_token(token),
-                    None => builder,
-                }
-            }
-            Credentials::WebIdentity { token_file, role, service } => {
-                let builder = builder
-                    .with_config(AmazonS3ConfigKey::WebIdentityTokenFile, token_file)
-                    .with_config(AmazonS3ConfigKey::RoleArn, role);
-                match service {
-                    Some(service) => builder.with_config(AmazonS3ConfigKey::StsEndpoint, service),
-                    None => builder,
-                }
-            }
+            });
+        let tls = tls(settings.authorities.as_deref())?;
+        let direct = Dialer { tls, proxy: None, retry: settings.connect_retry, patience: *patience };
+        let credentials = credentials.provider(settings, builder.clone(), direct.clone())?;
+        let proxy = settings.proxies.for_url(&url::parse("the URL of the bucket", &asked)?)?;
+        let dialer = Dialer { proxy, ..direct };
+        let client = |is_conditional| {
+            let uploads = UploadHeaders {
+                credentials: Arc::clone(&credentials),
+                region: region.clone(),
+                is_conditional,
+            };
+            let connector = Connector { dialer: dialer.clone(), uploads: Some(uploads) };
+            let builder = builder.clone().with_credentials(Arc::clone(&credentials));
+            builder
+                .with_http_connector(connector)
+                .build()
+                .map_err(|error| StoreError::Settings(error.to_string()))
         };
-        let store = builder.build().map_err(|error| StoreError::Settings(error.to_string()))?;
-        Ok(Self { store, endpoint, region: region.clone(), name: bucket.clone(), patience: *patience })
-    }
-
-    pub(crate) async fn put(&self, key: &str, from: &Path) -> Result<(), StoreError> {
-        let path = path(key)?;
-        let local = |source| StoreError::Local { path: from.to_owned(), source };
-        let mut file = File::open(from).map_err(local)?;
-        let part = next_part(&mut file).map_err(local)?;
-        if (part.len() as u64) < PART_BYTES {
-            let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-            let put = self.store.put_opts(&path, part.into(), options).await;
-            return put.map(|_| ()).map_err(|error| self.failed(key, &error));
-        }
-        let upload = self.store.create_multipart(&path).await.map_err(|error| self.failed(key, &error))?;
-        let sent = self.put_parts(key, &upload, (part, file), local).await;
-        if sent.is_err() {
-            // The first error is the one to report; what stays of the upload, the bucket's own rules delete.
-            drop(self.store.abort_multipart(&path, &upload).await);
-        }
-        sent
-    }
-
-    /// Sends one part after the other, so that only one is in memory.
-    async fn put_parts(
-        &self,
-        key: &str,
-        upload: &String,
-        (first, mut rest): (Vec<u8>, File),
-        local: impl Fn(io::Error) -> StoreError,
-    ) -> Result<(), StoreError> {
-        let (path, mut ids, mut part) = (path(key)?, Vec::new(), first);
-        while !part.is_empty() {
-            let sent = self.store.put_part(&path, upload, ids.len(), part.into()).await;
-            ids.push(sent.map_err(|error| self.failed(key, &error))?);
-            part = next_part(&mut rest).map_err(&local)?;
-        }
-        let completed = self.store.complete_multipart(&path, upload, ids).await;
-        completed.map(|_| ()).map_err(|error| self.failed(key, &error))
+        let (store, conditional) = (client(false)?, client(true)?);
+        Ok(Self {
+            store,
+            conditional,
+            endpoint,
+            region: region.clone(),
+            name: bucket.clone(),
+            patience: *patience,
+        })
     }
 
     pub(crate) async fn read(
@@ -216,8 +158,11 @@ impl Bucket {
     }
 
     fn failed(&self, key: &str, error: &object_store::Error) -> StoreError {
+        if let Some(error) = cause::<RoleError>(error) {
+            return error.explain();
+        }
         let endpoint = self.endpoint.clone();
-        match trouble(error) {
+        match cause::<Trouble>(error) {
             None => StoreError::Answer { endpoint },
             Some(Trouble::Unreachable(problem)) => {
                 StoreError::Unreachable { endpoint, problem: problem.clone() }
@@ -257,29 +202,19 @@ impl Bucket {
             | (_, 401) => StoreError::Credentials { code },
             (_, 403) => StoreError::Forbidden { bucket, code },
             ("NoSuchKey" | "HTTP 404", _) => StoreError::Missing(key.to_owned()),
-            (_, 412) => StoreError::Exists(key.to_owned()),
-            (_, 408 | 409 | 429 | 500 | 502..) => StoreError::Busy { endpoint, code },
+            (_, 304 | 412) => StoreError::Exists(key.to_owned()),
+            _ if status == 409 || is_transient(status, &code) => StoreError::Busy { endpoint, code },
             _ => StoreError::Refused { endpoint, code },
         }
     }
 }
 
-/// Our own error within those of `object_store`, whose texts are never shown.
-fn trouble<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Trouble> {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        if let Some(trouble) = error.downcast_ref() {
-            return Some(trouble);
-        }
-        cause = error.source();
+/// Regions and bucket names go into URLs and headers unescaped.
+fn check_name(setting: &str, name: &str) -> Result<(), StoreError> {
+    if name.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}".contains(&byte)) {
+        return Ok(());
     }
-    None
-}
-
-fn next_part(file: &mut File) -> io::Result<Vec<u8>> {
-    let mut part = Vec::new();
-    file.take(PART_BYTES).read_to_end(&mut part)?;
-    Ok(part)
+    Err(StoreError::Settings(format!("{setting} is {name:?}: remove the whitespace or special characters")))
 }
 
 fn path(key: &str) -> Result<ObjectPath, StoreError> {
@@ -312,7 +247,7 @@ fn host_of(endpoint: &str, allow_plaintext: bool) -> Result<String, StoreError> 
     Ok(authority.to_string())
 }
 
-fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>, StoreError> {
+pub(crate) fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>, StoreError> {
     let mut roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
     if let Some(path) = authorities {
         let refused = |problem: String| StoreError::Authorities { path: path.to_owned(), problem };
@@ -346,6 +281,8 @@ mod tests {
             authorities: None,
             allow_plaintext: false,
             patience: Duration::from_secs(1),
+            connect_retry: ConnectRetry::within(Duration::ZERO),
+            proxies: Proxies::default(),
         };
         let key = Credentials::Key { id: "id".to_owned(), secret: "secret".to_owned(), token: None };
         Bucket::new(&settings, key)
@@ -380,6 +317,7 @@ mod tests {
             ("NoSuchKey", 404, "no file \"a\"", false),
             ("PreconditionFailed", 412, "already", false),
             ("SlowDown", 503, "try again later", true),
+            ("RequestTimeout", 400, "try again later", true),
             ("NotImplemented", 501, "NotImplemented", false),
         ] {
             let refused = bucket.refused("a", status, code.to_owned());

@@ -228,7 +228,7 @@ pub(super) enum SnapshotVerb {
     Stage(StageFileArgs),
     /// Read a snapshot of this program or of etcd as a restore would, and say what it has
     Status {
-        /// The file
+        /// The file; gzip and zip are decompressed into TMPDIR
         file: PathBuf,
     },
 }

@@ -110,6 +110,9 @@ pub(super) fn status(path: &Path, output: &mut Output) -> Result<(), CliError> {
         app_state_bytes,
         commands,
         bytes,
+        unpacked_bytes,
+        keyspace_bytes,
+        min_quota_bytes,
         has_checksum,
         taken,
         has_users,
@@ -123,16 +126,22 @@ pub(super) fn status(path: &Path, output: &mut Output) -> Result<(), CliError> {
         Format::Json => output.json(&json!({
             "revision": revision, "compacted_revision": compacted, "keys": keys, "leases": leases, "metadata": metadata, "commands": commands, "bytes": bytes,
             "app_state_bytes": app_state_bytes, "has_checksum": has_checksum, "taken": taken, "has_users": has_users,
+            "unpacked_bytes": unpacked_bytes, "keyspace_bytes": keyspace_bytes, "min_quota_bytes": min_quota_bytes,
         }))?,
         Format::Table => {
             output.line(&format!("{keys} keys and {leases} leases at revision {revision}, {bytes} bytes"))?;
             let checked = if has_checksum { "its checksum is right" } else { "it has no checksum, as a copy of etcd's own file" };
             output.line(&format!("{checked}; taken: {}", taken.as_deref().unwrap_or("unknown")))?;
+            if let Some(bytes) = unpacked_bytes {
+                output.line(&format!("compressed; {bytes} bytes when decompressed"))?;
+            }
+            let quota = min_quota_bytes >> 20;
+            output.line(&format!("minimum quota: {quota}Mi (spec.consensus.quota, --quota-bytes); the keys use {keyspace_bytes} bytes of it"))?;
             if metadata > 0 {
                 output.line(&format!("{metadata} keys of the cluster's metadata (`outrigger metadata`)"))?;
             }
             if let Some(bytes) = app_state_bytes {
-                output.line(&format!("a saved state of the application, {bytes} bytes: spec.application.limit has to be larger"))?;
+                output.line(&format!("application state: {bytes} bytes (counts toward spec.application.limit)"))?;
             }
             if commands > 0 {
                 output.line(&format!("{commands} commands of the application (docs/guides/state-machine.md)"))?;

@@ -1,7 +1,7 @@
 //! The errors of reading a snapshot file.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use outrigger_bolt::ReadError;
 use outrigger_core::mvcc::ImportError;
@@ -54,17 +54,82 @@ pub enum FileError {
     },
     /// The keys need more space than there is.
     #[error(
-        "the keys of the snapshot {path:?} take more than the quota of {quota_bytes} bytes (the file has {file_bytes}): raise --quota-bytes \
-         (spec.consensus.quota)"
+        "the keys of the snapshot {path:?} take more than the quota of {quota_bytes} bytes: raise --quota-bytes (spec.consensus.quota) to at least {}Mi",
+        min_quota_bytes >> 20
     )]
     TooLarge {
         /// Its path.
         path: PathBuf,
-        /// Its length.
-        file_bytes: u64,
+        /// The smallest quota that accepts the file.
+        min_quota_bytes: u64,
         /// What they may take.
         quota_bytes: u64,
     },
+    /// The compressed data is corrupt, or uses an unsupported feature.
+    #[error("cannot decompress the {format} file {path:?}: use another copy, or decompress it yourself")]
+    Compressed {
+        /// Its path.
+        path: PathBuf,
+        /// The compression format.
+        format: &'static str,
+        /// The cause.
+        #[source]
+        source: io::Error,
+    },
+    /// The decompressed file exceeds the size limit.
+    #[error(
+        "the snapshot {path:?} decompresses to more than {limit_bytes} bytes: raise --quota-bytes (spec.consensus.quota), or defragment etcd and save it again"
+    )]
+    UnpackedTooLarge {
+        /// Its path.
+        path: PathBuf,
+        /// The limit.
+        limit_bytes: u64,
+    },
+    /// The decompressed file cannot be written.
+    #[error(
+        "cannot decompress the snapshot {path:?} into {dir:?}: make sure that the directory is writable and has enough space, or decompress the file yourself"
+    )]
+    WorkDir {
+        /// Its path.
+        path: PathBuf,
+        /// The directory for the temporary file.
+        dir: PathBuf,
+        /// The cause.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// A [`FileError`] from a function that does not know the path.
+#[derive(Debug)]
+pub(super) enum Problem {
+    Pages(ReadError),
+    Content(&'static str),
+    Import(ImportError),
+}
+
+impl Problem {
+    pub(super) fn at(self, path: &Path) -> FileError {
+        let path = path.to_owned();
+        match self {
+            Self::Pages(source) => FileError::Pages { path, source },
+            Self::Content(what) => FileError::Content { path, what: what.to_owned() },
+            Self::Import(source) => FileError::Import { path, source },
+        }
+    }
+}
+
+impl From<ReadError> for Problem {
+    fn from(source: ReadError) -> Self {
+        Self::Pages(source)
+    }
+}
+
+impl From<ImportError> for Problem {
+    fn from(source: ImportError) -> Self {
+        Self::Import(source)
+    }
 }
 
 impl FileError {
@@ -76,6 +141,9 @@ impl FileError {
         | Self::Checksum { path }
         | Self::Content { path, .. }
         | Self::Import { path, .. }
+        | Self::Compressed { path, .. }
+        | Self::UnpackedTooLarge { path, .. }
+        | Self::WorkDir { path, .. }
         | Self::TooLarge { path, .. }) = &mut self;
         *path = name.into();
         self

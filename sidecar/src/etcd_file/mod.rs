@@ -4,8 +4,13 @@
 //! etcd leaves the buckets `outrigger`, which has the cluster's metadata and says whose it is, `outrigger_commands` and `outrigger_state` alone. After the file comes its SHA-256. From a file only living keys are taken:
 //! a new cluster begins at a higher revision, so that no client meets one revision with two contents.
 
+mod draft;
 mod errors;
+mod extras;
+mod keys;
+mod open;
 mod read;
+mod unpack;
 mod write;
 
 use std::fs::File;
@@ -19,7 +24,7 @@ use outrigger_storage::identity::Sha256;
 use ring::digest;
 
 pub use errors::FileError;
-pub use read::{Found, read, read_within, restore};
+pub use read::{Found, read, read_within, restore, restore_in};
 pub use write::{Origin, hand_out, save};
 
 /// Length of the SHA-256 after the pages.
@@ -33,6 +38,11 @@ const SECTOR_BYTES: u64 = 512;
 
 /// What a file needs beside its keys: pages for a small state, and an application's state and commands.
 const LEAST_FILE_BYTES: u64 = (16 << 20) + 2 * MAX_LIMIT_BYTES;
+
+/// The smallest quota of a RaftCluster.
+const MIN_QUOTA_BYTES: u64 = 16 << 20;
+/// The largest quota of a member.
+const MAX_QUOTA_BYTES: u64 = 64 << 30;
 
 const KEYS: &str = "key";
 const LEASES: &str = "lease";
@@ -91,6 +101,12 @@ fn parse_revision_key(key: &[u8]) -> Option<(i64, u32, bool)> {
 #[must_use]
 pub const fn longest(quota_bytes: u64) -> u64 {
     quota_bytes.saturating_mul(2).saturating_add(LEAST_FILE_BYTES)
+}
+
+/// The smallest quota, in whole MiB, that holds a keyspace without an alarm and accepts a file of this length.
+fn min_quota(keyspace_bytes: u64, file_bytes: u64) -> u64 {
+    let for_file = file_bytes.saturating_sub(LEAST_FILE_BYTES).div_ceil(2);
+    (keyspace_bytes + 1).max(for_file).max(MIN_QUOTA_BYTES).next_multiple_of(1 << 20)
 }
 
 /// The SHA-256 of a whole file.

@@ -1,3 +1,6 @@
+mod compressed;
+mod sizes;
+
 use std::io::{Cursor, Write as _};
 
 use outrigger_core::app_log::{AppLog, AppSnapshot, Position};

@@ -2,10 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
-use std::thread::JoinHandle;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -18,6 +16,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use ring::digest;
 use tokio::sync::{Semaphore, mpsc};
 
+use super::draft::Draft;
 use super::errors::FileError;
 use super::{
     APP_COMMANDS, APP_STATE, APP_STATE_AT, COMPACTED, COMPACTION_BEGUN, FILE_VERSION, KEYS, LEASES, META,
@@ -29,10 +28,6 @@ use crate::lifecycle_commands::{LifecycleRefusal, SnapshotFile};
 const FIELDS_BYTES: usize = 64;
 /// Bytes that are read at once.
 const PIECE_BYTES: usize = 256 << 10;
-/// What is written between two syncs: gigabytes at once would hold up the log's.
-const SYNC_EACH_BYTES: u64 = 8 << 20;
-/// Free space that is left for the log while a snapshot is written: two segments of the usual size.
-const KEPT_FREE_BYTES: u64 = 128 << 20;
 /// Snapshots that are written and read at once, whoever asks for them.
 const AT_ONCE: usize = 2;
 
@@ -73,7 +68,7 @@ pub async fn hand_out(
     let caller = Arc::new(());
     let wanted = Arc::downgrade(&caller);
     let written = tokio::task::spawn_blocking(move || {
-        let draft = Draft::create(&folder, state.view.size_bytes(), wanted)?;
+        let draft = Draft::create(&folder, expected_bytes(&state), wanted)?;
         let draft =
             write(&state, origin, BufWriter::with_capacity(PIECE_BYTES, draft)).map_err(io::Error::other)?;
         let mut file = draft.into_inner().map_err(io::IntoInnerError::into_error)?.file;
@@ -90,6 +85,12 @@ pub async fn hand_out(
         send(file.take(total_bytes), &pieces);
     });
     Ok(SnapshotFile { total_bytes: total_bytes + super::CHECKSUM_BYTES, chunks })
+}
+
+/// The most that the state takes in a file, apart from the cluster's metadata and a few fixed pages.
+pub(super) fn expected_bytes(state: &SavedState) -> u64 {
+    let bytes = state.view.size_bytes().saturating_add(state.view.app_log().total_bytes());
+    bytes.saturating_add(bytes / 4)
 }
 
 /// Writes the state and its checksum into an empty file; returns its length.
@@ -124,79 +125,6 @@ fn send(mut file: impl Read, pieces: &mpsc::Sender<io::Result<Bytes>>) {
     }
     // The caller may have gone.
     drop(pieces.blocking_send(Ok(Bytes::copy_from_slice(checksum.finish().as_ref()))));
-}
-
-/// A file without a name, which goes with its last handle, however the process ends.
-struct Draft {
-    file: File,
-    folder: PathBuf,
-    /// Bytes since the last sync began.
-    unsynced: u64,
-    /// The last sync, beside which the next bytes are written.
-    syncing: Option<JoinHandle<io::Result<()>>>,
-    /// Gone once nobody waits for the file any more.
-    wanted: Weak<()>,
-}
-
-impl Draft {
-    fn create(folder: &Path, state_bytes: u64, wanted: Weak<()>) -> io::Result<Self> {
-        check_room(folder, state_bytes.saturating_add(state_bytes / 4).saturating_add(KEPT_FREE_BYTES))?;
-        let path = folder.join(format!("export-{:016x}.part", rand::random::<u64>()));
-        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-        std::fs::remove_file(&path)?;
-        Ok(Self { file, folder: folder.to_owned(), unsynced: 0, syncing: None, wanted })
-    }
-
-    /// Keeps the log's own syncs short, and leaves it room.
-    fn sync(&mut self) -> io::Result<()> {
-        self.unsynced = 0;
-        if self.wanted.strong_count() == 0 {
-            // Not `Interrupted`: that write would be repeated.
-            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "nobody waits for the snapshot any more"));
-        }
-        check_room(&self.folder, KEPT_FREE_BYTES)?;
-        if let Some(before) = self.syncing.take() {
-            before.join().map_err(|_| io::Error::other("the thread that syncs the snapshot panicked"))??;
-        }
-        let file = self.file.try_clone()?;
-        self.syncing = Some(std::thread::Builder::new().spawn(move || file.sync_data())?);
-        Ok(())
-    }
-}
-
-impl Write for Draft {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.file.write(bytes)?;
-        self.unsynced += written as u64;
-        if self.unsynced >= SYNC_EACH_BYTES {
-            self.sync()?;
-        }
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
-}
-
-impl Seek for Draft {
-    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        self.file.seek(to)
-    }
-}
-
-fn check_room(folder: &Path, needed: u64) -> io::Result<()> {
-    let disk = rustix::fs::statvfs(folder)?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    if free < needed {
-        let said = format!(
-            "the disk has {} MiB left, and a snapshot needs {} MiB for a while",
-            free >> 20,
-            needed >> 20
-        );
-        return Err(io::Error::new(io::ErrorKind::StorageFull, said));
-    }
-    Ok(())
 }
 
 /// Writes the whole file; what is written to is at its end afterwards.
@@ -299,16 +227,5 @@ mod tests {
             let expected = KeyValue { key: expected.key, ..KeyValue::default() };
             assert_eq!(pair(&deleted).1, expected.encode_to_vec());
         }
-    }
-
-    #[test]
-    fn a_file_that_nobody_waits_for_any_more_is_given_up() {
-        let folder = tempfile::tempdir().unwrap();
-        let caller = Arc::new(());
-        let mut draft = Draft::create(folder.path(), 0, Arc::downgrade(&caller)).unwrap();
-        let part = vec![7; usize::try_from(SYNC_EACH_BYTES).unwrap()];
-        draft.write_all(&part).unwrap();
-        drop(caller);
-        assert_eq!(draft.write_all(&part).unwrap_err().kind(), io::ErrorKind::BrokenPipe);
     }
 }

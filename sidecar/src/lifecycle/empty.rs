@@ -3,20 +3,21 @@
 //! Only a command or a person's `--found` makes this disk a founder. DNS never does, because its answer may be
 //! incomplete.
 
+use std::sync::Arc;
+
 use outrigger_core::roster::Route;
-use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::{ClusterId, MemberId};
 use outrigger_proto::v1::Phase as WirePhase;
-use outrigger_shell::founding::{self, Ground};
+use outrigger_shell::founding;
 use outrigger_shell::joining::{self, Candidates};
 use tokio::sync::oneshot;
 
+use super::new_member::NewMember;
 use super::seeds::Seed;
 use super::{Commands, Lifecycle, LifecycleError, Next, by_hand, draw, seeds};
 use crate::api::refusals::is_tombstoned;
 use crate::discovery::DiscoveryError;
-use crate::etcd_file;
-use crate::lifecycle_commands::{Founding, LifecycleCommand, LifecycleRefusal};
+use crate::lifecycle_commands::{Beginning, Founding, LifecycleCommand, LifecycleRefusal};
 use crate::process_state::Phase;
 
 /// The result of asking all seeds once.
@@ -53,7 +54,7 @@ impl Lifecycle {
             };
             match round {
                 Round::Joined { cluster, members } => {
-                    self.join(cluster, &own, &members)?;
+                    self.join(cluster, &own, members).await?;
                     return Ok(Next::Again);
                 }
                 Round::Tombstoned => {
@@ -64,11 +65,8 @@ impl Lifecycle {
                     );
                     return Ok(Next::Again);
                 }
-                Round::Found(founding) => match self.beginning(None).await? {
-                    Ok(view) => {
-                        self.found(&founding, &own, &view)?;
-                        return Ok(Next::Again);
-                    }
+                Round::Found(founding) => match self.found(founding, &own, None).await? {
+                    Ok(()) => return Ok(Next::Again),
                     Err(refusal) => self.stand(Phase::Empty, format!("waiting to be founded: {refusal}")),
                 },
                 Round::Wait { phase, waiting_for } => self.stand(phase, waiting_for),
@@ -95,24 +93,17 @@ impl Lifecycle {
                     answer(reply, Err(refusal.into()));
                     return Ok(false);
                 }
-                // Read first: a cluster that is to have these keys is never founded without them.
-                let state = match self.beginning(beginning).await? {
-                    Ok(state) => state,
-                    Err(refusal) => {
-                        answer(reply, Err(refusal));
-                        return Ok(false);
-                    }
-                };
-                self.found(&founding, own, &state)?;
-                answer(reply, Ok(()));
-                Ok(true)
+                let founded = self.found(founding, own, beginning).await?;
+                let is_founded = founded.is_ok();
+                answer(reply, founded);
+                Ok(is_founded)
             }
             LifecycleCommand::Draft { member, bytes, reply } => {
-                answer(reply, self.draft(member, bytes));
+                answer(reply, self.draft(member, bytes).await);
                 Ok(false)
             }
             LifecycleCommand::Stage { member, received, reply } => {
-                answer(reply, self.keep_staged(member, received));
+                answer(reply, self.keep_staged(member, received).await);
                 Ok(false)
             }
             LifecycleCommand::Abandon { cluster, reply } => {
@@ -127,34 +118,29 @@ impl Lifecycle {
         }
     }
 
-    fn found(&self, founding: &Founding, own: &Route, state: &SavedState) -> Result<(), LifecycleError> {
-        let mut dir = self.dir();
-        dir.clear_unfounded()?;
-        let path = dir.path().to_path_buf();
-        let ground = self.ground(&path, founding.cluster, own);
-        founding::found(ground, own, &founding.roster, &founding.seeds, state)
-            .map_err(LifecycleError::FirstFrame)?;
-        dir.set_cluster(founding.cluster)?;
-        tracing::info!(cluster = format!("{:016x}", founding.cluster.0), "cluster founded on this disk");
-        Ok(())
+    /// Bootstraps a cluster on this disk; the inner error is the caller's.
+    async fn found(
+        &self,
+        founding: Founding,
+        own: &Route,
+        beginning: Option<Beginning>,
+    ) -> Result<Result<(), LifecycleRefusal>, LifecycleError> {
+        let source = match self.source(beginning) {
+            Ok(source) => source,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let founded = self.new_member(own).found(founding, source).await?;
+        // It was whole when it was staged: the next one may be again.
+        if matches!(founded, Err(LifecycleRefusal::Founding(_) | LifecycleRefusal::Snapshot(_)))
+            && let Err(error) = self.keep_staged(own.id, None).await
+        {
+            tracing::warn!(%error, "a damaged snapshot stays staged");
+        }
+        Ok(founded)
     }
 
-    /// What a founded cluster begins with: nothing, or what a snapshot has.
-    pub(super) async fn first_state(&self) -> Result<SavedState, LifecycleError> {
-        let Some((path, bump)) = self.config.restore.clone() else { return Ok(SavedState::default()) };
-        let (from, quota_bytes) = (path.clone(), self.config.quota_bytes);
-        let read = tokio::task::spawn_blocking(move || etcd_file::restore(&from, bump, quota_bytes));
-        let (found, state) = read.await??;
-        etcd_file::tell_of(&found, &state, &path.display().to_string());
-        Ok(state)
-    }
-
-    fn join(&self, cluster: ClusterId, own: &Route, members: &[Route]) -> Result<(), LifecycleError> {
-        let mut dir = self.dir();
-        dir.clear_unfounded()?;
-        let path = dir.path().to_path_buf();
-        founding::join(self.ground(&path, cluster, own), members).map_err(LifecycleError::FirstFrame)?;
-        dir.set_cluster(cluster)?;
+    async fn join(&self, cluster: ClusterId, own: &Route, members: Vec<Route>) -> Result<(), LifecycleError> {
+        self.new_member(own).join(cluster, members).await?;
         if let Some((file, _)) = &self.config.restore {
             tracing::warn!(file = %file.display(), "there is a cluster already: it is joined, and the snapshot of --restore-from is not used");
         }
@@ -162,9 +148,14 @@ impl Lifecycle {
         Ok(())
     }
 
-    fn ground<'a>(&'a self, dir: &'a std::path::Path, cluster: ClusterId, own: &Route) -> Ground<'a> {
-        let segment_size_bytes = self.config.wal_segment_bytes;
-        Ground { fs: &self.fs, dir, cluster, member: own.id, segment_size_bytes }
+    fn new_member(&self, own: &Route) -> NewMember {
+        NewMember {
+            fs: Arc::clone(&self.fs),
+            dir: Arc::clone(&self.dir),
+            own: own.clone(),
+            segment_size_bytes: self.config.wal_segment_bytes,
+            quota_bytes: self.config.quota_bytes,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod empty;
 pub mod faulted;
 mod hand_over;
 mod member;
+mod new_member;
 #[cfg(test)]
 mod recovery_tests;
 mod seeds;

@@ -298,7 +298,11 @@ async fn a_schedule_keeps_its_newest_files_and_every_refusal_names_its_remedy() 
         (backup.with("OUTRIGGER_S3_BUCKET", "none"), vec!["no bucket \"none\"", "--s3-bucket"], false),
         (backup.without("OUTRIGGER_S3_CA_FILE"), vec!["unknown authority", "--s3-ca-file"], false),
         (backup.with("OUTRIGGER_S3_ENDPOINT", &stalled), vec!["--s3-allow-plaintext"], false),
-        (backup.with("OUTRIGGER_S3_ENDPOINT", &nobody), vec!["is not reached", "refused"], true),
+        (
+            backup.with("OUTRIGGER_S3_ENDPOINT", &nobody).with("OUTRIGGER_CONNECT_RETRY", "1s"),
+            vec!["is not reached", "refused"],
+            true,
+        ),
         (
             backup
                 .with("OUTRIGGER_S3_ENDPOINT", &stalled)

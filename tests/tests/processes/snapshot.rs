@@ -37,7 +37,8 @@ async fn fill(ctl: &Etcdctl) -> Result<()> {
         ctl.said(arguments).await?;
     }
     for number in 0..20 {
-        ctl.said(&["put", &format!("many/{number}"), "v"]).await?;
+        // Just over half a page, so that leaves overflow with several keys in them.
+        ctl.said(&["put", &format!("many/{number}"), &"v".repeat(2_100)]).await?;
     }
     Ok(())
 }

@@ -4,7 +4,9 @@
 //! process tests are in the target `processes`.
 
 mod admin_socket;
+mod backup_retry;
 mod certificates;
+mod compressed;
 mod diverged;
 mod fixture;
 mod lease;

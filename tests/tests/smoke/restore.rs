@@ -16,7 +16,7 @@ use outrigger_tests::local_runner::LocalRunner;
 const KEYS: i32 = 50;
 
 /// A snapshot with [`KEYS`] keys, from a cluster that is gone afterwards.
-async fn snapshot(folder: &Path) -> Result<PathBuf> {
+pub(super) async fn snapshot(folder: &Path) -> Result<PathBuf> {
     let cluster = Cluster::start(&binaries::outrigger()?, &folder.join("before"), 1).await?;
     let mut client = cluster.member(0)?.etcd()?;
     for number in 0..KEYS {
@@ -33,7 +33,7 @@ async fn snapshot(folder: &Path) -> Result<PathBuf> {
 }
 
 /// All keys are there, at revisions that no client of the old cluster has seen; its watchers are told that theirs are gone.
-async fn check(client: &mut Client) -> Result<()> {
+pub(super) async fn check(client: &mut Client) -> Result<()> {
     for number in 0..KEYS {
         let (found, revision) = client.get(&format!("k{number}").into(), false, STEP).await?;
         ensure!(found.is_some_and(|found| found.value.len() == 20_000), "k{number} is missing");

@@ -120,8 +120,8 @@ async fn part(
 fn check(draft: &Draft, promise: Promise) -> Result<Staged, LifecycleRefusal> {
     draft.file.sync_all().and_then(|()| draft.file.settle()).map_err(LifecycleRefusal::Disk)?;
     let Promise { total_bytes: bytes, sha256, source } = promise;
-    let read = etcd_file::restore(&draft.path, None, draft.quota_bytes);
-    let (found, _) = read.map_err(|problem| problem.of(&source))?;
+    let read = etcd_file::read_within(&draft.path, draft.quota_bytes);
+    let found = read.map_err(|problem| problem.of(&source))?;
     Ok(Staged { sha256, source, bytes, keys: found.keys as u64, revision: found.revision })
 }
 

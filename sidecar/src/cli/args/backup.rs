@@ -52,6 +52,10 @@ pub(in crate::cli) struct StoreArgs {
     /// After how long without a byte from or to the server an attempt ends
     #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_S3_TIMEOUT", default_value = "60s")]
     pub(in crate::cli) s3_timeout: String,
+    /// How long to retry connecting to the store and the members; a new pod may have to wait for its NetworkPolicy
+    /// [default: 45s for save and stage, 0s for list and fetch]
+    #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_CONNECT_RETRY")]
+    pub(in crate::cli) connect_retry: Option<String>,
     /// In place of a bucket: a folder, as a mounted claim
     #[arg(long, value_name = "DIR", help_heading = STORE, env = "OUTRIGGER_FOLDER", conflicts_with = "s3_bucket")]
     pub(in crate::cli) folder: Option<PathBuf>,
@@ -61,8 +65,9 @@ pub(in crate::cli) struct StoreArgs {
 }
 
 const CREDENTIALS: &str = "\
-The credentials of S3 are read from the environment: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, of a session, AWS_SESSION_TOKEN; or
-AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN (and AWS_ENDPOINT_URL_STS where it is not AWS's own service).";
+S3 credentials come from the first of these sets of environment variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN;
+AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN and optionally AWS_ENDPOINT_URL_STS; AWS_CONTAINER_CREDENTIALS_FULL_URI and
+AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE (EKS Pod Identity). HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply to S3 and STS.";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SaveArgs {

@@ -4,6 +4,8 @@ use futures::future::join_all;
 use outrigger_proto::v1::{Phase, Role, StatusRequest, StatusResponse};
 use outrigger_text::error_chain;
 
+use super::retrying;
+use crate::cli::args::backup::StoreArgs;
 use crate::cli::connect::Endpoints;
 use crate::cli::error::CliError;
 
@@ -20,11 +22,16 @@ pub(super) struct Candidate {
 /// Asks all members for their status; those that can give a snapshot, the best first.
 ///
 /// # Errors
-/// `NoSnapshot` if there is none.
+/// `NoSnapshot` if there is none until `--connect-retry` has passed.
 pub(super) async fn candidates(
     endpoints: &Endpoints,
     members: &[String],
+    args: &StoreArgs,
 ) -> Result<Vec<Candidate>, CliError> {
+    retrying(args, || ask_all(endpoints, members)).await
+}
+
+async fn ask_all(endpoints: &Endpoints, members: &[String]) -> Result<Vec<Candidate>, CliError> {
     let mut problems = Vec::new();
     let mut answers = Vec::new();
     for (address, answer) in

@@ -6,9 +6,10 @@ mod save;
 mod stage;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use outrigger_backup::name::{self, Home};
-use outrigger_backup::{Credentials, S3, Store, StoreError, Stored};
+use outrigger_backup::{ConnectRetry, Credentials, Proxies, S3, Store, StoreError, Stored};
 use ring::digest;
 use serde_json::json;
 pub(super) use stage::transmit;
@@ -22,6 +23,9 @@ use super::snapshot::Draft;
 use crate::config::parse;
 use crate::etcd_file::{self, Found};
 use crate::output::{Format, Output};
+
+/// How long the commands that Jobs run retry a connection by default.
+const JOB_CONNECT_RETRY: Duration = Duration::from_secs(45);
 
 pub(super) async fn run(
     endpoints: &Endpoints,
@@ -38,15 +42,19 @@ pub(super) async fn run(
 
 /// The store, and what all keys in it begin with.
 fn open(args: &StoreArgs) -> Result<(Store, &str), CliError> {
+    open_with(args, JOB_CONNECT_RETRY)
+}
+
+/// As [`open`], with another default for `--connect-retry`.
+fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(Store, &str), CliError> {
+    let connect_retry = connect_retry(args, default_retry)?;
     if let Some(folder) = &args.folder {
         return Ok((Store::folder(folder)?, &args.folder_path));
     }
     let bucket = args.s3_bucket.clone().ok_or_else(|| {
         CliError::Usage("no store is named: give --s3-bucket BUCKET, or --folder DIR".to_owned())
     })?;
-    let patience = parse::duration(&args.s3_timeout).map_err(|found| {
-        CliError::Usage(format!("--s3-timeout {:?}: {}; {}", args.s3_timeout, found.problem, found.fix))
-    })?;
+    let variable = |name: &str| std::env::var(name).ok();
     let settings = S3 {
         endpoint: args.s3_endpoint.clone(),
         region: args.s3_region.clone(),
@@ -54,25 +62,38 @@ fn open(args: &StoreArgs) -> Result<(Store, &str), CliError> {
         is_path_style: args.s3_path_style,
         authorities: args.s3_ca_file.clone(),
         allow_plaintext: args.s3_allow_plaintext,
-        patience,
+        patience: duration("--s3-timeout", &args.s3_timeout)?,
+        connect_retry,
+        proxies: Proxies::from_env(variable),
     };
-    Ok((Store::bucket(&settings, credentials()?)?, &args.s3_prefix))
+    let credentials = Credentials::from_env(variable).ok_or_else(|| {
+        let fix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (s3.credentialsSecret), or give the service account a role with IRSA or EKS Pod Identity";
+        CliError::Usage(format!("there are no credentials for the bucket: {fix}"))
+    })?;
+    Ok((Store::bucket(&settings, credentials)?, &args.s3_prefix))
 }
 
-fn credentials() -> Result<Credentials, CliError> {
-    let given = |name| std::env::var(name).ok().filter(|value: &String| !value.is_empty());
-    if let (Some(id), Some(secret)) = (given("AWS_ACCESS_KEY_ID"), given("AWS_SECRET_ACCESS_KEY")) {
-        return Ok(Credentials::Key { id, secret, token: given("AWS_SESSION_TOKEN") });
-    }
-    if let (Some(token_file), Some(role)) = (given("AWS_WEB_IDENTITY_TOKEN_FILE"), given("AWS_ROLE_ARN")) {
-        return Ok(Credentials::WebIdentity { token_file, role, service: given("AWS_ENDPOINT_URL_STS") });
-    }
-    let fix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (s3.credentialsSecret), or give the service account a role";
-    Err(CliError::Usage(format!("there are no credentials for the bucket: {fix}")))
+/// Repeats a request to members after temporary errors, for up to `--connect-retry`.
+async fn retrying<T, F: Future<Output = Result<T, CliError>>>(
+    args: &StoreArgs,
+    request: impl FnMut() -> F,
+) -> Result<T, CliError> {
+    connect_retry(args, JOB_CONNECT_RETRY)?.run(request, CliError::is_temporary).await
+}
+
+/// Starts the period of `--connect-retry`.
+fn connect_retry(args: &StoreArgs, default: Duration) -> Result<ConnectRetry, CliError> {
+    let given = args.connect_retry.as_deref().map(|text| duration("--connect-retry", text)).transpose()?;
+    Ok(ConnectRetry::within(given.unwrap_or(default)))
+}
+
+fn duration(flag: &str, text: &str) -> Result<Duration, CliError> {
+    parse::duration(text)
+        .map_err(|found| CliError::Usage(format!("{flag} {text:?}: {}; {}", found.problem, found.fix)))
 }
 
 async fn list(args: &ListArgs, output: &mut Output) -> Result<(), CliError> {
-    let (store, prefix) = open(&args.store)?;
+    let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
     let home = Home::new(prefix, &args.name)?;
     let backups = newest_first(store.list(home.path()).await?);
     match output.format() {
@@ -102,7 +123,7 @@ fn newest_first(files: Vec<Stored>) -> Vec<(i64, Stored)> {
 }
 
 async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
-    let (store, _) = open(&args.store)?;
+    let (store, _) = open_with(&args.store, Duration::ZERO)?;
     let (found, sha256) = download(&store, &args.key, &args.file, u64::MAX).await?;
     let Found { keys, revision, bytes, .. } = found;
     match output.format() {
@@ -140,7 +161,7 @@ async fn download(
         Ok(())
     });
     read.await?;
-    let found = etcd_file::read_within(draft.path(), quota_bytes)?;
+    let found = etcd_file::read_within(draft.path(), quota_bytes).map_err(|problem| problem.of(key))?;
     let total = draft.written();
     draft.finish(total)?;
     Ok((found, checksum.finish()))

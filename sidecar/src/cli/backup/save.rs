@@ -74,7 +74,7 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     // By this machine's clock, as all files of a schedule: the newest is found by its name, and each member has another clock.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let taken = i64::try_from(now).unwrap_or(i64::MAX);
-    let (member, found) = take(endpoints, &members?, !args.stale, &file.0).await?;
+    let (member, found) = take(endpoints, &members?, args, &file.0).await?;
     let folder = home.folder(member.status.cluster_id, args.scheduled);
     let key = format!("{folder}/{}", name::file(taken, &args.label, &attempt)?);
     let sha256 = send(&store, &key, &file.0).await?;
@@ -96,16 +96,16 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
 async fn take(
     endpoints: &Endpoints,
     members: &[String],
-    linearizable: bool,
+    args: &SaveArgs,
     to: &Path,
 ) -> Result<(Candidate, Found), CliError> {
     let mut problems = Vec::new();
-    for member in members::candidates(endpoints, members).await? {
+    for member in members::candidates(endpoints, members, &args.store).await? {
         let taken = async {
             let size = u64::try_from(member.status.db_size_bytes).unwrap_or(0);
             let within = SNAPSHOT_TIMEOUT + Duration::from_secs(size / SLOW_BYTES_A_SECOND);
             let mut asked = endpoints.member(&member.address, Some(within)).await?;
-            snapshot::receive(&mut asked, v1::SnapshotRequest { linearizable }, to).await?;
+            snapshot::receive(&mut asked, v1::SnapshotRequest { linearizable: !args.stale }, to).await?;
             Ok::<_, CliError>(etcd_file::read(to)?)
         };
         match taken.await {

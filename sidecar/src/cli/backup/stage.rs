@@ -112,7 +112,8 @@ async fn work(endpoints: &Endpoints, args: &StageArgs) -> Result<Outcome, CliErr
         source,
         chunk: Bytes::new(),
     };
-    let Staged { source, bytes, keys, revision, .. } = send(endpoints, &member, first, &file.0).await?;
+    let sent = super::retrying(&args.store, || send(endpoints, &member, first.clone(), &file.0));
+    let Staged { source, bytes, keys, revision, .. } = sent.await?;
     let taken = found.taken.and_then(|seconds| i64::try_from(seconds).ok()).map(rfc3339);
     Ok(Outcome::Staged(Done { key, revision, keys, bytes, sha256: digest, source, taken }))
 }

@@ -7,6 +7,7 @@ mod leader_lost;
 mod leases;
 mod misdirected;
 mod peer_messages;
+mod restore_memory;
 mod strace;
 mod unfinished;
 mod watchers;

@@ -1,0 +1,115 @@
+//! Streams the live keys and the leases of a file.
+//!
+//! The file lists versions in revision order, so a version is known to be the latest of its key only at the end. A first pass
+//! finds those versions, and later passes read only them.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+
+use outrigger_core::lease::{Lease, MAX_TTL_SECONDS};
+use outrigger_core::mvcc::{Content, ImportError, Version};
+use outrigger_core::types::{Index, LeaseId};
+use outrigger_proto::{Message, mvccpb};
+
+use super::errors::Problem;
+use super::open::Buckets;
+use super::{KEYS, LEASES, StoredLease, parse_revision_key};
+
+/// 96 bits of a randomly keyed hash of a key. Among a billion keys, two collide with a probability below 10^-11.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Fingerprint(u32, u32, u32);
+
+impl Fingerprint {
+    fn of(key: &[u8], hasher: &RandomState) -> Self {
+        let (first, second) = (hasher.hash_one((0_u8, key)), hasher.hash_one((1_u8, key)));
+        Self(first as u32, (first >> 32) as u32, second as u32)
+    }
+}
+
+/// Which versions in the file are the latest of a key that is not deleted.
+#[derive(Debug)]
+pub(super) struct LiveKeys {
+    /// One bit for each version, by its position in the bucket.
+    bits: Vec<u64>,
+    pub(super) count: usize,
+    /// The highest revision in the bucket.
+    pub(super) revision: i64,
+}
+
+impl LiveKeys {
+    /// Needs about 27 bytes for each key while it runs.
+    pub(super) fn find(buckets: &Buckets<'_>) -> Result<Self, Problem> {
+        // Not a hash table: that holds two copies of itself while it grows.
+        let mut latest = BTreeMap::<Fingerprint, u32>::new();
+        let (hasher, mut versions, mut highest) = (RandomState::new(), 0_u32, 0);
+        buckets.each(KEYS, |key, value| {
+            let (revision, _, is_deletion) = revision_of(key)?;
+            highest = highest.max(revision);
+            // `etcdutl snapshot restore --bump-revision` marks its new revision with an empty value.
+            if !value.is_empty() {
+                let fingerprint = Fingerprint::of(&decode(value)?.key, &hasher);
+                if is_deletion {
+                    latest.remove(&fingerprint);
+                } else {
+                    latest.insert(fingerprint, versions);
+                }
+            }
+            versions = versions.checked_add(1).ok_or(Problem::Content("it has over 4 billion versions"))?;
+            Ok(())
+        })?;
+        let mut bits = vec![0; (versions as usize).div_ceil(64)];
+        for position in latest.values() {
+            if let Some(word) = bits.get_mut(*position as usize / 64) {
+                *word |= 1 << (position % 64);
+            }
+        }
+        Ok(Self { bits, count: latest.len(), revision: highest })
+    }
+
+    /// Passes the live versions to `take`, in revision order.
+    pub(super) fn versions(
+        &self,
+        buckets: &Buckets<'_>,
+        mut take: impl FnMut(&Version<'_>) -> Result<(), ImportError>,
+    ) -> Result<(), Problem> {
+        let mut position = 0_usize;
+        buckets.each(KEYS, |key, value| {
+            let is_live = self.bits.get(position / 64).is_some_and(|word| word & (1 << (position % 64)) != 0);
+            position += 1;
+            if is_live {
+                let ((revision, sub, _), kv) = (revision_of(key)?, decode(value)?);
+                let mvccpb::KeyValue { create_revision, version, lease, .. } = kv;
+                let content = Content { create_revision, version, lease, value: &kv.value };
+                take(&Version { revision, sub, key: &kv.key, content: Some(content) })?;
+            }
+            Ok(())
+        })
+    }
+}
+
+fn revision_of(key: &[u8]) -> Result<(i64, u32, bool), Problem> {
+    parse_revision_key(key).ok_or(Problem::Content("a version has no revision"))
+}
+
+fn decode(value: &[u8]) -> Result<mvccpb::KeyValue, Problem> {
+    mvccpb::KeyValue::decode(value).map_err(|_| Problem::Content("a version does not decode"))
+}
+
+/// Passes the leases to `take`, and returns their number.
+pub(super) fn leases(
+    buckets: &Buckets<'_>,
+    mut take: impl FnMut(Lease) -> Result<(), ImportError>,
+) -> Result<usize, Problem> {
+    let mut count = 0;
+    buckets.each(LEASES, |_, value| {
+        let StoredLease { id, ttl } =
+            StoredLease::decode(value).map_err(|_| Problem::Content("a lease does not decode"))?;
+        if id == 0 || !(1..=MAX_TTL_SECONDS).contains(&ttl) {
+            return Err(Problem::Content("a lease has no id, or no possible time to live"));
+        }
+        count += 1;
+        // As if the first entry of the new cluster had granted it: it has its whole time from there on.
+        Ok(take(Lease { id: LeaseId(id), ttl_seconds: ttl, granted_at: Index(1) })?)
+    })?;
+    Ok(count)
+}

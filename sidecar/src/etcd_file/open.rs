@@ -1,0 +1,101 @@
+//! Opens a snapshot file: decompresses it if necessary, verifies its checksum, and gives access to its buckets.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
+
+use outrigger_bolt::Reader;
+
+use super::errors::{FileError, Problem};
+use super::unpack::{Compression, Unpacker, head};
+use super::{CHECKSUM_BYTES, MAX_QUOTA_BYTES, SECTOR_BYTES, longest};
+
+/// A bbolt file whose checksum, if it has one, is correct.
+#[derive(Debug)]
+pub(super) struct Opened<'a> {
+    pub(super) path: &'a Path,
+    file: File,
+    /// The length of the file at `path`.
+    pub(super) bytes: u64,
+    /// The length after decompression; `None` if the file is not compressed.
+    pub(super) unpacked_bytes: Option<u64>,
+    pub(super) has_checksum: bool,
+}
+
+impl<'a> Opened<'a> {
+    /// A compressed file is decompressed into an unlinked file in `work_dir`, up to the length that the quota allows.
+    pub(super) fn open(path: &'a Path, quota_bytes: u64, work_dir: &Path) -> Result<Self, FileError> {
+        let failed = |source| FileError::Io { path: path.to_owned(), source };
+        // Opening a pipe would wait for its other end.
+        if !std::fs::metadata(path).map_err(failed)?.is_file() {
+            return Err(Problem::Content("it is no regular file").at(path));
+        }
+        let mut file = File::open(path).map_err(failed)?;
+        let bytes = file.metadata().map_err(failed)?.len();
+        let head = head(&mut file).map_err(failed)?;
+        file.rewind().map_err(failed)?;
+        let mut unpacked_bytes = None;
+        if !outrigger_bolt::begins_as_one(&head) {
+            let unknown = Problem::Content("it does not begin as one; `etcdctl snapshot save` writes them");
+            let compression = Compression::detect(&head).ok_or_else(|| unknown.at(path))?;
+            let limit_bytes = longest(quota_bytes.min(MAX_QUOTA_BYTES));
+            file = Unpacker { path, compression, work_dir, limit_bytes }.unpack(file)?;
+            unpacked_bytes = Some(file.metadata().map_err(failed)?.len());
+        }
+        let length = unpacked_bytes.unwrap_or(bytes);
+        let has_checksum = length % SECTOR_BYTES == CHECKSUM_BYTES;
+        // A file of pages alone is a multiple of them: anything else was cut.
+        let is_cut = !has_checksum && length % SECTOR_BYTES != 0;
+        if is_cut || (has_checksum && !is_whole(&mut file, length - CHECKSUM_BYTES).map_err(failed)?) {
+            return Err(FileError::Checksum { path: path.to_owned() });
+        }
+        Ok(Self { path, file, bytes, unpacked_bytes, has_checksum })
+    }
+
+    pub(super) fn buckets(&self) -> Result<Buckets<'_>, Problem> {
+        Ok(Buckets(Reader::open(&self.file, self.unpacked_bytes.unwrap_or(self.bytes))?))
+    }
+}
+
+fn is_whole(file: &mut File, length: u64) -> io::Result<bool> {
+    file.rewind()?;
+    let checksum = super::checksum(Read::by_ref(file).take(length))?;
+    let mut expected = Vec::new();
+    file.seek(SeekFrom::Start(length))?;
+    file.read_to_end(&mut expected)?;
+    Ok(checksum.as_ref() == expected)
+}
+
+/// The buckets of a file, by name. A missing bucket reads as empty.
+#[derive(Debug)]
+pub(super) struct Buckets<'a>(Reader<'a, File>);
+
+impl Buckets<'_> {
+    pub(super) fn has(&self, name: &str) -> Result<bool, Problem> {
+        Ok(self.0.bucket(name)?.is_some())
+    }
+
+    /// Passes each key and value to `take`, in key order, with one page in memory at a time.
+    pub(super) fn each(
+        &self,
+        name: &str,
+        take: impl FnMut(&[u8], &[u8]) -> Result<(), Problem>,
+    ) -> Result<(), Problem> {
+        match self.0.bucket(name)? {
+            Some(bucket) => self.0.pairs(&bucket, take),
+            None => Ok(()),
+        }
+    }
+
+    /// Looks up a key in a small bucket.
+    pub(super) fn get(&self, name: &str, wanted: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
+        let mut found = None;
+        self.each(name, |key, value| {
+            if key == wanted {
+                found = Some(value.to_vec());
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    }
+}
