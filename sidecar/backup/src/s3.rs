@@ -146,7 +146,7 @@ impl Bucket {
     pub(crate) async fn ensure_missing(&self, key: &str) -> Result<(), StoreError> {
         let not_s3 = StoreError::Answer { endpoint: self.endpoint.clone() };
         let Err(error) = self.store.get(&path(key)?).await else { return Err(not_s3) };
-        if matches!(trouble(&error), Some(Trouble::Refused { code, .. }) if code == "NoSuchKey") {
+        if matches!(cause::<Trouble>(&error), Some(Trouble::Refused { code, .. }) if code == "NoSuchKey") {
             return Ok(());
         }
         let error = self.failed(key, &error);
