@@ -102,16 +102,14 @@ spec:
                         type: integer
                     type: object
                   schedule:
-                    description: |-
-                      When a backup is made by itself: minute, hour, day of the month, month and day of the week, in UTC, such as `0 */6 * * *`. Absent: only
-                      when a RaftBackup is created.
-                    maxLength: 64
+                    description: When backups run, in the syntax of a CronJob, such as `0 */6 * * *` or `@daily`. If absent, only a RaftBackup starts one.
+                    maxLength: 256
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: must have five fields (minute, hour, day of the month, month, day of the week), such as "0 */6 * * *"
+                    - message: must have five fields (minute, hour, day of the month, month, day of the week), such as "0 */6 * * *", or be a macro such as @daily; a time zone goes in timeZone
                       reason: FieldValueInvalid
-                      rule: self.matches('^[^ ]+( +[^ ]+){4}$')
+                      rule: self.matches('^\\s*(\\S+(\\s+\\S+){4}|@(yearly|annually|monthly|weekly|daily|midnight|hourly|every +\\S+))\\s*$')
                   serviceAccountName:
                     description: The account of the pods that make backups, for a cloud's identity instead of a key; the namespace's default when absent.
                     maxLength: 253
@@ -121,6 +119,11 @@ spec:
                     default: false
                     description: While true, the schedule makes no backups.
                     type: boolean
+                  timeZone:
+                    description: The time zone of the schedule, such as `Europe/Berlin`. Defaults to UTC.
+                    maxLength: 64
+                    nullable: true
+                    type: string
                   to:
                     description: Where the files go.
                     properties:
@@ -321,6 +324,12 @@ spec:
                             maxLength: 253
                             nullable: true
                             type: string
+                          startEmptyIfNone:
+                            description: |-
+                              With `latest`: start empty if the store responds that there is no backup. An error never starts an empty cluster. A source with this
+                              field can be added to a running cluster.
+                            nullable: true
+                            type: boolean
                         type: object
                         x-kubernetes-validations:
                         - message: must have one of s3 and persistentVolumeClaim
@@ -329,6 +338,9 @@ spec:
                         - message: must have one of key and latest
                           reason: FieldValueInvalid
                           rule: has(self.key) != has(self.latest)
+                        - message: startEmptyIfNone requires latest
+                          reason: FieldValueInvalid
+                          rule: '!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)'
                       revisionBump:
                         description: |-
                           How many revisions after the file's the cluster begins. Absent: more than can have been written since it was taken, so that no client
@@ -433,6 +445,113 @@ spec:
                 default: false
                 description: While true no pods run. The volumes stay, and the same members come back with them.
                 type: boolean
+              jobs:
+                description: Settings for the backup and restore Jobs.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the pods. If absent, they inherit those of `spec.template` that apply to a Job. Set `{}` to inherit none.
+                    nullable: true
+                    type: object
+                  env:
+                    description: Additional environment variables of the container, such as `HTTPS_PROXY`. They cannot override the operator's.
+                    items:
+                      description: An environment variable, as in a container.
+                      properties:
+                        name:
+                          description: The variable's name.
+                          type: string
+                        value:
+                          description: Its value.
+                          nullable: true
+                          type: string
+                        valueFrom:
+                          description: The source of its value.
+                          nullable: true
+                          properties:
+                            configMapKeyRef:
+                              description: A key of a ConfigMap.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  type: string
+                                name:
+                                  description: The object's name.
+                                  type: string
+                                optional:
+                                  description: Whether the object or the key may be missing.
+                                  nullable: true
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                            secretKeyRef:
+                              description: A key of a Secret.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  type: string
+                                name:
+                                  description: The object's name.
+                                  type: string
+                                optional:
+                                  description: Whether the object or the key may be missing.
+                                  nullable: true
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  fsGroup:
+                    description: The `fsGroup` of the pods. Defaults to 65532.
+                    format: int32
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Additional labels of the Jobs and their pods.
+                    nullable: true
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'must not contain outrigger.dev/cluster or outrigger.dev/job-of: the operator selects pods by them'
+                      reason: FieldValueInvalid
+                      rule: '!(''outrigger.dev/cluster'' in self) && !(''outrigger.dev/job-of'' in self)'
+                  resources:
+                    description: Requests and limits of the container. They replace the defaults.
+                    nullable: true
+                    properties:
+                      limits:
+                        additionalProperties:
+                          description: IntOrString is a type that can hold an int32 or a string.  When used in JSON or YAML marshalling and unmarshalling, it produces or consumes the inner type.  This allows you to have, for example, a JSON field that can accept a name or number.
+                          x-kubernetes-int-or-string: true
+                        description: Quantities by resource name.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: IntOrString is a type that can hold an int32 or a string.  When used in JSON or YAML marshalling and unmarshalling, it produces or consumes the inner type.  This allows you to have, for example, a JSON field that can accept a name or number.
+                          x-kubernetes-int-or-string: true
+                        description: Quantities by resource name, such as `cpu`, `memory` and `ephemeral-storage`.
+                        type: object
+                    type: object
+                  runAsUser:
+                    description: The user ID of the container. Defaults to 65532.
+                    format: int32
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
               paused:
                 default: false
                 description: While true nothing is changed; the status stays live.
@@ -630,6 +749,10 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  lastScheduledUID:
+                    description: The UID of the RaftBackup that was created for that time. A recreated one has another UID and does not run.
+                    nullable: true
+                    type: string
                   lastSuccess:
                     description: When it was complete.
                     format: date-time
@@ -644,6 +767,10 @@ spec:
                     format: int64
                     nullable: true
                     type: integer
+                  warning:
+                    description: Its warnings, for example about files of another cluster with this name.
+                    nullable: true
+                    type: string
                 type: object
               clusterID:
                 description: 'The cluster''s identity: latched once, for good.'
@@ -942,9 +1069,59 @@ spec:
                   sha256:
                     description: The file's SHA-256, in hexadecimal digits.
                     type: string
+                  snapshot:
+                    description: The file and its contents.
+                    nullable: true
+                    properties:
+                      file:
+                        description: The file's name in the store, or a description of its source.
+                        type: string
+                      keys:
+                        description: The number of keys.
+                        format: int64
+                        type: integer
+                      revision:
+                        description: The newest revision.
+                        format: int64
+                        type: integer
+                      takenAt:
+                        description: When the snapshot was taken. Absent for uploads and for snapshots of etcd.
+                        format: date-time
+                        nullable: true
+                        type: string
+                    required:
+                    - file
+                    - keys
+                    - revision
+                    type: object
                 required:
                 - at
                 - sha256
+                type: object
+              restoring:
+                description: The snapshot that is being restored, until the bootstrap completes.
+                nullable: true
+                properties:
+                  file:
+                    description: The file's name in the store, or a description of its source.
+                    type: string
+                  keys:
+                    description: The number of keys.
+                    format: int64
+                    type: integer
+                  revision:
+                    description: The newest revision.
+                    format: int64
+                    type: integer
+                  takenAt:
+                    description: When the snapshot was taken. Absent for uploads and for snapshots of etcd.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - file
+                - keys
+                - revision
                 type: object
               rollout:
                 description: The rolling update that has begun and is not complete.
@@ -994,9 +1171,9 @@ spec:
           reason: FieldValueInvalid
           rule: '!has(self.status) || !has(self.status.provisionedStorage) || !(string(self.spec.storage.size) != self.spec.storage.size || isQuantity(self.spec.storage.size)) || !(string(self.status.provisionedStorage) != self.status.provisionedStorage || isQuantity(self.status.provisionedStorage)) || (string(self.spec.storage.size) == self.spec.storage.size ? quantity(self.spec.storage.size).asApproximateFloat() : double(self.spec.storage.size)) + 0.5 > 1.0 * (string(self.status.provisionedStorage) == self.status.provisionedStorage ? quantity(self.status.provisionedStorage).asApproximateFloat() : double(self.status.provisionedStorage)) + 0.0'
         - fieldPath: .spec.bootstrap
-          message: 'spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot'
+          message: 'spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster'
           reason: FieldValueForbidden
-          rule: '!has(oldSelf.status) || !has(oldSelf.status.founding) || !has(oldSelf.status.founding.state) || oldSelf.status.founding.state in [''None'', ''Staging''] || (has(self.spec.bootstrap) ? has(oldSelf.spec.bootstrap) && (oldSelf.status.founding.state == ''AbandoningRestore'' || self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap) || oldSelf.status.founding.state == ''Latched'')'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.founding) || !has(oldSelf.status.founding.state) || oldSelf.status.founding.state in [''None'', ''Staging''] || (has(self.spec.bootstrap) ? has(oldSelf.spec.bootstrap) && (oldSelf.status.founding.state == ''AbandoningRestore'' || self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap) || oldSelf.status.founding.state == ''Latched'') || (oldSelf.status.founding.state == ''Latched'' && has(self.spec.bootstrap) && has(self.spec.bootstrap.restoreFrom.from) && has(self.spec.bootstrap.restoreFrom.from.startEmptyIfNone) && self.spec.bootstrap.restoreFrom.from.startEmptyIfNone)'
     selectableFields:
     - jsonPath: .status.phase
     served: true

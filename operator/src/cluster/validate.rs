@@ -129,7 +129,7 @@ pub enum Invalid {
     },
     /// A line that no schedule has.
     #[error(
-        "spec.backup.schedule: must be minute, hour, day of the month, month and day of the week in UTC, such as \"0 */6 * * *\" (found {found:?}: {problem})"
+        "spec.backup.schedule: must have CronJob's syntax, such as \"0 */6 * * *\" or \"@daily\" (found {found:?}: {problem})"
     )]
     Schedule {
         /// The value in the spec.
@@ -137,6 +137,9 @@ pub enum Invalid {
         /// What is wrong with it.
         problem: ScheduleError,
     },
+    /// The time zone of the schedule is unknown.
+    #[error(transparent)]
+    TimeZone(ScheduleError),
     /// A container or volume of the user's has a name that is reserved for the sidecar.
     #[error("{field}: names that begin with outrigger- are the sidecar's (found {found:?}); choose another")]
     ReservedName {
@@ -271,9 +274,12 @@ fn hibernated_pods(cluster: &RaftCluster) -> u8 {
 
 /// What is wrong with the schedule of backups, if there is one.
 fn schedule(cluster: &RaftCluster) -> Option<Invalid> {
-    let line = cluster.spec.backup.as_ref()?.schedule.as_ref()?;
-    let problem = Schedule::read(line).err()?;
-    Some(Invalid::Schedule { found: line.clone(), problem })
+    let backup = cluster.spec.backup.as_ref()?;
+    let line = backup.schedule.as_ref()?;
+    match Schedule::read(line) {
+        Ok(_) => Schedule::of(backup)?.err().map(Invalid::TimeZone),
+        Err(problem) => Some(Invalid::Schedule { found: line.clone(), problem }),
+    }
 }
 
 /// Reads durations such as `1m30s` or `500ms`: whole numbers with the units h, m, s and ms.

@@ -27,6 +27,9 @@ pub struct JobsSpec {
     /// Requests and limits of the container. They replace the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<JobResources>,
+    /// Additional environment variables of the container, such as `HTTPS_PROXY`. They cannot override the operator's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub env: Vec<JobEnvVar>,
     /// The user ID of the container. Defaults to 65532.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
@@ -46,4 +49,42 @@ pub struct JobResources {
     /// Quantities by resource name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, IntOrString>,
+}
+
+/// An environment variable, as in a container.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct JobEnvVar {
+    /// The variable's name.
+    pub name: String,
+    /// Its value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The source of its value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_from: Option<JobEnvSource>,
+}
+
+/// The source of an environment variable.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct JobEnvSource {
+    /// A key of a Secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_key_ref: Option<KeyRef>,
+    /// A key of a ConfigMap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_map_key_ref: Option<KeyRef>,
+}
+
+/// A key of a Secret or ConfigMap.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub struct KeyRef {
+    /// The object's name.
+    pub name: String,
+    /// The key.
+    pub key: String,
+    /// Whether the object or the key may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub optional: Option<bool>,
 }

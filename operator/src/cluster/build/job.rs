@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
 use super::pod::{USER, sidecar_security};
@@ -165,7 +164,7 @@ fn resources(wanted: &Wanted, spec: &RaftClusterSpec) -> Value {
     if let Some(own) = spec.jobs.as_ref().and_then(|jobs| jobs.resources.as_ref()) {
         return json!(own);
     }
-    let mut limits = BTreeMap::from([("memory".to_owned(), IntOrString::String(room(wanted)))]);
+    let mut limits = BTreeMap::from([("memory".to_owned(), json!(room(wanted)))]);
     // A quota of the namespace may demand a limit. The members need one then, too, and theirs is allowed there.
     let processor = spec.sidecar.resources.as_ref().and_then(|given| given.limits.as_ref()?.cpu.clone());
     limits.extend(processor.map(|processor| ("cpu".to_owned(), processor)));
@@ -173,7 +172,10 @@ fn resources(wanted: &Wanted, spec: &RaftClusterSpec) -> Value {
 }
 
 fn environment(blueprint: JobBlueprint<'_>) -> Vec<Value> {
-    let mut variables = blueprint.store.s3.as_ref().map(credentials).unwrap_or_default();
+    // The user's come first, because the last of two equal names wins.
+    let own = blueprint.spec.jobs.iter().flat_map(|jobs| &jobs.env);
+    let mut variables: Vec<Value> = own.map(|variable| json!(variable)).collect();
+    variables.extend(blueprint.store.s3.iter().flat_map(credentials));
     variables.extend(blueprint.options.iter().map(|(name, value)| json!({"name": name, "value": value})));
     variables
 }

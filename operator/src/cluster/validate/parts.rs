@@ -21,7 +21,7 @@ impl Invalid {
     fn part(&self) -> Part {
         match self {
             Self::NoName | Self::Replicas { .. } => Part::Everything,
-            Self::Schedule { .. } => Part::Backups,
+            Self::Schedule { .. } | Self::TimeZone(_) => Part::Backups,
             Self::Duration { field, .. } | Self::Quantity { field, .. } => match field.split('.').nth(1) {
                 Some("backup") => Part::Backups,
                 Some("repair") => Part::Repair,
@@ -71,6 +71,7 @@ mod tests {
         let to = json!({"persistentVolumeClaim": {"claimName": "files"}});
         for (spec, part) in [
             (json!({"backup": {"to": to, "schedule": "0 24 * * *"}}), Part::Backups),
+            (json!({"backup": {"to": to, "schedule": "@daily", "timeZone": "Mars/Base"}}), Part::Backups),
             (json!({"repair": {"unhealthyAfter": "soon"}}), Part::Repair),
             (json!({"consensus": {"electionTimeout": "soon"}}), Part::PodTemplate),
             (json!({"consensus": {"quota": "lots"}}), Part::PodTemplate),

@@ -95,6 +95,17 @@ fn the_users_keys_go_into_the_pod_by_name_alone() {
 }
 
 #[test]
+fn a_job_gets_the_variables_of_spec_jobs() {
+    let backup = json!({"to": {"persistentVolumeClaim": {"claimName": "files"}}});
+    let proxy =
+        json!({"name": "HTTPS_PROXY", "valueFrom": {"secretKeyRef": {"name": "proxy", "key": "url"}}});
+    let exempt = json!({"name": "NO_PROXY", "value": ".svc"});
+    let job = made(json!({"backup": backup, "jobs": {"env": [proxy, exempt]}}), true);
+    let env = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
+    assert_eq!(env[..2], [proxy, exempt]);
+}
+
+#[test]
 fn spec_jobs_replaces_the_defaults() {
     let backup = json!({"to": {"persistentVolumeClaim": {"claimName": "files"}}});
     let jobs = json!({
