@@ -558,6 +558,13 @@ spec:
           annotations:
             summary: "Member {{ $labels.instance }} knows no leader"
             description: "Seen by the member itself, so it needs no operator."
+        - alert: OutriggerMemberStalled
+          expr: outrigger_stalled == 1
+          for: 1m
+          labels: {severity: warning}
+          annotations:
+            summary: "The {{ $labels.component }} of member {{ $labels.instance }} makes no progress"
+            description: "Check the member's volume and node. The other members serve while they have a quorum."
         - alert: OutriggerWritesStoppedByAlarm
           expr: outrigger_alarms_raised > 0
           labels: {severity: critical}
