@@ -65,8 +65,9 @@ fn container_down(status: &ContainerStatus, now: Timestamp) -> Option<Down> {
     // Between two crashes a container is running, and without a readiness probe it is also ready.
     let (started, last_run) = (running.started_at.as_ref()?.0, last_run?);
     let was_short = last_run.finished_at.as_ref()?.0.duration_since(last_run.started_at.as_ref()?.0) < RECENT;
-    let is_looping = status.restart_count > 1 && was_short && now.duration_since(started) < RECOVERED_AFTER;
-    is_looping.then_some(Down::Crashing)
+    // One crash is no loop yet, but a rolling update must not take the container for a working standby.
+    let down = if status.restart_count > 1 { Down::Crashing } else { Down::Starting };
+    (was_short && now.duration_since(started) < RECOVERED_AFTER).then_some(down)
 }
 
 /// The first container that is not ready beside a ready sidecar.
@@ -197,7 +198,7 @@ mod tests {
             (json!({"waiting": {"reason": "CrashLoopBackOff"}}), ran(899), 1, Some(Down::Crashing)),
             (ran(899), json!({}), 0, Some(Down::Crashing)),
             (running(999), json!({}), 0, None),
-            (running(999), ran(899), 1, None),
+            (running(999), ran(899), 1, Some(Down::Starting)),
             (running(999), ran(899), 2, Some(Down::Crashing)),
             (running(999), ran(0), 2, None),
             (running(970), ran(899), 2, None),

@@ -109,6 +109,12 @@ fn protect_application(facts: &Facts, next: Ordinal) -> Option<Wait> {
     if !failing.is_empty() {
         return Some(Wait::RestartedNotReady { pods: failing });
     }
+    // A stalled member may still look in sync. Only its readiness probe tells.
+    let unready = facts.pods.iter().filter(|(_, fact)| !fact.outdated && !fact.serves);
+    let pods: Vec<String> = unready.map(|(pod, _)| facts.name.pod(*pod)).collect();
+    if !pods.is_empty() && facts.pods.get(&next).is_some_and(|fact| fact.serves) {
+        return Some(Wait::MembersUnwell { pods });
+    }
     if readiness::is_undecided(facts) {
         return Some(Wait::ObservingReadiness);
     }

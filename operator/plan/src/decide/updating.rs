@@ -96,6 +96,13 @@ fn a_stopped_update_stays_stopped_whatever_happens_to_the_other_pods() {
 }
 
 #[test]
+fn an_update_waits_for_an_updated_member_that_is_in_sync_but_unready() {
+    let mut facts = outdated(&[0, 1]);
+    facts.pods.get_mut(&Ordinal(2)).unwrap().serves = false;
+    assert_eq!(wait(&facts), Wait::MembersUnwell { pods: vec!["orders-2".to_owned()] });
+}
+
+#[test]
 fn a_fix_or_a_revert_replaces_the_failing_pod_first() {
     assert_eq!(act(&rolling(&[0, 1, 2], &[1, 2])), Step::RestartPod { pod: Ordinal(0) });
     assert_eq!(act(&rolling(&[2], &[1])), Step::RestartPod { pod: Ordinal(2) }, "while orders-0 is busy");
