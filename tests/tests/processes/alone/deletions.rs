@@ -17,6 +17,8 @@ const GROWTH_BYTES: u64 = 96 << 20;
 
 async fn start(folder: &Path) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder, 3).await?;
+    // An unoptimized build on a slow machine needs more than the default 5 s for the deletion.
+    cluster.extra_flags = vec![format!("--request-timeout={}s", WITHIN.as_secs())];
     cluster.spawn_all()?;
     cluster.found_and_form().await?;
     Ok(cluster)
