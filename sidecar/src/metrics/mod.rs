@@ -128,6 +128,7 @@ struct RaftMetrics {
     peer_lag: Family<Two, Gauge>,
     peer_match: Family<Two, Gauge>,
     peer_active: Family<Two, Gauge>,
+    peer_is_learner: Family<Two, Gauge>,
     peer_send_failures: Family<Two, Counter>,
     revision: Gauge,
     compacted_revision: Gauge,

@@ -136,6 +136,7 @@ impl Metrics {
         raft.peer_lag.clear();
         raft.peer_match.clear();
         raft.peer_active.clear();
+        raft.peer_is_learner.clear();
         raft.peer_send_failures.clear();
     }
 
@@ -154,6 +155,7 @@ impl Metrics {
                 set(raft.peer_match.get_or_create_owned(&labels), clamp(progress.matched.0));
                 let active = progress.last_contact_ticks.is_some_and(|ticks| ticks <= active_ticks);
                 set(raft.peer_active.get_or_create_owned(&labels), i64::from(active));
+                set(raft.peer_is_learner.get_or_create_owned(&labels), i64::from(!member.voter));
             }
         }
     }

@@ -228,6 +228,7 @@ fn register_peers(to: &mut Registry, raft: &RaftMetrics) {
         "1 if the leader heard from the peer within an election timeout; leader only",
         raft.peer_active.clone(),
     );
+    to.register("peer_is_learner", "1 if the peer does not vote; leader only", raft.peer_is_learner.clone());
     to.register(
         "peer_send_failures",
         "Frames that could not be sent to the peer",

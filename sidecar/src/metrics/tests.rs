@@ -178,6 +178,23 @@ fn watches_are_counted_from_what_their_thread_says() {
 }
 
 #[test]
+fn the_leader_reports_which_peers_are_learners() {
+    let mut status = leader_status();
+    status.members.push(MemberStatus {
+        voter: false,
+        learner: true,
+        ..member(3, "orders-learners-0", Some(9))
+    });
+    let text = render(&Metrics::new(), &status);
+    for line in [
+        "outrigger_peer_is_learner{peer_id=\"0000000000000002\",peer=\"orders-1\"} 0",
+        "outrigger_peer_is_learner{peer_id=\"0000000000000003\",peer=\"orders-learners-0\"} 1",
+    ] {
+        assert!(text.lines().any(|got| got == line), "{line} is missing from:\n{text}");
+    }
+}
+
+#[test]
 fn a_peer_that_is_gone_is_gone_from_the_next_scrape() {
     let metrics = Metrics::new();
     let mut status = leader_status();

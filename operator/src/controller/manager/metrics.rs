@@ -45,6 +45,14 @@ struct ByCondition {
     condition: String,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByReason {
+    namespace: String,
+    name: String,
+    condition: String,
+    reason: String,
+}
+
 /// How a pass ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -65,6 +73,8 @@ pub(crate) struct Metrics {
     calls: Family<ByVerb, Counter>,
     clusters: Family<ByPhase, Gauge>,
     conditions: Family<ByCondition, Gauge>,
+    /// A separate family, because a label on `conditions` would restart an alert's `for` whenever the reason changes.
+    reasons: Family<ByReason, Gauge>,
     backup_seconds: Family<ByCluster, Gauge>,
     backup_bytes: Family<ByCluster, Gauge>,
     leads: Gauge<u64, AtomicU64>,
@@ -86,6 +96,12 @@ impl Default for Metrics {
             "A RaftCluster's conditions: 1 where one is true, 0 where it is not",
             conditions.clone(),
         );
+        let reasons = Family::default();
+        registry.register(
+            "condition_reason",
+            "1 for the current reason of a RaftCluster's condition",
+            reasons.clone(),
+        );
         let (backup_seconds, backup_bytes) = (Family::default(), Family::default());
         registry.register(
             "backup_last_success_timestamp_seconds",
@@ -105,6 +121,7 @@ impl Default for Metrics {
             calls,
             clusters,
             conditions,
+            reasons,
             backup_seconds,
             backup_bytes,
             leads,
@@ -147,7 +164,17 @@ impl Metrics {
         for gone in before.iter().filter(|was| now.iter().all(|is| is.type_ != was.type_)) {
             self.conditions.remove(&labels(gone));
         }
+        let reason = |condition: &Condition| {
+            let ByCondition { namespace, name, condition: kind } = labels(condition);
+            ByReason { namespace, name, condition: kind, reason: condition.reason.clone() }
+        };
+        for gone in
+            before.iter().filter(|was| now.iter().all(|is| is.type_ != was.type_ || is.reason != was.reason))
+        {
+            self.reasons.remove(&reason(gone));
+        }
         for condition in now {
+            self.reasons.get_or_create_owned(&reason(condition)).set(1);
             let gauge = self.conditions.get_or_create_owned(&labels(condition));
             gauge.set(i64::from(condition.status == "True"));
         }
@@ -232,7 +259,12 @@ mod tests {
             "outrigger_operator_condition{namespace=\"shop\",name=\"orders\",condition=\"QuorumLost\"} 1";
         let ready = "outrigger_operator_condition{namespace=\"shop\",name=\"orders\",condition=\"Ready\"} 0";
         assert!(metrics.text().contains(lost) && metrics.text().contains(ready), "{}", metrics.text());
-        metrics.judged(("shop", "orders"), &conditions, &[]);
+        let stopped = [Condition { reason: "Hibernated".to_owned(), ..condition("QuorumLost", "False") }];
+        metrics.judged(("shop", "orders"), &conditions, &stopped);
+        let text = metrics.text();
+        assert!(text.contains("condition=\"QuorumLost\",reason=\"Hibernated\"} 1"), "{text}");
+        assert!(!text.contains("Settled"), "{text}");
+        metrics.judged(("shop", "orders"), &stopped, &[]);
         assert!(!metrics.text().contains("name=\"orders\""), "{}", metrics.text());
     }
 
