@@ -180,7 +180,9 @@ pub enum MembershipRefusal {
     #[error("the cluster is formed: it cannot be abandoned")]
     AlreadyFormed,
     /// Nobody can take the leadership over.
-    #[error("no voter can take the leadership: each one is silent, too far behind, or draining")]
+    #[error(
+        "no voter can take the leadership: each one is silent, too far behind, or draining; a learner never leads"
+    )]
     NoTransferee,
     /// The requested voter is draining, and will not take the leadership.
     #[error("{name} is draining and takes no leadership until it is restarted: name another voter")]

@@ -26,7 +26,11 @@ const FETCH_BYTES: usize = 1 << 20;
 /// The log writes in units of this size (`wal-format.md`): an entry that is written alone takes a whole unit.
 const WRITE_UNIT_BYTES: u64 = 4096;
 /// Largest number of fetches under way; raft-rs repeats the others at the next heartbeat.
-const MAX_FETCHES: usize = 16;
+///
+/// It exceeds the 28 peers of the largest cluster, so that learners that catch up cannot keep a voter waiting.
+const MAX_FETCHES: usize = 32;
+/// Largest number of appends that wait for the same fetch.
+const MAX_WAITERS: usize = 16;
 
 /// Fetches that raft-rs waits for.
 #[derive(Debug, Default)]
@@ -233,7 +237,7 @@ impl LogView {
         let mut fetches = self.fetches.borrow_mut();
         let same = fetches.waiting.iter_mut().find(|(fetch, _)| fetch.range.start == range.start);
         if let Some((_, contexts)) = same {
-            if contexts.len() < MAX_FETCHES {
+            if contexts.len() < MAX_WAITERS {
                 contexts.push(context);
             }
             return;

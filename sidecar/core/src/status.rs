@@ -166,6 +166,12 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Whether the roster admits this name as a learner that is never promoted.
+    #[must_use]
+    pub fn is_permanent_learner(&self, name: &str) -> bool {
+        self.roster.iter().any(|entry| entry.name == name && entry.role.is_learner())
+    }
+
     /// Voters needed for a decision in the larger half of the configuration.
     #[must_use]
     pub fn quorum(&self) -> usize {

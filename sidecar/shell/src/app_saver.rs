@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use outrigger_core::app_log::{AppLog, SaveProgress};
+use outrigger_core::status::{NodeStatus, Role};
 
 /// How long a save may stand still before the next member has its turn.
 const TURN: Duration = Duration::from_secs(10);
@@ -20,6 +21,20 @@ pub struct AppSaver {
     still_since: Option<Duration>,
     /// Whether this member's application was asked since.
     is_asked: bool,
+}
+
+/// This member's turn in saving: 0 for the leader, then the other voters, then the learners. No two members share a turn.
+#[must_use]
+pub fn turn(status: &NodeStatus) -> u32 {
+    if status.role == Role::Leader {
+        return 0;
+    }
+    let conf_state = &status.conf_state;
+    let rank = |id| (!conf_state.voters.contains(&id), id);
+    let others =
+        conf_state.voters.iter().chain(&conf_state.learners).filter(|id| Some(**id) != status.leader);
+    let before = others.filter(|id| rank(**id) < rank(status.member)).count();
+    u32::try_from(before + 1).unwrap_or(u32::MAX)
 }
 
 /// The smallest cost of new commands for which a state is saved: as much as the state itself, so that saving costs no more than the commands
@@ -61,7 +76,7 @@ mod tests {
         AppCommand, Command, KeySpace, KvOp, SaveApp, SaveBegin, SavePiece, SaveStep, SetAppLimit,
     };
     use outrigger_core::state_machine::StateMachine as _;
-    use outrigger_core::types::{Index, Term};
+    use outrigger_core::types::{Index, MemberId, Term};
 
     use super::*;
 
@@ -105,6 +120,18 @@ mod tests {
             assert_eq!(due(&mut second, seconds, &space, 1, 1), is_seconds, "{seconds}");
             assert_eq!(due(&mut third, seconds, &space, 2, 1), is_thirds, "{seconds}");
         }
+    }
+
+    #[test]
+    fn learners_have_their_own_turns_after_the_voters() {
+        let mut status = NodeStatus { leader: Some(MemberId(5)), ..NodeStatus::default() };
+        status.conf_state.voters = [7, 5, 3].map(MemberId).into();
+        status.conf_state.learners = [2, 9, 1].map(MemberId).into();
+        let turns = [5, 3, 7, 1, 2, 9].map(|id| {
+            let role = if id == 5 { Role::Leader } else { Role::Follower };
+            turn(&NodeStatus { member: MemberId(id), role, ..status.clone() })
+        });
+        assert_eq!(turns, [0, 1, 2, 3, 4, 5]);
     }
 
     #[test]

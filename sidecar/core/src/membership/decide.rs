@@ -12,6 +12,8 @@ use crate::wire::{AdmitWire, FormWire, MembershipOp, MetadataWire};
 
 /// Largest number of voters, as in the custom resource.
 const MAX_VOTERS: usize = 9;
+/// Largest number of permanent learners, as in the custom resource.
+const MAX_LEARNERS: usize = 20;
 
 /// The state in which a request is decided.
 #[derive(Debug)]
@@ -178,6 +180,9 @@ fn check_roster(roster: &[RosterEntry]) -> Result<(), MembershipRefusal> {
     }
     if voters > MAX_VOTERS {
         return invalid("it has more than 9 voters");
+    }
+    if roster.len() - voters > MAX_LEARNERS {
+        return invalid("it has more than 20 learners");
     }
     Ok(())
 }

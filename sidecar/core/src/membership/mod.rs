@@ -86,6 +86,12 @@ impl Membership {
         self.routes.get(&id).map(|route| route.name.as_str())
     }
 
+    /// The role that the roster gives a member; `None` if its name is not admitted.
+    #[must_use]
+    pub fn role_of(&self, id: MemberId) -> Option<RosterRole> {
+        self.roster.get(self.name_of(id)?).copied()
+    }
+
     /// The members that have the name: two while one replaces the other.
     pub fn holders<'a>(&'a self, name: &'a str) -> impl Iterator<Item = MemberId> + 'a {
         self.routes.values().filter(move |route| route.name == name).map(|route| route.id)

@@ -67,9 +67,7 @@ pub(crate) fn next_step(facts: &Facts<'_>) -> Option<Step> {
         .voters
         .iter()
         .copied()
-        .filter(|id| {
-            membership.name_of(*id).is_none_or(|name| membership.roster.get(name) != Some(&RosterRole::Voter))
-        })
+        .filter(|id| membership.role_of(*id) != Some(RosterRole::Voter))
         .collect();
     let (add, replaced) = promotions(facts, &dropped);
     let mut remove = dropped;

@@ -8,6 +8,7 @@ use super::Node;
 use super::admin::{Answer, Stage};
 use crate::error::MembershipRefusal;
 use crate::membership::Liveness;
+use crate::roster::RosterRole;
 use crate::types::MemberId;
 
 impl Node {
@@ -59,8 +60,7 @@ impl Node {
     /// The voters that are alive, admitted and not draining, best first: not slow, with room on the disk, with the longest log.
     pub(super) fn successors(&self) -> Vec<MemberId> {
         let (liveness, membership) = (self.liveness(), self.members.membership());
-        let is_admitted =
-            |id| membership.name_of(id).is_some_and(|name| membership.roster.contains_key(name));
+        let is_admitted = |id| membership.role_of(id) == Some(RosterRole::Voter);
         let is_fit = |id: &MemberId| {
             let may_lead = *id != self.config.own.id && !self.peers.report(*id).draining;
             may_lead && liveness.is_alive(*id) && is_admitted(*id)

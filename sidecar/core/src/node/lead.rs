@@ -41,6 +41,7 @@ impl Node {
         self.tick_raft();
         self.leader_may_have_changed();
         if self.is_leader() {
+            self.resize_append_windows();
             self.note_caught_up();
             self.hand_over_if_due();
             self.reconcile();
@@ -96,6 +97,7 @@ impl Node {
         }
         if self.is_leader() {
             self.peers.lead();
+            self.resize_append_windows();
             // The unapplied tail of the log may have a change; raft-rs assumes the same.
             self.members.change_proposed(Index(self.raw.raft.raft_log.last_index()));
         }

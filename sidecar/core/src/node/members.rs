@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::error::MembershipRefusal;
 use crate::log::ConfState;
 use crate::membership::Membership;
-use crate::roster::Route;
+use crate::roster::{RosterRole, Route};
 use crate::types::{Index, MemberId};
 use crate::wire::MembershipOp;
 
@@ -19,6 +19,8 @@ pub(super) struct Members {
     own: MemberId,
     membership: Arc<Membership>,
     conf_state: Arc<ConfState>,
+    /// The learners that the roster never promotes, sorted. Cached, because it is looked up for every message.
+    permanent_learners: Vec<MemberId>,
     /// The routes from handshakes; the log's address map may be older.
     handshakes: BTreeMap<MemberId, Route>,
     /// Counts the changes of membership, configuration and routes.
@@ -33,6 +35,7 @@ impl Members {
     pub(super) fn new(own: MemberId, membership: Membership, conf_state: ConfState) -> Self {
         Self {
             own,
+            permanent_learners: permanent_learners(&membership, &conf_state),
             membership: Arc::new(membership),
             conf_state: Arc::new(conf_state),
             handshakes: BTreeMap::new(),
@@ -58,6 +61,10 @@ impl Members {
     /// Whether the configuration or the address map has this member.
     pub(super) fn is_known(&self, id: MemberId) -> bool {
         self.conf_state.contains(id) || self.membership.routes.contains_key(&id)
+    }
+
+    pub(super) fn is_permanent_learner(&self, id: MemberId) -> bool {
+        self.permanent_learners.binary_search(&id).is_ok()
     }
 
     /// The routes of the other members: the log's address map, with newer ones from handshakes.
@@ -99,11 +106,9 @@ impl Members {
 
     /// Applies a committed membership entry. The verdict is the same on every member.
     pub(super) fn apply(&mut self, index: Index, op: Option<&MembershipOp>) -> Result<(), MembershipRefusal> {
-        self.version += 1;
-        match op {
-            Some(op) => Arc::make_mut(&mut self.membership).apply(index, op),
-            None => Ok(()),
-        }
+        let verdict = op.map_or(Ok(()), |op| Arc::make_mut(&mut self.membership).apply(index, op));
+        self.changed();
+        verdict
     }
 
     /// Takes over the configuration that a committed conf change led to, and gives its new learners.
@@ -116,7 +121,7 @@ impl Members {
         Arc::make_mut(&mut self.membership).reconfigured(index, &self.conf_state, &after, learner);
         let newcomers = after.learners.iter().copied().filter(|id| !self.conf_state.contains(*id)).collect();
         self.conf_state = Arc::new(after);
-        self.version += 1;
+        self.changed();
         newcomers
     }
 
@@ -124,7 +129,12 @@ impl Members {
     pub(super) fn install(&mut self, membership: Membership, conf_state: ConfState) {
         self.membership = Arc::new(membership);
         self.conf_state = Arc::new(conf_state);
+        self.changed();
+    }
+
+    fn changed(&mut self) {
         self.version += 1;
+        self.permanent_learners = permanent_learners(&self.membership, &self.conf_state);
     }
 
     /// Records that there may be a membership change in the log up to this index.
@@ -144,6 +154,13 @@ impl Members {
     pub(super) fn remove_own(&mut self) {
         self.removed = true;
     }
+}
+
+fn permanent_learners(membership: &Membership, conf_state: &ConfState) -> Vec<MemberId> {
+    let is_permanent = |id: &MemberId| membership.role_of(*id) == Some(RosterRole::Learner);
+    let mut learners: Vec<MemberId> = conf_state.learners.iter().copied().filter(is_permanent).collect();
+    learners.sort_unstable();
+    learners
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //! (what waits for the applier), `space` (shortages and snapshots), `stalls` (progress), `lessor` (the time of leases), `proposals`, `reads`,
 //! `lease_calls` and `admin` (requests that wait for an answer). The node gives the parts the facts from raft-rs, and carries out
 //! their verdicts: here for clients' requests, in `peer` for messages, in `lead` and `hand_over` for time and leadership, in `leases` for leases,
-//! in `health` for stalls, in `ready` for raft-rs's Ready; `replies` has the answers.
+//! in `health` for stalls, in `learners` for permanent learners, in `ready` for raft-rs's Ready; `replies` has the answers.
 
 mod admin;
 mod applying;
@@ -21,6 +21,7 @@ mod hand_over;
 mod health;
 mod intake;
 mod lead;
+mod learners;
 mod lease_calls;
 mod leases;
 mod lessor;

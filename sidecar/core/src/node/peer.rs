@@ -8,7 +8,6 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::Node;
 use super::admin::{Answer, Origin};
-use super::config::MAX_INFLIGHT_APPENDS;
 use super::divergence::Contradiction;
 use super::peers::{BootStanding, Report};
 use super::proposals::{Attempt, Bounds, Forwarded, Refused};
@@ -100,12 +99,13 @@ impl Node {
         let has_restarted = self.peers.meets(peer, boot);
         if has_restarted && self.is_leader() {
             let next = self.raw.raft.raft_log.last_index() + 1;
+            let window = self.append_window(peer);
             if let Some(progress) = self.raw.raft.mut_prs().get_mut(peer.0) {
                 let fresh = Progress {
                     commit_group_id: progress.commit_group_id,
                     // The peer has just made a handshake.
                     recent_active: true,
-                    ..Progress::new(next, MAX_INFLIGHT_APPENDS)
+                    ..Progress::new(next, window)
                 };
                 *progress = fresh;
             }
@@ -345,7 +345,7 @@ impl Node {
             let committed = Index(self.raw.raft.raft_log.committed);
             self.reads_answered(number, &Ok(committed));
         } else {
-            self.raw.read_index(reads::context_of(number));
+            self.confirm_leadership(number);
         }
     }
 

@@ -133,7 +133,8 @@ impl Node {
         }
     }
 
-    fn outgoing(&mut self, messages: Vec<eraftpb::Message>) -> Vec<Outgoing> {
+    fn outgoing(&mut self, mut messages: Vec<eraftpb::Message>) -> Vec<Outgoing> {
+        self.voters_first(&mut messages);
         let mut outgoing = Vec::with_capacity(messages.len());
         let split = |message| split_appends::split(message, MAX_APPEND_BYTES as usize);
         for message in messages.into_iter().flat_map(split) {
@@ -153,6 +154,10 @@ impl Node {
     /// A newer snapshot may have been taken since the message was made, and the receiver accepts a message only with its own
     /// file.
     fn send_snapshot(&mut self, to: MemberId, message: &eraftpb::Message, bytes: Bytes) {
+        if self.must_wait_for_snapshot(to) {
+            // raft-rs tries again after the next heartbeat response.
+            return self.raw.report_snapshot(to.0, SnapshotStatus::Failure);
+        }
         let data = message.snapshot.as_ref().map_or(&[][..], |snapshot| &snapshot.data);
         match SnapshotHeader::decode(data) {
             Ok(header) => {

@@ -91,6 +91,11 @@ impl Space {
         self.streams.insert(to, Pin { index: snapshot, bytes: 0 });
     }
 
+    /// The members that a snapshot is being sent to.
+    pub(super) fn snapshot_receivers(&self) -> impl Iterator<Item = MemberId> {
+        self.streams.keys().copied()
+    }
+
     /// Ends a stream, and gives the index of its snapshot.
     pub(super) fn stream_ends(&mut self, to: MemberId) -> Option<Index> {
         self.streams.remove(&to).map(|pin| pin.index)

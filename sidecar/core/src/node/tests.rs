@@ -7,6 +7,7 @@ mod divergence;
 mod hostile;
 mod leaderless;
 mod leadership;
+mod learners;
 mod leases;
 mod levels;
 mod limits;

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use outrigger_core::app_log::Position;
-use outrigger_core::status::{NodeStatus, Role};
+use outrigger_core::status::NodeStatus;
 use outrigger_core::types::{ClusterId, Term};
 use outrigger_proto::v1;
 use outrigger_shell::app_feed::AppFeed;
-use outrigger_shell::app_saver::AppSaver;
+use outrigger_shell::app_saver::{AppSaver, turn};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
 use tonic::{Status, Streaming};
@@ -113,13 +113,6 @@ pub(super) async fn run(
 /// Resolves when the node has ended.
 async fn ended(mut statuses: watch::Receiver<Arc<NodeStatus>>) {
     while statuses.changed().await.is_ok() {}
-}
-
-/// This member's turn in saving: the leader's comes first.
-fn turn(status: &NodeStatus) -> u32 {
-    let others = status.conf_state.voters.iter().filter(|id| Some(**id) != status.leader);
-    let before = others.filter(|id| **id < status.member).count();
-    if status.role == Role::Leader { 0 } else { u32::try_from(before + 1).unwrap_or(u32::MAX) }
 }
 
 async fn hello(asked: &mut Streaming<v1::ApplyRequest>) -> Result<v1::AppHello, Status> {

@@ -28,8 +28,8 @@ const SCALE: &str = "etcdserver: the cluster's size decides who is a member: `ku
                      `outrigger member remove` drops one that is lost";
 const ADDRESS: &str = "etcdserver: a member announces its own address: restart it with another --advertise-peer; \
                        `outrigger member list` shows what it announced";
-const PROMOTION: &str =
-    "etcdserver: the leader promotes a learner once it has caught up; `outrigger member list` shows when";
+const PROMOTION: &str = "etcdserver: the leader promotes a new voter once it has caught up; `outrigger member list` shows when. \
+                         The members of spec.learners are never promoted: raise spec.replicas for more voters";
 
 #[tonic::async_trait]
 impl pb::cluster_server::Cluster for ClusterService {

@@ -178,9 +178,7 @@ impl Readiness {
 }
 
 fn learner_to_promote(status: &NodeStatus, name: &str) -> bool {
-    let voter = status.conf_state.is_voter(status.member);
-    let admitted_as_learner = status.roster.iter().any(|entry| entry.name == name && entry.role.is_learner());
-    !voter && !admitted_as_learner
+    !status.conf_state.is_voter(status.member) && !status.is_permanent_learner(name)
 }
 
 /// How [`Readiness`] must change; `is_held` says whether the member was ready.

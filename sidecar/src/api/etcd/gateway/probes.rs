@@ -51,16 +51,20 @@ impl Check {
             {
                 Err("alarm activated: CORRUPT".to_owned())
             }
-            Self::NonLearner
-                if context.member.node().is_some_and(|node| node.status().role == Role::Learner) =>
-            {
-                Err("not supported for learner".to_owned())
-            }
+            Self::NonLearner if awaits_promotion(context) => Err("not supported for learner".to_owned()),
             Self::DataCorruption | Self::NonLearner => Ok(()),
             Self::SerializableRead => read(context, true).await,
             Self::LinearizableRead => read(context, false).await,
         }
     }
+}
+
+/// Unlike a learner of etcd, a permanent learner serves every request, so it passes the `non_learner` check.
+fn awaits_promotion(context: &ClientContext) -> bool {
+    let status = context.member.node().map(|node| node.status());
+    status.is_some_and(|status| {
+        status.role == Role::Learner && !status.is_permanent_learner(&context.identity.name)
+    })
 }
 
 /// The parameters of a query.

@@ -1,0 +1,65 @@
+//! Limits what permanent learners cost the leader, so that twenty slow or absent ones do not delay the voters.
+//!
+//! A learner that is catching up to become a voter is treated like a voter.
+
+use raft::eraftpb::Message;
+
+use super::Node;
+use super::config::MAX_INFLIGHT_APPENDS;
+use super::reads;
+use crate::types::MemberId;
+
+/// Unacknowledged appends to one permanent learner.
+///
+/// Each append is a copy of up to 1 MiB of entries. With a voter's window, one burst of writes would be copied for all learners
+/// at once. Entries beyond the window stay in the log, and are sent as one batch after the next acknowledgement.
+pub(super) const MAX_LEARNER_APPENDS: usize = 8;
+/// Concurrent snapshot transfers to permanent learners.
+///
+/// They share the leader's disk and network with the voters' appends, and each keeps its snapshot file and the log after it.
+pub(super) const MAX_LEARNER_SNAPSHOTS: usize = 2;
+
+impl Node {
+    /// How many unacknowledged appends the member may have.
+    pub(super) fn append_window(&self, id: MemberId) -> usize {
+        if self.members.is_permanent_learner(id) { MAX_LEARNER_APPENDS } else { MAX_INFLIGHT_APPENDS }
+    }
+
+    /// Gives each member the append window of its role in the roster.
+    pub(super) fn resize_append_windows(&mut self) {
+        let conf_state = self.members.conf_state();
+        for id in conf_state.voters.iter().chain(&conf_state.learners) {
+            let window = self.append_window(*id);
+            self.raw.raft.adjust_max_inflight_msgs(id.0, window);
+        }
+    }
+
+    /// Starts a ReadIndex round without the permanent learners, whose responses do not count toward its quorum.
+    pub(super) fn confirm_leadership(&mut self, batch: u64) {
+        let mut position = 0;
+        let earlier = self.raw.raft.msgs.len();
+        self.raw.read_index(reads::context_of(batch));
+        self.raw.raft.msgs.retain(|message| {
+            position += 1;
+            position <= earlier || !self.members.is_permanent_learner(MemberId(message.to))
+        });
+    }
+
+    /// Moves the messages for permanent learners behind those that a commit waits for. The order per receiver is kept.
+    pub(super) fn voters_first(&self, messages: &mut [Message]) {
+        messages.sort_by_key(|message| self.members.is_permanent_learner(MemberId(message.to)));
+    }
+
+    /// Whether a snapshot for this member must wait for other transfers to end.
+    ///
+    /// A transfer to a silent learner does not count: it takes minutes to time out.
+    pub(super) fn must_wait_for_snapshot(&self, to: MemberId) -> bool {
+        if !self.members.is_permanent_learner(to) {
+            return false;
+        }
+        let liveness = self.liveness();
+        let counts =
+            |id: &MemberId| *id != to && self.members.is_permanent_learner(*id) && liveness.is_alive(*id);
+        self.space.snapshot_receivers().filter(counts).count() >= MAX_LEARNER_SNAPSHOTS
+    }
+}
