@@ -90,8 +90,10 @@ STAGES ?= build test-upgrades test-cluster e2e scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages $(STAGES)
 
-chart: ## Check the Helm chart: lint, golden files, refused values (UPDATE=1 writes the golden files anew; needs Go)
+chart: ## Check the Helm chart: lint, golden files, refused values, alerts (UPDATE=1 writes the golden files anew; needs Go)
+	@bash tests/deps.sh chart
 	@bash tests/chart.sh
+	@bash tests/chart/alerts.sh
 
 demo: deps ## Run examples/orders.yaml on this machine: kill the leader, wipe a volume (CI=1 ends by itself)
 	@bash tests/demo.sh

@@ -51,6 +51,9 @@ for values in tests/releases/*/values.yaml; do
   cp "$values" "$work/reused/values.yaml"
   diff -u <(helm template outrigger "$chart") <(helm template outrigger "$work/reused") >"$work/diff" ||
     fail "$values renders differently; give new values a default in the templates: $(head -n 20 "$work/diff")"
+  monitored=(--set "metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true,metrics.dashboard.enabled=true")
+  diff -u <(helm template outrigger "$chart" "${monitored[@]}") <(helm template outrigger "$work/reused" "${monitored[@]}") >"$work/diff" ||
+    fail "$values renders differently with monitoring enabled: $(head -n 20 "$work/diff")"
 done
 
 # --- the definitions: the generated ones, kept when the chart is uninstalled

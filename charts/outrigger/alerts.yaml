@@ -1,44 +1,67 @@
-# Alerts for Prometheus. The chart installs them with metrics.prometheusRule.enabled; without the Prometheus operator, name this file under
-# rule_files. `severity` is critical where somebody has to be woken, and warning where the next working day is early enough.
+# Alerts for Prometheus. The chart installs them with metrics.prometheusRule.enabled; without the Prometheus Operator, list this file under
+# rule_files. `severity` is critical if somebody must be paged, and warning if the next working day is early enough.
 #
-# Those on outrigger_operator_* need the operators' metrics, with honor_labels; the last four need those of the members.
+# Each alert needs a test in tests/chart/alerts_test.yaml and a row in docs/operating/monitoring.md.
 groups:
   - name: outrigger
     rules:
+      # The operator's series call a cluster `name`, and the members' series `raftcluster`. This one has both labels.
+      - record: outrigger:hibernated
+        expr: |
+          label_replace(
+            max by (namespace, name) (outrigger_operator_condition_reason{condition="QuorumLost", reason="Hibernated"}),
+            "raftcluster", "$1", "name", "(.+)")
+
+      # These use the operator's metrics, scraped with honor_labels.
       - alert: OutriggerQuorumLost
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="QuorumLost"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="QuorumLost"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: too few voters answer, and it takes no writes"
           description: "Begin with: kubectl outrigger quorum {{ $labels.name }} -n {{ $labels.namespace }}. Delete no pod and no volume before."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/disaster-recovery.md#quorum-lost
       - alert: OutriggerUnavailable
-        # Not while it is hibernated: then it is Ready.
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="Available"}) == 0 unless max by (namespace, name) (outrigger_operator_condition{condition="Ready"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="Available"}) == 0
+          unless max by (namespace, name) (outrigger_operator_condition{condition="Ready"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} takes no writes"
           description: "The reason: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#first-steps
       - alert: OutriggerDiverged
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="Diverged"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="Diverged"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         labels: {severity: critical}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has lost acknowledged writes, which one member may still have"
           description: "Delete no volume. The member: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/disaster-recovery.md#preserve-a-volume
       - alert: OutriggerVolumesTerminating
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="VolumesTerminating"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="VolumesTerminating"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         labels: {severity: critical}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: somebody has deleted its claims, and the data goes with its pods"
           description: "Make a backup now: kubectl outrigger backup {{ $labels.name }} -n {{ $labels.namespace }} --wait"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/disaster-recovery.md#deleted-pvcs
       - alert: OutriggerNoReadyApplication
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="ApplicationUnavailable"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="ApplicationUnavailable"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the application works in none of its pods"
           description: "Check the application's logs, and run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#pods-and-rolling-updates
       - alert: OutriggerNoOperator
         expr: absent(outrigger_operator_leading == 1)
         for: 5m
@@ -46,84 +69,203 @@ groups:
         annotations:
           summary: "No Outrigger operator works: clusters serve, and nobody repairs or scales them"
           description: "Look at the operators' pods and logs, and at their Lease."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#operator
       - alert: OutriggerStalled
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="Stalled"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="Stalled"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         labels: {severity: warning}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} waits for a person"
           description: "What for: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#reasons
+      - alert: OutriggerSidecarTooOld
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition_reason{reason="SidecarTooOld"})
+          unless on (namespace, name) outrigger:hibernated
+        labels: {severity: warning}
+        annotations:
+          summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: a sidecar is too old to read its data"
+          description: "Keep the volume and deploy the newer image. For the member, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/upgrades.md#roll-back
       - alert: OutriggerDegraded
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="Degraded"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="Degraded"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
           description: "The member that is not in step: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#member-status
       - alert: OutriggerRolloutStuck
         # The condition turns true after ten minutes without progress.
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="RolloutStuck"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="RolloutStuck"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         labels: {severity: warning}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its rolling update makes no progress"
           description: "Fix or revert the spec. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/upgrades.md#rolling-updates
       - alert: OutriggerQuorumOnOneNode
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="QuorumOnOneNode"}) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="QuorumOnOneNode"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node"
           description: "Move a member to another node. For the node, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/scaling.md#spread-members-across-nodes
       - alert: OutriggerNotBackedUp
-        expr: max by (namespace, name) (outrigger_operator_condition{condition="BackedUp"}) == 0
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition{condition="BackedUp"}) == 0
+          unless on (namespace, name) outrigger:hibernated
         # For a daily schedule, whose first backup may be a day away.
         for: 25h
         labels: {severity: warning}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has no new backup"
           description: "Why: kubectl get raftbackups -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#backups
+      - alert: OutriggerBackupOverdue
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason=~"BackupOverdue|BackupFailed"})
+          unless on (namespace, name) outrigger:hibernated
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the latest backup failed, or two scheduled backups were missed"
+          description: "For the cause, run: kubectl get raftbackups -o wide -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#backups
+      - alert: OutriggerClientCertificate
+        # The operator compares the time left with the certificate's lifetime, so short-lived certificates do not fire this.
+        expr: |
+          max by (namespace, name) (outrigger_operator_condition_reason{
+            condition="TLSReady", reason=~"CertificateExpiring|CertificateUnusable|CertificateMissing|CertificateNotLoaded|WrongNames"
+          })
+          unless on (namespace, name) outrigger:hibernated
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the certificate of its client port expires soon or cannot be used"
+          description: "Read the condition TLSReady: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#security
       - alert: OutriggerNearLimit
-        expr: max by (namespace, name, condition) (outrigger_operator_condition{condition=~"SpaceLow|Undersized"}) == 1
+        expr: |
+          max by (namespace, name, condition) (outrigger_operator_condition{condition=~"SpaceLow|Undersized"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         labels: {severity: warning}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} soon needs more room ({{ $labels.condition }})"
           description: "Which, and where: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/scaling.md#quota-and-memory
       - alert: OutriggerPodsFailing
-        expr: max by (namespace, name, condition) (outrigger_operator_condition{condition=~"ContainersFailing|StateMachineNotReady"}) == 1
+        expr: |
+          max by (namespace, name, condition) (outrigger_operator_condition{condition=~"ContainersFailing|StateMachineNotReady"}) == 1
+          unless on (namespace, name) outrigger:hibernated
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: containers or applications in its pods do not work ({{ $labels.condition }})"
           description: "Which: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#pods-and-rolling-updates
+
+      # These use the members' metrics, with the target labels of the chart's PodMonitors.
       - alert: OutriggerMemberWithoutLeader
-        expr: outrigger_raft_has_leader == 0
+        # Voters only. A learner that has not joined has no role yet, and targets of your own scrape configuration may have no pool.
+        expr: |
+          outrigger_raft_has_leader{pool!="learners"} == 0 unless ignoring (role) outrigger_raft_role{role="learner"} == 1
+          unless on (namespace, raftcluster) outrigger:hibernated
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Member {{ $labels.instance }} knows no leader"
           description: "Seen by the member itself, so it needs no operator."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#quorum-and-membership
+      - alert: OutriggerFrequentLeaderChanges
+        # Not `> 3`: increase() extrapolates three changes to slightly more.
+        expr: |
+          max by (namespace, raftcluster, job) (
+            increase(outrigger_raft_leader_changes_total{pool!="learners"}[15m])
+            unless ignoring (role) outrigger_raft_role{role="learner"} == 1
+          ) >= 4
+          unless on (namespace, raftcluster) outrigger:hibernated
+        labels: {severity: warning}
+        annotations:
+          summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} changed its leader more than 3 times in 15 minutes"
+          description: "Check the voters' restarts, CPU throttling, WAL fsync latency and network."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#frequent-leader-changes
+      - alert: OutriggerLearnerBehind
+        # These are the leader's series, so a learner that is down is covered.
+        expr: |
+          max by (namespace, raftcluster, peer) (
+            (outrigger_peer_lag_entries > 4096 or outrigger_peer_active == 0) and outrigger_peer_is_learner == 1
+          )
+          unless on (namespace, raftcluster) outrigger:hibernated
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Learner {{ $labels.namespace }}/{{ $labels.peer }} is behind the leader or unreachable"
+          description: "Its application reads stale data or gets errors. The quorum is not affected. Check the learner's pod, volume and network."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#a-learner-is-behind
       - alert: OutriggerMemberStalled
-        expr: outrigger_stalled == 1
+        expr: |
+          outrigger_stalled == 1
+          unless on (namespace, raftcluster) outrigger:hibernated
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.component }} of member {{ $labels.instance }} makes no progress"
           description: "Check the member's volume and node. The other members serve while they have a quorum."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#stalled-member
+      - alert: OutriggerSlowFsync
+        expr: |
+          histogram_quantile(0.99, rate(outrigger_wal_fsync_seconds_bucket[5m])) > 0.1
+          unless on (namespace, raftcluster) outrigger:hibernated
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The 99th percentile of WAL fsync on member {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "Check the member's volume, and what else writes to its disk."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#stalled-member
       - alert: OutriggerWritesStoppedByAlarm
-        expr: outrigger_alarms_raised > 0
+        expr: |
+          outrigger_alarms_raised > 0
+          unless on (namespace, raftcluster) outrigger:hibernated
         labels: {severity: critical}
         annotations:
           summary: "Member {{ $labels.instance }}: a client has raised an alarm, which stops writes"
           description: "etcdctl alarm list names it, and etcdctl alarm disarm ends it."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#out-of-space
       - alert: OutriggerOutOfSpace
-        expr: outrigger_nospace == 1
+        expr: |
+          outrigger_nospace == 1
+          unless on (namespace, raftcluster) outrigger:hibernated
         labels: {severity: warning}
         annotations:
           summary: "Member {{ $labels.instance }} has no space left for writes"
           description: "Delete keys, or raise spec.consensus.quota."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#out-of-space
       - alert: OutriggerCertificateExpires
-        expr: outrigger_peer_tls_certificate_expiry_seconds - time() < 10 * 86400
+        # The series is 0 on a peer port without TLS.
+        expr: |
+          (outrigger_peer_tls_certificate_expiry_seconds > 0) - time() < 10 * 86400
+          unless on (namespace, raftcluster) outrigger:hibernated
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "The certificate of member {{ $labels.instance }} ends in less than ten days"
           description: "It is renewed after two thirds of its time: is the operator running, and may it write Secrets?"
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/certificates.md#tls-errors
+      - alert: OutriggerMemberNotScraped
+        expr: |
+          up{container="outrigger-sidecar"} == 0
+          unless on (namespace, raftcluster) outrigger:hibernated
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape member {{ $labels.namespace }}/{{ $labels.pod }}, so its other alerts cannot fire"
+          description: "If the sidecar is running, check that your NetworkPolicies admit Prometheus to port 2381."
+          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/monitoring.md#network-policies

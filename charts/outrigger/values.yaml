@@ -94,11 +94,31 @@ metrics:
     labels: {}
     # How often it is asked.
     interval: 30s
-  # A PrometheusRule with the alerts of docs/operations.md. Needs the Prometheus operator's definitions, and a Prometheus that asks the operators.
+  # PodMonitors for the voters and the learners of all RaftClusters in watchNamespaces. Needs the Prometheus Operator's CRDs.
+  podMonitor:
+    enabled: false
+    # More labels: those that your Prometheus selects by.
+    labels: {}
+    # The scrape interval.
+    interval: 30s
+    # More relabelings, as in a PodMonitor. They can use the labels namespace, pod, raftcluster and pool.
+    relabelings: []
+  # A PrometheusRule with the alerts of docs/operating/monitoring.md. Needs the Prometheus Operator's CRDs, serviceMonitor and podMonitor.
   prometheusRule:
     enabled: false
     # More labels: those that your Prometheus selects by.
     labels: {}
+    # The URL of your own copy of the docs directory, for the alerts' runbook_url. Empty: the project's repository.
+    runbookUrl: ""
+  # A ConfigMap with a Grafana dashboard. It has the label grafana_dashboard: "1", which Grafana's dashboard sidecar selects.
+  dashboard:
+    enabled: false
+    # Its namespace, if Grafana searches only its own. Empty: the release's.
+    namespace: ""
+    # More labels.
+    labels: {}
+    # Annotations, such as grafana_folder.
+    annotations: {}
 
 # The CustomResourceDefinitions of RaftClusters, RaftBackups and RaftUsers.
 crds:

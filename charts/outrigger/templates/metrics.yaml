@@ -47,7 +47,9 @@ metadata:
   name: {{ include "outrigger.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- merge (include "outrigger.labels" . | fromYaml) .Values.metrics.prometheusRule.labels | toYaml | nindent 4 }}
+    {{- merge (include "outrigger.labels" . | fromYaml) (.Values.metrics.prometheusRule.labels | default dict) | toYaml | nindent 4 }}
 spec:
-  {{- .Files.Get "alerts.yaml" | nindent 2 }}
+  {{- $runbooks := "https://github.com/outrigger-dev/outrigger/blob/main/docs" }}
+  {{- $own := .Values.metrics.prometheusRule.runbookUrl | default $runbooks | trimSuffix "/" }}
+  {{- .Files.Get "alerts.yaml" | replace $runbooks $own | trim | nindent 2 }}
 {{- end }}

@@ -11,7 +11,16 @@ openshift: true
 defaultAccess: Pod
 networkPolicy: {enabled: false}
 log: {level: error, format: text}
-metrics: {service: {annotations: {prometheus.io/scrape: "true"}}, serviceMonitor: {enabled: true, labels: {release: prometheus}, interval: 15s}, prometheusRule: {enabled: true, labels: {release: prometheus}}}
+metrics:
+  service: {annotations: {prometheus.io/scrape: "true"}}
+  serviceMonitor: {enabled: true, labels: {release: prometheus}, interval: 15s}
+  podMonitor:
+    enabled: true
+    labels: {release: prometheus}
+    interval: 15s
+    relabelings: [{sourceLabels: [pool, namespace, raftcluster], separator: /, regex: voters/(.+), replacement: etcd/$1, targetLabel: job}]
+  prometheusRule: {enabled: true, labels: {release: prometheus}, runbookUrl: "https://wiki.example/outrigger/"}
+  dashboard: {enabled: true, namespace: grafana, labels: {grafana_dashboard: storage}, annotations: {grafana_folder: Storage}}
 crds: {install: false}
 serviceAccount: {create: true, name: outrigger-acts, annotations: {cloud.example/role: outrigger}}
 rbac: {aggregate: false}

@@ -10,6 +10,7 @@ use crate::page::Page;
 use crate::{generated, repository};
 
 const ALERTS: &str = "charts/outrigger/alerts.yaml";
+const DASHBOARD: &str = "charts/outrigger/dashboard.json";
 
 /// Name, type and help text.
 type Metric = [String; 3];
@@ -29,10 +30,13 @@ fn the_metrics_reference_is_current() -> Result<()> {
 #[test]
 fn alerts_and_runbooks_use_metrics_that_exist() -> Result<()> {
     let known = [member_metrics()?, operator_metrics()?].concat();
-    for file in repository::files("docs/operating", &[".md"])?.into_iter().chain([ALERTS.into()]) {
+    for file in
+        repository::files("docs/operating", &[".md"])?.into_iter().chain([ALERTS.into(), DASHBOARD.into()])
+    {
         let text = repository::read(&file)?;
         let words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
         for word in words.filter(|word| word.starts_with("outrigger_") && !word.ends_with('_')) {
+            let word = word.strip_suffix("_bucket").unwrap_or(word);
             ensure!(known.iter().any(|[name, ..]| name == word), "{}: unknown metric {word}", file.display());
         }
     }
@@ -44,6 +48,19 @@ fn every_alert_has_a_runbook() -> Result<()> {
     let rules = repository::read(ALERTS)?;
     let alerts = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     Page::read("docs/operating/monitoring.md")?.check_rows("Alert", &alerts.map(str::to_owned).collect())
+}
+
+/// A healthy cluster has no series for most of these, so no scrape would show a misspelled one.
+#[test]
+fn alerts_select_conditions_and_reasons_that_exist() -> Result<()> {
+    let (rules, reference) = (repository::read(ALERTS)?, repository::read("docs/reference/conditions.md")?);
+    for matcher in ["condition=", "reason="] {
+        let values = rules.split(matcher).skip(1).filter_map(|rest| rest.split('"').nth(1));
+        for word in values.flat_map(|value| value.split('|')) {
+            ensure!(reference.contains(&format!("\n| `{word}` |")), "{ALERTS}: unknown {matcher}{word}");
+        }
+    }
+    Ok(())
 }
 
 fn member_metrics() -> Result<Vec<Metric>> {

@@ -1,0 +1,361 @@
+# promtool tests of the chart's alerts; `make chart` runs them. Each alert has a test with its name, and tests/chart/alerts.sh checks that.
+#
+# The cluster `firing` meets the alert's condition. `healthy` does not, `brief` meets it for less than the alert's `for`, and `hibernated`
+# meets it while hibernated. Each test lists all firing alerts, so any other cluster that fires fails it.
+rule_files: [../../charts/outrigger/alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - name: OutriggerQuorumLost
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="QuorumLost"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="QuorumLost"}', values: 0+0x3}
+      - {series: 'outrigger_operator_condition{name="brief", condition="QuorumLost"}', values: 0+0x2 1+0x1}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="QuorumLost"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition_reason{namespace="other", name="firing", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerQuorumLost", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="Available"}', values: 0+0x3}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="Available"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition{name="brief", condition="Available"}', values: 1+0x2 0+0x1}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="Available"}', values: 0+0x3}
+      - {series: 'outrigger_operator_condition{name="ready", condition="Available"}', values: 0+0x3}
+      - {series: 'outrigger_operator_condition{name="ready", condition="Ready"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerUnavailable", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerDiverged
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="Diverged"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="Diverged"}', values: 0+0x2}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="Diverged"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerDiverged", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerVolumesTerminating
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="VolumesTerminating"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="VolumesTerminating"}', values: 0+0x2}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="VolumesTerminating"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerVolumesTerminating", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerNoReadyApplication
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="ApplicationUnavailable"}', values: 1+0x7}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="ApplicationUnavailable"}', values: 0+0x7}
+      - {series: 'outrigger_operator_condition{name="brief", condition="ApplicationUnavailable"}', values: 0+0x2 1+0x5}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="ApplicationUnavailable"}', values: 1+0x7}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x7}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerNoReadyApplication", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerNoOperator
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_leading{pod="healthy"}', values: 1+0x9 stale}
+      - {series: 'outrigger_operator_leading{pod="standby"}', values: 0+0x15}
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="OutriggerNoOperator", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{severity="critical"}', value: 1}]
+      - expr: ALERTS{alertname="OutriggerNoOperator", alertstate="firing"}
+        eval_time: 14m
+        exp_samples: []
+
+  - name: OutriggerStalled
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="Stalled"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="Stalled"}', values: 0+0x2}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="Stalled"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerStalled", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerSidecarTooOld
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition_reason{name="firing", condition="Stalled", reason="SidecarTooOld"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="healthy", condition="Stalled", reason="RepairByHand"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="Stalled", reason="SidecarTooOld"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerSidecarTooOld", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerDegraded
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="Degraded"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="Degraded"}', values: 0+0x12}
+      - {series: 'outrigger_operator_condition{name="brief", condition="Degraded"}', values: 0+0x2 1+0x10}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="Degraded"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x12}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerDegraded", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerRolloutStuck
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="RolloutStuck"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="RolloutStuck"}', values: 0+0x2}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="RolloutStuck"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerRolloutStuck", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerQuorumOnOneNode
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="QuorumOnOneNode"}', values: 1+0x32}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="QuorumOnOneNode"}', values: 0+0x32}
+      - {series: 'outrigger_operator_condition{name="brief", condition="QuorumOnOneNode"}', values: 0+0x2 1+0x30}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="QuorumOnOneNode"}', values: 1+0x32}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x32}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerQuorumOnOneNode", alertstate="firing"})
+        eval_time: 32m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerNotBackedUp
+    interval: 5m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="BackedUp"}', values: 0+0x301}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="BackedUp"}', values: 1+0x301}
+      - {series: 'outrigger_operator_condition{name="brief", condition="BackedUp"}', values: 1 0+0x300}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="BackedUp"}', values: 0+0x301}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x301}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerNotBackedUp", alertstate="firing"})
+        eval_time: 1502m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
+  - name: OutriggerBackupOverdue
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition_reason{name="firing", condition="BackedUp", reason="BackupOverdue"}', values: 1+0x32}
+      - {series: 'outrigger_operator_condition_reason{name="firing-2", condition="BackedUp", reason="BackupFailed"}', values: 1+0x32}
+      - {series: 'outrigger_operator_condition_reason{name="healthy", condition="BackedUp", reason="NoBackupYet"}', values: 1+0x32}
+      - {series: 'outrigger_operator_condition_reason{name="brief", condition="BackedUp", reason="BackupOverdue"}', values: _x3 1+0x30}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="BackedUp", reason="BackupOverdue"}', values: 1+0x32}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x32}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerBackupOverdue", alertstate="firing"})
+        eval_time: 32m
+        exp_samples: [{labels: '{name="firing"}', value: 1}, {labels: '{name="firing-2"}', value: 1}]
+
+  - name: OutriggerClientCertificate
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition_reason{name="firing", condition="TLSReady", reason="CertificateExpiring"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="firing-2", condition="TLSReady", reason="CertificateUnusable"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="healthy", condition="TLSReady", reason="CertificateValid"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="brief", condition="TLSReady", reason="CertificateExpiring"}', values: _x3 1+0x10}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="TLSReady", reason="CertificateExpiring"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x12}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerClientCertificate", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{name="firing"}', value: 1}, {labels: '{name="firing-2"}', value: 1}]
+
+  - name: OutriggerNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="SpaceLow"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="SpaceLow"}', values: 0+0x2}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="SpaceLow"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition{name="firing-2", condition="Undersized"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerNearLimit", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{name="firing"}', value: 1}, {labels: '{name="firing-2"}', value: 1}]
+
+  - name: OutriggerPodsFailing
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="ContainersFailing"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="ContainersFailing"}', values: 0+0x12}
+      - {series: 'outrigger_operator_condition{name="brief", condition="ContainersFailing"}', values: 0+0x2 1+0x10}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="ContainersFailing"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition{name="firing-2", condition="StateMachineNotReady"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x12}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerPodsFailing", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{name="firing"}', value: 1}, {labels: '{name="firing-2"}', value: 1}]
+
+  - name: OutriggerMemberWithoutLeader
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_raft_has_leader{raftcluster="firing", pool="voters"}', values: 0+0x3}
+      - {series: 'outrigger_raft_has_leader{raftcluster="healthy", pool="voters"}', values: 1+0x3}
+      - {series: 'outrigger_raft_has_leader{raftcluster="brief", pool="voters"}', values: 1+0x2 0+0x1}
+      - {series: 'outrigger_raft_has_leader{raftcluster="hibernated", pool="voters"}', values: 0+0x3}
+      - {series: 'outrigger_raft_role{raftcluster="firing", pool="voters", role="learner"}', values: 0+0x3}
+      - {series: 'outrigger_raft_has_leader{raftcluster="learner-by-pool", pool="learners"}', values: 0+0x3}
+      - {series: 'outrigger_raft_has_leader{raftcluster="learner-by-role"}', values: 0+0x3}
+      - {series: 'outrigger_raft_role{raftcluster="learner-by-role", role="learner"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerMemberWithoutLeader", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerFrequentLeaderChanges
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_raft_leader_changes_total{raftcluster="firing"}', values: 0+0x9 1 2 3 4+0x7}
+      - {series: 'outrigger_raft_leader_changes_total{raftcluster="healthy", pod="a"}', values: 0+0x9 1 2 3+0x8}
+      - {series: 'outrigger_raft_leader_changes_total{raftcluster="healthy", pod="b"}', values: 0+0x9 1 2 3+0x8}
+      - {series: 'outrigger_raft_leader_changes_total{raftcluster="learner-by-pool", pool="learners"}', values: 0+0x9 1 2 3 4+0x7}
+      - {series: 'outrigger_raft_leader_changes_total{raftcluster="learner-by-role"}', values: 0+0x9 1 2 3 4+0x7}
+      - {series: 'outrigger_raft_role{raftcluster="learner-by-role", role="learner"}', values: 1+0x20}
+      - {series: 'outrigger_raft_leader_changes_total{raftcluster="hibernated"}', values: 0+0x9 1 2 3 4+0x7}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x20}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerFrequentLeaderChanges", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerLearnerBehind
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_peer_lag_entries{raftcluster="firing", peer="a"}', values: 4097+0x12}
+      - {series: 'outrigger_peer_active{raftcluster="firing", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_peer_is_learner{raftcluster="firing", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_peer_lag_entries{raftcluster="firing-2", peer="a"}', values: 0+0x12}
+      - {series: 'outrigger_peer_active{raftcluster="firing-2", peer="a"}', values: 0+0x12}
+      - {series: 'outrigger_peer_is_learner{raftcluster="firing-2", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_peer_lag_entries{raftcluster="healthy", peer="a"}', values: 4096+0x12}
+      - {series: 'outrigger_peer_active{raftcluster="healthy", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_peer_is_learner{raftcluster="healthy", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_peer_lag_entries{raftcluster="brief", peer="a"}', values: 0+0x2 9000+0x10}
+      - {series: 'outrigger_peer_active{raftcluster="brief", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_peer_is_learner{raftcluster="brief", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_peer_lag_entries{raftcluster="voter", peer="a"}', values: 9000+0x12}
+      - {series: 'outrigger_peer_active{raftcluster="voter", peer="a"}', values: 0+0x12}
+      - {series: 'outrigger_peer_is_learner{raftcluster="voter", peer="a"}', values: 0+0x12}
+      - {series: 'outrigger_peer_lag_entries{raftcluster="hibernated", peer="a"}', values: 9000+0x12}
+      - {series: 'outrigger_peer_active{raftcluster="hibernated", peer="a"}', values: 0+0x12}
+      - {series: 'outrigger_peer_is_learner{raftcluster="hibernated", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x12}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerLearnerBehind", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}, {labels: '{raftcluster="firing-2"}', value: 1}]
+
+  - name: OutriggerMemberStalled
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_stalled{raftcluster="firing", component="wal"}', values: 1+0x3}
+      - {series: 'outrigger_stalled{raftcluster="healthy", component="wal"}', values: 0+0x3}
+      - {series: 'outrigger_stalled{raftcluster="brief", component="wal"}', values: 0+0x2 1+0x1}
+      - {series: 'outrigger_stalled{raftcluster="hibernated", component="wal"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerMemberStalled", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerSlowFsync
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="firing", le="0.0512"}', values: 0+980x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="firing", le="0.1024"}', values: 0+980x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="firing", le="0.2048"}', values: 0+1000x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="firing", le="+Inf"}', values: 0+1000x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="healthy", le="0.0512"}', values: 0+995x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="healthy", le="0.1024"}', values: 0+995x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="healthy", le="0.2048"}', values: 0+1000x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="healthy", le="+Inf"}', values: 0+1000x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="hibernated", le="0.0512"}', values: 0+980x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="hibernated", le="0.1024"}', values: 0+980x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="hibernated", le="0.2048"}', values: 0+1000x12}
+      - {series: 'outrigger_wal_fsync_seconds_bucket{raftcluster="hibernated", le="+Inf"}', values: 0+1000x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x12}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerSlowFsync", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerWritesStoppedByAlarm
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_alarms_raised{raftcluster="firing"}', values: 1+0x2}
+      - {series: 'outrigger_alarms_raised{raftcluster="healthy"}', values: 0+0x2}
+      - {series: 'outrigger_alarms_raised{raftcluster="hibernated"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerWritesStoppedByAlarm", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerOutOfSpace
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_nospace{raftcluster="firing", cause="quota"}', values: 1+0x2}
+      - {series: 'outrigger_nospace{raftcluster="healthy", cause="quota"}', values: 0+0x2}
+      - {series: 'outrigger_nospace{raftcluster="hibernated", cause="quota"}', values: 1+0x2}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x2}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerOutOfSpace", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerCertificateExpires
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_peer_tls_certificate_expiry_seconds{raftcluster="firing"}', values: 777600+0x62}
+      - {series: 'outrigger_peer_tls_certificate_expiry_seconds{raftcluster="healthy"}', values: 950400+0x62}
+      - {series: 'outrigger_peer_tls_certificate_expiry_seconds{raftcluster="brief"}', values: 950400+0x2 777600+0x60}
+      - {series: 'outrigger_peer_tls_certificate_expiry_seconds{raftcluster="hibernated"}', values: 777600+0x62}
+      - {series: 'outrigger_peer_tls_certificate_expiry_seconds{raftcluster="plaintext"}', values: 0+0x62}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x62}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerCertificateExpires", alertstate="firing"})
+        eval_time: 62m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerMemberNotScraped
+    interval: 1m
+    input_series:
+      - {series: 'up{raftcluster="firing", container="outrigger-sidecar"}', values: 0+0x17}
+      - {series: 'up{raftcluster="healthy", container="outrigger-sidecar"}', values: 1+0x17}
+      - {series: 'up{raftcluster="brief", container="outrigger-sidecar"}', values: 1+0x2 0+0x15}
+      - {series: 'up{raftcluster="hibernated", container="outrigger-sidecar"}', values: 0+0x17}
+      - {series: 'up{raftcluster="application", container="app"}', values: 0+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerMemberNotScraped", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
