@@ -16,6 +16,7 @@ mod meta_schema;
 pub mod quantity;
 pub mod schema;
 mod security;
+mod services;
 pub mod spec;
 pub mod status;
 pub mod user;
@@ -28,6 +29,7 @@ pub use clients::ClientsSpec;
 pub use consensus::{CompactionMode, CompactionSpec, ConsensusSpec};
 pub use jobs::JobsSpec;
 pub use security::{AuthSpec, ClientCaSource, ClientCertificates, TlsMode, TlsSpec};
+pub use services::{DisruptionBudgetSpec, Metadata, ServiceType, ServicesSpec};
 pub use spec::{
     DeletionPolicy, LogLevel, RaftCluster, RaftClusterSpec, RepairMode, RepairSpec, ResourceLimits,
     SidecarResources, SidecarSpec, StorageSpec, UpdateStrategy, UpdateStrategyType,
