@@ -100,6 +100,7 @@ impl Runner {
             kept: BTreeSet::new(),
             terminating: BTreeSet::new(),
             fresh_cluster: mint(),
+            learners: None,
         };
         self.stuck.note(&mut facts, outrigger_operator::members::now());
         Ok(facts)
@@ -142,6 +143,8 @@ impl Runner {
                     None => Ok(()),
                 }
             }
+            // The facts have no learners.
+            Step::Learners(_) => Ok(()),
             // `members::call` has carried these out already.
             Step::Found { .. }
             | Step::Unstage { .. }

@@ -47,6 +47,9 @@ pub struct Facts {
     pub terminating: BTreeSet<Ordinal>,
     /// A fresh random id, used if this decision permits a founding and dropped otherwise.
     pub fresh_cluster: ClusterId,
+    /// The learners' StatefulSet, described like the voters': its `name` is [`ClusterName::learners`], and its `replicas` is `spec.learners`.
+    /// `None` if no learner is wanted or left. No other field includes a learner's pod.
+    pub learners: Option<Box<Facts>>,
 }
 
 /// The snapshot file that the spec wants a new cluster to begin with.
@@ -346,6 +349,28 @@ pub struct Report {
 }
 
 impl Facts {
+    /// The facts of the voters' StatefulSet, and then those of the learners'.
+    pub fn sets(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.learners.as_deref())
+    }
+
+    /// Whether it is too early to tell which pods are outdated, because the StatefulSet controller has not observed a template.
+    #[must_use]
+    pub fn is_template_pending(&self) -> bool {
+        let is_pending = |set: &Self| set.rollout.template_pending && !set.pods.is_empty();
+        self.rollout.template_pending || self.learners.as_deref().is_some_and(is_pending)
+    }
+
+    /// The pods of voters and learners.
+    pub fn all_pods(&self) -> impl Iterator<Item = &Pod> {
+        self.sets().flat_map(|set| set.pods.values())
+    }
+
+    /// The reports of voters and learners, with their pods' names.
+    pub fn all_reports(&self) -> impl Iterator<Item = (String, &Report)> {
+        self.sets().flat_map(|set| set.reports().map(|(pod, report)| (set.name.pod(pod), report)))
+    }
+
     /// The report of one pod, if it answered.
     #[must_use]
     pub fn report(&self, ordinal: Ordinal) -> Option<&Report> {
@@ -395,7 +420,7 @@ impl Facts {
         self.members_of(cluster).find(|(_, report)| report.role == RaftRole::Leader && report.term == newest)
     }
 
-    /// The roster that the spec asks for.
+    /// The voters that the spec asks for, as a roster.
     #[must_use]
     pub fn target_roster(&self) -> Roster {
         (0..self.replicas).map(|ordinal| (self.name.pod(Ordinal(ordinal)), RosterRole::Voter)).collect()

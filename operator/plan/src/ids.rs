@@ -139,6 +139,12 @@ impl ClusterName {
         format!("{}-{ordinal}", self.0)
     }
 
+    /// The name of the learners' StatefulSet: `orders-learners`.
+    #[must_use]
+    pub fn learners(&self) -> Self {
+        Self(format!("{}-learners", self.0))
+    }
+
     /// The ordinal of a pod's name, if it is a name of this cluster's pods.
     #[must_use]
     pub fn ordinal_of(&self, pod: &str) -> Option<Ordinal> {

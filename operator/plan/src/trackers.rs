@@ -62,7 +62,8 @@ impl Stuck {
         for (member, matched) in lagging {
             self.0.entry(member).or_insert_with(|| (matched, now));
         }
-        for pod in facts.pods.values_mut() {
+        let learners = facts.learners.iter_mut().flat_map(|set| set.pods.values_mut());
+        for pod in facts.pods.values_mut().chain(learners) {
             if let Answer::Report(report) = &pod.answer {
                 let since = self.0.get(&report.member);
                 pod.stuck_for = since.map_or(Duration::ZERO, |(_, since)| now.saturating_sub(*since));

@@ -19,6 +19,9 @@ use crate::crd::{
     RaftCluster, RepairMode, RepairSpec, TlsSpec, UpdateStrategyType,
 };
 
+/// The largest `spec.learners`.
+pub const MAX_LEARNERS: u8 = 20;
+
 /// A spec that can be acted on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
@@ -28,6 +31,8 @@ pub struct Wanted {
     pub namespace: String,
     /// How many voters.
     pub replicas: u8,
+    /// How many learners.
+    pub learners: u8,
     /// Whether nothing may be changed.
     pub paused: bool,
     /// Whether no pods may run.
@@ -109,6 +114,12 @@ pub enum Invalid {
     /// A number of replicas that no cluster can have.
     #[error("spec.replicas: must be 1, 3, 5, 7 or 9 (found {found})")]
     Replicas {
+        /// The value in the spec.
+        found: i32,
+    },
+    /// A number of learners that is out of range.
+    #[error("spec.learners: must be 0 to {MAX_LEARNERS} (found {found})")]
+    Learners {
         /// The value in the spec.
         found: i32,
     },
@@ -227,11 +238,12 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         let usual = ApplicationSpec::default().limit;
         size("spec.application.limit", (&application.limit, &usual), &mut wrong)
     });
-    let replicas = replicas(cluster, &mut wrong);
+    let (replicas, learners) = (replicas(cluster, &mut wrong), learners(cluster, &mut wrong));
     let wanted = Wanted {
         name: ClusterName(cluster.metadata.name.clone().unwrap_or_default()),
         namespace: cluster.metadata.namespace.clone().unwrap_or_else(|| "default".to_owned()),
         replicas,
+        learners,
         paused: spec.paused,
         hibernated: spec.hibernated,
         hibernated_pods: hibernated_pods(cluster),
@@ -266,6 +278,15 @@ fn replicas(cluster: &RaftCluster, wrong: &mut Vec<Invalid>) -> u8 {
         wrong.push(Invalid::Replicas { found });
         let voters = cluster.status.as_ref().and_then(|status| u8::try_from(status.voters).ok());
         voters.filter(|voters| *voters > 0).unwrap_or(3)
+    })
+}
+
+/// The number of learners, or 0 with an error that stops all changes.
+fn learners(cluster: &RaftCluster, wrong: &mut Vec<Invalid>) -> u8 {
+    let found = cluster.spec.learners.unwrap_or(0);
+    u8::try_from(found).ok().filter(|count| *count <= MAX_LEARNERS).unwrap_or_else(|| {
+        wrong.push(Invalid::Learners { found });
+        0
     })
 }
 

@@ -141,6 +141,13 @@ pub struct RaftClusterSpec {
         .reason(Reason::FieldValueInvalid))]
     pub replicas: i32,
 
+    /// The number of additional pods whose members do not vote: 0 to 20. They have the same template, and no write waits for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("self >= 0 && self <= 20")
+        .message("spec.learners must be 0 to 20, because the leader sends every write to each learner: run further pods as clients of the Service")
+        .reason(Reason::FieldValueInvalid))]
+    pub learners: Option<i32>,
+
     /// While true nothing is changed; the status stays live.
     #[serde(default)]
     pub paused: bool,

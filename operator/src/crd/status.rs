@@ -35,10 +35,10 @@ pub struct RaftClusterStatus {
     /// For people; machines read conditions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
-    /// Pods that exist.
+    /// The voters' pods that exist.
     #[serde(default)]
     pub replicas: i32,
-    /// Members that are caught up and serve.
+    /// Voters that are caught up and serve.
     #[serde(default)]
     pub ready_replicas: i32,
     /// Members whose application is up to date; absent without `spec.application`.
@@ -50,6 +50,9 @@ pub struct RaftClusterStatus {
     /// Members that do not vote.
     #[serde(default)]
     pub learners: i32,
+    /// Learners of `spec.learners` that are in sync with the leader. Absent without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ready_learners: Option<i32>,
     /// How many voters have to agree.
     #[serde(default)]
     pub quorum: i32,

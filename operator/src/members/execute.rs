@@ -61,6 +61,7 @@ pub async fn call(
         step @ (Step::SetPods { .. }
         | Step::WriteFounding { .. }
         | Step::Stage { .. }
+        | Step::Learners(_)
         | Step::ReplaceVolume { .. }
         | Step::RestartPod { .. }) => return Ok(Work::Ours(step)),
     }

@@ -133,12 +133,40 @@ pub fn facts(size: u8, founding: Founding, report: impl Fn(u8) -> Report) -> Fac
         kept: BTreeSet::new(),
         terminating: BTreeSet::new(),
         fresh_cluster: cluster(0xf),
+        learners: None,
     }
 }
 
 /// A healthy cluster of `size` that the spec wants to have `size` voters.
 pub fn healthy(size: u8) -> Facts {
     facts(size, Founding::Latched(cluster(A)), |ordinal| serving(ordinal, size))
+}
+
+/// The member that is on the first disk of a learner's pod.
+pub fn learner(ordinal: u8) -> MemberId {
+    member(100 + ordinal)
+}
+
+/// Adds `count` healthy learners to a healthy cluster.
+pub fn with_learners(mut facts: Facts, count: u8) -> Facts {
+    let name = facts.name.learners();
+    edit_all(&mut facts, |report| {
+        for ordinal in 0..count {
+            let (id, name) = (learner(ordinal), name.pod(Ordinal(ordinal)));
+            let progress = (report.role == RaftRole::Leader).then(in_step);
+            report.configuration.learners.insert(id);
+            report.roster.insert(name.clone(), RosterRole::Learner);
+            report.peers.push(Peer { id, address: format!("{name}.learners:2380"), name, progress });
+        }
+    });
+    let voter = facts.report(Ordinal(0)).unwrap();
+    let report = |ordinal| Report { member: learner(ordinal), role: RaftRole::Learner, ..voter.clone() };
+    let set = Facts { name, ..self::facts(count, facts.founding.clone(), report) };
+    Facts { learners: Some(Box::new(set)), ..facts }
+}
+
+pub fn learners(facts: &mut Facts) -> &mut Facts {
+    facts.learners.as_mut().unwrap()
 }
 
 pub fn edit(facts: &mut Facts, ordinal: u8, change: impl FnOnce(&mut Report)) {

@@ -3,7 +3,7 @@
 use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, repair, scale, update};
+use super::{found, learners, repair, scale, update};
 use crate::facts::{Facts, FaultKind, MemberPhase, Peer, Report};
 use crate::ids::{ClusterId, Ordinal, quorum};
 
@@ -18,7 +18,7 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
     let Some((pod, leader)) = facts.leader_of(cluster) else {
         return leaderless(facts, cluster);
     };
-    let live = Live { facts, cluster, pod, leader };
+    let live = Live { facts, voting: facts, cluster, pod, leader };
     if !leader.formed {
         return Decision::Act(Step::Form { pod, cluster });
     }
@@ -31,6 +31,7 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
         .or_else(|| found::strays(facts, cluster))
         .or_else(|| scale::joining(&live))
         .or_else(|| hibernate(&live))
+        .or_else(|| learners::before_voters(&live))
         .or_else(|| update::outdated(&live))
         .or_else(|| repair::lost(&live))
         .or_else(|| unwell(&live))

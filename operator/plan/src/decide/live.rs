@@ -8,23 +8,31 @@ use crate::standing::Standing;
 /// The facts of a cluster that has a leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Live<'a> {
+    /// The StatefulSet that is decided about: the voters' or the learners'.
     pub(super) facts: &'a Facts,
+    /// The voters' StatefulSet, which has the quorum and the leader's `pod`.
+    pub(super) voting: &'a Facts,
     pub(super) cluster: ClusterId,
     pub(super) pod: Ordinal,
     pub(super) leader: &'a Report,
 }
 
 impl<'a> Live<'a> {
+    /// The same cluster, for decisions about the voters.
+    pub(super) fn of_voters(&self) -> Self {
+        Self { facts: self.voting, ..*self }
+    }
+
     /// The pods of voters that answer, with their reports.
     pub(super) fn voters(&self) -> impl Iterator<Item = (Ordinal, &'a Report)> {
         let voters = &self.leader.configuration.voters;
-        self.facts.members_of(self.cluster).filter(|(_, report)| voters.contains(&report.member))
+        self.voting.members_of(self.cluster).filter(|(_, report)| voters.contains(&report.member))
     }
 
-    /// Whether a pod's member is a voter that answers and is in step with the leader.
+    /// Whether a pod of the voters' StatefulSet has a voter that answers and is in step with the leader.
     pub(super) fn is_well(&self, pod: Ordinal) -> bool {
         self.voters().any(|(ordinal, _)| ordinal == pod)
-            && Standing::of(self.facts, pod, Some(self.leader)) == Standing::InStep
+            && Standing::of(self.voting, pod, Some(self.leader)) == Standing::InStep
     }
 
     /// The reason to wait, unless a majority of the voters has applied the leader's configuration and persisted its commit.

@@ -9,6 +9,7 @@
 mod by_hand;
 mod found;
 mod latched;
+mod learners;
 mod live;
 mod repair;
 mod scale;
@@ -34,7 +35,7 @@ pub fn plan(facts: &Facts) -> Decision {
         Founding::None | Founding::Staging => found::unrecorded(facts),
         Founding::Permitted(permit) => found::permitted(facts, permit),
         Founding::Abandoning(permit) => found::abandoning(facts, permit),
-        Founding::Latched(cluster) => latched::latched(facts, *cluster),
+        Founding::Latched(cluster) => learners::merge(facts, *cluster, latched::latched(facts, *cluster)),
     }
 }
 

@@ -86,10 +86,10 @@ pub(super) fn lost(live: &Live<'_>) -> Option<Decision> {
 
 fn decide(live: &Live<'_>, ordinal: Ordinal, fault: String, lost_node: bool) -> Decision {
     // If a member has diverged, acknowledged writes may be missing on a quorum, and any other volume may hold a part of them.
-    if let Some((other, report)) = live.facts.diverged()
+    if let Some((other, report)) = live.voting.diverged()
         && !mutant!(DivergedReplaced)
     {
-        return Decision::Wait(diverged(live.facts, other, report));
+        return Decision::Wait(diverged(live.voting, other, report));
     }
     let pod = live.facts.name.pod(ordinal);
     let by_hand = |why| Decision::Wait(Wait::RepairByHand { pod: pod.clone(), fault: fault.clone(), why });

@@ -10,11 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
+use crate::facts::RosterRole;
 use crate::ids::{MemberId, Ordinal};
 
-/// Replaces the whole roster by the target set, by compare-and-set.
+/// Replaces the roster's voters by the target set, by compare-and-set.
 pub(super) fn roster(live: &Live<'_>) -> Option<Decision> {
-    let target = live.facts.target_roster();
+    let mut target = live.leader.roster.clone();
+    target.retain(|_, role| *role == RosterRole::Learner);
+    target.extend(live.facts.target_roster());
     if live.leader.roster == target {
         return None;
     }

@@ -108,14 +108,17 @@ pub enum Step {
         /// The pod.
         pod: Ordinal,
     },
+    /// Take this step on the learners' StatefulSet: its ordinals are those of [`Facts::learners`](crate::facts::Facts::learners).
+    Learners(Box<Step>),
 }
 
 impl Step {
     /// Whether it ends a pod or deletes a volume: the caller must then be sure that no other operator decides for this cluster.
     #[must_use]
-    pub const fn is_disruptive(&self) -> bool {
+    pub fn is_disruptive(&self) -> bool {
         match self {
             Self::ReplaceVolume { .. } | Self::RestartPod { .. } => true,
+            Self::Learners(step) => step.is_disruptive(),
             Self::SetPods { from, to } => *to < *from,
             Self::WriteFounding { .. }
             | Self::Stage { .. }

@@ -180,8 +180,8 @@ pub enum Wait {
         /// The pods that are silent, behind or not matched.
         pods: Vec<String>,
     },
-    /// Rostered names that do not vote yet.
-    #[error("{} joining: copied to first, promoted once caught up", plural(pods))]
+    /// Rostered voters that do not vote yet, or learners that are not members yet.
+    #[error("{} joining and catching up with the leader", plural(pods))]
     Joining {
         /// The names.
         pods: Vec<String>,
@@ -198,7 +198,7 @@ pub enum Wait {
         /// Its id.
         member: MemberId,
     },
-    /// Voters that are silent, behind or not matched by the leader while there is nothing else to do.
+    /// Members that are silent, behind or not matched by the leader while there is nothing else to do.
     #[error("{} not in step", plural(pods))]
     MembersUnwell {
         /// The names.

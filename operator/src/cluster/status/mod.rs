@@ -4,6 +4,7 @@
 //! writes) is taken from the previous status, so that a status never mixes two moments.
 
 mod counts;
+mod learners;
 mod members;
 mod operation;
 mod outage;
@@ -52,7 +53,8 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
     let leader =
         facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster)).map(|(_, report)| report);
     let counts = Counts::of(facts, leader);
-    let members: Vec<_> = facts.pods.keys().map(|pod| members::member(facts, *pod, leader)).collect();
+    let rows = facts.sets().flat_map(|set| set.pods.keys().map(|pod| members::member(set, *pod, leader)));
+    let members: Vec<_> = rows.collect();
     let quorum = Quorum::of(facts, decision, &counts, context);
     let operation = operation::operation(facts, decision, &counts, context);
     let mut status = RaftClusterStatus {
@@ -69,6 +71,7 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         ready_applications: members::ready_applications(&members).map(count),
         voters: count(counts.voters),
         learners: count(counts.learners),
+        ready_learners: learners::in_sync(facts, leader).map(count),
         quorum: count(counts.quorum),
         fault_tolerance: count(counts.can_lose()),
         selector: previous.selector.clone(),
@@ -129,6 +132,7 @@ pub fn text(decision: &Decision) -> String {
             }
             Step::Transfer { to, .. } => format!("leadership goes to pod {to}"),
             Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
+            Step::Learners(step) => format!("learners: {}", text(&Decision::Act((**step).clone()))),
             Step::RestartPod { pod } => format!("pod {pod} restarts with the new configuration"),
         },
     }

@@ -6,8 +6,8 @@
 use std::cmp::Ordering;
 
 use super::counts::Counts;
-use super::{Context, text};
-use crate::cluster::facts::Facts;
+use super::{Context, learners, text};
+use crate::cluster::facts::{Facts, RosterRole};
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Step, Wait};
 use crate::crd::{OperationStatus, OperationType, RaftClusterStatus};
@@ -21,7 +21,7 @@ pub(super) fn operation(
     let previous = context.previous.operation.as_ref();
     let current = match (&facts.founding, decision) {
         // No pod counts as outdated until the StatefulSet controller has caught up.
-        (_, Decision::Settled) if facts.rollout.template_pending => {
+        (_, Decision::Settled) if facts.is_template_pending() => {
             return previous.filter(|previous| previous.kind == OperationType::Update).cloned();
         }
         (_, Decision::Settled | Decision::Wait(Wait::Hibernated)) => return None,
@@ -59,9 +59,7 @@ fn is_unfinished(operation: &OperationStatus, facts: &Facts, counts: &Counts<'_>
             counts.leader.is_none() || direction(facts, counts).is_some()
         }
         OperationType::Repair => counts.unwell.iter().any(|(pod, _)| operation.member.as_ref() == Some(pod)),
-        OperationType::Update => {
-            facts.rollout.template_pending || facts.pods.values().any(|pod| pod.outdated)
-        }
+        OperationType::Update => facts.is_template_pending() || facts.all_pods().any(|pod| pod.outdated),
     }
 }
 
@@ -84,13 +82,13 @@ fn of_roll(facts: &Facts, wait: &Wait, previous: &RaftClusterStatus) -> Option<A
     } else {
         None
     }?;
-    let rolls = facts.restart_outdated && facts.may_roll && facts.pods.values().any(|pod| pod.outdated);
+    let rolls = facts.restart_outdated && facts.may_roll && facts.all_pods().any(|pod| pod.outdated);
     (rolls || rolled.is_some()).then_some((OperationType::Update, Some(pod)))
 }
 
 fn progress(facts: &Facts) -> String {
-    let new = facts.pods.values().filter(|pod| !pod.outdated).count();
-    format!("{new} of {} pods run the new template", facts.pods.len())
+    let new = facts.all_pods().filter(|pod| !pod.outdated).count();
+    format!("{new} of {} pods run the new template", facts.all_pods().count())
 }
 
 type About = (OperationType, Option<String>);
@@ -98,6 +96,7 @@ type About = (OperationType, Option<String>);
 fn of_step(facts: &Facts, step: &Step, counts: &Counts<'_>) -> About {
     match step {
         Step::SetPods { from, to } => (scale(from.cmp(to)).unwrap_or(OperationType::ScaleUp), None),
+        Step::Learners(step) => of_step(facts.learners.as_deref().unwrap_or(facts), step, counts),
         Step::Admit { .. } => (direction(facts, counts).unwrap_or(OperationType::ScaleUp), None),
         Step::ReplaceVolume { pod, .. } => (OperationType::Repair, Some(facts.name.pod(*pod))),
         Step::RestartPod { pod } | Step::Transfer { pod, .. } => {
@@ -133,22 +132,25 @@ fn of_wait(facts: &Facts, wait: &Wait, counts: &Counts<'_>) -> Option<About> {
     if let Some(pod) = counts.outside.clone().or_else(|| swapped_in(counts)) {
         return Some((OperationType::Repair, Some(pod)));
     }
-    let outdated = facts.pods.values().any(|pod| pod.outdated);
+    let outdated = facts.all_pods().any(|pod| pod.outdated);
     (changes && outdated).then_some((OperationType::Update, None))
 }
 
-/// Whether the number of voters grows or shrinks.
+/// Whether the number of members grows or shrinks.
 ///
-/// The first difference decides, in this order: the halves of a joint configuration, the voters, the pods, the roster.
+/// The first difference decides, in this order: the halves of a joint configuration, the voters, the pods, the roster, the learners.
 fn direction(facts: &Facts, counts: &Counts<'_>) -> Option<OperationType> {
     let joint = counts.configuration.filter(|found| !found.voters_outgoing.is_empty());
     if let Some(joint) = joint {
         return scale(joint.voters_outgoing.len().cmp(&joint.voters.len()));
     }
     let wanted = usize::from(facts.replicas);
-    let rostered = counts.leader.map_or(wanted, |leader| leader.roster.len());
+    let rostered = counts
+        .leader
+        .map_or(wanted, |leader| leader.roster.values().filter(|role| **role == RosterRole::Voter).count());
     let compared = [counts.voters, usize::from(facts.pods_wanted), rostered];
-    compared.into_iter().find_map(|present| scale(present.cmp(&wanted)))
+    let voters = compared.into_iter().find_map(|present| scale(present.cmp(&wanted)));
+    voters.or_else(|| scale(learners::present_to_wanted(facts, counts.leader)))
 }
 
 fn scale(present_to_wanted: Ordering) -> Option<OperationType> {

@@ -21,7 +21,7 @@ impl Outage {
     pub(super) fn of(facts: &Facts) -> Option<Self> {
         // A sidecar without an application is the pod's only container, so such a cluster never has an outage.
         let serves = facts.pods.values().any(|pod| pod.serves && pod.report().is_some());
-        if !serves || facts.pods.values().any(|pod| pod.containers_ready) {
+        if !serves || facts.all_pods().any(|pod| pod.containers_ready) {
             return state_machines_fail(facts).then_some(Self::StateMachines);
         }
         let count = |wanted: Down| facts.rollout.down.values().filter(|down| **down == wanted).count();
@@ -54,7 +54,7 @@ impl Outage {
 }
 
 fn state_machines_fail(facts: &Facts) -> bool {
-    let states = || facts.reports().filter_map(|(_, report)| report.application);
+    let states = || facts.all_reports().filter_map(|(_, report)| report.application);
     let fails = |state: Application| matches!(state, Application::Hung(_) | Application::Crashing(_));
     states().any(fails) && states().all(|state| fails(state) || state == Application::Absent)
 }

@@ -24,10 +24,10 @@ pub(super) fn rollout(
     context: Context<'_>,
 ) -> Option<RolloutStatus> {
     let previous = context.previous.rollout.as_ref();
-    if facts.rollout.template_pending {
+    if facts.is_template_pending() {
         return previous.cloned();
     }
-    let outdated_pods = count(facts.pods.values().filter(|pod| pod.outdated).count());
+    let outdated_pods = count(facts.all_pods().filter(|pod| pod.outdated).count());
     let begins = outdated_pods > 0 && operation.is_some_and(|found| found.kind == OperationType::Update);
     let is_complete = outdated_pods == 0
         && facts.pods_wanted > 0

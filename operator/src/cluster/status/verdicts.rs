@@ -35,12 +35,12 @@ pub(super) fn outage(status: &mut RaftClusterStatus, outage: Option<Outage>, con
 
 /// Sets the condition `Diverged`, whatever else is decided or waited for, because it must not be overlooked.
 pub(super) fn diverged(status: &mut RaftClusterStatus, facts: &Facts, context: Context<'_>) {
-    let Some((pod, report)) = facts.diverged() else {
+    let Some((set, (pod, report))) = facts.sets().find_map(|set| Some((set, set.diverged()?))) else {
         return conditions::remove(&mut status.conditions, conditions::DIVERGED);
     };
     let said = format!(
         "{} may have the only copy of acknowledged writes; save it before anything is deleted: {}",
-        facts.name.pod(pod),
+        set.name.pod(pod),
         report.fault
     );
     let verdict = Verdict::yes("Diverged", said);
@@ -75,7 +75,7 @@ pub(super) fn space_low(
     (facts, counts): (&Facts, &Counts<'_>),
     context: Context<'_>,
 ) {
-    let full: Vec<_> = facts.reports().filter(|(_, report)| report.disk_full).collect();
+    let full: Vec<_> = facts.all_reports().filter(|(_, report)| report.disk_full).collect();
     let verdict = if full.is_empty() {
         // Without a leader nobody knows how much is used, and the condition stays as it was.
         let Some(space) = counts.leader.map(|leader| leader.space).filter(|(_, quota)| *quota > 0) else {
@@ -84,7 +84,7 @@ pub(super) fn space_low(
         let found = status.conditions.iter().find(|condition| condition.type_ == conditions::SPACE_LOW);
         quota_low(space, found.is_some_and(|condition| condition.reason == "QuotaNearlyUsed"))
     } else {
-        let pods: Vec<_> = full.iter().map(|(pod, _)| facts.name.pod(*pod)).collect();
+        let pods: Vec<_> = full.into_iter().map(|(pod, _)| pod).collect();
         let said = format!(
             "the disk is full in {}: writes go on while a majority of the members has room; raise spec.storage.size, or free space",
             pods.join(", ")
@@ -122,7 +122,7 @@ fn quota_low((used, quota): (u64, u64), was_low: bool) -> Option<Verdict> {
 pub(super) fn state_machines(status: &mut RaftClusterStatus, facts: &Facts, context: Context<'_>) {
     let kind = conditions::STATE_MACHINE_NOT_READY;
     let unready = || {
-        let all = facts.reports().filter(|(_, report)| report.formed);
+        let all = facts.all_reports().filter(|(_, report)| report.formed);
         all.filter_map(|(pod, report)| Some((pod, report.application?)))
             .filter(|(_, found)| *found != Application::Well)
     };
@@ -137,7 +137,7 @@ pub(super) fn state_machines(status: &mut RaftClusterStatus, facts: &Facts, cont
         Application::Hung(_) => "Hung",
         Application::Crashing(_) => "Crashing",
     };
-    let said: Vec<_> = unready().map(|(pod, found)| format!("{} {found}", facts.name.pod(pod))).collect();
+    let said: Vec<_> = unready().map(|(pod, found)| format!("{pod} {found}")).collect();
     let verdict = Verdict::yes(reason, format!("the application's state machine: {}", said.join(", ")));
     conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
 }

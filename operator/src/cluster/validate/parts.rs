@@ -20,7 +20,7 @@ pub enum Part {
 impl Invalid {
     fn part(&self) -> Part {
         match self {
-            Self::NoName | Self::Replicas { .. } => Part::Everything,
+            Self::NoName | Self::Replicas { .. } | Self::Learners { .. } => Part::Everything,
             Self::Schedule { .. } | Self::TimeZone(_) => Part::Backups,
             Self::Duration { field, .. } | Self::Quantity { field, .. } => match field.split('.').nth(1) {
                 Some("backup") => Part::Backups,

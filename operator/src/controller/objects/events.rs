@@ -91,6 +91,7 @@ pub(crate) fn taken(step: &Step) -> Note {
         Step::Admit { .. } => Note::normal("RosterWritten", said),
         Step::Transfer { .. } => Note::normal("LeadershipTransferred", said),
         Step::ReplaceVolume { .. } => Note::warning("VolumeReplaced", said),
+        Step::Learners(step) => Note { text: said, ..taken(step) },
         Step::RestartPod { .. } => Note::normal("PodRestarted", said),
     }
 }

@@ -56,6 +56,7 @@ impl Turn<'_> {
             // `members::call` has made these calls already.
             Work::Ours(
                 Step::Found { .. }
+                | Step::Learners(_)
                 | Step::Unstage { .. }
                 | Step::Form { .. }
                 | Step::Abandon { .. }

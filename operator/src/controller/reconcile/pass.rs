@@ -328,6 +328,7 @@ impl Turn<'_> {
             kept: observed.kept(),
             terminating: observed.terminating(),
             fresh_cluster: mint(),
+            learners: None,
         };
         self.memory.stuck.note(&mut facts, members::now());
         self.memory.one_ready.note(&mut facts, members::now());

@@ -127,6 +127,7 @@ impl Cluster {
             volume_clusters: BTreeMap::new(),
             kept: BTreeSet::new(),
             terminating: BTreeSet::new(),
+            learners: None,
             fresh_cluster: fresh.unwrap_or_else(|| unreachable!("an id is never 0")),
         }
     }
@@ -351,6 +352,7 @@ impl World {
                     self.replace_volume(pod.0);
                 }
             }
+            Step::Learners(_) => unreachable!("the facts have no learners"),
             Step::RestartPod { pod } => {
                 let running = self.process(pod.0).map_or(0, |process| process.at.incarnation);
                 if seen.get(&pod.0).is_some_and(|seen| seen.1 == running) {
