@@ -1,6 +1,7 @@
 //! `outrigger.v1.Admin` on the peer port and the admin socket: what the operator, the local runner and the command line ask of a member.
 
 mod convert;
+mod leader;
 mod staging;
 pub(crate) mod status;
 
@@ -78,6 +79,11 @@ impl AdminContext {
     }
 }
 
+/// Whether a request came over a plaintext peer port. Callers with TLS or on the admin socket have proved who they are.
+fn is_anonymous<T>(request: &Request<T>) -> bool {
+    request.extensions().get::<Requests>().is_some()
+}
+
 /// The node's reply does not match the request: an internal bug, not the caller's error.
 fn mismatched() -> Status {
     Status::internal("the answer is not of the request's kind")
@@ -106,6 +112,7 @@ fn without_quorum(refusal: &Refusal) -> Status {
 #[tonic::async_trait]
 impl Admin for AdminContext {
     type SnapshotStream = BoxStream<'static, Result<v1::SnapshotResponse, Status>>;
+    type WatchLeaderStream = BoxStream<'static, Result<v1::WatchLeaderResponse, Status>>;
 
     async fn status(
         &self,
@@ -233,8 +240,7 @@ impl Admin for AdminContext {
         &self,
         request: Request<v1::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        // Only connections to a plaintext peer port carry this; those with TLS or to the admin socket have proved who they are.
-        let is_anonymous = request.extensions().get::<Requests>().is_some();
+        let is_anonymous = is_anonymous(&request);
         if request.into_inner().linearizable {
             self.node()?.read_barrier().await.map_err(|refusal| {
                 self.metrics.refused(refusals::reason(&refusal));
@@ -290,6 +296,15 @@ impl Admin for AdminContext {
         }
         self.ask_node(AdminRequest::SetMetadata { key, value }).await?;
         Ok(Response::new(v1::SetMetadataResponse {}))
+    }
+
+    async fn watch_leader(
+        &self,
+        request: Request<v1::WatchLeaderRequest>,
+    ) -> Result<Response<Self::WatchLeaderStream>, Status> {
+        let (node, is_anonymous) = (self.node()?, is_anonymous(&request));
+        self.check_cluster(request.get_ref().cluster_id)?;
+        leader::watch(node, request.into_inner(), is_anonymous).map(Response::new)
     }
 }
 

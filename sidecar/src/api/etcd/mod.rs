@@ -44,6 +44,7 @@ use tower::util::BoxCloneService;
 
 pub use auth::operator_auth;
 pub use context::ClientContext;
+pub(super) use locks::Holder;
 pub use maintenance::PROTOCOL_VERSION;
 pub use port::serve_clients;
 pub use settings::{Capacity, GatewaySettings};

@@ -4,6 +4,7 @@
 //! what the keys say.
 
 mod election;
+mod holder;
 mod lock;
 mod observe;
 mod queue;
@@ -29,6 +30,7 @@ use super::errors::ClientError;
 use super::streams::Streams;
 use crate::handle::inbox::NodeHandle;
 use election::ElectionService;
+pub(in crate::api) use holder::Holder;
 use lock::LockService;
 
 /// The time to live of a lease that is granted for a caller without one, in seconds, as in etcd. Nobody renews it.
