@@ -26,6 +26,7 @@ pub fn peer_message(script: &[u8]) {
             let schedule = Schedule {
                 seed: 1,
                 replicas,
+                learners: 0,
                 clients,
                 seconds,
                 mutant: None,

@@ -190,6 +190,10 @@ mutants! {
     AnonymousTrusted = "anonymous-trusted",
     /// a role keeps its merged ranges when a permission is revoked
     RevokedRangeCached = "revoked-range-cached",
+    /// a permanent learner is promoted once it has caught up
+    LearnerPromoted = "learner-promoted",
+    /// a permanent learner serves linearizable reads without asking the leader
+    LearnerReadsAlone = "learner-reads-alone",
 }
 
 static ALIVE: AtomicU8 = AtomicU8::new(u8::MAX);

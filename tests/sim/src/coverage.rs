@@ -75,6 +75,10 @@ pub const BOUNDARIES: [&str; 12] = [
 pub const VERSIONS: [&str; 3] =
     ["older version put back", "feature level rose", "older version stopped at a level"];
 
+/// What happens only in runs with learners; every set of runs has to have met each.
+pub const LEARNERS: [&str; 4] =
+    ["learner joined", "learner removed", "all learners lost", "leader left with only learners"];
+
 /// The lasting faults of a settled cluster; every set of runs has to have met each.
 pub const LASTING: [&str; 6] = [
     "lasting hung disk",

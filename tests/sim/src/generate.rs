@@ -3,6 +3,8 @@
 //! Each run draws a few kinds of faults and a rate. Over many seeds all kinds are combined; within one run the same kinds recur
 //! often enough to reach unusual states.
 
+mod learners;
+
 use crate::random::Random;
 use crate::schedule::{Fault, Kind, Schedule};
 
@@ -82,7 +84,23 @@ pub fn schedule(seed: u64, shape: Shape) -> Schedule {
     // Drawn apart, so that the other seeds stay as they were.
     let apps = Random::new(seed, OF_APPS).chance(250);
     let auth = Random::new(seed, OF_AUTH).chance(100);
-    Schedule { seed, replicas, clients, seconds: shape.seconds, mutant: None, restores, apps, auth, faults }
+    let seconds = shape.seconds;
+    let mut schedule = Schedule {
+        seed,
+        replicas,
+        learners: 0,
+        clients,
+        seconds,
+        mutant: None,
+        restores,
+        apps,
+        auth,
+        faults,
+    };
+    if shape.replicas.is_none() {
+        learners::convert(&mut schedule);
+    }
+    schedule
 }
 
 /// Adds hung disks to a fifth of the runs. They are drawn apart, so that the other faults of every seed stay as they were.
@@ -121,10 +139,11 @@ const HOSTS: u8 = 9;
 /// The operator's host.
 const OPERATOR: u8 = HOSTS - 1;
 
-/// The places of [`Kind::Kill`], [`Kind::Scale`] and [`Kind::HungDisk`] in [`Kind::NAMES`].
+/// The places of [`Kind::Kill`], [`Kind::Scale`], [`Kind::HungDisk`] and [`Kind::ScaleLearners`] in [`Kind::NAMES`].
 const KILL: usize = 0;
 const SCALE: usize = 16;
 const HUNG_DISK: usize = 32;
+const SCALE_LEARNERS: usize = 33;
 
 /// Wipes the founder's disk when the cluster has just been formed.
 ///
@@ -162,7 +181,7 @@ fn crash_loop(begin_ms: u64, faults: &mut Vec<Fault>, random: &mut Random) -> u6
     at_ms
 }
 
-/// Draws four to ten kinds of faults, which may repeat; [`hung_disks`] draws the last kind.
+/// Draws four to ten kinds of faults, which may repeat; [`hung_disks`] and [`learners`] draw the others.
 fn temper(random: &mut Random) -> Vec<usize> {
     let kinds = random.within(4, 11);
     (0..kinds).map(|_| random.below(HUNG_DISK)).collect()
@@ -218,6 +237,7 @@ fn fault(kind: usize, pods: u8, random: &mut Random) -> Kind {
         30 => Kind::MisplacedWrite { pod },
         31 => Kind::UsedUpQuota { pod, ms },
         HUNG_DISK => Kind::HungDisk { pod, ms },
+        SCALE_LEARNERS => learners::scale(random),
         28 => Kind::TornWrites { pod, times: random.within(1, 5) as u8 },
         _ => Kind::FuseAtStart { pod, changes: random.within(0, 40) as u32, power: random.chance(500) },
     }

@@ -13,6 +13,7 @@ mod equal_states;
 mod hard_state;
 mod incarnations;
 mod leader_completeness;
+mod learners_never_vote;
 mod leases_live;
 mod log_matching;
 mod monotonic;
@@ -62,6 +63,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<one_cluster::OneCluster>::default(),
         Box::<one_change::OneChange>::default(),
         Box::<removed_ids::RemovedIds>::default(),
+        Box::<learners_never_vote::LearnersNeverVote>::default(),
         Box::<incarnations::Incarnations>::default(),
         Box::<durable_comes_back::DurableComesBack>::default(),
         Box::<served_after_forming::ServedAfterForming>::default(),

@@ -143,6 +143,10 @@ pub enum Observation {
         index: Index,
         /// All members in it, whatever their role.
         members: Vec<MemberId>,
+        /// Those that vote, in either half of a joint configuration.
+        voters: Vec<MemberId>,
+        /// The learners in it that run in the learners' pods.
+        permanent_learners: Vec<MemberId>,
         /// The ids of removed members, which never count again.
         tombstones: Vec<MemberId>,
         /// Whether the cluster is formed, and clients are served.

@@ -8,6 +8,11 @@ use serde::{Deserialize, Serialize};
 
 pub use validate::{REPLICAS, SECONDS};
 
+/// In a run with learners, this pod is the first learner, and only the pods before it can be voters.
+pub const FIRST_LEARNER: u8 = 3;
+/// The most learners of a run.
+pub const MOST_LEARNERS: u8 = 4;
+
 /// A whole run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -16,6 +21,9 @@ pub struct Schedule {
     pub seed: u64,
     /// `spec.replicas` at the beginning: one of [`REPLICAS`].
     pub replicas: u8,
+    /// `spec.learners` at the beginning. A run that begins without learners never has any.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub learners: u8,
     /// The number of clients.
     pub clients: u8,
     /// Length of the safety phase in simulated seconds; healing and the liveness phase follow.
@@ -34,6 +42,10 @@ pub struct Schedule {
     pub auth: bool,
     /// In order of time.
     pub faults: Vec<Fault>,
+}
+
+const fn is_zero(count: &u8) -> bool {
+    *count == 0
 }
 
 /// One fault.
@@ -95,6 +107,8 @@ pub enum Kind {
     Transfer { to: u8 },
     /// `kubectl scale`.
     Scale { replicas: u8 },
+    /// `spec.learners` changes.
+    ScaleLearners { learners: u8 },
     /// A snapshot is taken, however small the log is.
     Snapshot { pod: u8 },
     /// The clock runs at `per_mille` thousandths of its speed.
@@ -149,6 +163,7 @@ impl Kind {
             Self::MisplacedWrite { .. } => "misplaced write",
             Self::Transfer { .. } => "transfer",
             Self::Scale { .. } => "scale",
+            Self::ScaleLearners { .. } => "scale of learners",
             Self::Snapshot { .. } => "snapshot",
             Self::ClockDrift { .. } => "clock drift",
             Self::Move { .. } => "address change",
@@ -196,6 +211,7 @@ impl Kind {
             | Self::Rot { .. }
             | Self::MisplacedWrite { .. }
             | Self::Scale { .. }
+            | Self::ScaleLearners { .. }
             | Self::Snapshot { .. }
             | Self::Move { .. }
             | Self::FalseAlarm { .. }
@@ -206,7 +222,7 @@ impl Kind {
     }
 
     /// All names, to check that a set of runs has met each.
-    pub const NAMES: [&'static str; 33] = [
+    pub const NAMES: [&'static str; 34] = [
         "kill",
         "power cut",
         "power cut of all",
@@ -240,5 +256,6 @@ impl Kind {
         "misplaced write",
         "used-up quota",
         "hung disk",
+        "scale of learners",
     ];
 }

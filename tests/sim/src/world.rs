@@ -17,6 +17,7 @@ mod end;
 mod event;
 mod forged_messages;
 mod lasting;
+mod learners;
 mod leases;
 mod liveness;
 mod losses;
@@ -148,6 +149,8 @@ struct Known {
     compared: BTreeSet<(ClusterId, Index)>,
     /// By cluster, the newest configuration that any member has applied, with its index.
     configurations: BTreeMap<ClusterId, (Index, ConfState)>,
+    /// The permanent learners of the configuration that was applied last.
+    learners: Vec<MemberId>,
 }
 
 impl std::fmt::Debug for World {

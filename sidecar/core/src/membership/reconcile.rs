@@ -3,6 +3,8 @@
 //!
 //! There is one step at a time, and none before the last one is settled. Pure: facts in, step out.
 
+use outrigger_mutants::mutant;
+
 use crate::level::Level;
 use crate::log::ConfState;
 use crate::membership::{Liveness, Membership};
@@ -108,7 +110,7 @@ fn promotions(facts: &Facts<'_>, dropped: &[MemberId]) -> (Vec<MemberId>, Vec<Me
     let mut fresh = Vec::new();
     let mut complete = true;
     for (name, role) in &membership.roster {
-        if role.is_learner() {
+        if role.is_learner() && !mutant!(LearnerPromoted) {
             continue;
         }
         let voter =

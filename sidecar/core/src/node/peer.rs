@@ -339,9 +339,11 @@ impl Node {
     pub(super) fn pump_reads(&mut self) {
         let Some(leader) = self.leader().filter(|_| self.can_ask_for_reads()) else { return };
         let Some(number) = self.reads.issue(self.elections.now()) else { return };
-        if !self.is_leader() {
+        let skips_leader =
+            mutant!(LearnerReadsAlone) && self.members.is_permanent_learner(self.config.own.id);
+        if !self.is_leader() && !skips_leader {
             self.send(leader, PeerOp::Read(ReadWire { batch: number }));
-        } else if mutant!(StaleReads) {
+        } else if mutant!(StaleReads) || skips_leader {
             let committed = Index(self.raw.raft.raft_log.committed);
             self.reads_answered(number, &Ok(committed));
         } else {

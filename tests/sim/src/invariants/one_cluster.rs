@@ -38,6 +38,8 @@ mod tests {
             cluster: ClusterId(cluster),
             index: Index(3),
             members: Vec::new(),
+            voters: Vec::new(),
+            permanent_learners: Vec::new(),
             tombstones: Vec::new(),
             formed,
         };

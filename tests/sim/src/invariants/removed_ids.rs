@@ -45,6 +45,8 @@ mod tests {
             cluster: ClusterId(1),
             index: Index(index),
             members: members.iter().copied().map(MemberId).collect(),
+            voters: Vec::new(),
+            permanent_learners: Vec::new(),
             tombstones: tombstones.iter().copied().map(MemberId).collect(),
             formed: false,
         };

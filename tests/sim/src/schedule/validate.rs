@@ -2,13 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-use super::{Kind, Schedule};
+use super::{FIRST_LEARNER, Kind, MOST_LEARNERS, Schedule};
 
 /// Sizes of a cluster.
 pub const REPLICAS: [u8; 4] = [1, 3, 5, 7];
 /// Lengths of a safety phase, in simulated seconds.
 pub const SECONDS: RangeInclusive<u32> = 1..=100_000;
 
+const LEARNERS: RangeInclusive<u64> = 0..=MOST_LEARNERS as u64;
 const CLIENTS: RangeInclusive<u64> = 1..=16;
 /// The ordinals of the largest cluster.
 const PODS: RangeInclusive<u64> = 0..=6;
@@ -27,7 +28,8 @@ impl Schedule {
     /// # Errors
     /// The first thing that is wrong, as the file calls it, with what is allowed.
     pub fn validate(&self) -> Result<(), String> {
-        check_replicas(self.replicas)?;
+        self.check_voters(self.replicas)?;
+        check("learners", self.learners.into(), &LEARNERS)?;
         check("clients", self.clients.into(), &CLIENTS)?;
         let seconds = u64::from(*SECONDS.start())..=u64::from(*SECONDS.end());
         check("seconds", self.seconds.into(), &seconds)?;
@@ -43,7 +45,7 @@ impl Schedule {
                 let end = format!("the run's {} s and a minute", self.seconds);
                 Err(format!("at_ms is {}: at most {end_ms}, {end}, is allowed", fault.at_ms))
             } else {
-                fault.kind.validate()
+                fault.kind.validate(self)
             };
             wrong.map_err(|what| {
                 let kind =
@@ -53,6 +55,13 @@ impl Schedule {
             before_ms = fault.at_ms;
         }
         Ok(())
+    }
+
+    fn check_voters(&self, replicas: u8) -> Result<(), String> {
+        if self.learners > 0 && replicas > FIRST_LEARNER {
+            return Err(format!("replicas is {replicas}: with learners, 1 or 3 is allowed"));
+        }
+        check_replicas(replicas)
     }
 
     /// Drops the faults after the end, which change nothing; in a shortened run they may be too late to be valid.
@@ -77,7 +86,7 @@ fn check(field: &str, value: u64, allowed: &RangeInclusive<u64>) -> Result<(), S
 }
 
 impl Kind {
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self, schedule: &Schedule) -> Result<(), String> {
         let pod = |pod: &u8| check("pod", u64::from(*pod), &PODS);
         let duration = |ms: &u32| check("ms", u64::from(*ms), &DURATION_MS);
         match self {
@@ -122,7 +131,11 @@ impl Kind {
                 }
                 duration(ms)
             }
-            Self::Scale { replicas } => check_replicas(*replicas),
+            Self::Scale { replicas } => schedule.check_voters(*replicas),
+            Self::ScaleLearners { .. } if schedule.learners == 0 => {
+                Err("the run begins without learners: set its learners to 1 or more".to_owned())
+            }
+            Self::ScaleLearners { learners } => check("learners", u64::from(*learners), &LEARNERS),
             Self::SlowOperator { delay_ms, ms } => {
                 check("delayMs", u64::from(*delay_ms), &DELAY_MS)?;
                 duration(ms)
@@ -187,6 +200,8 @@ mod tests {
             (sizes(0, 1, 1), "replicas is 0: 1, 3, 5 or 7 is allowed"),
             (sizes(4, 1, 1), "replicas is 4: 1, 3, 5 or 7 is allowed"),
             (sizes(255, 1, 1), "replicas is 255: 1, 3, 5 or 7 is allowed"),
+            (Schedule { learners: 5, ..sizes(3, 1, 1) }, "learners is 5: 0 to 4 is allowed"),
+            (Schedule { learners: 1, ..sizes(5, 1, 1) }, "replicas is 5: with learners, 1 or 3 is allowed"),
             (sizes(3, 0, 1), "clients is 0: 1 to 16 is allowed"),
             (sizes(3, 17, 1), "clients is 17: 1 to 16 is allowed"),
             (sizes(3, 1, 0), "seconds is 0: 1 to 100000 is allowed"),
@@ -219,6 +234,10 @@ mod tests {
             (r#"{"clockDrift":{"pod":0,"perMille":99,"ms":5}}"#, "perMille is 99: 100 to 10000 is allowed"),
             (r#"{"clockDrift":{"pod":0,"perMille":10000,"ms":5}}"#, ""),
             (r#"{"scale":{"replicas":2}}"#, "replicas is 2: 1, 3, 5 or 7 is allowed"),
+            (
+                r#"{"scaleLearners":{"learners":1}}"#,
+                "the run begins without learners: set its learners to 1 or more",
+            ),
             (r#"{"slowOperator":{"delayMs":60001,"ms":5}}"#, "delayMs is 60001: 0 to 60000 is allowed"),
             (r#"{"twoOperators":{"ms":4294967295}}"#, "ms is 4294967295: 0 to 600000 is allowed"),
             (r#""roll""#, ""),

@@ -111,15 +111,15 @@ impl Clients {
         }
     }
 
-    /// From now on clients pause briefly, make one call at a time, and use only the first `members` pods.
+    /// From now on clients pause briefly, make one call at a time, and use only these pods.
     ///
     /// The liveness phase counts their answers.
-    pub(super) fn hurry(&mut self, members: u8) {
+    pub(super) fn hurry(&mut self, pods: &[u8]) {
         self.is_hurried = true;
         for client in &mut self.all {
             client.pause = client.pause.min(300 * MS);
             client.burst = 1;
-            client.pod %= members.max(1);
+            client.pod = pods.get(usize::from(client.pod) % pods.len().max(1)).copied().unwrap_or(0);
         }
         self.answered = Answered::default();
     }
@@ -177,9 +177,10 @@ impl World {
 
     /// A pod for a client's next call; while faults go on, it may have been scaled away.
     fn any_pod(&mut self) -> u8 {
-        let count =
-            if self.clients.is_hurried { usize::from(self.operator.replicas) } else { self.pods.len() };
-        self.clients.random.below(count.max(1)) as u8
+        if self.clients.is_hurried {
+            return self.clients.random.pick(&self.operator.pods()).copied().unwrap_or(0);
+        }
+        self.clients.random.below(self.pods.len().max(1)) as u8
     }
 
     /// Makes the client's next calls, unless some are in flight.

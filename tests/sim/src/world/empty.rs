@@ -35,6 +35,10 @@ impl World {
     pub(super) fn seeds(&mut self, from: At) -> Vec<Seed> {
         let mut seeds = Vec::new();
         for name in 0..self.pods.len() as u8 {
+            // Learners have a headless Service of their own.
+            if self.learner_ordinal(name).is_some() {
+                continue;
+            }
             // A stale DNS answer leads to the pod that has the address now.
             let is_stale = self.network.chance(20);
             let pod = if is_stale { self.network.below(self.pods.len()) as u8 } else { name };
@@ -44,7 +48,7 @@ impl World {
             let Some(process) = self.process(pod).filter(|_| passes && !missing && !paused) else { continue };
             let route = Route {
                 id: process.member(),
-                name: pods::name(pod),
+                name: self.name_of(pod),
                 address: self.address_of(pod),
                 ..Route::default()
             };

@@ -59,8 +59,12 @@ impl World {
         };
         let follower = (leader + 1 + random.below(usize::from(replicas) - 1) as u8) % replicas;
         let victim = if fault != Fault::OneLink && random.chance(750) { leader } else { follower };
-        let healthy: Vec<u8> =
-            (0..replicas).filter(|pod| *pod != victim || fault == Fault::AllDisksSlow).collect();
+        let healthy: Vec<u8> = self
+            .operator
+            .pods()
+            .into_iter()
+            .filter(|pod| *pod != victim || fault == Fault::AllDisksSlow)
+            .collect();
         self.start_probes(&healthy);
 
         self.tell(None, || format!("{name}: orders-{victim}, under the leader orders-{leader}"), 12);
@@ -122,7 +126,7 @@ impl World {
     }
 
     fn check_stability(&mut self, term: Option<Term>) {
-        for pod in 0..self.operator.replicas {
+        for pod in self.operator.pods() {
             let Some(status) = self.status_of(pod) else { continue };
             if Some(status.term) != term || status.leader.is_none() || status.stall.is_unhealthy {
                 let what = format!("orders-{pod} has {:?}; {}", status.stall, self.all_shown());
@@ -143,7 +147,7 @@ impl World {
         })
     }
 
-    fn status_of(&self, pod: u8) -> Option<NodeStatus> {
+    pub(super) fn status_of(&self, pod: u8) -> Option<NodeStatus> {
         Some(self.process(pod)?.running()?.node().status())
     }
 }

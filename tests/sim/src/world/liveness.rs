@@ -14,7 +14,7 @@ use outrigger_plan::founding::Founding;
 use outrigger_storage::identity::Fault;
 
 use super::process::{Life, Running};
-use super::{ELECTION_TICKS, MS, SECOND, Time, World};
+use super::{ELECTION_TICKS, MS, SECOND, Time, World, learners};
 use crate::history::{KeyId, Stored};
 use crate::linearizability::{self, DEFAULT_BUDGET_STEPS, acknowledged, once};
 
@@ -36,17 +36,21 @@ impl World {
     pub(super) fn check_liveness(&mut self) {
         let committed = self.known.formed.map_or(Index(0), |cluster| self.committed(cluster).0);
         self.run_until(self.now + GRACE);
-        self.clients.hurry(self.operator.replicas);
+        self.clients.hurry(&self.operator.pods());
         self.watchers.calm();
-        self.wait_for_answers("a healed cluster serves", 0);
+        self.wait_for_answers("a healed cluster serves", &[]);
         self.wait_until_settled(committed);
         if self.check_lasting_fault() {
             self.run_until(self.now + GRACE);
             self.wait_until_settled(committed);
         }
+        if self.check_learners() {
+            self.run_until(self.now + GRACE);
+            self.wait_until_settled(committed);
+        }
         self.clients.expect_answers(self.now);
         self.watchers.expect_progress(self.now);
-        self.wait_for_answers("a settled cluster answers every call", self.operator.replicas);
+        self.wait_for_answers("a settled cluster answers every call", &self.operator.pods());
         self.clients.stop();
         self.check_leases();
         self.check_apps();
@@ -70,13 +74,13 @@ impl World {
         }
     }
 
-    /// Waits for enough answers, and for one through each of the first `pods`.
-    fn wait_for_answers(&mut self, rule: &str, pods: u8) {
+    /// Waits for enough answers, and for one through each of these pods.
+    fn wait_for_answers(&mut self, rule: &str, pods: &[u8]) {
         let end = self.now + SERVES_WITHIN;
         while self.violation.is_none() && self.now < end {
             self.run_until(self.now + LOOK_EVERY);
             let answered = &self.clients.answered;
-            let through_all = (0..pods).all(|pod| answered.through.contains(&pod));
+            let through_all = pods.iter().all(|pod| answered.through.contains(pod));
             if answered.written >= ANSWERS && answered.read >= ANSWERS && through_all {
                 return;
             }
@@ -120,31 +124,38 @@ impl World {
         if self.operator.last != Some(Decision::Settled) {
             return Some("the operator is not at rest".to_owned());
         }
-        let replicas = self.operator.replicas;
+        let pods = self.operator.pods();
         for pod in 0..self.pods.len() as u8 {
-            if self.pod(pod).is_some_and(|pod| pod.wanted) != (pod < replicas) {
+            if self.pod(pod).is_some_and(|pod| pod.wanted) != pods.contains(&pod) {
                 return Some(format!("orders-{pod} is not as asked for"));
             }
         }
-        if let Some(pod) = (0..replicas).find(|pod| self.process(*pod).is_some_and(|it| it.is_stopping)) {
+        if let Some(pod) = pods.iter().find(|pod| self.process(**pod).is_some_and(|it| it.is_stopping)) {
             return Some(format!("orders-{pod} is being stopped"));
         }
-        (0..replicas).find_map(|pod| match self.process(pod).and_then(|process| process.running()) {
+        pods.into_iter().find_map(|pod| match self.process(pod).and_then(|process| process.running()) {
             Some(running) => {
-                self.unlike_the_spec(running, committed).map(|what| format!("orders-{pod} {what}"))
+                self.unlike_the_spec(pod, running, committed).map(|what| format!("orders-{pod} {what}"))
             }
             None => Some(format!("orders-{pod} is no member")),
         })
     }
 
-    fn unlike_the_spec(&self, running: &Running, committed: Index) -> Option<&'static str> {
+    fn unlike_the_spec(&self, pod: u8, running: &Running, committed: Index) -> Option<&'static str> {
         let status = running.node().status();
         match () {
             () if status.conf_state.is_joint() => Some("is in a joint configuration"),
             () if status.conf_state.voters.len() != usize::from(self.operator.replicas) => {
                 Some("knows another number of voters")
             }
-            () if !status.conf_state.voters.contains(&status.member) => Some("is no voter"),
+            () if learners::permanent(&status).len() != usize::from(self.operator.learners) => {
+                Some("knows another number of learners")
+            }
+            () if status.conf_state.voters.contains(&status.member)
+                != self.learner_ordinal(pod).is_none() =>
+            {
+                Some("has another role than its pod")
+            }
             () if status.leader.is_none() => Some("knows no leader"),
             () if running.view_index < committed => Some("has not caught up"),
             () if status.stall != Stall::default() => Some("is stalled"),
@@ -161,14 +172,17 @@ impl World {
         if self.violation.is_some() {
             return;
         }
-        let states: Vec<_> = (0..self.operator.replicas)
+        let states: Vec<_> = self
+            .operator
+            .pods()
+            .into_iter()
             .filter_map(|pod| Some((pod, self.process(pod)?.running()?)))
             .map(|(pod, running)| (pod, running.view_index, super::observe::digest_of_state(running)))
             .collect();
         let is_one = states
             .windows(2)
             .all(|two| matches!(two, [(_, at, is), (_, other_at, other)] if at == other_at && is == other));
-        if !is_one || states.len() != usize::from(self.operator.replicas) {
+        if !is_one || states.len() != self.operator.pods().len() {
             let what =
                 format!("pods, what they have applied, and what they hold: {states:?}; {}", self.all_shown());
             self.broken("a settled cluster agrees", what);

@@ -147,6 +147,7 @@ impl World {
             | Kind::SlowApplier { .. }
             | Kind::UsedUpQuota { .. } => self.for_a_while(&kind),
             Kind::Scale { .. }
+            | Kind::ScaleLearners { .. }
             | Kind::OperatorCrash
             | Kind::TwoOperators { .. }
             | Kind::SlowOperator { .. }
@@ -201,6 +202,9 @@ impl World {
         match kind {
             Kind::Scale { replicas } => {
                 return std::mem::replace(&mut self.operator.replicas, *replicas) != *replicas;
+            }
+            Kind::ScaleLearners { learners } => {
+                return std::mem::replace(&mut self.operator.learners, *learners) != *learners;
             }
             Kind::OperatorCrash => self.operator_crashes(0),
             Kind::TwoOperators { ms } => self.second_operator(self.now + u64::from(*ms) * MS),
@@ -309,7 +313,7 @@ impl World {
         });
         let Some(leader) = leader else { return false };
         self.with_process(leader, |world, process| {
-            world.transfer(process, Some(pods::name(to)), AdminCaller::Person)
+            world.transfer(process, Some(world.name_of(to)), AdminCaller::Person)
         });
         true
     }

@@ -7,9 +7,9 @@ use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::status::Role;
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 
-use super::World;
 use super::event::At;
 use super::process::{Running, SEGMENT_BYTES, digest};
+use super::{World, learners};
 use crate::observation::{Holds, Line, LogChange, Observation};
 
 /// States are compared where the applied index is a multiple of this, after a recovery, and after the install of a snapshot.
@@ -95,6 +95,7 @@ impl World {
         if status.configuration_index > known.0 {
             *known = (status.configuration_index, conf.clone());
             self.coverage.note("configuration changed");
+            self.note_learners(&status);
         }
         (told.configuration, told.formed, told.joint) =
             (status.configuration_index, status.formed, conf.is_joint());
@@ -124,6 +125,8 @@ impl World {
                 cluster: status.cluster,
                 index,
                 members,
+                voters: [&conf.voters[..], &conf.voters_outgoing].concat(),
+                permanent_learners: learners::permanent(&status),
                 tombstones: status.tombstones,
                 formed: status.formed,
             },

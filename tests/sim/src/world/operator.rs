@@ -22,9 +22,9 @@ use super::event::Happening;
 use super::process::AdminCaller;
 use super::restores;
 use super::streams::OPERATOR;
-use super::{MS, SECOND, Time, World, pods};
+use super::{MS, SECOND, Time, World};
 use crate::random::Random;
-use crate::schedule::{Schedule, WHOLE};
+use crate::schedule::{FIRST_LEARNER, Schedule, WHOLE};
 
 const PURPOSE: u64 = 4;
 /// The volume of a halted member is replaced after this time.
@@ -38,6 +38,8 @@ pub(super) struct Cluster {
     random: Random,
     /// `spec.replicas`.
     pub(super) replicas: u8,
+    /// `spec.learners`.
+    pub(super) learners: u8,
     /// The register and its version: written by compare-and-set only.
     pub(super) register: Founding,
     pub(super) version: u64,
@@ -92,12 +94,13 @@ enum What {
 
 impl Cluster {
     pub(super) fn new(schedule: &Schedule) -> Self {
-        let Schedule { seed, replicas, restores, .. } = *schedule;
+        let Schedule { seed, replicas, learners, restores, .. } = *schedule;
         Self {
             restore: restores.then(restores::wanted),
             second_is_old: restores && seed.is_multiple_of(2),
             random: Random::new(seed, PURPOSE),
             replicas,
+            learners,
             register: Founding::None,
             version: 1,
             pods_wanted: 0,
@@ -106,6 +109,11 @@ impl Cluster {
             slow: (0, 0),
             last: None,
         }
+    }
+
+    /// The pods that the spec asks for: voters, then learners.
+    pub(super) fn pods(&self) -> Vec<u8> {
+        (0..self.replicas).chain(FIRST_LEARNER..FIRST_LEARNER + self.learners).collect()
     }
 
     fn empty_facts(&mut self) -> Facts {
@@ -297,7 +305,7 @@ impl World {
         match step {
             Step::SetPods { to, .. } => {
                 self.operator.pods_wanted = to;
-                self.set_pods(to);
+                self.set_pods(0, to);
             }
             Step::WriteFounding { expected, next } => {
                 let cluster = &mut self.operator;
@@ -341,7 +349,7 @@ impl World {
                 self.admin_call(OPERATOR, pod.0, request, AdminCaller::Operator);
             }
             Step::Transfer { pod, to, .. } => {
-                let to = Some(pods::name(to.0));
+                let to = Some(self.name_of(to.0));
                 self.call_process(pod.0, |world, process| world.transfer(process, to, AdminCaller::Operator));
             }
             Step::ReplaceVolume { pod, .. } => {

@@ -91,11 +91,6 @@ pub(super) fn address(number: u32) -> String {
     format!("10.0.0.{number}:2380")
 }
 
-/// The pod's name.
-pub(super) fn name(pod: u8) -> String {
-    format!("orders-{pod}")
-}
-
 impl World {
     pub(super) fn pod(&self, pod: u8) -> Option<&Pod> {
         self.pods.get(usize::from(pod))
@@ -148,9 +143,9 @@ impl World {
         }
     }
 
-    /// Makes the StatefulSet ask for `count` pods.
-    pub(super) fn set_pods(&mut self, count: u8) {
-        while self.pods.len() < usize::from(count) {
+    /// Makes the StatefulSet that begins at the pod `first` ask for `count` pods.
+    pub(super) fn set_pods(&mut self, first: u8, count: u8) {
+        while self.pods.len() < usize::from(first + count) {
             let volume = self.new_volume();
             let address = self.addresses.fresh();
             self.pods.push(Pod {
@@ -170,9 +165,11 @@ impl World {
                 drift: (0, 1_000),
             });
         }
-        let all: Vec<u8> = (0_u8..).zip(&self.pods).map(|(pod, _)| pod).collect();
+        let is_learner = |pod| self.learner_ordinal(pod).is_some();
+        let of_set = |pod: &u8| is_learner(*pod) == is_learner(first);
+        let all: Vec<u8> = (0..self.pods.len() as u8).filter(of_set).collect();
         for pod in all {
-            let wanted = pod < count;
+            let wanted = pod < first + count;
             let Some(there) = self.pod_mut(pod) else { continue };
             if there.wanted == wanted {
                 continue;
@@ -284,7 +281,7 @@ impl World {
 
     /// The id, name and address of the pod's member.
     pub(super) fn own_route(&self, dir: &mut DataDir, pod: u8) -> Result<Route, IdentityError> {
-        let (name, address) = (name(pod), self.address_of(pod));
+        let (name, address) = (self.name_of(pod), self.address_of(pod));
         let address_version = dir.set_address(&name, &address, 0)?;
         let id = dir.identity().member;
         let level = self.versions.understood(pod);

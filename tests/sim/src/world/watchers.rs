@@ -233,8 +233,11 @@ impl World {
 
     /// Tries any member; one that is not formed serves nobody.
     fn opens_stream(&mut self, client: &mut Client) {
-        let pods = if self.watchers.is_calm { usize::from(self.operator.replicas) } else { self.pods.len() };
-        let pod = self.watchers.random.below(pods) as u8;
+        let pod = if self.watchers.is_calm {
+            self.watchers.random.pick(&self.operator.pods()).copied().unwrap_or(0)
+        } else {
+            self.watchers.random.below(self.pods.len()) as u8
+        };
         let running = self.process(pod).and_then(|process| Some((process.at, process.running()?)));
         let Some((at, running)) = running.filter(|(_, running)| running.node().glance().formed) else {
             return;

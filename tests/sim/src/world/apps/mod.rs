@@ -277,7 +277,7 @@ impl World {
     pub(super) fn check_apps(&mut self) {
         let end = self.now + HAS_ALL_WITHIN;
         while self.schedule.apps && self.violation.is_none() {
-            let behind = (0..self.operator.replicas).find_map(|pod| {
+            let behind = self.operator.pods().into_iter().find_map(|pod| {
                 let last = self.process(pod)?.running()?.view.app_log().last().number;
                 let has = self.apps.all.get(&pod).map_or(0, |app| app.position.number);
                 (has < last).then(|| format!("that of orders-{pod} has {has} of {last} commands"))
