@@ -100,7 +100,7 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
     let tls = peer_tls(&config, &metrics).await?;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
     let (fresh, boot_nonce) = (MemberId(draw()), draw());
-    let dir = match DataDir::open(Arc::clone(&fs), &config.data_dir, fresh) {
+    let dir = match DataDir::open_unless_retired(&fs, &config.data_dir, fresh, &config.retirement) {
         Ok(dir) => dir,
         Err(error) => match faulted::standing_of_damage(&error, fresh, boot_nonce) {
             Some(standing) => return run_faulted((config, metrics, tls), standing).await,

@@ -16,5 +16,6 @@ pub mod peer_link;
 pub mod publishing;
 pub mod recovery;
 pub mod reserve;
+pub mod retired;
 pub mod snapshots;
 pub mod watch_loop;

@@ -163,6 +163,32 @@ pub fn last_state(
     dir: &Path,
     options: WalOptions,
 ) -> Result<Applier<KeySpace>, RecoveryError> {
+    let mut opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
+    let last = opened.recovered.last_index;
+    let commit = &mut opened.recovered.hard_state.commit;
+    *commit = last.max(*commit);
+    replay_offline(fs, dir, &options, opened)
+}
+
+/// What the log holds, and the state at its persisted commit index. Blocks.
+///
+/// # Errors
+/// [`RecoveryError`].
+pub fn committed_state(
+    fs: Arc<dyn FileSystem>,
+    dir: &Path,
+    options: WalOptions,
+) -> Result<(RecoveredLog, Applier<KeySpace>), RecoveryError> {
+    let opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
+    Ok((opened.recovered.clone(), replay_offline(fs, dir, &options, opened)?))
+}
+
+fn replay_offline(
+    fs: Arc<dyn FileSystem>,
+    dir: &Path,
+    options: &WalOptions,
+    mut opened: Opened,
+) -> Result<Applier<KeySpace>, RecoveryError> {
     let cluster = options.cluster;
     // No node is made of it: of these settings, only the cluster and the level are looked at.
     let config = NodeConfig {
@@ -180,10 +206,6 @@ pub fn last_state(
         raise_level_after_ticks: 0,
         trailing_bytes: 0,
     };
-    let mut opened = Wal::open(Arc::clone(&fs), dir, options)?;
-    let last = opened.recovered.last_index;
-    let commit = &mut opened.recovered.hard_state.commit;
-    *commit = last.max(*commit);
     let (_, applier) = replay(&mut opened, &SnapshotStore::new(fs, dir, cluster), config)?;
     Ok(applier)
 }

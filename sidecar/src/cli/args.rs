@@ -85,6 +85,9 @@ pub(super) enum AskVerb {
     /// The log on disk, offline: dump
     #[command(subcommand)]
     Wal(WalVerb),
+    /// Data directories that a recovery has replaced: list, delete
+    #[command(subcommand)]
+    Retired(RetiredVerb),
 }
 
 impl AskVerb {
@@ -250,6 +253,21 @@ pub(super) enum WalVerb {
         /// The data directory
         dir: PathBuf,
     },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum RetiredVerb {
+    /// Print their paths
+    List(RetiredArgs),
+    /// Delete all of them permanently
+    Delete(RetiredArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RetiredArgs {
+    /// The current data directory, which they are next to
+    #[arg(value_name = "DIR", env = "OUTRIGGER_DATA_DIR", hide_env_values = true)]
+    pub(super) data_dir: PathBuf,
 }
 
 /// Which keys.

@@ -15,6 +15,7 @@ mod member;
 mod metadata;
 pub mod output;
 mod password;
+mod retired;
 mod run;
 mod snapshot;
 mod stage_file;
@@ -29,7 +30,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 pub use args::Cli;
-use args::{AskVerb, MemberVerb, MetadataVerb, SnapshotVerb, Verb, WalVerb};
+use args::{AskVerb, MemberVerb, MetadataVerb, RetiredVerb, SnapshotVerb, Verb, WalVerb};
 use connect::Endpoints;
 use error::CliError;
 
@@ -112,6 +113,8 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         AskVerb::Snapshot(SnapshotVerb::Stage(args)) => stage_file::stage(endpoints, &args, output).await,
         AskVerb::Snapshot(SnapshotVerb::Status { file }) => snapshot::status(&file, output),
         AskVerb::Backup(verb) => backup::run(endpoints, *verb, output).await,
+        AskVerb::Retired(RetiredVerb::List(at)) => retired::list(&at.data_dir, output),
+        AskVerb::Retired(RetiredVerb::Delete(at)) => retired::delete(&at.data_dir, output),
         AskVerb::Drain => member::drain(endpoints, output).await,
         AskVerb::Wal(WalVerb::Dump { dir }) => wal_dump::dump(&dir, output),
     }

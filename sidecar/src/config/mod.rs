@@ -16,6 +16,7 @@ use std::time::Duration;
 
 pub use layers::{Layers, Source};
 use outrigger_core::auto_compaction::Retention;
+use outrigger_storage::identity::Retirement;
 pub use parse::LogFormat;
 pub use run_args::RunArgs;
 pub use settings::{SETTINGS, Setting};
@@ -69,6 +70,8 @@ pub struct Config {
     pub found: Option<u32>,
     /// The snapshot that a founding begins with, and how many revisions after it, if that is given.
     pub restore: Option<(PathBuf, Option<i64>)>,
+    /// The clusters that a recovery has replaced.
+    pub retirement: Retirement,
     /// The length of a tick.
     pub heartbeat_interval: Duration,
     /// Ticks of silence until an election.

@@ -5,6 +5,7 @@ mod auth;
 mod capacity;
 mod client_tls;
 mod gateway;
+mod retirement;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -114,6 +115,7 @@ impl Config {
         let sizes = Sizes::read(&mut reader);
         let retention = retention(&mut reader);
         let founding = Founding::read(&mut reader);
+        let retirement = retirement::read(&mut reader);
         let client_tls = client_tls::read(&mut reader);
         let own_name = name.as_deref().unwrap_or("unnamed");
         let addresses = Addresses::read(&mut reader, own_name, &ports, client_tls.as_ref());
@@ -153,6 +155,7 @@ impl Config {
             cluster_size: founding.cluster_size,
             found: founding.found,
             restore: founding.restore,
+            retirement,
             heartbeat_interval: times.heartbeat,
             election_ticks: times.election_ticks,
             request_timeout: times.request,

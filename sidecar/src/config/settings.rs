@@ -258,6 +258,18 @@ pub static SETTINGS: &[Setting] = &[
          so that no client meets a revision twice [default: 1000000000, and 20000 for each second since then]",
     ),
     setting(
+        "retired-clusters",
+        "ID,...",
+        None,
+        "Set by the operator in a recovery: never run or join these clusters, and rename a data directory of one to DIR-ID",
+    ),
+    setting(
+        "resumed-cluster",
+        "ID",
+        None,
+        "Set by the operator after a canceled recovery: move DIR-ID back if the data directory belongs to no cluster",
+    ),
+    setting(
         "heartbeat-interval",
         "DURATION",
         Some("100ms"),

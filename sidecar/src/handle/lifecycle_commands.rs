@@ -93,6 +93,15 @@ pub enum LifecycleCommand {
         /// Answered once it is durable.
         reply: oneshot::Sender<Result<(), LifecycleRefusal>>,
     },
+    /// Stage an export of the retired cluster's data on this volume.
+    StagePrevious {
+        /// The member that the disk must be.
+        member: MemberId,
+        /// The name of the staged file.
+        source: String,
+        /// Answered once the file is durable.
+        reply: oneshot::Sender<Result<(), LifecycleRefusal>>,
+    },
     /// Take a fresh snapshot and stream its file.
     Snapshot {
         /// Answered when the file is open.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use outrigger_core::types::{ClusterId, MemberId};
+use outrigger_shell::retired::Previous;
 use outrigger_storage::identity::{FaultKind, Staged};
 use tokio::sync::watch;
 
@@ -44,6 +45,8 @@ pub struct ProcessState {
     pub abandoned: Vec<ClusterId>,
     /// The snapshot file that waits on this empty disk for a founding.
     pub staged: Option<Staged>,
+    /// What the volume holds of the cluster that was retired last; `None` until that is read.
+    pub previous: Option<Previous>,
     /// This boot's nonce.
     pub boot_nonce: u64,
 }

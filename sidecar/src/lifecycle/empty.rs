@@ -38,6 +38,7 @@ impl Lifecycle {
     pub(super) async fn empty(&self, commands: &mut Commands) -> Result<Next, LifecycleError> {
         let own = self.own_route()?;
         self.reclaim_removed(super::data_dir_care::KEPT_ASIDE).await?;
+        self.inspect_previous().await?;
         self.stand(Phase::Empty, "asking the seeds who is there".to_string());
         let stop = self.stop.clone();
         loop {
@@ -106,6 +107,10 @@ impl Lifecycle {
                 answer(reply, self.keep_staged(member, received).await);
                 Ok(false)
             }
+            LifecycleCommand::StagePrevious { member, source, reply } => {
+                answer(reply, self.stage_previous(member, source).await);
+                Ok(false)
+            }
             LifecycleCommand::Abandon { cluster, reply } => {
                 answer(reply, self.abandon(cluster));
                 Ok(false)
@@ -161,7 +166,8 @@ impl Lifecycle {
 
 /// Asks all seeds for their status, and the members among them to admit this one.
 async fn look_round(life: &Lifecycle, own: &Route) -> Round {
-    let abandoned = life.identity().abandoned;
+    // Stale DNS records may still lead to members of a retired cluster.
+    let abandoned = [life.identity().abandoned, life.config.retirement.retired.clone()].concat();
     let (seeds, asked) = match seeds::ask(&life.discovery, &life.dialer).await {
         Ok(answered) => answered,
         // The founder of a cluster of one member has nobody to ask.

@@ -42,6 +42,7 @@ pub fn standing_of_damage(error: &IdentityError, fresh: MemberId, boot_nonce: u6
         fault_kind: Some(kind),
         abandoned: Vec::new(),
         staged: None,
+        previous: None,
         boot_nonce,
     })
 }
@@ -100,6 +101,7 @@ pub async fn stay(stop: &CancellationToken, commands: &mut Commands) {
             Some(
                 LifecycleCommand::Found { reply, .. }
                 | LifecycleCommand::Stage { reply, .. }
+                | LifecycleCommand::StagePrevious { reply, .. }
                 | LifecycleCommand::Abandon { reply, .. },
             ) => {
                 answer(reply, Err(LifecycleRefusal::Busy));

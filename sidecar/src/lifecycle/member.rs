@@ -332,7 +332,7 @@ impl Lifecycle {
                 answer(reply, Err(LifecycleRefusal::AlreadyFounded { cluster }));
                 None
             }
-            LifecycleCommand::Stage { reply, .. } => {
+            LifecycleCommand::Stage { reply, .. } | LifecycleCommand::StagePrevious { reply, .. } => {
                 answer(reply, Err(LifecycleRefusal::AlreadyFounded { cluster }));
                 None
             }

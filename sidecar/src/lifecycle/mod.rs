@@ -13,6 +13,7 @@ mod member;
 mod new_member;
 #[cfg(test)]
 mod recovery_tests;
+mod retired;
 mod seeds;
 mod snapshot;
 mod staging;
@@ -124,6 +125,7 @@ pub fn standing_of(dir: &DataDir, boot_nonce: u64) -> ProcessState {
         fault_kind: None,
         abandoned: identity.abandoned.clone(),
         staged: dir.staged().cloned(),
+        previous: None,
         boot_nonce,
     }
 }
@@ -193,7 +195,8 @@ impl Lifecycle {
 
     /// Tells the services the phase, and what the process waits for.
     fn stand(&self, phase: Phase, waiting_for: String) {
-        self.tell(ProcessState { phase, waiting_for, ..standing_of(&self.dir(), self.boot_nonce) });
+        let previous = self.standing.borrow().previous.clone();
+        self.tell(ProcessState { phase, waiting_for, previous, ..standing_of(&self.dir(), self.boot_nonce) });
     }
 
     fn tell(&self, standing: ProcessState) {

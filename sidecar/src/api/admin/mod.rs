@@ -135,6 +135,14 @@ impl Admin for AdminContext {
         Ok(Response::new(v1::StageResponse { staged: staged.map(convert::staged) }))
     }
 
+    async fn stage_previous(
+        &self,
+        request: Request<v1::StagePreviousRequest>,
+    ) -> Result<Response<v1::StagePreviousResponse>, Status> {
+        staging::stage_previous(self, request.into_inner()).await?;
+        Ok(Response::new(v1::StagePreviousResponse {}))
+    }
+
     async fn found_from(
         &self,
         request: Request<v1::FoundFromRequest>,

@@ -57,13 +57,27 @@ pub(super) async fn stage(
     Ok(Some(staged))
 }
 
+/// `Admin.StagePrevious`.
+pub(super) async fn stage_previous(
+    context: &AdminContext,
+    request: v1::StagePreviousRequest,
+) -> Result<(), Status> {
+    let v1::StagePreviousRequest { member_id, source } = request;
+    check_source(&source)?;
+    context
+        .ask_lifecycle(|reply| LifecycleCommand::StagePrevious { member: MemberId(member_id), source, reply })
+        .await
+}
+
+fn check_source(source: &str) -> Result<(), Status> {
+    if source.len() > MAX_SOURCE_BYTES { Err(invalid("source is longer than 1024 bytes")) } else { Ok(()) }
+}
+
 fn promise(first: v1::StageRequest) -> Result<(Promise, Bytes), Status> {
     let v1::StageRequest { member_id: _, total_bytes, sha256, source, chunk } = first;
     let sha256 = sha256.as_ref().try_into().map(Sha256);
     let sha256 = sha256.map_err(|_| invalid("sha256 has another length than 32 bytes"))?;
-    if source.len() > MAX_SOURCE_BYTES {
-        return Err(invalid("source is longer than 1024 bytes"));
-    }
+    check_source(&source)?;
     Ok((Promise { total_bytes, sha256, source }, chunk))
 }
 

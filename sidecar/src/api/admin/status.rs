@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outrigger_core::log::ConfState;
 use outrigger_core::status::{MemberStatus, NodeStatus, Role};
 use outrigger_proto::v1;
+use outrigger_shell::retired::Previous;
 use outrigger_storage::identity::FaultKind;
 
 use crate::api::{Identity, alarms};
@@ -51,7 +53,35 @@ fn of_process(identity: &Identity, standing: &ProcessState) -> v1::StatusRespons
         address: identity.peer_address.clone(),
         quota_bytes: identity.quota_bytes,
         staged: standing.staged.clone().map(super::convert::staged),
+        previous: standing.previous.as_ref().map(previous),
         ..v1::StatusResponse::default()
+    }
+}
+
+fn previous(previous: &Previous) -> v1::Previous {
+    let cluster_id = previous.cluster.0;
+    match &previous.data {
+        Ok(survivor) => v1::Previous {
+            cluster_id,
+            problem: String::new(),
+            member_id: survivor.member.0,
+            last_term: survivor.last_term.0,
+            last_index: survivor.last_index.0,
+            commit_index: survivor.commit.0,
+            revision: survivor.revision.0,
+            conf_state: Some(conf_state(&survivor.conf_state)),
+            halted: survivor.has_halted,
+        },
+        Err(problem) => v1::Previous { cluster_id, problem: problem.clone(), ..v1::Previous::default() },
+    }
+}
+
+fn conf_state(conf_state: &ConfState) -> v1::ConfState {
+    v1::ConfState {
+        voters: ids(&conf_state.voters),
+        learners: ids(&conf_state.learners),
+        voters_outgoing: ids(&conf_state.voters_outgoing),
+        learners_next: ids(&conf_state.learners_next),
     }
 }
 
@@ -73,12 +103,7 @@ fn of_node(
     response.level = status.level.0;
     response.next_level_in_ms = status.next_level_in_ticks.map(|ticks| identity.ticks_to_ms(ticks));
     response.configuration_index = status.configuration_index.0;
-    response.conf_state = Some(v1::ConfState {
-        voters: ids(&status.conf_state.voters),
-        learners: ids(&status.conf_state.learners),
-        voters_outgoing: ids(&status.conf_state.voters_outgoing),
-        learners_next: ids(&status.conf_state.learners_next),
-    });
+    response.conf_state = Some(conf_state(&status.conf_state));
     let none = PeerFailures::default();
     response.members = status
         .members

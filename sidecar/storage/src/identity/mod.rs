@@ -10,6 +10,7 @@
 //! DIR/wal/            the log
 //! DIR/snap/           snapshots
 //! DIR/removed-<id>/   identity, resolved, wal/ and snap/ of a removed member
+//! DIR-<cluster id>/   the whole directory of a cluster that a recovery has replaced
 //! ```
 //!
 //! The member id is written first and the cluster id last. A crash while founding or joining therefore leaves a
@@ -21,6 +22,7 @@ mod aside;
 mod fault;
 mod file;
 mod resolved;
+mod retired;
 mod staged;
 
 #[cfg(test)]
@@ -40,6 +42,7 @@ use crate::snapshot_store::{give_back, snapshot_dir};
 pub use file::{Fault, FaultKind, Identity, Resolved};
 pub use file::{Sha256, Staged};
 pub use resolved::ResolvedFile;
+pub use retired::{Retirement, delete_retired, retired_dirs, retired_path};
 
 const LOCK: &str = "LOCK";
 /// The name of the identity file in the data directory.

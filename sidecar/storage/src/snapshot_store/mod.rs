@@ -25,7 +25,7 @@ use crate::fs::{FileSystem, IoFailure, Naming, OpenMode};
 pub use format::MAX_CHUNK_BYTES;
 pub use incoming::{Incoming, Transfer};
 pub use reader::{Chunks, SnapshotReader};
-pub(crate) use reserve::give_back;
+pub(crate) use reserve::{give_back, release_reserve};
 pub use writer::SnapshotWriter;
 
 const PREFIX: &str = "snap-";

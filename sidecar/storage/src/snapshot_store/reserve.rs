@@ -122,6 +122,11 @@ pub(crate) fn give_back(fs: &dyn FileSystem, data_dir: &Path) -> Result<bool, Io
     shrink(fs, &snapshot_dir(data_dir).join(RESERVE), GIVE_BACK_BYTES)
 }
 
+/// Frees the whole reserve of a directory that is not used anymore.
+pub(crate) fn release_reserve(fs: &dyn FileSystem, data_dir: &Path) -> Result<(), IoFailure> {
+    shrink(fs, &snapshot_dir(data_dir).join(RESERVE), u64::MAX).map(drop)
+}
+
 fn shrink(fs: &dyn FileSystem, path: &Path, bytes: u64) -> Result<bool, IoFailure> {
     if !fs.exists(path).naming("look for", path)? {
         return Ok(false);
