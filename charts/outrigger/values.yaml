@@ -15,7 +15,7 @@ image:
 # its own namespace; their secrets are named in its spec.template.spec.imagePullSecrets.
 imagePullSecrets: []
 
-# The sidecar of a RaftCluster that names no image itself (spec.sidecar.image). A change restarts the members of all
+# The sidecar of a RaftCluster that names no image itself (spec.sidecar.image). A change restarts the sidecars of all
 # those clusters, one at a time, the leaders last.
 sidecar:
   image:

@@ -28,14 +28,18 @@ once for all namespaces, or in each of watchNamespaces.
     # Deleted, without its pods, only to be made again with a larger claim template.
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [apps]
+    # Compared to find out whether a pod can be updated in place.
+    resources: [controllerrevisions]
+    verbs: [get]
   - apiGroups: [""]
     # Deleted by nobody. But some clusters ask for that right when an object whose owner was deleted gets the next one.
     resources: [services, configmaps]
     verbs: [get, create, patch, delete]
   - apiGroups: [""]
-    # Restarted by deletion: the StatefulSet makes them anew.
+    # Deleted in a rolling update. Patched to set labels and the sidecar's image.
     resources: [pods]
-    verbs: [get, list, watch, delete]
+    verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
     # Marked with the cluster's id, and grown; deleted to give a member whose disk is lost an empty one, and by spec.deletionPolicy.
     resources: [persistentvolumeclaims]

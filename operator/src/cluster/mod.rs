@@ -6,6 +6,7 @@
 
 pub mod budget;
 pub mod build;
+pub mod in_place;
 pub mod memory;
 pub mod placement;
 pub mod register;

@@ -30,6 +30,7 @@ pub use self::labels::{
     all as labels_of, selector, without_other_clusters,
 };
 pub use self::pod::SIDECAR;
+pub(super) use self::pod::upgrade_default_spread;
 pub use self::secrets::secret;
 use super::budget::Needed;
 use super::ids::ClusterName;

@@ -10,6 +10,7 @@ use super::client_port::{self, PortFlags};
 use super::{
     APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, labels, peer_tls_name,
 };
+use crate::cluster::ids::ClusterName;
 use crate::cluster::memory::{CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes};
 use crate::crd::quantity;
 
@@ -73,7 +74,7 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
         set(spec, "containers", json!([sidecar(blueprint)]));
     }
     add_volumes(spec, blueprint);
-    spread(spec, blueprint);
+    spread(spec, blueprint.name());
     let security = object(spec, "securityContext");
     if blueprint.settings.user_ids {
         default(security, "fsGroup", json!(USER));
@@ -108,19 +109,35 @@ fn add_volumes(spec: &mut Value, blueprint: Blueprint<'_>) {
 ///
 /// Zones are not a second constraint, because the scheduler skips all constraints for a node that lacks the label of one. The anti-affinity
 /// names the node too, so that a free node counts for more than a free zone. Nothing here is required, so no pod becomes unschedulable.
-fn spread(spec: &mut Value, blueprint: Blueprint<'_>) {
+fn spread(spec: &mut Value, name: &ClusterName) {
     if spec.pointer("/affinity/podAntiAffinity").is_some() || spec.get("topologySpreadConstraints").is_some()
     {
         return;
     }
     let (node, zone) = ("kubernetes.io/hostname", "topology.kubernetes.io/zone");
-    let members = json!({"matchLabels": labels::matching(blueprint.name())});
+    let members = json!({"matchLabels": labels::matching(name)});
     let constraint = json!({"maxSkew": 1, "topologyKey": node, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": members});
     set(spec, "topologySpreadConstraints", json!([constraint]));
     let apart = |key: &str, weight: u8| json!({"weight": weight, "podAffinityTerm": {"topologyKey": key, "labelSelector": members}});
     let preferred =
         json!({"preferredDuringSchedulingIgnoredDuringExecution": [apart(node, 100), apart(zone, 50)]});
     set(object(spec, "affinity"), "podAntiAffinity", preferred);
+}
+
+/// Replaces the default spread of release 696bd0b with today's.
+///
+/// Both are only preferences for the scheduler, so the difference is no reason to recreate a running pod.
+pub(crate) fn upgrade_default_spread(spec: &mut Value, name: &ClusterName) {
+    let members = json!({"matchLabels": labels::matching(name)});
+    let over = |key: &str| json!({"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": members});
+    let released = json!([over("kubernetes.io/hostname"), over("topology.kubernetes.io/zone")]);
+    if spec.get("topologySpreadConstraints") == Some(&released)
+        && spec.pointer("/affinity/podAntiAffinity").is_none()
+        && let Value::Object(fields) = spec
+    {
+        fields.remove("topologySpreadConstraints");
+        spread(spec, name);
+    }
 }
 
 fn sidecar(blueprint: Blueprint<'_>) -> Value {

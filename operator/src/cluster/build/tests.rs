@@ -1,5 +1,7 @@
 //! What the objects must hold, whatever else is in them.
 
+mod released;
+
 use serde_json::json;
 
 use super::*;

@@ -133,7 +133,7 @@ pub fn text(decision: &Decision) -> String {
             Step::Transfer { to, .. } => format!("leadership goes to pod {to}"),
             Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
             Step::Learners(step) => format!("learners: {}", text(&Decision::Act((**step).clone()))),
-            Step::RestartPod { pod } => format!("pod {pod} restarts with the new configuration"),
+            Step::RestartPod { pod } => format!("pod {pod} is updated to the new template"),
         },
     }
 }

@@ -96,6 +96,16 @@ pub(crate) fn taken(step: &Step) -> Note {
     }
 }
 
+/// The Event for a pod that got the new template without being recreated.
+pub(crate) fn updated_in_place(text: String) -> Note {
+    Note::normal("SidecarUpdated", text)
+}
+
+/// The Event for a pod that could not be updated in place.
+pub(crate) fn recreated(text: String) -> Note {
+    Note::normal("PodRestarted", text)
+}
+
 fn operation(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
     let kind = |status: &RaftClusterStatus| status.operation.as_ref().map(|operation| operation.kind);
     let (was, is) = (kind(before), kind(now));

@@ -9,6 +9,7 @@ use kube::ResourceExt as _;
 use super::observe::Observed;
 use super::pod_status::{ended, statuses, waiting};
 use crate::cluster::build::SIDECAR;
+use crate::cluster::in_place::was_replaced;
 use crate::cluster::memory::{CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes};
 use crate::cluster::status::Context;
 use crate::controller::objects::status::note;
@@ -70,7 +71,9 @@ fn trouble(pod: &KubePod, killed: Option<&str>, now: Timestamp) -> Option<Troubl
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let end = statuses(pod).find_map(|status| Some((status, ended(status, now)?)));
+    let end = statuses(pod)
+        .filter(|status| !was_replaced(pod, status))
+        .find_map(|status| Some((status, ended(status, now)?)));
     let Some((status, end)) = end else {
         let text = waiting(pod)?;
         return Some(Trouble { text, out_of_memory: false });

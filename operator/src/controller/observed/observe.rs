@@ -17,14 +17,12 @@ use crate::admin_client::{AdminClients, Callee};
 use crate::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
 use crate::cluster::facts::{Answer, Pod};
 use crate::cluster::ids::{ClusterId, ClusterName, Ordinal};
+use crate::cluster::in_place::{REVISION_LABEL, Restart};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::volumes::is_kept;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::crd::RaftCluster;
 use crate::members::{Unwell, ask, now};
-
-/// The label by which the StatefulSet's controller says which template a pod was made from.
-const REVISION_LABEL: &str = "controller-revision-hash";
 
 /// The live objects.
 #[derive(Debug)]
@@ -181,6 +179,17 @@ impl Observed {
                 // restarted already.
                 return (*ordinal, Answer::Silent("the pod is being deleted".to_owned()), false);
             }
+            let restart = Restart::of(pod, Timestamp::now());
+            if matches!(restart, Some(Restart::Pending | Restart::Stopped)) {
+                // The old container may still respond. It is not patched again before it has stopped: the kubelet would miss a revert.
+                let why =
+                    waiting(pod).unwrap_or_else(|| "its sidecar is restarting with a new image".to_owned());
+                return (
+                    *ordinal,
+                    Answer::Silent(why),
+                    restart == Some(Restart::Stopped) && self.is_outdated(pod),
+                );
+            }
             let answer = match self.address(*ordinal).zip(clients) {
                 Some((address, clients)) => {
                     match ask(Callee { pod: name.pod(*ordinal), address }, clients).await {
@@ -192,7 +201,7 @@ impl Observed {
                     waiting(pod).unwrap_or_else(|| why_no_address(pod, self.claims.get(ordinal))),
                 ),
             };
-            (*ordinal, answer, self.is_outdated(pod))
+            (*ordinal, answer, self.is_outdated(pod) || restart == Some(Restart::Overdue))
         });
         let answers = join_all(asked).await.into_iter();
         answers

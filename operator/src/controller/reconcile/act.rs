@@ -46,7 +46,9 @@ impl Turn<'_> {
             Work::Ours(Step::ReplaceVolume { pod, lost_node }) => {
                 executor.replace_volume(pod, lost_node).await?
             }
-            Work::Ours(Step::RestartPod { pod }) => executor.restart(pod).await?,
+            Work::Ours(Step::RestartPod { pod }) => {
+                self.step_event = executor.update(&facts.name, pod).await?
+            }
             Work::Ours(Step::Stage { pod, member }) => {
                 let Tools { client, settings, .. } = self.tools;
                 let refused =

@@ -6,4 +6,5 @@ pub(crate) mod execute;
 pub(crate) mod pass;
 pub(crate) mod requeue;
 pub(crate) mod rollout_slots;
+pub(crate) mod update;
 pub(crate) mod volumes;

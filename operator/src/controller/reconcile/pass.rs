@@ -117,7 +117,16 @@ pub(crate) async fn pass(
     let (wanted, errors) = validate::read(&live);
     let is_stopped = disables(&errors, Part::Everything);
     let security = Security::default();
-    let turn = Turn { tools, memory, now: &now, wanted: &wanted, errors: &errors, is_stopped, security };
+    let turn = Turn {
+        tools,
+        memory,
+        now: &now,
+        wanted: &wanted,
+        errors: &errors,
+        is_stopped,
+        security,
+        step_event: None,
+    };
     turn.turn(live).await.map(Some)
 }
 
@@ -150,6 +159,8 @@ pub(crate) struct Turn<'a> {
     is_stopped: bool,
     /// Set together with the certificates, before any object is rendered.
     security: Security,
+    /// The Event for the step that was taken, if it is more specific than the usual one.
+    pub(crate) step_event: Option<events::Note>,
 }
 
 /// The obstacles of both lists, each once.
@@ -231,7 +242,7 @@ impl Turn<'_> {
                 let in_the_way = self.act(step, live.clone(), (&facts, &kept), &executor).await?;
                 fail_point::reached("step-taken");
                 if in_the_way.is_empty() {
-                    self.tools.teller.tell(&live, vec![note]).await;
+                    self.tools.teller.tell(&live, vec![self.step_event.take().unwrap_or(note)]).await;
                     return Ok(AFTER_A_STEP);
                 }
                 let again = if in_the_way == stuck { FOR_A_PERSON } else { AFTER_A_STEP };

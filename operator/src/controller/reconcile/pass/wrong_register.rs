@@ -27,6 +27,7 @@ pub(super) async fn report(
     let (wanted, _) = validate::read(&live);
     let turn = Turn {
         tools,
+        step_event: None,
         memory,
         now,
         wanted: &wanted,
