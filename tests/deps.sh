@@ -14,6 +14,7 @@ if [ "${1:-}" = integration ]; then need strace strace; need curl curl; need ope
 if [ "${1:-}" = chart ]; then need promtool promtool; fi
 if [ "${1:-}" = prometheus ]; then need prometheus prometheus; fi
 if [ "${1:-}" = lint ]; then need shellcheck shellcheck; fi
+if [ "${1:-}" = postgres ]; then need mmdebstrap mmdebstrap; need buildah buildah; need openssl openssl; fi
 if [ "${1:-}" = java ]; then
   need javac default-jdk-headless
   need mvn maven

@@ -59,6 +59,10 @@ if [[ -z ${KUBECONFIG:-} ]]; then
   rm -f target/images/outrigger-roll.tar
   buildah --storage-driver vfs push --quiet outrigger:0.1.0 "oci-archive:$PWD/target/images/outrigger-roll.tar:docker.io/library/outrigger:roll" >/dev/null
   tests/cluster/load-image target/images/*.tar "${released[@]}" "$cache/etcdctl-image/etcdctl.tar" "$cache/s3-image/versitygw.tar" >/dev/null
+  if runs postgres; then
+    patroni=$(bash tests/e2e/postgres-image.sh)
+    tests/cluster/load-image "$patroni" >/dev/null
+  fi
   # The operator of the test build has fail points.
   arguments+=(--audit-log "$cache/cluster/logs/audit.log" --operator "$PWD/target/debug/outrigger-operator")
   run=("$cache/cluster/bin/enter")

@@ -9,7 +9,9 @@ use outrigger_tests::wal_damage;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
+use crate::containers::Containers;
 use crate::kubectl::{Kubectl, tell};
+use crate::scenarios::in_place::{FIRST_IMAGE, OTHER_IMAGE};
 use crate::scenarios::story::kill_the_process;
 use crate::scenarios::{OPERATOR, end_operators};
 use crate::subject::{Subject, condition, ensure_same_cluster, ids, is_current, manifest};
@@ -56,9 +58,12 @@ async fn with_the_deployment_away(kubectl: &Kubectl, operator: &Path, kubeconfig
         kubectl.run(&["scale", "raftcluster/mortal", &format!("--replicas={replicas}")]).await?;
         mortal.until(&format!("a scale to {replicas}"), |status| status.voters == replicas).await?;
     }
-    subject.patch(&json!({"sidecar": {"image": "docker.io/library/outrigger:roll"}})).await?;
-    let rolled = async |_: &RaftClusterStatus| pods_run(kubectl, "docker.io/library/outrigger:roll").await;
-    mortal.until_seen("a roll", rolled).await?;
+    let containers = Containers::of(kubectl, "mortal").await?;
+    subject.patch(&json!({"sidecar": {"image": OTHER_IMAGE}})).await?;
+    mortal.until_seen("an in-place update", async |_| pods_run(kubectl, OTHER_IMAGE).await).await?;
+    Containers::of(kubectl, "mortal").await?.ensure_updated_in_place(&containers, OTHER_IMAGE)?;
+    subject.patch(&json!({"sidecar": {"image": null, "logLevel": "warn"}})).await?;
+    mortal.until_seen("a rolling update", async |_| pods_run(kubectl, FIRST_IMAGE).await).await?;
     subject.patch(&json!({"storage": {"size": "2Gi"}})).await?;
     mortal.until("growth", |status| status.provisioned_storage.as_deref() == Some("2Gi")).await?;
     let before = ids(&subject.status().await?);

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::end_operators;
 use super::upgrade::{helm, rolled_out, upgrade};
+use crate::containers::Containers;
 use crate::kubectl::{Kubectl, tell};
 use crate::subject::{Subject, ensure_same_cluster, ids};
 use crate::writer::Writer;
@@ -14,9 +15,12 @@ use crate::{Outcome, World, seen};
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     install_release(world).await?;
-    let orders = Subject::create(kubectl, "orders", &json!({})).await?;
+    // Without an affinity of their own, the pods get the release's default spread.
+    let orders =
+        Subject::create(kubectl, "orders", &json!({"template": {"spec": {"affinity": null}}})).await?;
     rolled_out(kubectl, "orders", ":released").await?;
     let before = orders.status().await?;
+    let containers = Containers::of(kubectl, "orders").await?;
     // An empty store is at revision 1, so these are revisions 2 and 3.
     for value in ["first", "second"] {
         orders.outrigger("orders-0", &["put", "history", value]).await?;
@@ -33,7 +37,9 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         let old = orders.outrigger(pod, &["get", "history", "--rev=2"]).await?;
         ensure!(old.contains("first"), "{pod} has {old:?} at revision 2");
     }
-    seen("helm upgrade: every member keeps its id and its history");
+    let image = concat!("docker.io/library/outrigger:", env!("CARGO_PKG_VERSION"));
+    Containers::of(kubectl, "orders").await?.ensure_updated_in_place(&containers, image)?;
+    seen("helm upgrade: every member keeps its id and its history, and no application restarts");
     Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
 }
 

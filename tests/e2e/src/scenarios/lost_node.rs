@@ -53,7 +53,7 @@ async fn victim(kubectl: &Kubectl, others: impl Iterator<Item = &String>) -> Res
     bail!("all members but the leader are on {SERVICES_THROUGH}")
 }
 
-async fn link(verb: &str, node: &str) -> Result<()> {
+pub(super) async fn link(verb: &str, node: &str) -> Result<()> {
     let said = tell(LINK, &[verb, node], None).await?;
     ensure!(said.ok, "{LINK} {verb} {node}: {}", said.err);
     Ok(())

@@ -8,8 +8,10 @@ mod certificates;
 mod crashes;
 mod election;
 mod from_release;
+mod in_place;
 mod lost_node;
 mod many;
+mod postgres;
 mod quorum_lost;
 mod recreate;
 mod replace;
@@ -89,7 +91,9 @@ pub(crate) fn all() -> Vec<Scenario> {
             "quorum-lost",
             "two of three volumes are lost for good: the recipe, step by step, to a cluster with everything"
         ),
-        scenario!(roll, "roll", "a changed image rolls leader last; a node is drained"),
+        scenario!(roll, "roll", "a changed template rolls leader last; a node is drained"),
+        scenario!(in_place, "in-place", "a new sidecar image restarts no application"),
+        scenario!(postgres, "postgres", "the Patroni example loses no row in four faults"),
         scenario!(
             bad_rollout,
             "bad-rollout",

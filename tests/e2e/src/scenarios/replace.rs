@@ -51,13 +51,17 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 /// Deletes a pod and its claim.
-async fn lose(kubectl: &Kubectl, pod: &str) -> Result<()> {
+pub(super) async fn lose(kubectl: &Kubectl, pod: &str) -> Result<()> {
     kubectl.run(&["delete", "pvc", &format!("outrigger-data-{pod}"), "--wait=false"]).await?;
     kubectl.run(&["delete", "pod", pod, "--wait=false"]).await.map(drop)
 }
 
 /// Waits until a member is back in the same cluster under a new id, and all other members have kept theirs.
-async fn renewed(orders: &Subject, before: &RaftClusterStatus, pod: &str) -> Result<RaftClusterStatus> {
+pub(super) async fn renewed(
+    orders: &Subject,
+    before: &RaftClusterStatus,
+    pod: &str,
+) -> Result<RaftClusterStatus> {
     let old = ids(before);
     let id = old.get(pod).context("it had no id")?;
     orders

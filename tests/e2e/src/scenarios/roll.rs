@@ -3,13 +3,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::in_place::OTHER_IMAGE;
 use crate::kubectl::Kubectl;
 use crate::subject::Subject;
 use crate::writer::Writer;
 use crate::{Outcome, World, seen};
-
-/// The same binary under another tag.
-const OTHER_IMAGE: &str = "docker.io/library/outrigger:roll";
 
 pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let orders = Subject::create(kubectl, "rolled", &json!({})).await?;
@@ -36,7 +34,11 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         "{leader} led, and the order was {started:?}"
     );
     orders.was_told("LeadershipTransferred").await?;
-    seen("another image rolls, and the leader is last");
+    ensure!(
+        pods.iter().all(|pod| pod.pointer("/spec/nodeSelector") == Some(&node)),
+        "a pod was not recreated"
+    );
+    seen("another image together with another field recreates the pods, the leader last");
 
     orders.patch(&json!({"template": {"spec": {"nodeSelector": null}}})).await?;
     orders.ready().await?;

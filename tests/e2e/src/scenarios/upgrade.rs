@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use outrigger_operator::crd::{NEVER_OBSERVED, RaftClusterStatus};
 use serde_json::{Value, json};
 
+use crate::containers::Containers;
 use crate::kubectl::{Kubectl, tell};
 use crate::subject::{CHANGE, Subject, condition, manifest};
 use crate::writer::Writer;
@@ -12,6 +13,7 @@ use crate::{Outcome, World, seen};
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let orders = Subject::create(kubectl, "steady", &json!({})).await?;
     let writer = Writer::start(orders.service().await?)?;
+    let containers = Containers::of(kubectl, "steady").await?;
     let chart = world.chart.display().to_string();
     upgrade(world, &["--set=log.level=debug"]).await?;
     seen("helm upgrade");
@@ -20,6 +22,8 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     one_roll_at_a_time(world, kubectl).await?;
     one_namespace_only(world, kubectl).await?;
     second_release(world, &orders).await?;
+    Containers::of(kubectl, "steady").await?.ensure_same_apps(&containers)?;
+    seen("none of these upgrades restarted an application");
     let values = helm(&["get", "values", "outrigger", "-o", "json"]).await?;
     helm(&["uninstall", "outrigger", "--wait", "--timeout=120s"]).await?;
     kubectl.run(&["get", "raftcluster/steady"]).await?;
