@@ -49,8 +49,9 @@ once for all namespaces, or in each of watchNamespaces.
     resources: [secrets]
     verbs: [get, create, update, delete]
   - apiGroups: [policy]
+    # Listed to report a second budget that blocks evictions.
     resources: [poddisruptionbudgets]
-    verbs: [get, create, patch, delete]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [networking.k8s.io]
     # Listed so that a generated policy does not open what other policies close.
     resources: [networkpolicies]

@@ -1,6 +1,6 @@
 //! The facts about the application's containers and the pod template that a rolling update depends on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::ids::Ordinal;
@@ -18,6 +18,10 @@ pub struct Rollout {
     pub mixed_templates: bool,
     /// The StatefulSet controller has not observed the current template, so no pod counts as outdated yet.
     pub template_pending: bool,
+    /// `spec.minReadySeconds`.
+    pub min_ready: Duration,
+    /// The pods that have not been ready for that long; empty if it is zero.
+    pub not_available: BTreeSet<Ordinal>,
     /// The pods whose application containers are not running.
     pub down: BTreeMap<Ordinal, Down>,
 }

@@ -6,6 +6,8 @@
 
 pub mod budget;
 pub mod build;
+pub mod claim_metadata;
+pub mod headless;
 pub mod in_place;
 pub mod memory;
 pub mod placement;

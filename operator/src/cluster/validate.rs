@@ -3,6 +3,7 @@
 //! Pure. CEL has checked the ranges already. The template has no schema that CEL could check, so it is checked here.
 
 mod clients;
+mod env;
 mod parts;
 
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::ids::ClusterName;
 use super::schedule::{Schedule, ScheduleError};
 use crate::crd::quantity;
 use crate::crd::{
-    AccessSpec, ApplicationSpec, AuthSpec, CompactionMode, ConsensusSpec, DeletionPolicy, LogLevel,
+    AccessSpec, ApplicationSpec, AuthSpec, CompactionMode, ConsensusSpec, DeletionPolicy, LogLevel, Metadata,
     RaftCluster, RepairMode, RepairSpec, TlsSpec, UpdateStrategyType,
 };
 
@@ -61,6 +62,12 @@ pub struct Wanted {
     pub restart_outdated: bool,
     /// The volume's size, as written.
     pub storage_size: String,
+    /// Additional labels and annotations of the sidecars' PVCs.
+    pub storage_metadata: Metadata,
+    /// The headless Service, if the spec names one.
+    pub service_name: Option<String>,
+    /// Whether a pod is unready while its sidecar is.
+    pub gates_readiness: bool,
     /// Who can connect to the client port.
     pub access: Option<AccessSpec>,
     /// TLS on the client port.
@@ -176,6 +183,16 @@ pub enum Invalid {
         /// The value in the spec.
         found: i64,
     },
+    /// A variable of the sidecar is for a setting that the operator manages.
+    #[error("spec.sidecar.env[{index}].name: the operator manages {found}: {remedy}")]
+    ManagedVariable {
+        /// The position in the list.
+        index: usize,
+        /// The variable's name.
+        found: String,
+        /// What to do instead.
+        remedy: &'static str,
+    },
     /// The pods would share their nodes' names and ports.
     #[error(
         "spec.template.spec.hostNetwork: must not be true: members find each other by their pods' names and listen on ports 2379 to 2382, which \
@@ -232,7 +249,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         CompactionMode::None => History::All,
     };
     wrong.extend(cluster.metadata.name.is_none().then_some(Invalid::NoName));
-    wrong.extend(schedule(cluster));
+    wrong.extend(schedule(cluster).into_iter().chain(env::errors(&spec.sidecar.env)));
     let quota_bytes = size("spec.consensus.quota", (&consensus.quota, &usual.quota), &mut wrong);
     let application_bytes = spec.application.as_ref().map(|application| {
         let usual = ApplicationSpec::default().limit;
@@ -262,6 +279,9 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         },
         restart_outdated: spec.update_strategy.kind == UpdateStrategyType::LeaderLast,
         storage_size: spec.storage.size.clone(),
+        storage_metadata: spec.storage.metadata.clone().unwrap_or_default(),
+        service_name: spec.service_name.clone(),
+        gates_readiness: spec.sidecar.gates_readiness.unwrap_or(true),
         access: spec.access.clone(),
         tls: spec.tls.clone(),
         auth: spec.auth.clone(),

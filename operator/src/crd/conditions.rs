@@ -41,6 +41,12 @@ pub const APPLICATION_UNAVAILABLE: &str = "ApplicationUnavailable";
 pub const ROLLOUT_STUCK: &str = "RolloutStuck";
 /// One node runs a majority of the voters, although another node could take one.
 pub const QUORUM_ON_ONE_NODE: &str = "QuorumOnOneNode";
+/// The user's Service of `spec.serviceName` does not give the members DNS records.
+pub const HEADLESS_SERVICE_INVALID: &str = "HeadlessServiceInvalid";
+/// More than one PodDisruptionBudget selects a pod, so it cannot be evicted.
+pub const EVICTIONS_BLOCKED: &str = "EvictionsBlocked";
+/// The operator cannot keep the pod label that replaces the sidecar's readiness probe up to date.
+pub const SIDECAR_READINESS_UNKNOWN: &str = "SidecarReadinessUnknown";
 /// The spec has an error that the schema cannot detect.
 pub const SPEC_INVALID: &str = "SpecInvalid";
 /// Members feed a state machine of the application's (`spec.application`), and some of them are not up to date.

@@ -20,9 +20,11 @@ use super::backup::BackupSpec;
 use super::bootstrap::BootstrapSpec;
 use super::clients::ClientsSpec;
 use super::consensus::ConsensusSpec;
+use super::env::SidecarEnvVar;
 use super::jobs::JobsSpec;
 use super::quantity;
 use super::security::{AuthSpec, TlsSpec};
+use super::services::{DisruptionBudgetSpec, Metadata, ServicesSpec};
 use super::status::RaftClusterStatus;
 
 /// A replicated, quorum-backed sidecar cluster: its size, its pods and how it heals.
@@ -100,6 +102,14 @@ use super::status::RaftClusterStatus;
     validation = Rule::new("self.metadata.name.size() <= 40 && !self.metadata.name.contains('.')")
         .message("metadata.name must be at most 40 characters and hold no dot: pod names and labels take the rest of a name's 63 characters")
         .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("has(self.spec.serviceName) ? (has(oldSelf.spec.serviceName) ? self.spec.serviceName == oldSelf.spec.serviceName : self.spec.serviceName == self.metadata.name + '-peers') : (!has(oldSelf.spec.serviceName) || oldSelf.spec.serviceName == self.metadata.name + '-peers')")
+        .message("spec.serviceName is immutable: to change it, set spec.deletionPolicy to Retain, delete the RaftCluster and create it again with the new value; it adopts the retained PVCs")
+        .field_path(".spec.serviceName")
+        .reason(Reason::FieldValueForbidden),
+    validation = Rule::new("!has(self.spec.serviceName) || !(self.spec.serviceName in [self.metadata.name + '-client', self.metadata.name + '-read', self.metadata.name + '-learners'])")
+        .message("spec.serviceName must not be NAME-client, NAME-read or NAME-learners, which are generated Services: choose another name, such as NAME-headless")
+        .field_path(".spec.serviceName")
+        .reason(Reason::FieldValueInvalid),
     validation = Rule::new(format!("!has(self.status) || !has(self.status.provisionedStorage) || {}", quantity::rule_at_least("self.spec.storage.size", &[(1, "self.status.provisionedStorage")], 0)))
         .message("spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow")
         .field_path(".spec.storage.size")
@@ -165,6 +175,28 @@ pub struct RaftClusterSpec {
     #[serde(default = "empty_object")]
     #[schemars(schema_with = "schemaless_object")]
     pub template: serde_json::Value,
+
+    /// The headless Service that gives the pods their DNS names. Defaults to `NAME-peers`. If you own a Service of this name it is used
+    /// unchanged, and otherwise it is created. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
+        .message("must be a Service name: lowercase letters, digits and hyphens, beginning with a letter, such as nats-headless")
+        .reason(Reason::FieldValueInvalid))]
+    pub service_name: Option<String>,
+
+    /// How long an updated pod must be ready before the rolling update continues. Defaults to 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub min_ready_seconds: Option<i32>,
+
+    /// Settings for the generated Services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub services: Option<ServicesSpec>,
+
+    /// Settings for the generated PodDisruptionBudget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_disruption_budget: Option<DisruptionBudgetSpec>,
 
     /// The sidecar itself.
     #[serde(default)]
@@ -236,12 +268,19 @@ pub struct SidecarSpec {
     /// The image; the operator's own version's image when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// What it may use.
+    /// Requests and limits. If absent, a new cluster requests 50m of CPU and 128Mi of memory. Set `{}` to request nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<SidecarResources>,
     /// How much it logs.
     #[serde(default)]
     pub log_level: LogLevel,
+    /// Additional environment variables. Settings that the operator manages are rejected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub env: Vec<SidecarEnvVar>,
+    /// Whether a pod is unready while its sidecar is. If false, the application stays in its own Services, for example during a quorum
+    /// loss. Defaults to true. A change restarts the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gates_readiness: Option<bool>,
 }
 
 /// Requests and limits, as in a container.
@@ -323,11 +362,14 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,
+    /// Additional labels and annotations of the sidecars' PVCs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Metadata>,
 }
 
 impl Default for StorageSpec {
     fn default() -> Self {
-        Self { size: default_storage_size(), storage_class_name: None }
+        Self { size: default_storage_size(), storage_class_name: None, metadata: None }
     }
 }
 
@@ -400,6 +442,6 @@ fn empty_object() -> serde_json::Value {
 
 /// A pod template's own schema would be larger than what `kubectl apply` can annotate, and it would go stale with every
 /// Kubernetes release; the operator applies it with strict field validation instead.
-fn schemaless_object(_: &mut SchemaGenerator) -> Schema {
+pub(super) fn schemaless_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

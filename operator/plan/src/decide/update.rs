@@ -123,6 +123,11 @@ fn protect_application(facts: &Facts, next: Ordinal) -> Option<Wait> {
     if !pods.is_empty() && facts.pods.get(&next).is_some_and(|fact| fact.serves) {
         return Some(Wait::MembersUnwell { pods });
     }
+    let recent = facts.rollout.not_available.iter().filter(|pod| is_updated(pod));
+    let pods: Vec<String> = recent.map(|pod| facts.name.pod(*pod)).collect();
+    if !pods.is_empty() {
+        return Some(Wait::MinReadySeconds { pods });
+    }
     if readiness::is_undecided(facts) {
         return Some(Wait::ObservingReadiness);
     }

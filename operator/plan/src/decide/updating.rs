@@ -42,6 +42,15 @@ fn outdated_pods_restart_one_at_a_time_and_the_leader_last() {
 }
 
 #[test]
+fn only_updated_pods_must_have_been_ready_for_min_ready_seconds() {
+    let mut facts = outdated(&[0, 1]);
+    facts.rollout.not_available = [Ordinal(0), Ordinal(2)].into();
+    assert_eq!(wait(&facts), Wait::MinReadySeconds { pods: vec!["orders-2".to_owned()] });
+    facts.rollout.not_available = [Ordinal(0)].into();
+    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+}
+
+#[test]
 fn a_restart_waits_until_every_other_member_is_caught_up() {
     let mut facts = outdated(&[0, 1]);
     edit(&mut facts, 2, |report| report.applied = Index(1));

@@ -292,6 +292,12 @@ pub enum Wait {
          spec.updateStrategy.activeStandby to skip this"
     )]
     ObservingReadiness,
+    /// Updated pods have not been ready for long enough.
+    #[error("the rolling update continues when {} has been ready for spec.minReadySeconds", pods.join(", "))]
+    MinReadySeconds {
+        /// The names.
+        pods: Vec<String>,
+    },
     /// Not all pods are stopped, or the only one, while volumes vanish with them.
     #[error(
         "the volume claims of {} were deleted, and the data vanishes when the pods stop: bring it to new volumes first, by restarting one pod \
@@ -353,6 +359,7 @@ impl Wait {
             | Self::RollQueued
             | Self::RestartedNotReady { .. }
             | Self::ObservingReadiness
+            | Self::MinReadySeconds { .. }
             | Self::RestartByHand { .. } => false,
         }
     }

@@ -191,8 +191,7 @@ pub(super) fn advertised(blueprint: Blueprint<'_>) -> String {
 /// The names and addresses that clients may connect to. The first is the host of the published endpoint.
 #[must_use]
 pub fn server_names(wanted: &Wanted, settings: &Settings) -> Vec<String> {
-    let (namespace, domain, peers) =
-        (&wanted.namespace, &settings.cluster_domain, headless_name(&wanted.name));
+    let (namespace, domain, peers) = (&wanted.namespace, &settings.cluster_domain, headless_name(wanted));
     let suffixes = [
         format!(".{namespace}.svc.{domain}"),
         format!(".{namespace}.svc"),

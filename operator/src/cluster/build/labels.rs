@@ -11,6 +11,12 @@ pub const CLUSTER_LABEL: &str = "outrigger.dev/cluster";
 pub const JOB_LABEL: &str = "outrigger.dev/job-of";
 /// On a PVC: the operator's default scope when the cluster was created. A cluster without it is older than `spec.access`.
 pub const DEFAULT_ACCESS_LABEL: &str = "outrigger.dev/default-access";
+/// On a PVC: the cluster was created after sidecars got default resource requests. Older clusters keep their pod template.
+pub const DEFAULT_REQUESTS_LABEL: &str = "outrigger.dev/default-requests";
+/// On a pod whose sidecar has no readiness probe, with the value `false`.
+pub const GATES_READINESS_ANNOTATION: &str = "outrigger.dev/gates-readiness";
+/// On a pod: whether its sidecar is ready, `true` or `false`. Only set with `spec.sidecar.gatesReadiness: false`.
+pub const SIDECAR_READY_LABEL: &str = "outrigger.dev/sidecar-ready";
 /// On a claim: the cluster whose data is on the volume.
 pub const CLUSTER_ANNOTATION: &str = "outrigger.dev/cluster-id";
 /// On a claim whose volume may hold the only copy of data, so that only a person deletes it; the value is `KIND/MEMBER`.
@@ -34,6 +40,13 @@ pub fn without_other_clusters(name: &ClusterName) -> [String; 2] {
 
 pub(super) fn matching(name: &ClusterName) -> BTreeMap<String, String> {
     BTreeMap::from([(CLUSTER_LABEL.to_owned(), name.0.clone())])
+}
+
+/// Selects the pods that count as members when they are ready. `by_label`: a pod's readiness does not include its sidecar's.
+pub(super) fn serving(name: &ClusterName, by_label: bool) -> BTreeMap<String, String> {
+    let mut labels = matching(name);
+    labels.extend(by_label.then(|| (SIDECAR_READY_LABEL.to_owned(), true.to_string())));
+    labels
 }
 
 /// The labels of every object that is made for a cluster of this name, and of nothing else.

@@ -6,6 +6,7 @@
 
 mod client_port;
 mod config_map;
+mod env;
 pub mod job;
 mod job_metadata;
 mod labels;
@@ -26,7 +27,8 @@ use serde_json::Value;
 
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
 pub use self::labels::{
-    CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION,
+    CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, DEFAULT_REQUESTS_LABEL,
+    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, SIDECAR_READY_LABEL,
     all as labels_of, selector, without_other_clusters,
 };
 pub use self::pod::SIDECAR;
@@ -82,6 +84,10 @@ pub struct Blueprint<'a> {
     pub claim_labels: Option<&'a BTreeMap<String, String>>,
     /// How many pods an eviction has to leave.
     pub needed: Needed,
+    /// How many voters have a ready sidecar, if the pods' readiness does not include their sidecars'.
+    pub ready_voters: Option<u8>,
+    /// Whether a sidecar without `spec.sidecar.resources` gets the default requests.
+    pub default_requests: bool,
     /// What the client port's configuration depends on besides the spec.
     pub exposure: Exposure,
     /// The CA certificates that clients trust; `None` without `spec.tls`.
@@ -97,6 +103,8 @@ pub struct Children {
     pub stateful_set: Value,
     /// Gives every pod a DNS name, ready or not.
     pub headless: Service,
+    /// Whether the user may own the headless Service.
+    pub allows_own_headless: bool,
     /// Where clients find the members that serve.
     pub client: Service,
     /// Tells applications in other pods the client Service's address.
@@ -126,6 +134,7 @@ pub fn children(blueprint: Blueprint<'_>) -> Children {
     Children {
         stateful_set: stateful_set::stateful_set(blueprint),
         headless: services::headless(blueprint),
+        allows_own_headless: blueprint.spec.service_name.is_some(),
         client: services::client(blueprint),
         config: config_map::client(blueprint),
         client_ca: config_map::client_ca(blueprint),
@@ -161,7 +170,7 @@ fn meta(wanted: &Wanted, owner: &OwnerReference, name: String) -> ObjectMeta {
 /// The headless service's full name: the domain of the pods' names.
 #[must_use]
 pub fn zone(wanted: &Wanted, settings: &Settings) -> String {
-    format!("{}.{}.svc.{}", headless_name(&wanted.name), wanted.namespace, settings.cluster_domain)
+    format!("{}.{}.svc.{}", headless_name(wanted), wanted.namespace, settings.cluster_domain)
 }
 
 /// The client Service's full name.
@@ -185,8 +194,8 @@ pub fn stateful_set_name(name: &ClusterName) -> String {
 
 /// The headless service's name.
 #[must_use]
-pub fn headless_name(name: &ClusterName) -> String {
-    format!("{name}-peers")
+pub fn headless_name(wanted: &Wanted) -> String {
+    wanted.service_name.clone().unwrap_or_else(|| format!("{}-peers", wanted.name))
 }
 
 /// The name of the client Service, and of the ConfigMap with its address.

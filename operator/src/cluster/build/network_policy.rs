@@ -11,7 +11,7 @@ use k8s_openapi::api::networking::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::{Blueprint, CLIENT_PORT, PEER_PORT, labels, policy_name};
+use super::{Blueprint, CLIENT_PORT, HTTP_PORT, PEER_PORT, labels, policy_name};
 use crate::crd::AccessScope;
 use crate::crd::access::{AccessPeer, Selector};
 
@@ -44,7 +44,10 @@ fn peer_port(blueprint: Blueprint<'_>) -> NetworkPolicyIngressRule {
             ..Default::default()
         },
     ];
-    NetworkPolicyIngressRule { from: Some(from), ports: Some(vec![range("TCP", PEER_PORT, PEER_PORT)]) }
+    let mut ports = vec![range("TCP", PEER_PORT, PEER_PORT)];
+    // The operator probes the sidecars that the kubelet does not probe.
+    ports.extend(blueprint.ready_voters.map(|_| range("TCP", HTTP_PORT, HTTP_PORT)));
+    NetworkPolicyIngressRule { from: Some(from), ports: Some(ports) }
 }
 
 /// The rule for the scopes `Namespace` and `Peers`. Its `from` is never empty, which would admit everyone.

@@ -10,18 +10,28 @@ use super::{Blueprint, Budget, budget_name, labels};
 use crate::cluster::budget::Needed;
 
 pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
-    let quorum = match blueprint.needed {
+    let Blueprint { wanted, spec, pods, needed, ready_voters, .. } = blueprint;
+    if spec.pod_disruption_budget.is_some_and(|budget| !budget.enabled) {
+        return Budget::Unwanted;
+    }
+    let quorum = match needed {
         Needed::AtLeast(quorum) => quorum,
         Needed::None => return Budget::Unwanted,
-        Needed::AsBefore => return Budget::AsItIs,
+        Needed::AsBefore => wanted.replicas / 2 + 1,
+    };
+    // A budget that selects ready sidecars does not protect the other pods. Without a quorum of ready sidecars, none of them may go either.
+    let (minimum, by_label) = match ready_voters {
+        Some(ready) if ready < quorum && quorum > 1 => (pods.max(quorum), false),
+        Some(_) | None if needed == Needed::AsBefore => return Budget::AsItIs,
+        ready => (quorum, ready.is_some()),
     };
     let name = blueprint.name();
     Budget::Wanted(Box::new(PodDisruptionBudget {
         metadata: blueprint.meta(budget_name(name)),
         spec: Some(PodDisruptionBudgetSpec {
-            min_available: Some(IntOrString::Int(i32::from(quorum))),
+            min_available: Some(IntOrString::Int(i32::from(minimum))),
             selector: Some(LabelSelector {
-                match_labels: Some(labels::matching(name)),
+                match_labels: Some(labels::serving(name, by_label)),
                 ..LabelSelector::default()
             }),
             // A pod that never becomes ready must not block the drain of its node while the others are well.

@@ -8,7 +8,8 @@ use serde_json::{Map, Value, json};
 
 use super::client_port::{self, PortFlags};
 use super::{
-    APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, labels, peer_tls_name,
+    APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, env, labels,
+    peer_tls_name,
 };
 use crate::cluster::ids::ClusterName;
 use crate::cluster::memory::{CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes};
@@ -36,6 +37,11 @@ const DEFAULT_GRACE_SECONDS: i64 = 30;
 /// What the sidecar gets in addition to the user's grace period, in seconds: it is stopped only after the application has ended.
 const SIDECAR_GRACE_SECONDS: i64 = 10;
 
+/// The default CPU request of a new cluster's sidecar.
+const DEFAULT_CPU: &str = "50m";
+/// The default memory request of a new cluster's sidecar: what it needs besides the key space.
+const DEFAULT_MEMORY: &str = "128Mi";
+
 /// The user's template with the sidecar, its volumes and the labels that select it.
 pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
     let mut template = blueprint.spec.template.clone();
@@ -54,6 +60,15 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
         "kubectl.kubernetes.io/default-container",
         first_container(&blueprint.spec.template),
     );
+    if !blueprint.wanted.gates_readiness {
+        set(annotations, labels::GATES_READINESS_ANNOTATION, json!("false"));
+        // The operator probes the HTTP port from outside the mesh.
+        default(
+            annotations,
+            "traffic.sidecar.istio.io/excludeInboundPorts",
+            json!(format!("{PEER_PORT},{HTTP_PORT}")),
+        );
+    }
     // The peer port has its own mutual TLS, and the operator and the Jobs are outside of the mesh: under Istio's mode STRICT its proxy would refuse them.
     for ports in
         ["traffic.sidecar.istio.io/excludeInboundPorts", "traffic.sidecar.istio.io/excludeOutboundPorts"]
@@ -73,6 +88,7 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
         // A pod needs at least one container: without an application, that is the sidecar.
         set(spec, "containers", json!([sidecar(blueprint)]));
     }
+    env::remove_overridden(spec);
     add_volumes(spec, blueprint);
     spread(spec, blueprint.name());
     let security = object(spec, "securityContext");
@@ -182,13 +198,29 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
     for secret in client_port::volumes(blueprint.wanted) {
         prepend(&mut container, "volumeMounts", secret.mount);
     }
-    if let Some(resources) = &sidecar.resources {
-        set(&mut container, "resources", json!(resources));
+    if let Some(resources) = resources(blueprint) {
+        set(&mut container, "resources", resources);
+    }
+    if let Value::Object(fields) = &mut container
+        && !blueprint.wanted.gates_readiness
+    {
+        fields.remove("readinessProbe");
     }
     if let Some(Value::Array(variables)) = container.get_mut("env") {
         variables.extend(client_limits(blueprint));
+        variables.extend(sidecar.env.iter().map(|variable| json!(variable)));
     }
     container
+}
+
+/// The sidecar's resources. Pod-level resources cover the sidecar already, and default requests could exceed them.
+fn resources(blueprint: Blueprint<'_>) -> Option<Value> {
+    let has_pod_level = blueprint.spec.template.pointer("/spec/resources").is_some_and(Value::is_object);
+    match &blueprint.spec.sidecar.resources {
+        Some(resources) => Some(json!(resources)),
+        None => (blueprint.default_requests && !has_pod_level)
+            .then(|| json!({"requests": {"cpu": DEFAULT_CPU, "memory": DEFAULT_MEMORY}})),
+    }
 }
 
 /// Lowers the client limits that `spec.clients` does not set, if their defaults do not fit into the memory limit.

@@ -8,8 +8,12 @@ use super::{Blueprint, CLIENT_PORT, HTTP_PORT, PEER_PORT, client_name, headless_
 /// Names for all pods, ready or not: members must find each other before any of them can be ready.
 pub(super) fn headless(blueprint: Blueprint<'_>) -> Service {
     let name = blueprint.name();
+    let own =
+        blueprint.spec.services.as_ref().and_then(|services| services.headless.clone()).unwrap_or_default();
+    let mut metadata = blueprint.meta(headless_name(blueprint.wanted));
+    own.metadata.unwrap_or_default().apply_to(&mut metadata);
     Service {
-        metadata: blueprint.meta(headless_name(name)),
+        metadata,
         spec: Some(ServiceSpec {
             cluster_ip: Some("None".to_owned()),
             ip_family_policy: both_families(),
@@ -25,12 +29,16 @@ pub(super) fn headless(blueprint: Blueprint<'_>) -> Service {
 /// All members that are ready, not only the leader: each of them takes reads and writes.
 pub(super) fn client(blueprint: Blueprint<'_>) -> Service {
     let name = blueprint.name();
+    let own =
+        blueprint.spec.services.as_ref().and_then(|services| services.client.clone()).unwrap_or_default();
+    let mut metadata = blueprint.meta(client_name(name));
+    own.metadata.unwrap_or_default().apply_to(&mut metadata);
     Service {
-        metadata: blueprint.meta(client_name(name)),
+        metadata,
         spec: Some(ServiceSpec {
-            type_: Some("ClusterIP".to_owned()),
+            type_: Some(own.kind.name().to_owned()),
             ip_family_policy: both_families(),
-            selector: Some(labels::matching(name)),
+            selector: Some(labels::serving(name, blueprint.ready_voters.is_some())),
             ports: Some(vec![port("client", CLIENT_PORT)]),
             ..ServiceSpec::default()
         }),

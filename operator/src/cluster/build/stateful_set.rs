@@ -28,12 +28,12 @@ pub(super) fn stateful_set(blueprint: Blueprint<'_>) -> Value {
     {
         spec.insert("storageClassName".to_owned(), json!(class));
     }
-    json!({
+    let mut set = json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
         "metadata": blueprint.meta(stateful_set_name(name)),
         "spec": {
-            "serviceName": headless_name(name),
+            "serviceName": headless_name(blueprint.wanted),
             "replicas": blueprint.pods,
             "podManagementPolicy": "Parallel",
             "updateStrategy": {"type": "OnDelete"},
@@ -42,5 +42,11 @@ pub(super) fn stateful_set(blueprint: Blueprint<'_>) -> Value {
             "template": pod::template(blueprint),
             "volumeClaimTemplates": [claim],
         },
-    })
+    });
+    if let Some(seconds) = blueprint.spec.min_ready_seconds.filter(|seconds| *seconds > 0)
+        && let Some(Value::Object(spec)) = set.get_mut("spec")
+    {
+        spec.insert("minReadySeconds".to_owned(), json!(seconds));
+    }
+    set
 }

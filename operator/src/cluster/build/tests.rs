@@ -2,6 +2,8 @@
 
 mod released;
 
+mod surface;
+
 use serde_json::json;
 
 use super::*;
@@ -22,6 +24,21 @@ fn named(name: &str, spec: Value, pods: u8) -> Children {
 
 /// `user_ids`: whether pods name their user ids, or the platform assigns them.
 fn on(user_ids: bool, name: &str, spec: Value, pods: u8) -> Children {
+    changed(user_ids, name, spec, pods, |_| {})
+}
+
+/// The objects of three pods, from a blueprint that the test has changed.
+fn rendered(spec: Value, change: impl FnOnce(&mut Blueprint<'_>)) -> Children {
+    changed(true, "orders", spec, 3, change)
+}
+
+fn changed(
+    user_ids: bool,
+    name: &str,
+    spec: Value,
+    pods: u8,
+    change: impl FnOnce(&mut Blueprint<'_>),
+) -> Children {
     let cluster = RaftCluster::new(name, serde_json::from_value(spec).unwrap());
     let wanted = validate(&cluster).unwrap();
     let owner = OwnerReference {
@@ -41,7 +58,9 @@ fn on(user_ids: bool, name: &str, spec: Value, pods: u8) -> Children {
         default_access: AccessScope::Open,
     };
     let needed = if pods > 1 { Needed::AtLeast(pods / 2 + 1) } else { Needed::None };
-    children(Blueprint {
+    let mut blueprint = Blueprint {
+        ready_voters: None,
+        default_requests: false,
         claim_labels: None,
         claim_size: &wanted.storage_size,
         wanted: &wanted,
@@ -52,7 +71,9 @@ fn on(user_ids: bool, name: &str, spec: Value, pods: u8) -> Children {
         exposure: Exposure::default(),
         server_ca: None,
         settings: &settings,
-    })
+    };
+    change(&mut blueprint);
+    children(blueprint)
 }
 
 fn pod(children: &Children) -> &Value {

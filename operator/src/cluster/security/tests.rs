@@ -82,6 +82,8 @@ impl World {
     fn apply(&mut self) -> Children {
         let posture = self.posture();
         let children = children(Blueprint {
+            ready_voters: None,
+            default_requests: false,
             wanted: &self.wanted(),
             spec: &self.cluster.spec,
             owner: &OwnerReference::default(),

@@ -48,6 +48,7 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::Leaving { .. }
             | Wait::UnknownMember { .. }
             | Wait::RestartedNotReady { .. }
+            | Wait::MinReadySeconds { .. }
             | Wait::ObservingReadiness => Phase::Reconciling,
             Wait::RollQueued
             | Wait::RestartByHand { .. }

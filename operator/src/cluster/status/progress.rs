@@ -55,7 +55,7 @@ pub(super) fn stuck(
     context: Context<'_>,
 ) -> Option<Verdict> {
     let since = rollout?.last_progress_time.as_ref()?;
-    has_elapsed(since, PROGRESS_DEADLINE, context).then(|| {
+    has_elapsed(since, PROGRESS_DEADLINE + facts.rollout.min_ready, context).then(|| {
         let cause = match decision {
             Decision::Settled => {
                 format!("not ready with the new template: {}", failing_updated_pods(facts).join(", "))

@@ -22,6 +22,7 @@ use super::diff::covers;
 use super::errors::{Doing as _, PassError, is_refusal};
 use super::fail_point;
 use crate::cluster::build::{self, Budget, Children};
+use crate::cluster::headless;
 use crate::cluster::ids::ClusterName;
 
 /// On a child: the hash of what was last applied, which alone shows that a field is no longer wanted.
@@ -44,6 +45,8 @@ pub(crate) enum Obstacle {
     NameConflict(String),
     /// The API server refuses the object, in its words: a typo in the template, a quota, a policy.
     Refused(String),
+    /// The user's headless Service does not give the members DNS records.
+    Headless(String),
 }
 
 /// What may be written.
@@ -82,7 +85,7 @@ pub(crate) async fn apply(
     let applied = Applied::default();
     let mut applier =
         Applier { client, namespace, cluster: name, uid, written, writes: reach.writes, applied };
-    applier.one::<Service>(&serde_json::to_value(&children.headless)?).await?;
+    applier.headless(children).await?;
     applier.one::<Service>(&serde_json::to_value(&children.client)?).await?;
     applier.one::<ConfigMap>(&serde_json::to_value(&children.config)?).await?;
     if let Some(client_ca) = &children.client_ca {
@@ -133,6 +136,32 @@ impl Applier<'_> {
 
     fn is_ours<K: Resource>(&self, live: &K) -> bool {
         is_ours(live, self.uid, self.cluster)
+    }
+
+    /// Applies the headless Service, or only checks it if it is the user's.
+    async fn headless(&mut self, children: &Children) -> Result<(), PassError> {
+        let name = children.headless.name_any();
+        let named = format!("Service {}/{name}", self.namespace);
+        if children.allows_own_headless
+            && let Some(live) =
+                self.api::<Service>().get_opt(&name).await.doing(|| format!("reading {named}"))?
+            && (!self.is_ours(&live) || headless::is_taken_over(&live, MANAGER))
+        {
+            let labels =
+                children.stateful_set.pointer("/spec/template/metadata/labels").and_then(Value::as_object);
+            let labels = labels
+                .into_iter()
+                .flatten()
+                .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
+            let problems = headless::problems(&live, &labels.collect());
+            if !problems.is_empty() {
+                self.applied
+                    .obstacles
+                    .push(Obstacle::Headless(format!("{named} (spec.serviceName): {}", problems.join("; "))));
+            }
+            return Ok(());
+        }
+        self.one::<Service>(&serde_json::to_value(&children.headless)?).await
     }
 
     async fn one<K>(&mut self, wanted: &Value) -> Result<(), PassError>
@@ -263,8 +292,11 @@ pub(crate) fn is_ours<K: Resource>(live: &K, uid: &str, cluster: &ClusterName) -
     let owners = live.owner_references();
     let orphan = || {
         let made = build::labels_of(cluster);
+        // The spec may replace every label of a Service except the cluster's.
+        let is_applied = live.annotations().contains_key(ASKED_ANNOTATION)
+            && live.labels().get(build::CLUSTER_LABEL) == Some(&cluster.0);
         owners.iter().all(|owner| owner.controller != Some(true))
-            && made.iter().all(|(label, value)| live.labels().get(label) == Some(value))
+            && (is_applied || made.iter().all(|(label, value)| live.labels().get(label) == Some(value)))
     };
     owners.iter().any(|owner| owner.uid == uid) || orphan()
 }

@@ -92,7 +92,13 @@ pub(crate) fn note_obstacles(status: &mut RaftClusterStatus, obstacles: &[Obstac
         Verdict::yes("NameTaken", message)
     });
     let refused = (!refusals.is_empty()).then(|| Verdict::yes("Refused", refusals.join("; ")));
-    for (kind, verdict) in [(conditions::NAME_CONFLICT, conflict), (conditions::OBJECT_REFUSED, refused)] {
+    let headless =
+        obstacles.iter().find_map(Obstacle::headless).map(|text| Verdict::yes("NoPeerRecords", text));
+    for (kind, verdict) in [
+        (conditions::HEADLESS_SERVICE_INVALID, headless),
+        (conditions::NAME_CONFLICT, conflict),
+        (conditions::OBJECT_REFUSED, refused),
+    ] {
         match verdict {
             Some(verdict) => {
                 let stalled = Verdict::yes(verdict.reason, verdict.message.clone());
@@ -225,14 +231,21 @@ impl Obstacle {
     fn conflict(&self) -> Option<&str> {
         match self {
             Self::NameConflict(what) => Some(what),
-            Self::Refused(_) => None,
+            Self::Refused(_) | Self::Headless(_) => None,
         }
     }
 
     fn refusal(&self) -> Option<&str> {
         match self {
             Self::Refused(what) => Some(what),
-            Self::NameConflict(_) => None,
+            Self::NameConflict(_) | Self::Headless(_) => None,
+        }
+    }
+
+    fn headless(&self) -> Option<&str> {
+        match self {
+            Self::Headless(what) => Some(what),
+            Self::NameConflict(_) | Self::Refused(_) => None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! What a reconcile observes of pods, containers and nodes.
 
+pub(crate) mod availability;
+pub(crate) mod budgets;
 pub(crate) mod containers;
 pub(crate) mod nodes;
 pub(crate) mod observe;

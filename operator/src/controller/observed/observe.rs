@@ -10,6 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
+use super::availability::is_available;
 use super::pod_status::{
     app_down, are_containers_ready, is_sidecar_ready, killed_by_probes, waiting, why_no_address,
 };
@@ -19,7 +20,7 @@ use crate::cluster::facts::{Answer, Pod};
 use crate::cluster::ids::{ClusterId, ClusterName, Ordinal};
 use crate::cluster::in_place::{REVISION_LABEL, Restart};
 use crate::cluster::rollout::Rollout;
-use crate::cluster::volumes::is_kept;
+use crate::cluster::volumes::{is_kept, template_labels};
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::crd::RaftCluster;
 use crate::members::{Unwell, ask, now};
@@ -95,6 +96,19 @@ impl Observed {
         }
     }
 
+    /// Whether the cluster is new, or was created after sidecars got default requests.
+    ///
+    /// This is a label of the PVCs, because they are all that remains when the RaftCluster is deleted and applied again.
+    pub(crate) fn has_default_requests(&self) -> bool {
+        let label = build::DEFAULT_REQUESTS_LABEL;
+        match &self.set {
+            Some(set) => template_labels(set).is_some_and(|labels| labels.contains_key(label)),
+            None => {
+                self.claims.is_empty() || self.claims.values().any(|claim| claim.labels().contains_key(label))
+            }
+        }
+    }
+
     /// Whether the StatefulSet is being deleted; it is recreated only once it is gone.
     pub(crate) fn is_set_going(&self) -> bool {
         self.set.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some())
@@ -151,7 +165,12 @@ impl Observed {
     /// The facts that a rolling update depends on, except `one_ready_for`.
     pub(crate) fn rollout(&self, live: &RaftCluster, now: Timestamp) -> Rollout {
         let revisions: BTreeSet<_> = self.pods.values().map(|pod| pod.labels().get(REVISION_LABEL)).collect();
+        let min_ready = live.spec.min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        let min_ready = Duration::from_secs(min_ready.unwrap_or(0));
+        let not_available = self.pods.iter().filter(|(_, pod)| !is_available(pod, min_ready, now));
         Rollout {
+            min_ready,
+            not_available: not_available.map(|(ordinal, _)| *ordinal).collect(),
             active_standby: live.spec.update_strategy.active_standby,
             observed_active_standby: live.status.as_ref().and_then(|status| status.observed_active_standby),
             one_ready_for: Duration::ZERO,

@@ -10,7 +10,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
-use crate::cluster::build::SIDECAR;
+use crate::cluster::build::{GATES_READINESS_ANNOTATION, SIDECAR, SIDECAR_READY_LABEL};
 use crate::cluster::ids::Ordinal;
 use crate::cluster::rollout::Down;
 
@@ -21,8 +21,19 @@ const RECOVERED_AFTER: SignedDuration = SignedDuration::from_secs(30);
 /// The exit codes of processes that were ended by SIGTERM and SIGKILL.
 const BY_SIGNAL: [i32; 2] = [143, 137];
 
-/// Whether the kubelet reports the sidecar as ready, whatever the application's state.
+/// Whether the sidecar is ready, whatever the application's state.
 pub(crate) fn is_sidecar_ready(pod: &KubePod) -> bool {
+    let is_labeled = || pod.labels().get(SIDECAR_READY_LABEL).is_some_and(|value| value == "true");
+    is_sidecar_container_ready(pod) && (!is_ungated(pod) || is_labeled())
+}
+
+/// Whether the pod's sidecar has no readiness probe, so that the kubelet reports it as ready once it has started.
+pub(crate) fn is_ungated(pod: &KubePod) -> bool {
+    pod.annotations().get(GATES_READINESS_ANNOTATION).is_some_and(|value| value == "false")
+}
+
+/// Whether the kubelet reports the sidecar's container as ready.
+pub(crate) fn is_sidecar_container_ready(pod: &KubePod) -> bool {
     let Some(status) = &pod.status else { return false };
     let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
     containers.any(|found| found.name == SIDECAR && found.ready)
@@ -72,9 +83,7 @@ fn container_down(status: &ContainerStatus, now: Timestamp) -> Option<Down> {
 
 /// The first container that is not ready beside a ready sidecar.
 pub(crate) fn unready_app(pod: &KubePod) -> Option<&str> {
-    let status = pod.status.as_ref()?;
-    let is_ready = |container: &&ContainerStatus| container.name == SIDECAR && container.ready;
-    status.init_container_statuses.as_deref()?.iter().find(is_ready)?;
+    let status = pod.status.as_ref().filter(|_| is_sidecar_ready(pod))?;
     let unready = status.container_statuses.as_deref()?.iter().find(|container| !container.ready);
     unready.filter(|_| pod.metadata.deletion_timestamp.is_none()).map(|container| container.name.as_str())
 }
@@ -185,6 +194,21 @@ mod tests {
     fn only_an_app_beside_a_ready_sidecar_is_to_blame() {
         for (sidecar, app, wanted) in [(true, false, Some("app")), (true, true, None), (false, false, None)] {
             assert_eq!(unready_app(&pod("Running", sidecar, app)), wanted, "{sidecar} {app}");
+        }
+    }
+
+    #[test]
+    fn a_sidecar_without_a_probe_is_ready_only_while_it_runs_and_has_the_label() {
+        for (runs, label, expected) in [
+            (true, Some("true"), true),
+            (true, Some("false"), false),
+            (true, None, false),
+            (false, Some("true"), false),
+        ] {
+            let mut pod = pod("Running", runs, true);
+            pod.annotations_mut().insert(GATES_READINESS_ANNOTATION.to_owned(), "false".to_owned());
+            pod.labels_mut().extend(label.map(|value| (SIDECAR_READY_LABEL.to_owned(), value.to_owned())));
+            assert_eq!(is_sidecar_ready(&pod), expected, "{runs} {label:?}");
         }
     }
 

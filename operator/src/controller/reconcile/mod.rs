@@ -6,5 +6,6 @@ pub(crate) mod execute;
 pub(crate) mod pass;
 pub(crate) mod requeue;
 pub(crate) mod rollout_slots;
+pub(crate) mod sidecar_readiness;
 pub(crate) mod update;
 pub(crate) mod volumes;

@@ -15,6 +15,7 @@ use kube::{Api, Client, Resource as _};
 use self::security::Security;
 use super::execute::{self, Executor};
 use super::rollout_slots::RolloutSlots;
+use super::sidecar_readiness;
 use super::volumes::Tended;
 use crate::admin_client::AdminClients;
 use crate::certificates::Lifetimes;
@@ -37,6 +38,7 @@ use crate::controller::objects::certificates::{CertificateCache, CertificateRequ
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::events::{self, Teller};
 use crate::controller::objects::{fail_point, status};
+use crate::controller::observed::budgets::Budgets;
 use crate::controller::observed::observe::{self, Observed};
 use crate::controller::observed::placement::Placement;
 use crate::controller::observed::{containers, nodes, obstacles};
@@ -63,6 +65,9 @@ pub(crate) struct Memory {
     stuck: Stuck,
     one_ready: OneReady,
     placement: Placement,
+    budgets: Budgets,
+    /// The condition `SidecarReadinessUnknown`, if it is true.
+    readiness_unknown: Option<Verdict>,
     written: Written,
     certificates: CertificateCache,
     rivals: Rivals,
@@ -127,7 +132,9 @@ pub(crate) async fn pass(
         security,
         step_event: None,
     };
-    turn.turn(live).await.map(Some)
+    // Nothing triggers a reconcile when a sidecar without a readiness probe becomes ready or unready.
+    let longest = if wanted.gates_readiness { Duration::MAX } else { AT_REST };
+    turn.turn(live).await.map(|wait| Some(wait.min(longest)))
 }
 
 /// What the register in the status says.
@@ -178,6 +185,7 @@ impl Turn<'_> {
         let wanted = self.wanted;
         let client = &self.tools.client;
         let mut observed = observe::observe(client, &wanted.namespace, &wanted.name).await?;
+        self.memory.readiness_unknown = sidecar_readiness::label_pods(client, wanted, &mut observed).await;
         // Without a StatefulSet there is no valid template to keep.
         self.is_stopped |= observed.set.is_none() && disables(self.errors, Part::PodTemplate);
         let kept = self.certificates(&live, &observed).await?;
@@ -262,6 +270,10 @@ impl Turn<'_> {
     ) -> Result<Tended, PassError> {
         let owner = live.controller_owner_ref(&()).unwrap_or_default();
         self.memory.placement.refresh(&self.tools.client, executor.observed, self.wanted.replicas).await;
+        self.memory
+            .budgets
+            .refresh(&self.tools.client, self.wanted, &Vec::from_iter(executor.observed.pods.values()))
+            .await;
         executor.own_claims(self.wanted, &owner, self.acts()).await?;
         let applied = self.apply(live, (facts, kept), executor.observed, facts.pods_wanted).await?;
         let mut tended = Tended::default();
@@ -370,6 +382,8 @@ impl Turn<'_> {
             claim_size: observed.set.as_ref().and_then(template_size).unwrap_or(&wanted.storage_size),
             claim_labels: observed.set.as_ref().and_then(template_labels),
             needed: budget::needed(facts),
+            ready_voters: sidecar_readiness::ready_voters(wanted, observed),
+            default_requests: observed.has_default_requests(),
             exposure: self.security.posture.exposure,
             server_ca: self.security.tls.server_ca.as_deref(),
             settings: &self.tools.settings,
@@ -419,6 +433,13 @@ impl Turn<'_> {
         status::note_apps(&mut made, &obstacles::unready_apps(observed), context);
         containers::tell(&mut made, observed, context);
         status::note(&mut made, conditions::QUORUM_ON_ONE_NODE, self.memory.placement.verdict(), context);
+        status::note(&mut made, conditions::EVICTIONS_BLOCKED, self.memory.budgets.verdict(), context);
+        status::note(
+            &mut made,
+            conditions::SIDECAR_READINESS_UNKNOWN,
+            self.memory.readiness_unknown.clone(),
+            context,
+        );
         status::note_quorum_command(&mut made, self.wanted);
         status::note_invalid(&mut made, self.errors, self.is_stopped, context);
         conditions::keep_times(&mut made.conditions, &context.previous.conditions);

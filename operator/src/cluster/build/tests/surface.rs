@@ -1,0 +1,96 @@
+//! The fields that a RaftCluster shares with a StatefulSet and its Services.
+
+use serde_json::{Value, json};
+
+use crate::cluster::budget::Needed;
+use crate::cluster::build::tests::rendered;
+use crate::cluster::build::{Budget, CLUSTER_LABEL, Children, SIDECAR_READY_LABEL};
+
+fn made(spec: Value) -> Children {
+    rendered(spec, |_| {})
+}
+
+fn sidecar(children: &Children) -> &Value {
+    &children.stateful_set["spec"]["template"]["spec"]["containers"][0]
+}
+
+#[test]
+fn every_address_is_under_the_service_name() {
+    let children = made(json!({"serviceName": "own", "minReadySeconds": 7}));
+    let set = &children.stateful_set;
+    assert_eq!(children.headless.metadata.name.as_deref(), Some("own"));
+    assert_eq!((&set["spec"]["serviceName"], &set["spec"]["minReadySeconds"]), (&json!("own"), &json!(7)));
+    assert!(!set.to_string().contains("orders-peers"), "{set}");
+    assert!(
+        set.to_string().contains("--advertise-peer=$(POD_NAME).own.default.svc.cluster.local:2380"),
+        "{set}"
+    );
+}
+
+#[test]
+fn services_get_their_own_metadata_and_type() {
+    let children = made(json!({"services": {
+        "headless": {"metadata": {"annotations": {"a": "b"}}},
+        "client": {"type": "NodePort", "metadata": {"labels": {"app.kubernetes.io/name": "shop"}}},
+    }}));
+    let (headless, client) = (json!(children.headless), json!(children.client));
+    assert_eq!(headless["metadata"]["annotations"], json!({"a": "b"}));
+    assert_eq!(client["metadata"]["labels"]["app.kubernetes.io/name"], "shop");
+    assert_eq!(client["metadata"]["labels"][CLUSTER_LABEL], "orders");
+    assert_eq!(client["spec"]["type"], "NodePort");
+}
+
+#[test]
+fn the_users_variables_follow_the_operators() {
+    let own = json!({"name": "OUTRIGGER_CORS", "valueFrom": {"secretKeyRef": {"name": "a", "key": "b"}}});
+    let children = made(json!({"sidecar": {"env": [own]}}));
+    assert_eq!(sidecar(&children)["env"][0]["name"], "POD_NAME");
+    assert_eq!(sidecar(&children)["env"].as_array().unwrap().last(), Some(&own));
+}
+
+#[test]
+fn only_a_new_cluster_without_resources_gets_default_requests() {
+    let limits = json!({"limits": {"cpu": 1}});
+    for (spec, is_new, expected) in [
+        (json!({}), true, json!({"requests": {"cpu": "50m", "memory": "128Mi"}})),
+        (json!({}), false, Value::Null),
+        (json!({"sidecar": {"resources": {}}}), true, json!({})),
+        (json!({"sidecar": {"resources": limits}}), true, limits.clone()),
+        (json!({"template": {"spec": {"resources": limits}}}), true, Value::Null),
+    ] {
+        let children = rendered(spec.clone(), |blueprint| blueprint.default_requests = is_new);
+        assert_eq!(sidecar(&children)["resources"], expected, "{spec} {is_new}");
+    }
+}
+
+#[test]
+fn the_budget_can_be_switched_off_even_without_a_leader() {
+    let spec = json!({"podDisruptionBudget": {"enabled": false}});
+    assert_eq!(rendered(spec, |blueprint| blueprint.needed = Needed::AsBefore).budget, Budget::Unwanted);
+}
+
+#[test]
+fn without_the_probe_the_client_service_and_the_budget_count_ready_sidecars() {
+    let all = json!({CLUSTER_LABEL: "orders"});
+    let ready = json!({CLUSTER_LABEL: "orders", SIDECAR_READY_LABEL: "true"});
+    for (needed, ready_voters, expected) in [
+        (Needed::AtLeast(2), 2, Some((2, &ready))),
+        (Needed::AsBefore, 2, None),
+        (Needed::AtLeast(2), 1, Some((3, &all))),
+        (Needed::AsBefore, 0, Some((3, &all))),
+    ] {
+        let children = rendered(json!({"sidecar": {"gatesReadiness": false}}), |blueprint| {
+            (blueprint.needed, blueprint.ready_voters) = (needed, Some(ready_voters));
+        });
+        assert!(sidecar(&children)["readinessProbe"].is_null());
+        assert_eq!(json!(children.client)["spec"]["selector"], ready);
+        assert_eq!(json!(children.headless)["spec"]["selector"], all);
+        let Some((minimum, selector)) = expected else {
+            assert_eq!(children.budget, Budget::AsItIs);
+            continue;
+        };
+        let Budget::Wanted(budget) = children.budget else { panic!("no budget for {needed:?}") };
+        let spec = json!(budget.spec);
+        assert_eq!((&spec["minAvailable"], &spec["selector"]["matchLabels"]), (&json!(minimum), selector));
+    }
+}

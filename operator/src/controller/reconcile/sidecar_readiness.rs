@@ -1,0 +1,143 @@
+//! Probes the sidecars that have no readiness probe (`spec.sidecar.gatesReadiness: false`), and records the result in a pod label.
+//!
+//! Such a pod is ready whenever its application is. The client Service, the PodDisruptionBudget and the rolling update use the label
+//! instead. A new pod has no label, so it counts as not ready until the operator has probed it.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use futures::future::join_all;
+use hyper_util::client::legacy::Client as HttpClient;
+use hyper_util::rt::TokioExecutor;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client, ResourceExt as _};
+use serde_json::json;
+
+use crate::cluster::build::{HTTP_PORT, SIDECAR_READY_LABEL};
+use crate::cluster::validate::Wanted;
+use crate::controller::objects::apply::MANAGER;
+use crate::controller::observed::observe::Observed;
+use crate::controller::observed::pod_status::{is_sidecar_container_ready, is_sidecar_ready, is_ungated};
+use crate::crd::conditions::Verdict;
+
+/// The same as the timeout of the kubelet's probe.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The result of one probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Probe {
+    /// The kubelet's status is enough: it has a probe of its own, or the sidecar is not running.
+    Kubelet(bool),
+    /// The sidecar responded.
+    Responded(bool),
+    /// The sidecar is running and did not respond.
+    Unreachable,
+}
+
+/// The number of ready sidecars, if the client Service and the budget must select pods by the label.
+///
+/// They must during a rolling update in either direction, as long as one pod has no readiness probe.
+pub(crate) fn ready_voters(wanted: &Wanted, observed: &Observed) -> Option<u8> {
+    let is_ready = |pod: &&Pod| pod.metadata.deletion_timestamp.is_none() && is_sidecar_ready(pod);
+    let ready = observed.pods.values().filter(is_ready).count();
+    selects_by_label(wanted, observed).then(|| u8::try_from(ready).unwrap_or(u8::MAX))
+}
+
+fn selects_by_label(wanted: &Wanted, observed: &Observed) -> bool {
+    !wanted.gates_readiness || observed.pods.values().any(is_ungated)
+}
+
+/// Updates the labels, also in `observed`. Returns the condition `SidecarReadinessUnknown` if it is true.
+pub(crate) async fn label_pods(client: &Client, wanted: &Wanted, observed: &mut Observed) -> Option<Verdict> {
+    let labels_all = selects_by_label(wanted, observed);
+    // A label that is left over from an earlier setting stays correct until its pod is replaced.
+    let has_label = |pod: &Pod| labels_all || pod.labels().contains_key(SIDECAR_READY_LABEL);
+    let mut pods: Vec<&mut Pod> = observed
+        .pods
+        .values_mut()
+        .filter(|pod| pod.metadata.deletion_timestamp.is_none() && has_label(pod))
+        .collect();
+    let probes = join_all(pods.iter().map(|pod| probe(pod))).await;
+    let api: Api<Pod> = Api::namespaced(client.clone(), &wanted.namespace);
+    let mut problem = is_cut_off(&probes).then(|| {
+        let message = format!(
+            "no sidecar responds to the operator on port {HTTP_PORT}, so the pods keep their label {SIDECAR_READY_LABEL}: \
+             allow this traffic from the operator's namespace"
+        );
+        Verdict::yes("ProbesFailing", message)
+    });
+    for (pod, is_ready) in pods.iter_mut().zip(results(&probes)) {
+        let Some(is_ready) = is_ready else { continue };
+        if let Err(error) = label(&api, pod, is_ready).await {
+            let message =
+                format!("cannot set the label {SIDECAR_READY_LABEL} on pod {}: {error}", pod.name_any());
+            problem = Some(Verdict::yes("LabelRefused", message));
+        }
+    }
+    problem
+}
+
+/// Whether the fault is more likely on the operator's side. It must then not empty the client Service.
+fn is_cut_off(probes: &[Probe]) -> bool {
+    probes.contains(&Probe::Unreachable) && !probes.iter().any(|probe| matches!(probe, Probe::Responded(_)))
+}
+
+/// The label for each probe; `None` keeps the present one.
+fn results(probes: &[Probe]) -> Vec<Option<bool>> {
+    let result = |probe: &Probe| match probe {
+        Probe::Kubelet(is_ready) | Probe::Responded(is_ready) => Some(*is_ready),
+        Probe::Unreachable => (!is_cut_off(probes)).then_some(false),
+    };
+    probes.iter().map(result).collect()
+}
+
+async fn probe(pod: &Pod) -> Probe {
+    let is_container_ready = is_sidecar_container_ready(pod);
+    if !is_ungated(pod) || !is_container_ready {
+        return Probe::Kubelet(is_container_ready);
+    }
+    let ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse().ok());
+    let address = ip.map(|ip| std::net::SocketAddr::new(ip, HTTP_PORT));
+    let Some(uri) = address.and_then(|address| format!("http://{address}/readyz").parse().ok()) else {
+        return Probe::Kubelet(false);
+    };
+    let http = HttpClient::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build_http::<Body>();
+    match tokio::time::timeout(TIMEOUT, http.get(uri)).await {
+        Ok(Ok(response)) => Probe::Responded(response.status().is_success()),
+        Ok(Err(_)) | Err(_) => Probe::Unreachable,
+    }
+}
+
+async fn label(api: &Api<Pod>, pod: &mut Pod, is_ready: bool) -> Result<(), kube::Error> {
+    let value = is_ready.to_string();
+    if pod.labels().get(SIDECAR_READY_LABEL) == Some(&value) {
+        return Ok(());
+    }
+    // With the uid, the patch fails if the pod was replaced since it was probed.
+    let patch = json!({"metadata": {"uid": pod.uid(), "labels": {SIDECAR_READY_LABEL: value}}});
+    let how = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    match api.patch(&pod.name_any(), &how, &Patch::Merge(&patch)).await {
+        Ok(patched) => *pod = patched,
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409 | 422) => {}
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Probe::{Kubelet, Responded, Unreachable};
+    use super::*;
+
+    #[test]
+    fn an_unreachable_sidecar_is_unready_unless_the_operator_reaches_none() {
+        for (probes, expected) in [
+            ([Responded(true), Responded(false), Unreachable], [Some(true), Some(false), Some(false)]),
+            ([Unreachable, Unreachable, Kubelet(false)], [None, None, Some(false)]),
+            ([Kubelet(true), Kubelet(true), Unreachable], [Some(true), Some(true), None]),
+        ] {
+            assert_eq!(results(&probes), expected, "{probes:?}");
+        }
+    }
+}
