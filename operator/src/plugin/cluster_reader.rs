@@ -8,7 +8,7 @@ use outrigger_text::error_chain;
 
 use super::ask;
 use super::errors::{PluginError, words};
-use crate::cluster::build::CLUSTER_LABEL;
+use crate::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL};
 use crate::crd::RaftCluster;
 
 /// How many members are asked to find the leader: the one that the status names, the one that this member names, and one more.
@@ -56,8 +56,13 @@ impl ClusterReader<'_> {
         })
     }
 
+    /// The voters' pods.
     pub(super) async fn members(&self) -> Result<Vec<Pod>, PluginError> {
-        let selected = ListParams::default().labels(&format!("{CLUSTER_LABEL}={}", self.name));
+        self.labelled(CLUSTER_LABEL).await
+    }
+
+    async fn labelled(&self, label: &str) -> Result<Vec<Pod>, PluginError> {
+        let selected = ListParams::default().labels(&format!("{label}={}", self.name));
         let what = || format!("listing the pods of {}/{}", self.namespace, self.name);
         let mut pods = self.pods().list(&selected).await.map_err(api_error(what))?.items;
         pods.sort_by_key(|pod| (pod.name_any().len(), pod.name_any()));
@@ -66,12 +71,14 @@ impl ClusterReader<'_> {
 
     /// Reads everything once; without `exec`, no command is run in a pod.
     pub(super) async fn look(&self, exec: bool) -> Result<Seen, PluginError> {
-        let (cluster, pods) = tokio::try_join!(self.cluster(), self.members())?;
+        let (cluster, mut pods, learners) =
+            tokio::try_join!(self.cluster(), self.members(), self.labelled(LEARNER_LABEL))?;
         let live = if exec {
             self.live(&cluster, &pods).await
         } else {
             Live::Unknown("nobody was asked (--no-exec)".to_owned())
         };
+        pods.extend(learners);
         Ok(Seen { cluster, pods, live })
     }
 

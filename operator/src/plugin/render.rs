@@ -9,6 +9,9 @@ pub(super) fn render(view: &View) -> String {
     let mut text = format!("RaftCluster {}/{}: {}\n", view.namespace, view.name, phase(view));
     line_of(&mut text, "Cluster", view.cluster_id.as_deref().unwrap_or("not founded yet"));
     line_of(&mut text, "Voters", &voters(view));
+    if view.learners > 0 {
+        line_of(&mut text, "Learners", &format!("{} of {} in sync", view.ready_learners, view.learners));
+    }
     line_of(&mut text, "Leader", &leader(view));
     line_of(&mut text, "Can lose", &can_lose(view));
     line_of(&mut text, "Operation", &operation(view));

@@ -36,6 +36,9 @@ pub(super) struct View {
     pub(super) voters: i32,
     pub(super) in_step: i32,
     pub(super) quorum: i32,
+    /// `spec.learners`, and how many of them are in sync.
+    pub(super) learners: i32,
+    pub(super) ready_learners: i32,
     /// How many voters may be lost before writes stop.
     pub(super) can_lose: i32,
     pub(super) available: bool,
@@ -182,6 +185,8 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         voters: status.voters,
         in_step: status.ready_replicas,
         quorum: status.quorum,
+        learners: cluster.spec.learners.unwrap_or(0),
+        ready_learners: status.ready_learners.unwrap_or(0),
         can_lose: status.fault_tolerance,
         available: holds(AVAILABLE),
         leader: leader(status, said, now),
@@ -232,14 +237,15 @@ fn leader(status: &RaftClusterStatus, said: Option<&StatusJson>, now: &Time) -> 
     }
 }
 
-/// A row for each member of the status and for each pod, ordered by ordinal.
+/// A row for each member of the status and for each pod: voters and then learners, by ordinal.
 fn members(seen: &Seen, status: &RaftClusterStatus, said: Option<&StatusJson>) -> Vec<MemberView> {
     let name = ClusterName(seen.cluster.name_any());
     // Somebody else's pod with the cluster's label has no ordinal of this cluster.
-    let ours = seen.pods.iter().filter(|pod| name.ordinal_of(&pod.name_any()).is_some());
+    let position = |pod: &str| (name.learners().ordinal_of(pod), name.ordinal_of(pod));
+    let ours = seen.pods.iter().filter(|pod| position(&pod.name_any()) != (None, None));
     let mut names: Vec<String> = status.members.iter().map(|member| member.name.clone()).collect();
     names.extend(ours.map(kube::ResourceExt::name_any));
-    names.sort_by_key(|member| (name.ordinal_of(member), member.clone()));
+    names.sort_by_key(|member| (position(member), member.clone()));
     names.dedup();
     let row = |name: String| {
         let pod = seen.pods.iter().find(|pod| pod.name_any() == name);

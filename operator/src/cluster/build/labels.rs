@@ -7,6 +7,8 @@ use crate::crd::AccessScope;
 
 /// Which cluster an object belongs to.
 pub const CLUSTER_LABEL: &str = "outrigger.dev/cluster";
+/// On learners' pods, instead of [`CLUSTER_LABEL`]: their cluster. No selector of the voters may match a learner.
+pub const LEARNER_LABEL: &str = "outrigger.dev/learner-of";
 /// On a Job and its pods: the cluster that they work for. They may reach its members' peer port, and are no members.
 pub const JOB_LABEL: &str = "outrigger.dev/job-of";
 /// On a PVC: the operator's default scope when the cluster was created. A cluster without it is older than `spec.access`.
@@ -29,6 +31,12 @@ const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "outrigger-ope
 #[must_use]
 pub fn selector(name: &ClusterName) -> String {
     format!("{CLUSTER_LABEL}={name}")
+}
+
+/// The selector of the learners' pods and PVCs.
+#[must_use]
+pub fn learner_selector(name: &ClusterName) -> String {
+    format!("{LEARNER_LABEL}={name}")
 }
 
 /// Two selectors that together match every object except those that the operator generated for other clusters.

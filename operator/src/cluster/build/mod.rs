@@ -28,8 +28,8 @@ use serde_json::Value;
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
 pub use self::labels::{
     CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, DEFAULT_REQUESTS_LABEL,
-    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, SIDECAR_READY_LABEL,
-    all as labels_of, selector, without_other_clusters,
+    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL,
+    SIDECAR_READY_LABEL, all as labels_of, learner_selector, selector, without_other_clusters,
 };
 pub use self::pod::SIDECAR;
 pub(super) use self::pod::upgrade_default_spread;

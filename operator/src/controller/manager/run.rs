@@ -24,7 +24,7 @@ use super::http;
 use super::metrics::{Metrics, Outcome};
 use super::scopes::{check_scopes, scopes, until_readable};
 use crate::certificates::Lifetimes;
-use crate::cluster::build::{CLUSTER_LABEL, Settings};
+use crate::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL, Settings};
 use crate::controller::leader::leadership::{Election, Leadership};
 use crate::controller::leader::owners::Owners;
 use crate::controller::objects::errors::{ControllerError, PassError};
@@ -229,7 +229,8 @@ async fn watch_scope(
     tracing::info!(namespace, "watching RaftClusters");
     Controller::new(clusters, watcher::Config::default())
         .owns(sets, labelled.clone())
-        .watches(pods, labelled, |pod| cluster_of(&pod))
+        .watches(pods.clone(), labelled, |pod| cluster_of(&pod))
+        .watches(pods, watcher::Config::default().labels(LEARNER_LABEL), |pod| cluster_of(&pod))
         .with_config(Config::default().concurrency(concurrency).debounce(Duration::from_millis(100)))
         .graceful_shutdown_on(stopped(stop))
         .run(reconcile, |_, _, _| Action::requeue(LONGEST_BACKOFF), Arc::clone(&shared))
@@ -251,7 +252,7 @@ async fn watch_scope(
 
 /// The RaftCluster that a pod belongs to, by its label.
 fn cluster_of(pod: &Pod) -> Option<ObjectRef<Seen>> {
-    let name = pod.labels().get(CLUSTER_LABEL)?;
+    let name = pod.labels().get(CLUSTER_LABEL).or(pod.labels().get(LEARNER_LABEL))?;
     Some(ObjectRef::new(name).within(pod.namespace()?.as_str()))
 }
 

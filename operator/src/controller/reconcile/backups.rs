@@ -221,8 +221,9 @@ async fn begin(
     spec: &BackupSpec,
 ) -> Result<Option<String>, PassError> {
     let (wanted, _) = validate::read(cluster);
-    let pods: Vec<String> =
-        cluster.status.iter().flat_map(|status| &status.members).map(|member| member.name.clone()).collect();
+    let members = cluster.status.iter().flat_map(|status| &status.members).map(|member| member.name.clone());
+    // Only voters are asked: learners have another DNS domain.
+    let pods: Vec<String> = members.filter(|pod| wanted.name.ordinal_of(pod).is_some()).collect();
     let mut arguments = vec![
         "backup".to_owned(),
         "save".to_owned(),

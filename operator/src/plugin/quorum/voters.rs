@@ -23,7 +23,9 @@ pub(super) fn expected(
     }
     let votes = |role: MemberRole| !matches!(role, MemberRole::Learner | MemberRole::None);
     let seen = status.members.iter().filter(|member| votes(member.role)).map(|member| member.name.clone());
-    wanted.chain(seen).collect()
+    // The role of a silent learner is unknown, but its name tells.
+    let learners = crate::cluster::ids::ClusterName(name.to_owned()).learners();
+    wanted.chain(seen.filter(|pod| learners.ordinal_of(pod).is_none())).collect()
 }
 
 /// The cluster's id: what most of the members say, whatever became of the status (`in_status`); then the status, then the volumes.

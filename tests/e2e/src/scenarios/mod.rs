@@ -9,6 +9,8 @@ mod crashes;
 mod election;
 mod from_release;
 mod in_place;
+mod learners;
+mod learners_update;
 mod lost_node;
 mod many;
 mod postgres;
@@ -70,6 +72,16 @@ pub(crate) fn all() -> Vec<Scenario> {
             scale,
             "scale",
             "3 → 5 → 3, with the operator killed on the way; 5 without room, taken back; 3 → 0 → 3"
+        ),
+        scenario!(
+            learners,
+            "learners",
+            "0 → 2 → 0 learners; no write waits for them; a learner loses its volume"
+        ),
+        scenario!(
+            learners_update,
+            "learners-update",
+            "learners get updates first, have their own volumes, and hibernate"
         ),
         scenario!(
             replace,
