@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 
 mod commands;
+mod learners;
 mod leases;
 mod lifecycle;
 mod listing;
@@ -61,12 +62,14 @@ pub enum Group {
     Restart,
     /// Commands of an application's own state machine beside puts and beside dragonboat, in a table of its own.
     Commands,
+    /// Puts with 0, 5 and 20 permanent learners, in a table of its own.
+    Learners,
 }
 
 impl Group {
     /// Whether it does not measure one system after the other, each on a fresh cluster.
     const fn is_apart(self) -> bool {
-        matches!(self, Self::Restart | Self::Commands)
+        matches!(self, Self::Restart | Self::Commands | Self::Learners)
     }
 }
 
@@ -252,10 +255,20 @@ pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write
     } else {
         None
     };
+    let learners = if run.options.wants(Group::Learners) && run.options.systems.contains(&Kind::Outrigger) {
+        writeln!(progress, "puts with learners")?;
+        Some(learners::learners(&run, &sides).await?)
+    } else {
+        None
+    };
     run.table.write(&run.options, out)?;
-    if let Some(table) = commands {
-        writeln!(out, "\n### Commands of an application's own state machine\n")?;
-        table.write_rows(out)?;
+    for (title, table) in
+        [("Commands of an application's own state machine", commands), ("Learners", learners)]
+    {
+        if let Some(table) = table {
+            writeln!(out, "\n### {title}\n")?;
+            table.write_rows(out)?;
+        }
     }
     Ok(())
 }
@@ -295,7 +308,7 @@ async fn measure_plaintext(
         Group::Memory => lifecycle::memory(run, &system, place).await?,
         Group::Failover => lifecycle::failover(run, &mut system, place).await?,
         Group::Snapshot => snapshot::snapshot(run, side, &system, place).await?,
-        Group::Secured | Group::Restart | Group::Commands => {}
+        Group::Secured | Group::Restart | Group::Commands | Group::Learners => {}
     }
     Ok(())
 }

@@ -23,6 +23,7 @@ use crate::wait;
 
 mod fail_points;
 mod founding;
+mod learners;
 mod probes;
 mod requests;
 mod tls;
@@ -53,6 +54,8 @@ pub struct ClusterMember {
     pub data: PathBuf,
     /// `None` before the first start and while it is down.
     pub process: Option<Process>,
+    /// Whether the roster admits it as a permanent learner.
+    is_learner: bool,
     /// `None` while its peer port is plaintext.
     tls: Option<tls::PeerTls>,
     /// `None` while its client port is plaintext.
@@ -204,19 +207,23 @@ impl Cluster {
 
     /// Lays out one more member, without DNS records and without starting it; gives its place in `members`.
     pub fn add_member(&mut self, ordinal: u8) -> usize {
-        let name = format!("{}-{ordinal}", self.name);
+        self.lay_out(format!("{}-{ordinal}", self.name), ordinal)
+    }
+
+    fn lay_out(&mut self, name: String, slot: u8) -> usize {
         self.members.push(ClusterMember {
-            address: self.range.address(ordinal + 1),
+            address: self.range.address(slot + 1),
             data: self.folder.join(&name),
             name,
             process: None,
+            is_learner: false,
             tls: None,
             client_pki: None,
         });
         self.members.len() - 1
     }
 
-    /// Publishes what a headless service would: each member's address, the zone's addresses, and the SRV records.
+    /// Publishes what a headless service would: each member's address, and the voters in the zone's addresses and SRV records.
     ///
     /// # Errors
     /// When a name is no domain name.
@@ -226,8 +233,10 @@ impl Cluster {
         for member in &self.members {
             let host = self.host(member);
             self.dns.set_addresses(&host, &[member.address])?;
-            addresses.push(member.address);
-            services.push((host, PEER_PORT));
+            if !member.is_learner {
+                addresses.push(member.address);
+                services.push((host, PEER_PORT));
+            }
         }
         self.dns.set_addresses(&self.zone, &addresses)?;
         self.dns.set_services(&format!("_peer._tcp.{}", self.zone), &services)
@@ -238,7 +247,7 @@ impl Cluster {
     /// # Errors
     /// When it is running already, or cannot be started.
     pub fn spawn(&mut self, place: usize) -> Result<()> {
-        let size = self.members.len();
+        let size = self.members.iter().filter(|member| !member.is_learner).count();
         let spec = self.spec(place, size)?;
         let member = self.member_mut(place)?;
         if member.process.as_mut().is_some_and(Process::is_running) {

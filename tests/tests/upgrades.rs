@@ -92,6 +92,22 @@ async fn automatic_compactions_stay_readable_for_696bd0b_until_level_2() -> Resu
     Ok(())
 }
 
+/// The operator may be newer than the sidecars, so a released one must accept learners in its roster.
+#[tokio::test]
+async fn learners_work_with_696bd0b_and_during_an_upgrade_from_it() -> Result<()> {
+    let (old, new) = (Version::of(SECOND)?, Version::current()?);
+    let mut upgrade = Upgrade::start(&old).await?;
+    let learners = upgrade.cluster.add_learners(2).await?;
+    upgrade.cluster.all_ready().await?;
+    upgrade.restart(&[3], &new).await?;
+    upgrade.restart(&[2], &new).await?;
+    upgrade.check_mixed(SECOND).await?;
+    upgrade.restart(&[4], &new).await?;
+    upgrade.restart(&[0, 1], &new).await?;
+    upgrade.cluster.has_learners(learners).await?;
+    upgrade.finish().await
+}
+
 async fn rollback(release: Release) -> Result<()> {
     let old = Version::of(release)?;
     let mut upgrade = Upgrade::start(&old).await?;

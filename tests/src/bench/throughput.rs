@@ -93,7 +93,7 @@ pub(super) async fn measure_plan(
 }
 
 /// The share of one core that other processes used.
-fn noise(measurement: &Measurement) -> f64 {
+pub(super) fn noise(measurement: &Measurement) -> f64 {
     measurement.other_cpu.as_secs_f64() / measurement.elapsed.as_secs_f64()
 }
 

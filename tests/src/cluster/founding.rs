@@ -92,8 +92,10 @@ impl Cluster {
     /// # Errors
     /// When no leader accepts it in time.
     pub async fn set_roster(&self, places: &[usize]) -> Result<()> {
-        let entry =
-            |place: &usize| Ok(RosterEntry { name: self.member(*place)?.name.clone(), learner: false });
+        let entry = |place: &usize| {
+            let member = self.member(*place)?;
+            Ok(RosterEntry { name: member.name.clone(), learner: member.is_learner })
+        };
         let roster = places.iter().map(entry).collect::<Result<Vec<_>>>()?;
         let admit = async || {
             let now = self.leader_status().await?;

@@ -4,7 +4,25 @@ use anyhow::{Context, Result, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::ClusterMember;
+use super::{Cluster, ClusterMember};
+
+impl Cluster {
+    /// Waits until every member passes its readiness probe without a warning.
+    ///
+    /// # Errors
+    /// When a member is not ready in time.
+    pub async fn all_ready(&self) -> Result<()> {
+        for member in &self.members {
+            let is_ready = async || {
+                let page = member.page("/readyz").await?;
+                ensure!(page.ends_with("\r\n\r\nready\n"), "{page}");
+                Ok(())
+            };
+            self.seen(&format!("{} to be ready", member.name), is_ready).await?;
+        }
+        Ok(())
+    }
+}
 
 impl ClusterMember {
     /// The value of one series (its name, with its labels if it has any) in `/metrics`; 0 when it is not there yet.

@@ -24,6 +24,7 @@ mod gateway;
 mod harness;
 mod kill9;
 mod large_requests;
+mod learners;
 mod lease;
 mod local_scale;
 mod local_verbs;

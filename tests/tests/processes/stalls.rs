@@ -16,20 +16,8 @@ async fn start(folder: &Path) -> Result<Cluster> {
         cluster.member_mut(place)?.spawn_with_fail_points(spec)?;
     }
     cluster.found_and_form().await?;
-    all_ready(&cluster).await?;
+    cluster.all_ready().await?;
     Ok(cluster)
-}
-
-async fn all_ready(cluster: &Cluster) -> Result<()> {
-    for member in &cluster.members {
-        let is_ready = async || {
-            let page = member.page("/readyz").await?;
-            ensure!(page.ends_with("\r\n\r\nready\n"), "{page}");
-            Ok(())
-        };
-        cluster.seen(&format!("{} to be ready", member.name), is_ready).await?;
-    }
-    Ok(())
 }
 
 async fn the_leader_hangs(fail_point: &str, component: &str, reason: &str) -> Result<()> {
@@ -46,7 +34,7 @@ async fn the_leader_hangs(fail_point: &str, component: &str, reason: &str) -> Re
     cluster.put((hung + 1) % 3, "during", "1").await?;
 
     cluster.member(hung)?.set_fail_points("").await?;
-    all_ready(&cluster).await?;
+    cluster.all_ready().await?;
     ensure!(cluster.get(hung, "during").await?.as_deref() == Some("1"));
     // The stalled member's own client has kept its lease too.
     clients.check(0, &journal).await

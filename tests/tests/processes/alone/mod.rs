@@ -5,6 +5,7 @@ mod bad_input;
 mod deletions;
 mod large_answers;
 mod leader_lost;
+mod learners;
 mod leases;
 mod many_clients;
 mod misdirected;
