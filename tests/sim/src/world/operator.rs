@@ -44,6 +44,7 @@ pub(super) struct Cluster {
     pub(super) register: Founding,
     pub(super) version: u64,
     pods_wanted: u8,
+    learner_pods_wanted: u8,
     operators: [Operator; 2],
     /// Until when a second operator is at work.
     pub(super) second_until: Time,
@@ -52,7 +53,7 @@ pub(super) struct Cluster {
     pub(super) last: Option<Decision>,
     /// What a new cluster begins with.
     restore: Option<Restore>,
-    /// The second operator is an older version, which knows no restores.
+    /// The second operator is an older version, which knows neither restores nor learners.
     second_is_old: bool,
 }
 
@@ -104,6 +105,7 @@ impl Cluster {
             register: Founding::None,
             version: 1,
             pods_wanted: 0,
+            learner_pods_wanted: 0,
             operators: [Operator::default(), Operator::default()],
             second_until: 0,
             slow: (0, 0),
@@ -118,7 +120,7 @@ impl Cluster {
 
     fn empty_facts(&mut self) -> Facts {
         let fresh = std::iter::repeat_with(|| ClusterId::from_wire(self.random.id())).flatten().next();
-        Facts {
+        let mut facts = Facts {
             name: ClusterName("orders".to_owned()),
             replicas: self.replicas,
             paused: false,
@@ -137,7 +139,13 @@ impl Cluster {
             terminating: BTreeSet::new(),
             learners: None,
             fresh_cluster: fresh.unwrap_or_else(|| unreachable!("an id is never 0")),
+        };
+        if self.learners > 0 || self.learner_pods_wanted > 0 {
+            let (name, replicas, pods_wanted) =
+                (facts.name.learners(), self.learners, self.learner_pods_wanted);
+            facts.learners = Some(Box::new(Facts { name, replicas, pods_wanted, ..facts.clone() }));
         }
+        facts
     }
 }
 
@@ -204,12 +212,12 @@ impl World {
                 self.operator_event(operator, What::Pass, SECOND);
                 return;
             }
-            facts.restore = None;
+            (facts.restore, facts.learners) = (None, None);
         }
         let version = self.operator.version;
-        let count = facts.pods_wanted;
+        let learner_pods = facts.learners.as_ref().map_or(0, |set| set.pods_wanted);
         let mut longest = 0;
-        for pod in 0..count {
+        for pod in (0..facts.pods_wanted).chain(FIRST_LEARNER..FIRST_LEARNER + learner_pods) {
             let delay = self.delay(50 * MS);
             longest = longest.max(delay);
             self.operator_event(operator, What::Look(pod), delay);
@@ -241,12 +249,14 @@ impl World {
             None => Answer::Silent("timed out".to_owned()),
         };
         let now = Duration::from_micros(self.now);
+        let learner = self.learner_ordinal(pod);
         let Some(this) = self.operator.operators.get_mut(operator) else { return };
-        let ordinal = Ordinal(pod);
-        let unhealthy_for = this.unwell.note(ordinal, &answer, now);
+        let unhealthy_for = this.unwell.note(Ordinal(pod), &answer, now);
         let Some(pass) = &mut this.pass else { return };
-        let stuck_for = Duration::ZERO;
-        pass.facts.pods.insert(
+        let set = if learner.is_some() { pass.facts.learners.as_deref_mut() } else { Some(&mut pass.facts) };
+        let Some(set) = set else { return };
+        let (ordinal, stuck_for) = (Ordinal(learner.unwrap_or(pod)), Duration::ZERO);
+        set.pods.insert(
             ordinal,
             Pod {
                 answer,
@@ -258,8 +268,8 @@ impl World {
                 lost_node: None,
             },
         );
-        pass.facts.kept.extend(is_kept.then_some(ordinal));
-        pass.facts.volume_clusters.extend(marked.map(|cluster| (ordinal, cluster)));
+        set.kept.extend(is_kept.then_some(ordinal));
+        set.volume_clusters.extend(marked.map(|cluster| (ordinal, cluster)));
         pass.seen.insert(pod, seen);
     }
 
@@ -268,18 +278,21 @@ impl World {
         let Some(this) = self.operator.operators.get_mut(operator) else { return };
         let Some(mut pass) = this.pass.take() else { return };
         this.stuck.note(&mut pass.facts, now);
-        self.keep_claims(&mut pass.facts);
-        let planned = plan(&pass.facts);
-        if let Decision::Act(Step::ReplaceVolume { pod, .. }) = &planned {
-            self.see_replaced(&pass.facts, *pod);
+        self.keep_claims(0, &mut pass.facts);
+        if let Some(set) = &mut pass.facts.learners {
+            self.keep_claims(FIRST_LEARNER, set);
         }
+        let planned = plan(&pass.facts);
+        self.see_replaced(&pass.facts, &planned);
         let decision = match planned {
             Decision::Wait(wait) if wait.needs_a_person() => {
                 by_hand(&pass.facts).unwrap_or(Decision::Wait(wait))
             }
             decision @ (Decision::Act(_) | Decision::Wait(_) | Decision::Settled) => decision,
         };
-        self.mark_claims(&pass.facts);
+        for (first, set) in [0, FIRST_LEARNER].into_iter().zip(pass.facts.sets()) {
+            self.mark_claims(first, set);
+        }
         self.tell(None, || format!("operator {operator}: {decision:?}"), 10);
         self.operator.last = Some(decision.clone());
         match decision {
@@ -360,7 +373,7 @@ impl World {
                     self.replace_volume(pod.0);
                 }
             }
-            Step::Learners(_) => unreachable!("the facts have no learners"),
+            Step::Learners(step) => self.act_on_learners(*step, version, seen),
             Step::RestartPod { pod } => {
                 let running = self.process(pod.0).map_or(0, |process| process.at.incarnation);
                 if seen.get(&pod.0).is_some_and(|seen| seen.1 == running) {
@@ -371,6 +384,21 @@ impl World {
                     self.stop_softly(pod.0);
                 }
             }
+        }
+    }
+
+    #[allow(clippy::wildcard_enum_match_arm, reason = "any other step is a violation")]
+    fn act_on_learners(&mut self, mut step: Step, version: u64, seen: &Seen) {
+        match &mut step {
+            Step::SetPods { to, .. } => {
+                self.operator.learner_pods_wanted = *to;
+                self.set_pods(FIRST_LEARNER, *to);
+            }
+            Step::Abandon { pod, .. } | Step::ReplaceVolume { pod, .. } | Step::RestartPod { pod } => {
+                pod.0 += FIRST_LEARNER;
+                self.act(step, version, seen);
+            }
+            _ => self.broken("learners take no part in bootstrap or leadership", format!("{step:?}")),
         }
     }
 
