@@ -194,6 +194,7 @@ impl Manifest {
         let has_template = spec.template.as_object().is_some_and(|template| !template.is_empty());
         let rows = [
             (has_template, "spec.template (containers are not run)"),
+            (spec.learners.is_some_and(|count| count > 0), "spec.learners (only the voters are run)"),
             (spec.sidecar.image.is_some(), "spec.sidecar.image (--sidecar names the program)"),
             (spec.sidecar.resources.is_some(), "spec.sidecar.resources"),
             (spec.storage.storage_class_name.is_some(), "spec.storage.storageClassName"),
@@ -326,6 +327,15 @@ mod tests {
             std::fs::write(&path, bytes).unwrap();
             assert_eq!(Manifest::load(&path, None).unwrap().wanted.name.0, "orders");
             assert_eq!(parse(&Source::read(&path).unwrap().text, None).unwrap().wanted.name.0, "orders");
+        }
+    }
+
+    #[test]
+    fn learners_are_reported_as_ignored() {
+        for (learners, is_reported) in [(0, false), (2, true)] {
+            let text = GOOD.replace("replicas: 3", &format!("replicas: 3, learners: {learners}"));
+            let ignored = parse(&text, None).unwrap().not_enforced();
+            assert_eq!(ignored.iter().any(|field| field.starts_with("spec.learners")), is_reported);
         }
     }
 
