@@ -4,6 +4,7 @@
 //! observes the cluster again and decides anew.
 
 pub mod auth;
+mod leader;
 
 use std::collections::HashMap;
 use std::error::Error;

@@ -205,6 +205,7 @@ impl Manifest {
             (spec.min_ready_seconds.is_some(), "spec.minReadySeconds"),
             (spec.services.is_some(), "spec.services"),
             (spec.pod_disruption_budget.is_some(), "spec.podDisruptionBudget"),
+            (spec.leader_service.is_some(), "spec.leaderService"),
             (spec.access.is_some(), "spec.access (every process on this machine can connect)"),
             (spec.tls.is_some(), "spec.tls (the client port is plaintext)"),
             (spec.auth.is_some(), "spec.auth (no credentials are needed, and RaftUsers are ignored)"),

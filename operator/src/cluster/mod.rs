@@ -9,6 +9,7 @@ pub mod build;
 pub mod claim_metadata;
 pub mod headless;
 pub mod in_place;
+pub mod leader_service;
 pub mod memory;
 pub mod placement;
 pub mod register;

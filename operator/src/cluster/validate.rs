@@ -74,6 +74,8 @@ pub struct Wanted {
     pub tls: Option<TlsSpec>,
     /// Authentication on the client port.
     pub auth: Option<AuthSpec>,
+    /// The name of the Service of `spec.leaderService`.
+    pub leader_service: Option<String>,
     /// The sidecar's flags for `spec.clients`.
     pub client_flags: Vec<(&'static str, String)>,
 }
@@ -285,6 +287,10 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         access: spec.access.clone(),
         tls: spec.tls.clone(),
         auth: spec.auth.clone(),
+        leader_service: spec
+            .leader_service
+            .as_ref()
+            .map(|service| service.service_name(cluster.metadata.name.as_deref().unwrap_or_default())),
         client_flags: spec.clients.iter().flat_map(|spec| clients::flags(spec, &mut wrong)).collect(),
     };
     (wanted, wrong)

@@ -10,6 +10,7 @@ mod manager;
 mod objects;
 mod observed;
 mod reconcile;
+mod roles;
 mod users;
 
 pub use self::leader::leadership::Election;

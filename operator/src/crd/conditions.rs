@@ -61,6 +61,8 @@ pub const OPEN_ACCESS: &str = "OpenAccess";
 pub const TLS_READY: &str = "TLSReady";
 /// Authentication is enabled.
 pub const AUTH_ENABLED: &str = "AuthEnabled";
+/// The Service of `spec.leaderService` routes to the leader.
+pub const LEADER_SERVICE_READY: &str = "LeaderServiceReady";
 /// Two releases of the operator watch the cluster; one of them keeps away.
 pub const OPERATOR_CONFLICT: &str = "OperatorConflict";
 /// The spec asks for something that the local runner does not enforce.

@@ -12,6 +12,7 @@ pub mod conditions;
 mod consensus;
 mod env;
 mod jobs;
+pub mod leader_service;
 pub mod load;
 mod meta_schema;
 pub mod quantity;

@@ -22,6 +22,7 @@ use super::clients::ClientsSpec;
 use super::consensus::ConsensusSpec;
 use super::env::SidecarEnvVar;
 use super::jobs::JobsSpec;
+use super::leader_service::LeaderServiceSpec;
 use super::quantity;
 use super::security::{AuthSpec, TlsSpec};
 use super::services::{DisruptionBudgetSpec, Metadata, ServicesSpec};
@@ -136,6 +137,10 @@ use super::status::RaftClusterStatus;
         .message("spec.auth needs spec.tls with mode Required, so that passwords and tokens are encrypted: add `tls: {}`")
         .field_path(".auth")
         .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.leaderService) || (has(self.leaderService.ports) && self.leaderService.ports.size() > 0) || !has(self.access) || !has(self.access.scope) || self.access.scope != 'Pod'")
+        .message("spec.leaderService.ports must list your application's ports: the default is the client port, which spec.access.scope Pod closes")
+        .field_path(".leaderService.ports")
+        .reason(Reason::FieldValueRequired),
     validation = Rule::new("has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled")
         .message("spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false")
         .field_path(".auth")
@@ -221,6 +226,10 @@ pub struct RaftClusterSpec {
     /// Limits and timing of the client port. A change restarts the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ClientsSpec>,
+
+    /// A Service that routes to the leader only. It does not fence a former leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_service: Option<LeaderServiceSpec>,
 
     /// The pods' own state machine, which the sidecar feeds on 127.0.0.1:2382; that port is closed when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]

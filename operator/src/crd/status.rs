@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::BackupSummary;
 use super::bootstrap::{RestoredStatus, SnapshotStatus};
+use super::leader_service::LeaderServiceStatus;
 use super::meta_schema::{ConditionSchema, TimeSchema};
 
 /// What stands.
@@ -76,6 +77,9 @@ pub struct RaftClusterStatus {
     /// Who leads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<LeaderStatus>,
+    /// The Service of `spec.leaderService`, and the pod that it selects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_service: Option<LeaderServiceStatus>,
     /// Every pod, as a member.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]

@@ -13,6 +13,14 @@ pub(super) fn render(view: &View) -> String {
         line_of(&mut text, "Learners", &format!("{} of {} in sync", view.ready_learners, view.learners));
     }
     line_of(&mut text, "Leader", &leader(view));
+    if let Some(service) = &view.leader_service {
+        let pod = service.pod.as_deref().unwrap_or("no pod");
+        line_of(
+            &mut text,
+            "Service",
+            &format!("{} follows {} and selects {pod}", service.name, service.source()),
+        );
+    }
     line_of(&mut text, "Can lose", &can_lose(view));
     line_of(&mut text, "Operation", &operation(view));
     if let Some(DataView { keys, leases, bytes }) = view.data {

@@ -13,7 +13,10 @@ use serde::Serialize;
 use super::cluster_reader::{Live, Seen};
 use crate::cluster::build::SIDECAR;
 use crate::cluster::ids::ClusterName;
-use crate::crd::conditions::{AUTH_ENABLED, AVAILABLE, BACKED_UP, NOT_ENFORCED, READY, TLS_READY};
+use crate::crd::conditions::{
+    AUTH_ENABLED, AVAILABLE, BACKED_UP, LEADER_SERVICE_READY, NOT_ENFORCED, READY, TLS_READY,
+};
+use crate::crd::leader_service::LeaderServiceStatus;
 use crate::crd::{
     ApplicationState, Health, Lag, MemberRole, MemberStatus, NEVER_OBSERVED, OperationType, Phase,
     RaftClusterStatus,
@@ -43,6 +46,8 @@ pub(super) struct View {
     pub(super) can_lose: i32,
     pub(super) available: bool,
     pub(super) leader: Option<LeaderView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) leader_service: Option<LeaderServiceStatus>,
     pub(super) operation: Option<OperationView>,
     /// A higher feature level than the cluster's, while some members understand one.
     pub(super) higher_level: Option<HigherLevel>,
@@ -190,6 +195,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         can_lose: status.fault_tolerance,
         available: holds(AVAILABLE),
         leader: leader(status, said, now),
+        leader_service: status.leader_service.clone(),
         operation,
         higher_level: said.and_then(HigherLevel::of),
         backup: backup(status, said, now),
@@ -317,7 +323,7 @@ fn restarts(pod: &Pod) -> i32 {
 ///
 /// If `Ready` or `Available` is missing, it is listed as well.
 fn trouble(status: &RaftClusterStatus, now: &Time) -> Vec<ConditionView> {
-    const POSITIVE: [&str; 5] = [READY, AVAILABLE, BACKED_UP, TLS_READY, AUTH_ENABLED];
+    const POSITIVE: [&str; 6] = [READY, AVAILABLE, BACKED_UP, TLS_READY, AUTH_ENABLED, LEADER_SERVICE_READY];
     let wished = |kind: &str| if POSITIVE.contains(&kind) { "True" } else { "False" };
     let missing = [READY, AVAILABLE]
         .into_iter()

@@ -202,6 +202,9 @@ pub fn server_names(wanted: &Wanted, settings: &Settings) -> Vec<String> {
     for service in [client_name(&wanted.name), format!("*.{peers}"), peers.clone()] {
         names.extend(suffixes.iter().map(|suffix| format!("{service}{suffix}")));
     }
+    if let Some(service) = &wanted.leader_service {
+        names.extend(suffixes.iter().map(|suffix| format!("{service}{suffix}")));
+    }
     // TLS libraries do not match a wildcard that is followed by a single label, so `POD.NAME-peers` is listed for each possible pod.
     names.retain(|name| *name != format!("*.{peers}"));
     names.extend((0..9).map(|ordinal| format!("{}-{ordinal}.{peers}", wanted.name)));

@@ -10,6 +10,7 @@ mod env;
 pub mod job;
 mod job_metadata;
 mod labels;
+mod leader_service;
 mod network_policy;
 mod pdb;
 mod pod;
@@ -31,6 +32,7 @@ pub use self::labels::{
     GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL,
     SIDECAR_READY_LABEL, all as labels_of, learner_selector, selector, without_other_clusters,
 };
+pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::pod::SIDECAR;
 pub(super) use self::pod::upgrade_default_spread;
 pub use self::secrets::secret;

@@ -47,11 +47,11 @@ pub(super) fn client(blueprint: Blueprint<'_>) -> Service {
 }
 
 /// IPv4 and IPv6 addresses where the Kubernetes cluster has both, else those of its only family.
-fn both_families() -> Option<String> {
+pub(super) fn both_families() -> Option<String> {
     Some("PreferDualStack".to_owned())
 }
 
-fn port(name: &str, number: u16) -> ServicePort {
+pub(super) fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),
         port: i32::from(number),

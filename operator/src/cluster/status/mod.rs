@@ -77,6 +77,7 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         selector: previous.selector.clone(),
         provisioned_storage: previous.provisioned_storage.clone(),
         leader: leader.map(|leader| members::leader(facts, leader, context)),
+        leader_service: previous.leader_service.clone(),
         version: members::versions(&members),
         feature_level: leader
             .and_then(|leader| i32::try_from(leader.level).ok().filter(|level| *level > 0))

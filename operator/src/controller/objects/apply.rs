@@ -24,6 +24,7 @@ use super::fail_point;
 use crate::cluster::build::{self, Budget, Children};
 use crate::cluster::headless;
 use crate::cluster::ids::ClusterName;
+use crate::cluster::validate::Wanted;
 
 /// On a child: the hash of what was last applied, which alone shows that a field is no longer wanted.
 const ASKED_ANNOTATION: &str = "outrigger.dev/asked-for";
@@ -116,7 +117,8 @@ pub(crate) async fn apply(
     Ok(applier.applied)
 }
 
-struct Applier<'a> {
+/// Applies and deletes the objects of one cluster.
+pub(crate) struct Applier<'a> {
     client: &'a Client,
     namespace: &'a str,
     cluster: &'a ClusterName,
@@ -126,7 +128,23 @@ struct Applier<'a> {
     applied: Applied,
 }
 
-impl Applier<'_> {
+impl<'a> Applier<'a> {
+    /// `uid` is the RaftCluster's. Unless `writes`, differences are only reported.
+    pub(crate) fn new(
+        client: &'a Client,
+        wanted: &'a Wanted,
+        uid: &'a str,
+        written: &'a mut Written,
+        writes: bool,
+    ) -> Self {
+        let (namespace, cluster) = (wanted.namespace.as_str(), &wanted.name);
+        Self { client, namespace, cluster, uid, written, writes, applied: Applied::default() }
+    }
+
+    pub(crate) fn finish(self) -> Applied {
+        self.applied
+    }
+
     fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
@@ -164,7 +182,7 @@ impl Applier<'_> {
         self.one::<Service>(&serde_json::to_value(&children.headless)?).await
     }
 
-    async fn one<K>(&mut self, wanted: &Value) -> Result<(), PassError>
+    pub(crate) async fn one<K>(&mut self, wanted: &Value) -> Result<(), PassError>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
             + Clone
@@ -255,7 +273,7 @@ impl Applier<'_> {
         Ok(())
     }
 
-    async fn gone<K>(&mut self, name: &str) -> Result<(), PassError>
+    pub(crate) async fn gone<K>(&mut self, name: &str) -> Result<(), PassError>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
     {

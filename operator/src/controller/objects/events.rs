@@ -57,6 +57,7 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     {
         notes.push(Note::normal("LeaderElected", format!("{} leads in term {}", leader.name, leader.term)));
     }
+    notes.extend(leader_service(before, now));
     notes.extend(operation(before, now));
     notes.extend(rollout(before, now));
     // Hibernation clears the condition `QuorumLost` and restores nothing.
@@ -105,6 +106,13 @@ pub(crate) fn updated_in_place(text: String) -> Note {
 /// The Event for a pod that could not be updated in place.
 pub(crate) fn recreated(text: String) -> Note {
     Note::normal("PodRestarted", text)
+}
+
+fn leader_service(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option<Note> {
+    let service = now.leader_service.as_ref()?;
+    let pod = service.pod.as_ref()?;
+    let has_moved = before.leader_service.as_ref().is_none_or(|before| before.pod != service.pod);
+    has_moved.then(|| Note::normal("LeaderServiceMoved", format!("Service {} selects {pod}", service.name)))
 }
 
 fn operation(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {

@@ -1,5 +1,6 @@
 //! One pass over one cluster: observe → validate → plan → apply → execute → status.
 
+mod leader_service;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, Resource as _};
 
+use self::leader_service::LeaderService;
 use self::security::Security;
 use super::execute::{self, Executor};
 use super::rollout_slots::RolloutSlots;
@@ -42,6 +44,7 @@ use crate::controller::observed::budgets::Budgets;
 use crate::controller::observed::observe::{self, Observed};
 use crate::controller::observed::placement::Placement;
 use crate::controller::observed::{containers, nodes, obstacles};
+use crate::controller::roles::RoleLabeler;
 use crate::controller::users::{UserIndex, UsersMemory};
 use crate::crd::backup::BackupSummary;
 use crate::crd::conditions::{self, Verdict};
@@ -72,6 +75,8 @@ pub(crate) struct Memory {
     certificates: CertificateCache,
     rivals: Rivals,
     users: UsersMemory,
+    /// Runs while there is a leader Service.
+    role_labeler: Option<RoleLabeler>,
     /// What prevented the last step; the status says so until the step is tried again.
     in_the_way: Vec<Obstacle>,
     /// The newest backups at the last pass.
@@ -112,6 +117,7 @@ pub(crate) async fn pass(
     let Some(live) = tools.owners.admit(live, &mut memory.rivals).await? else {
         tools.rolls.leave((namespace, name));
         (memory.phase, memory.conditions) = (None, Vec::new());
+        memory.role_labeler = None;
         return Ok(Some(FOR_A_PERSON));
     };
     let now = Time(Timestamp::now());
@@ -130,6 +136,7 @@ pub(crate) async fn pass(
         errors: &errors,
         is_stopped,
         security,
+        leader_service: LeaderService::of(&live),
         step_event: None,
     };
     // Nothing triggers a reconcile when a sidecar without a readiness probe becomes ready or unready.
@@ -166,6 +173,7 @@ pub(crate) struct Turn<'a> {
     is_stopped: bool,
     /// Set together with the certificates, before any object is rendered.
     security: Security,
+    leader_service: LeaderService,
     /// The Event for the step that was taken, if it is more specific than the usual one.
     pub(crate) step_event: Option<events::Note>,
 }
@@ -189,6 +197,7 @@ impl Turn<'_> {
         // Without a StatefulSet there is no valid template to keep.
         self.is_stopped |= observed.set.is_none() && disables(self.errors, Part::PodTemplate);
         let kept = self.certificates(&live, &observed).await?;
+        self.follow_leader(&live, &observed, &kept);
         let mut facts = self.facts(&live, &observed, kept.clients.as_deref()).await?;
         // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
         execute::keep_claims(client, &wanted.namespace, &mut facts, &mut observed.claims).await?;
@@ -292,6 +301,9 @@ impl Turn<'_> {
         .await?;
         tended.obstacles.splice(0..0, applied.obstacles.into_iter().chain(refused));
         tended.differed = applied.differed;
+        let leader_service = self.apply_leader_service(live).await?;
+        tended.obstacles.extend(leader_service.obstacles);
+        tended.differed |= leader_service.differed;
         Ok(tended)
     }
 
@@ -428,6 +440,7 @@ impl Turn<'_> {
         status::note_growth(&mut made, tended.growing.as_deref(), context);
         status::note_starting(&mut made, &obstacles::starting_pods(observed), context);
         self.note_security(&mut made, facts, context);
+        self.note_leader_service(&mut made, observed, context);
         status::note_obstacles(&mut made, obstacles, context);
         status::note_skipped_restore(&mut made, self.wanted.restores, context);
         status::note_apps(&mut made, &obstacles::unready_apps(observed), context);

@@ -9,6 +9,7 @@ mod crashes;
 mod election;
 mod from_release;
 mod in_place;
+mod leader_service;
 mod learners;
 mod learners_update;
 mod lost_node;
@@ -62,6 +63,11 @@ pub(crate) fn all() -> Vec<Scenario> {
             election,
             "election",
             "the example of a leader election: its leading pod is deleted, and another one leads"
+        ),
+        scenario!(
+            leader_service,
+            "leader-service",
+            "a Service follows the raft leader, a key and an election within 2 s"
         ),
         scenario!(
             application,

@@ -26,6 +26,7 @@ pub(super) async fn report(
 ) -> Result<(), PassError> {
     let (wanted, _) = validate::read(&live);
     let turn = Turn {
+        leader_service: super::LeaderService::of(&live),
         tools,
         step_event: None,
         memory,
