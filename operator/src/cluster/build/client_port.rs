@@ -4,8 +4,8 @@
 
 use serde_json::{Value, json};
 
-use super::{Blueprint, CLIENT_PORT, Settings, client_certs_name, client_name, headless_name};
-use crate::cluster::validate::Wanted;
+use super::{Blueprint, CLIENT_PORT, Settings, client_certs_name, client_name, headless_name, learners};
+use crate::cluster::validate::{MAX_LEARNERS, Wanted};
 use crate::crd::{AccessScope, AccessSpec, ClientCertificates, TlsMode, TlsSpec};
 
 /// The volume with the server certificate from `spec.tls.secretName`.
@@ -208,6 +208,17 @@ pub fn server_names(wanted: &Wanted, settings: &Settings) -> Vec<String> {
     // TLS libraries do not match a wildcard that is followed by a single label, so `POD.NAME-peers` is listed for each possible pod.
     names.retain(|name| *name != format!("*.{peers}"));
     names.extend((0..9).map(|ordinal| format!("{}-{ordinal}.{peers}", wanted.name)));
+    if wanted.learners > 0 {
+        let (read, headless) = (learners::read_name(&wanted.name), learners::learner_headless_name(wanted));
+        let own = [headless.clone(), format!("*.{headless}")].into_iter().filter(|_| headless != peers);
+        for service in own.chain([read]) {
+            names.extend(suffixes.iter().map(|suffix| format!("{service}{suffix}")));
+        }
+        names.retain(|name| *name != format!("*.{headless}"));
+        names.extend(
+            (0..MAX_LEARNERS).map(|ordinal| format!("{}-{ordinal}.{headless}", wanted.name.learners())),
+        );
+    }
     names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     names.extend(wanted.tls.iter().flat_map(|tls| tls.extra_names.iter().cloned()));
     names

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::ids::ClusterName;
+use crate::cluster::validate::Wanted;
 use crate::crd::AccessScope;
 
 /// Which cluster an object belongs to.
 pub const CLUSTER_LABEL: &str = "outrigger.dev/cluster";
 /// On learners' pods, instead of [`CLUSTER_LABEL`]: their cluster. No selector of the voters may match a learner.
 pub const LEARNER_LABEL: &str = "outrigger.dev/learner-of";
+/// On the pods of voters and learners, if they share the headless Service of `spec.serviceName`: their cluster.
+const MEMBER_LABEL: &str = "outrigger.dev/member-of";
 /// On a Job and its pods: the cluster that they work for. They may reach its members' peer port, and are no members.
 pub const JOB_LABEL: &str = "outrigger.dev/job-of";
 /// On a PVC: the operator's default scope when the cluster was created. A cluster without it is older than `spec.access`.
@@ -55,6 +58,16 @@ pub(super) fn serving(name: &ClusterName, by_label: bool) -> BTreeMap<String, St
     let mut labels = matching(name);
     labels.extend(by_label.then(|| (SIDECAR_READY_LABEL.to_owned(), true.to_string())));
     labels
+}
+
+pub(super) fn of_learners(name: &ClusterName) -> BTreeMap<String, String> {
+    BTreeMap::from([(LEARNER_LABEL.to_owned(), name.0.clone())])
+}
+
+/// What the headless Service selects. Without `spec.serviceName`, a new label would restart the pods of existing clusters.
+pub(super) fn of_headless(wanted: &Wanted) -> BTreeMap<String, String> {
+    let label = if wanted.service_name.is_some() { MEMBER_LABEL } else { CLUSTER_LABEL };
+    BTreeMap::from([(label.to_owned(), wanted.name.0.clone())])
 }
 
 /// The labels of every object that is made for a cluster of this name, and of nothing else.

@@ -11,6 +11,7 @@ pub mod job;
 mod job_metadata;
 mod labels;
 mod leader_service;
+mod learners;
 mod network_policy;
 mod pdb;
 mod pod;
@@ -33,6 +34,7 @@ pub use self::labels::{
     SIDECAR_READY_LABEL, all as labels_of, learner_selector, selector, without_other_clusters,
 };
 pub use self::leader_service::{LEADER_LABEL, leader_service};
+pub use self::learners::{LearnerChildren, learner_children};
 pub use self::pod::SIDECAR;
 pub(super) use self::pod::upgrade_default_spread;
 pub use self::secrets::secret;

@@ -36,18 +36,24 @@ fn peer_port(blueprint: Blueprint<'_>) -> NetworkPolicyIngressRule {
     let name = blueprint.name();
     let operator = (NAMESPACE_LABEL.to_owned(), blueprint.settings.operator_namespace.clone());
     let jobs = BTreeMap::from([(labels::JOB_LABEL.to_owned(), name.0.clone())]);
-    let from = vec![
-        pods(labels::matching(name)),
+    let mut from = members(blueprint);
+    from.extend([
         pods(jobs),
         NetworkPolicyPeer {
             namespace_selector: Some(selecting(BTreeMap::from([operator]))),
             ..Default::default()
         },
-    ];
+    ]);
     let mut ports = vec![range("TCP", PEER_PORT, PEER_PORT)];
     // The operator probes the sidecars that the kubelet does not probe.
     ports.extend(blueprint.ready_voters.map(|_| range("TCP", HTTP_PORT, HTTP_PORT)));
     NetworkPolicyIngressRule { from: Some(from), ports: Some(ports) }
+}
+
+/// The pods of the voters, and of the learners if there are any.
+fn members(blueprint: Blueprint<'_>) -> Vec<NetworkPolicyPeer> {
+    let learners = (blueprint.wanted.learners > 0).then(|| labels::of_learners(blueprint.name()));
+    [labels::matching(blueprint.name())].into_iter().chain(learners).map(pods).collect()
 }
 
 /// The rule for the scopes `Namespace` and `Peers`. Its `from` is never empty, which would admit everyone.
@@ -59,7 +65,7 @@ fn client_port(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
     }
     let mut from = match exposure.scope(wanted)? {
         AccessScope::Namespace => vec![pods(BTreeMap::new())],
-        AccessScope::Peers => vec![pods(labels::matching(&wanted.name))],
+        AccessScope::Peers => members(blueprint),
         AccessScope::Pod | AccessScope::Open => return None,
     };
     from.extend(wanted.access.iter().flat_map(|access| &access.from).map(peer));

@@ -47,10 +47,12 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
     let mut template = blueprint.spec.template.clone();
     let metadata = object(&mut template, "metadata");
     let named = object(metadata, "labels");
-    for (key, value) in labels::matching(blueprint.name()) {
+    for (key, value) in
+        labels::matching(blueprint.name()).into_iter().chain(labels::of_headless(blueprint.wanted))
+    {
         set(named, &key, Value::String(value));
     }
-    // Only the selector's label is forced. The others are defaults, because a Service of the user's may select by them.
+    // Only the selectors' labels are forced. The others are defaults, because a Service of the user's may select by them.
     for (key, value) in labels::all(blueprint.name()) {
         default(named, &key, Value::String(value));
     }

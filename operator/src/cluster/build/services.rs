@@ -7,7 +7,6 @@ use super::{Blueprint, CLIENT_PORT, HTTP_PORT, PEER_PORT, client_name, headless_
 
 /// Names for all pods, ready or not: members must find each other before any of them can be ready.
 pub(super) fn headless(blueprint: Blueprint<'_>) -> Service {
-    let name = blueprint.name();
     let own =
         blueprint.spec.services.as_ref().and_then(|services| services.headless.clone()).unwrap_or_default();
     let mut metadata = blueprint.meta(headless_name(blueprint.wanted));
@@ -18,7 +17,7 @@ pub(super) fn headless(blueprint: Blueprint<'_>) -> Service {
             cluster_ip: Some("None".to_owned()),
             ip_family_policy: both_families(),
             publish_not_ready_addresses: Some(true),
-            selector: Some(labels::matching(name)),
+            selector: Some(labels::of_headless(blueprint.wanted)),
             ports: Some(vec![port("client", CLIENT_PORT), port("peer", PEER_PORT), port("http", HTTP_PORT)]),
             ..ServiceSpec::default()
         }),

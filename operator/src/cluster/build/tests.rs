@@ -1,7 +1,7 @@
 //! What the objects must hold, whatever else is in them.
 
+mod learners;
 mod released;
-
 mod surface;
 
 use serde_json::json;

@@ -33,10 +33,12 @@ impl Policies {
             return Self { has_generated: false, isolate: true, restrict: false };
         };
         let generated = build::policy_name(name);
-        let is_generated = |policy: &NetworkPolicy| {
-            policy.name_any() == generated && policy.labels().get(build::CLUSTER_LABEL) == Some(&name.0)
+        let is_ours = |policy: &NetworkPolicy, expected: &str| {
+            policy.name_any() == expected && policy.labels().get(build::CLUSTER_LABEL) == Some(&name.0)
         };
-        let mut others = policies.iter().filter(|policy| !is_generated(policy));
+        let is_generated = |policy: &NetworkPolicy| is_ours(policy, &generated);
+        let mut others =
+            policies.iter().filter(|policy| !is_generated(policy) && !is_ours(policy, &name.learners().0));
         let is_restricted = |pod: &Labels| {
             let selecting: Vec<_> = policies.iter().filter_map(|policy| isolating(policy, pod)).collect();
             let mut rules = selecting.iter().flat_map(|spec| spec.ingress.iter().flatten());

@@ -60,6 +60,7 @@ impl World {
 
     fn posture(&self) -> Posture {
         let workload = Workload {
+            learners: Vec::new(),
             set: self.set.as_ref(),
             pods: self.pods.iter().collect(),
             claims: self.claims.iter().collect(),

@@ -20,6 +20,7 @@ use super::fail_point;
 use crate::admin_client::{AdminClients, Deadlines};
 use crate::certificates::{BUNDLE, Certificates, Files, Lifetimes, Subjects, operators_ends, renew};
 use crate::cluster::build::{self, Settings};
+use crate::cluster::ids::Ordinal;
 use crate::cluster::validate::Wanted;
 
 /// How long unchanged Secrets need no new check: time alone makes a renewal due only after weeks.
@@ -52,8 +53,10 @@ pub(crate) struct CertificateRequest<'a> {
     pub(crate) owner: &'a OwnerReference,
     pub(crate) settings: &'a Settings,
     pub(crate) lifetimes: Lifetimes,
-    /// How many pods need certificates.
+    /// How many voters need certificates.
     pub(crate) pods: u8,
+    /// How many learners need certificates.
+    pub(crate) learners: u8,
 }
 
 /// The result of [`CertificateCache::keep`].
@@ -90,8 +93,9 @@ impl CertificateCache {
             return Ok(Certified { clients: self.clients(), obstacles: foreign });
         }
         let versions = live.each_ref().map(|live| live.as_ref().and_then(Secret::resource_version));
-        let pods: Vec<String> =
-            (0..request.pods).map(|pod| wanted.name.pod(crate::cluster::ids::Ordinal(pod))).collect();
+        let voters = (0..request.pods).map(|pod| wanted.name.pod(Ordinal(pod)));
+        let learners = (0..request.learners).map(|pod| wanted.name.learners().pod(Ordinal(pod)));
+        let pods: Vec<String> = voters.chain(learners).collect();
         let judged = Judged { versions, pods };
         if let Some(good) = &self.0
             && good.judged.as_ref() == Some(&judged)
@@ -240,8 +244,14 @@ mod tests {
         };
         let owner = OwnerReference { uid: "2".into(), name: "orders".into(), ..OwnerReference::default() };
         let lifetimes = Lifetimes { authority: 900_000, leaf: 90_000, overlap: 3600 };
-        let request =
-            CertificateRequest { wanted: &wanted, owner: &owner, settings: &settings, lifetimes, pods: 3 };
+        let request = CertificateRequest {
+            wanted: &wanted,
+            owner: &owner,
+            settings: &settings,
+            lifetimes,
+            pods: 3,
+            learners: 0,
+        };
         CertificateCache::default().keep(&api.client(), request).await.unwrap();
         let made = api.get(PATH).unwrap();
         let mut left = made.clone();

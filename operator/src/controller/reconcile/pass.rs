@@ -322,6 +322,7 @@ impl Turn<'_> {
             lifetimes: tools.lifetimes,
             // A new pod's certificate must exist before the pod does.
             pods: observed.pods_wanted().max(wanted.replicas),
+            learners: wanted.learners,
         };
         let mut kept = self.memory.certificates.keep(&tools.client, request).await?;
         self.security = Security::read(tools, request, live, observed).await?;

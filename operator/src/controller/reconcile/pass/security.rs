@@ -40,6 +40,7 @@ impl Security {
         let CertificateRequest { wanted, settings, .. } = request;
         let policies = list_policies(&tools.client, wanted).await?;
         let workload = Workload {
+            learners: Vec::new(),
             set: observed.set.as_ref(),
             pods: observed.pods.values().collect(),
             claims: observed.claims.values().collect(),
