@@ -18,6 +18,7 @@ chosen=$(target/debug/outrigger-e2e --list "$@")
 runs() { grep -q "^$1 " <<<"$chosen"; }
 # The test cluster's packages have buildah; for another cluster, docker will do.
 if [[ -z ${KUBECONFIG:-} ]]; then bash tests/deps.sh cluster; fi
+if runs monitoring; then bash tests/deps.sh prometheus; fi
 step "building the images"
 bash tests/images.sh "$bin"
 released=()

@@ -198,10 +198,12 @@ groups:
           description: "Check the voters' restarts, CPU throttling, WAL fsync latency and network."
           runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#frequent-leader-changes
       - alert: OutriggerLearnerBehind
-        # These are the leader's series, so a learner that is down is covered.
+        # The leader reports the learners that have joined, even if they are down. The others report that they have no leader.
         expr: |
           max by (namespace, raftcluster, peer) (
             (outrigger_peer_lag_entries > 4096 or outrigger_peer_active == 0) and outrigger_peer_is_learner == 1
+            or label_replace(outrigger_raft_has_leader{pool="learners"} == 0, "peer", "$1", "pod", "(.+)")
+              and on (namespace, raftcluster) outrigger_raft_is_leader == 1
           )
           unless on (namespace, raftcluster) outrigger:hibernated
         for: 10m

@@ -256,6 +256,10 @@ tests:
       - {series: 'outrigger_peer_lag_entries{raftcluster="firing-2", peer="a"}', values: 0+0x12}
       - {series: 'outrigger_peer_active{raftcluster="firing-2", peer="a"}', values: 0+0x12}
       - {series: 'outrigger_peer_is_learner{raftcluster="firing-2", peer="a"}', values: 1+0x12}
+      - {series: 'outrigger_raft_has_leader{raftcluster="firing-3", pool="learners", pod="a"}', values: 0+0x12}
+      - {series: 'outrigger_raft_is_leader{raftcluster="firing-3", pod="b"}', values: 1+0x12}
+      - {series: 'outrigger_raft_has_leader{raftcluster="no-quorum", pool="learners", pod="a"}', values: 0+0x12}
+      - {series: 'outrigger_raft_is_leader{raftcluster="no-quorum", pod="b"}', values: 0+0x12}
       - {series: 'outrigger_peer_lag_entries{raftcluster="healthy", peer="a"}', values: 4096+0x12}
       - {series: 'outrigger_peer_active{raftcluster="healthy", peer="a"}', values: 1+0x12}
       - {series: 'outrigger_peer_is_learner{raftcluster="healthy", peer="a"}', values: 1+0x12}
@@ -272,7 +276,7 @@ tests:
     promql_expr_test:
       - expr: count by (raftcluster) (ALERTS{alertname="OutriggerLearnerBehind", alertstate="firing"})
         eval_time: 12m
-        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}, {labels: '{raftcluster="firing-2"}', value: 1}]
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}, {labels: '{raftcluster="firing-2"}', value: 1}, {labels: '{raftcluster="firing-3"}', value: 1}]
 
   - name: OutriggerMemberStalled
     interval: 1m

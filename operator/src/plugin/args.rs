@@ -9,6 +9,7 @@ Examples:
   kubectl outrigger status orders -n shop             everything on one screen
   kubectl outrigger status orders -n shop --watch     again whenever something changes
   kubectl outrigger status orders -o json             for programs
+  kubectl outrigger report orders                     save status, Events and logs for a bug report
   kubectl outrigger transfer orders --to orders-1     move the leadership
   kubectl outrigger backup orders --wait              make a backup now
   kubectl outrigger quorum orders                     too few members answer: what can still be done?
@@ -48,6 +49,8 @@ pub(super) struct Place {
 pub(super) enum Verb {
     /// Show who leads, how each member is, how many more may be lost, and what is wrong.
     Status(Status),
+    /// Save status, objects, Events and logs to a zip file, without keys or Secrets. Changes nothing.
+    Report(Report),
     /// Move the leadership to a member: runs `outrigger member transfer` in its pod.
     Transfer {
         /// The RaftCluster.
@@ -100,6 +103,26 @@ pub(super) struct Export {
     /// The file on this machine.
     #[arg(short, long, value_name = "FILE")]
     pub(super) output: PathBuf,
+}
+
+/// `kubectl outrigger report`.
+#[derive(ClapArgs, Debug)]
+pub(super) struct Report {
+    /// The RaftCluster.
+    #[arg(value_parser = name)]
+    pub(super) name: String,
+    /// The zip file, which must not exist [default: NAME-report-TIME.zip].
+    #[arg(short, long, value_name = "FILE")]
+    pub(super) output: Option<PathBuf>,
+    /// Add the logs of the application's containers. They may contain secrets that cannot be recognized.
+    #[arg(long)]
+    pub(super) application_logs: bool,
+    /// How many lines to read from the end of each log.
+    #[arg(long, default_value_t = 10_000, value_name = "LINES")]
+    pub(super) tail: u32,
+    /// The operator's namespace [default: the one in status.operator, or outrigger-system].
+    #[arg(long, value_name = "NAMESPACE")]
+    pub(super) operator_namespace: Option<String>,
 }
 
 /// `kubectl outrigger status`.

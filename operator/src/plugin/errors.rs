@@ -113,6 +113,9 @@ pub enum PluginError {
         #[source]
         source: std::io::Error,
     },
+    /// A pattern for credentials does not compile.
+    #[error("no report was written, because secrets cannot be removed from it; please report this bug")]
+    Redaction(#[source] regex::Error),
     /// The API server refused or did not answer.
     #[error("{what}: {said}")]
     Api {

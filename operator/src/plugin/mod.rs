@@ -14,6 +14,7 @@ mod export;
 mod kubeconfig;
 mod quorum;
 mod render;
+mod report;
 mod run;
 mod upload;
 mod view;

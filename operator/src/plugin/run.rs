@@ -14,7 +14,7 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
-use super::{ask, backup, errors, export, kubeconfig, quorum, upload};
+use super::{ask, backup, errors, export, kubeconfig, quorum, report, upload};
 use crate::deadline::with_deadline;
 use crate::output::{self, CLEAR};
 
@@ -43,6 +43,10 @@ async fn dispatch(args: Args) -> Result<(), PluginError> {
         Verb::Status(how) => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
             if how.watch { watch(&reader, &how).await } else { once(&reader, &how).await }
+        }
+        Verb::Report(how) => {
+            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
+            report::report(&reader, &how).await
         }
         Verb::Transfer { name, to } => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &name };

@@ -111,6 +111,19 @@ impl Kubectl {
         serde_json::from_str(&out).context("reading what kubectl printed")
     }
 
+    /// The current kubeconfig, with the token of a ServiceAccount of this namespace instead of its own credentials.
+    ///
+    /// # Errors
+    /// There is no such ServiceAccount.
+    pub(crate) async fn config_for(&self, account: &str) -> Result<Value> {
+        let config = self.run(&["config", "view", "--raw", "--minify", "--flatten", "-o", "json"]).await?;
+        let mut config: Value = serde_json::from_str(&config)?;
+        let token = self.run(&["create", "token", account, "--duration=1h"]).await?;
+        let user = config.pointer_mut("/users/0/user").context("the kubeconfig has no user")?;
+        *user = serde_json::json!({"token": token.trim()});
+        Ok(config)
+    }
+
     /// A merge patch.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ mod audit;
 mod containers;
 mod kubectl;
 mod pod_process;
+mod prometheus;
 mod relay;
 mod scenarios;
 mod store;

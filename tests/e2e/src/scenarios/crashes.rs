@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
 use crate::containers::Containers;
-use crate::kubectl::{Kubectl, tell};
+use crate::kubectl::Kubectl;
 use crate::scenarios::in_place::{FIRST_IMAGE, OTHER_IMAGE};
 use crate::scenarios::story::kill_the_process;
 use crate::scenarios::{OPERATOR, end_operators};
@@ -41,7 +41,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 async fn with_the_deployment_away(kubectl: &Kubectl, operator: &Path, kubeconfig: &Path) -> Result<Outcome> {
-    tokio::fs::write(kubeconfig, as_the_operator().await?.to_string()).await?;
+    tokio::fs::write(kubeconfig, Kubectl::new(SYSTEM).config_for("outrigger").await?.to_string()).await?;
     let subject = Subject { kubectl: kubectl.clone(), name: "mortal".to_owned() };
     let mut mortal = Mortal {
         subject: subject.clone(),
@@ -84,20 +84,6 @@ async fn with_the_deployment_away(kubectl: &Kubectl, operator: &Path, kubeconfig
 
 fn summary(steps: &BTreeMap<String, u32>) -> String {
     steps.iter().map(|(step, count)| format!("{step} ×{count}")).collect::<Vec<_>>().join(", ")
-}
-
-/// kubectl's configuration with the operator's service account, so that this operator has the same permissions.
-async fn as_the_operator() -> Result<Value> {
-    let said =
-        tell("kubectl", &["config", "view", "--raw", "--minify", "--flatten", "-o", "json"], None).await?;
-    ensure!(said.ok, "{}", said.err);
-    let mut config: Value = serde_json::from_str(&said.out)?;
-    let token = Kubectl::new(SYSTEM).run(&["create", "token", "outrigger", "--duration=1h"]).await?;
-    let users = config.get_mut("users").and_then(Value::as_array_mut).context("no users")?;
-    for user in users {
-        user["user"] = json!({"token": token.trim()});
-    }
-    Ok(config)
 }
 
 /// Flips a bit in a member's log and kills its process: the member comes back as `Faulted`.

@@ -14,10 +14,12 @@ mod learners;
 mod learners_update;
 mod lost_node;
 mod many;
+mod monitoring;
 mod postgres;
 mod quorum_lost;
 mod recreate;
 mod replace;
+mod report;
 mod rest;
 mod roll;
 mod scale;
@@ -108,6 +110,16 @@ pub(crate) fn all() -> Vec<Scenario> {
             quorum_lost,
             "quorum-lost",
             "two of three volumes are lost for good: the recipe, step by step, to a cluster with everything"
+        ),
+        scenario!(
+            monitoring,
+            "monitoring",
+            "Prometheus finds every series of the alerts and the dashboard; a lost quorum fires its alert"
+        ),
+        scenario!(
+            report,
+            "report",
+            "kubectl outrigger report leaks no planted secret, and lists what it cannot collect"
         ),
         scenario!(roll, "roll", "a changed template rolls leader last; a node is drained"),
         scenario!(in_place, "in-place", "a new sidecar image restarts no application"),
