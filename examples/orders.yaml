@@ -33,7 +33,7 @@ spec:
 
   storage:
     size: 4Gi # at least 4 × quota + 512Mi: the log, two snapshots and one being received
-    # storageClassName: fast  # immutable; the default class when absent
+    # storageClassName: fast  # the default class when absent
 
   updateStrategy:
     type: LeaderLast # changed members restart one at a time, the leader last; OnDelete leaves it to you

@@ -25,7 +25,7 @@ once for all namespaces, or in each of watchNamespaces.
     resources: [jobs]
     verbs: [get, list, watch, create, delete]
   - apiGroups: [apps]
-    # Deleted, without its pods, only to be made again with a larger claim template.
+    # Deleted, without its pods, only to be recreated with other claim templates.
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [apps]
@@ -78,6 +78,10 @@ rules:
     verbs: [get, list]
   - apiGroups: [""]
     resources: [persistentvolumes]
+    verbs: [get]
+  - apiGroups: [storage.k8s.io]
+    # Checked before volumes are moved to another class.
+    resources: [storageclasses]
     verbs: [get]
   - apiGroups: [coordination.k8s.io]
     # Whether another release that looks after a RaftCluster is alive.

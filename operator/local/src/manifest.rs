@@ -197,6 +197,11 @@ impl Manifest {
             (spec.learners.is_some_and(|count| count > 0), "spec.learners (only the voters are run)"),
             (spec.sidecar.image.is_some(), "spec.sidecar.image (--sidecar names the program)"),
             (spec.sidecar.resources.is_some(), "spec.sidecar.resources"),
+            (!spec.volume_claim_templates.is_empty(), "spec.volumeClaimTemplates"),
+            (
+                spec.persistent_volume_claim_retention_policy.is_some(),
+                "spec.persistentVolumeClaimRetentionPolicy",
+            ),
             (spec.storage.storage_class_name.is_some(), "spec.storage.storageClassName"),
             (spec.storage.metadata.is_some(), "spec.storage.metadata"),
             (!spec.sidecar.env.is_empty(), "spec.sidecar.env"),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use k8s_openapi::jiff::Timestamp;
 use outrigger_operator::admin_client::{AdminError, Callee};
-use outrigger_operator::cluster::facts::Facts;
+use outrigger_operator::cluster::facts::{Facts, Volumes};
 use outrigger_operator::cluster::founding::Founding;
 use outrigger_operator::cluster::ids::{ClusterId, Ordinal};
 use outrigger_operator::cluster::plan::{Decision, Step};
@@ -101,6 +101,7 @@ impl Runner {
             terminating: BTreeSet::new(),
             fresh_cluster: mint(),
             learners: None,
+            volumes: Volumes::default(),
         };
         self.stuck.note(&mut facts, outrigger_operator::members::now());
         Ok(facts)

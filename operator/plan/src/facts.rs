@@ -9,6 +9,7 @@ pub use crate::application::Application;
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Sha256, Term};
 use crate::rollout::Rollout;
+pub use crate::volumes::Volumes;
 
 /// Everything that a decision is made from.
 #[derive(Clone, Debug)]
@@ -45,6 +46,8 @@ pub struct Facts {
     pub kept: BTreeSet<Ordinal>,
     /// Volumes of running pods whose deletion was asked for: each vanishes when its pod stops.
     pub terminating: BTreeSet<Ordinal>,
+    /// The application's volumes, and the storage class of the sidecars'.
+    pub volumes: Volumes,
     /// A fresh random id, used if this decision permits a founding and dropped otherwise.
     pub fresh_cluster: ClusterId,
     /// The learners' StatefulSet, described like the voters': its `name` is [`ClusterName::learners`], and its `replicas` is `spec.learners`.

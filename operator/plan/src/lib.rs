@@ -13,3 +13,4 @@ pub mod readiness;
 pub mod rollout;
 pub mod standing;
 pub mod trackers;
+mod volumes;

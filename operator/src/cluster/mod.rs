@@ -7,6 +7,7 @@
 pub mod budget;
 pub mod build;
 pub mod claim_metadata;
+pub mod claim_templates;
 pub mod headless;
 pub mod in_place;
 pub mod leader_service;

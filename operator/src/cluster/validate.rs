@@ -5,12 +5,14 @@
 mod clients;
 mod env;
 mod parts;
+mod volumes;
 
 use std::time::Duration;
 
 use serde_json::Value;
 
 pub use self::parts::{Part, describe, disables};
+pub use self::volumes::WantedVolumes;
 use super::facts::Repair;
 use super::ids::ClusterName;
 use super::schedule::{Schedule, ScheduleError};
@@ -62,6 +64,8 @@ pub struct Wanted {
     pub restart_outdated: bool,
     /// The volume's size, as written.
     pub storage_size: String,
+    /// The sidecars' storage class and the application's volumes.
+    pub volumes: WantedVolumes,
     /// Additional labels and annotations of the sidecars' PVCs.
     pub storage_metadata: Metadata,
     /// The headless Service, if the spec names one.
@@ -177,6 +181,16 @@ pub enum Invalid {
         /// The value in the spec.
         found: String,
     },
+    /// A volume of the pod has the name of a claim template, which would replace it.
+    #[error(
+        "spec.template.spec.volumes[{index}].name: {found:?} is also a name in spec.volumeClaimTemplates; remove this volume or rename it"
+    )]
+    VolumeNameTaken {
+        /// The volume's position.
+        index: usize,
+        /// The value in the spec.
+        found: String,
+    },
     /// A container of the user's has a port that is reserved for the sidecar.
     #[error("{field}: ports 2379 to 2382 are the sidecar's (found {found}); choose another")]
     ReservedPort {
@@ -281,6 +295,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         },
         restart_outdated: spec.update_strategy.kind == UpdateStrategyType::LeaderLast,
         storage_size: spec.storage.size.clone(),
+        volumes: volumes::read(cluster, &mut wrong),
         storage_metadata: spec.storage.metadata.clone().unwrap_or_default(),
         service_name: spec.service_name.clone(),
         gates_readiness: spec.sidecar.gates_readiness.unwrap_or(true),

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 
 use super::build::{CLUSTER_ANNOTATION, INSTANCE_LABEL, KEEP_ANNOTATION};
-use super::ids::ClusterName;
+use super::validate::Wanted;
 use crate::crd::DeletionPolicy;
 use crate::crd::quantity::bytes;
 
@@ -34,9 +34,9 @@ pub enum Growth {
     },
 }
 
-/// Decides the next step of a growth to `wanted`.
+/// Decides the next step of a growth to `wanted`, for the PVCs of one claim template. `template` is its size, if there is a StatefulSet.
 #[must_use]
-pub fn growth(wanted: &str, set: Option<&StatefulSet>, claims: &[&PersistentVolumeClaim]) -> Growth {
+pub fn growth(wanted: &str, template: Option<&str>, claims: &[&PersistentVolumeClaim]) -> Growth {
     let Some(wanted) = bytes(wanted) else { return Growth::Done };
     let is_less = |size: Option<&str>| size.and_then(bytes).is_some_and(|size| size < wanted);
     let is_other = |size: Option<&str>| size.and_then(bytes).is_some_and(|size| size != wanted);
@@ -53,9 +53,9 @@ pub fn growth(wanted: &str, set: Option<&StatefulSet>, claims: &[&PersistentVolu
     let others: Vec<String> =
         unbound.iter().filter(|claim| is_other(requested(claim))).filter_map(named).collect();
     if !others.is_empty() {
-        return Growth::Recreate { claims: others, set: is_other(set.and_then(template_size)) };
+        return Growth::Recreate { claims: others, set: is_other(template) };
     }
-    if set.is_some_and(|set| set.metadata.deletion_timestamp.is_none() && is_less(template_size(set))) {
+    if is_less(template) {
         return Growth::Set;
     }
     Growth::Done
@@ -70,47 +70,47 @@ pub fn still_growing(wanted: &str, claims: &[&PersistentVolumeClaim]) -> Vec<Str
     claims.iter().filter(has_less).filter_map(|claim| claim.metadata.name.clone()).collect()
 }
 
-/// The size below which the spec must not go: the most that a claim or the claim template asks for.
+/// The size below which the spec must not go: the most that a bound claim asks for.
 ///
 /// The spec's own size does not count, so that a size that was refused can be taken back. But it is the upper limit: if a person has grown
 /// a claim, or if claims of a larger cluster were found, the CRD's rule would reject every status.
 #[must_use]
-pub fn provisioned<'a>(
-    set: Option<&'a StatefulSet>,
-    claims: &[&'a PersistentVolumeClaim],
-    wanted: &'a str,
-) -> Option<&'a str> {
+pub fn provisioned<'a>(claims: &[&'a PersistentVolumeClaim], wanted: &'a str) -> Option<&'a str> {
     // A size that no volume was ever made of can be taken back.
-    let bound = || claims.iter().filter(|claim| !is_unbound(claim));
-    bound().next()?;
-    let asked = set.and_then(template_size).into_iter().chain(bound().filter_map(|claim| requested(claim)));
-    let most = asked.max_by_key(|size| bytes(size))?;
+    let bound = claims.iter().filter(|claim| !is_unbound(claim));
+    let most = bound.filter_map(|claim| requested(claim)).max_by_key(|size| bytes(size))?;
     // Sizes that round up to the same byte may still differ for that rule.
     Some(if bytes(most) >= bytes(wanted) { wanted } else { most })
 }
 
-/// What the set's claim template asks for.
+/// A StatefulSet's claim templates. The sidecar's is the first.
 #[must_use]
-pub fn template_size(set: &StatefulSet) -> Option<&str> {
-    let claim = set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()?;
-    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-    requests.get("storage").map(|quantity| quantity.0.as_str())
+pub fn templates(set: &StatefulSet) -> Option<&[PersistentVolumeClaim]> {
+    set.spec.as_ref()?.volume_claim_templates.as_deref()
 }
 
-/// The labels of the set's claim template.
+/// The size in the claim template of this name.
+#[must_use]
+pub fn template_size<'a>(set: &'a StatefulSet, name: &str) -> Option<&'a str> {
+    requested(templates(set)?.iter().find(|template| template.name_any() == name)?)
+}
+
+/// The labels of the sidecar's claim template.
 #[must_use]
 pub fn template_labels(set: &StatefulSet) -> Option<&BTreeMap<String, String>> {
-    set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()?.metadata.labels.as_ref()
+    templates(set)?.first()?.metadata.labels.as_ref()
 }
 
-/// Whether a claim carries the label by which Argo CD would prune it; earlier versions of the operator set that label.
+/// Whether a sidecar's claim carries the label by which Argo CD would prune it, because an earlier version of the operator set that label.
 #[must_use]
-pub fn is_prunable(claim: &PersistentVolumeClaim, name: &ClusterName) -> bool {
-    claim.labels().get(INSTANCE_LABEL) == Some(&name.0)
+pub fn is_prunable(claim: &PersistentVolumeClaim, wanted: &Wanted) -> bool {
+    claim.labels().get(INSTANCE_LABEL) == Some(&wanted.name.0)
+        && !wanted.storage_metadata.labels.contains_key(INSTANCE_LABEL)
 }
 
 /// Whether a claim has never had a volume, and no data waits for it: one that is restored from a snapshot is pending, too.
-fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
+#[must_use]
+pub fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
     let is_pending = claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending");
     let comes_with_data = claim.spec.as_ref().is_some_and(|spec| {
         spec.volume_name.is_some() || spec.data_source.is_some() || spec.data_source_ref.is_some()
@@ -184,43 +184,25 @@ mod tests {
         }
     }
 
-    fn set(size: &str) -> StatefulSet {
-        let claim = json!({"metadata": {}, "spec": {"resources": {"requests": {"storage": size}}}});
-        let selector = json!({});
-        serde_json::from_value(json!({
-            "metadata": {},
-            "spec": {"serviceName": "orders-peers", "selector": selector, "template": {}, "volumeClaimTemplates": [claim]},
-        }))
-        .unwrap()
-    }
-
     #[test]
     fn claims_grow_before_the_set_is_made_again() {
         let (small, grown) = (claim("a", "4Gi", "4Gi"), claim("b", "8Gi", "4Gi"));
-        let (old, new) = (set("4Gi"), set("8192Mi"));
-        let rows: [(&[&PersistentVolumeClaim], &StatefulSet, Growth); 5] = [
-            (&[&small, &grown], &old, Growth::Claims(vec!["a".to_owned()])),
-            (&[&small, &grown], &new, Growth::Claims(vec!["a".to_owned()])),
-            (&[&grown, &grown], &old, Growth::Set),
-            (&[&grown, &grown], &new, Growth::Done),
-            (&[], &new, Growth::Done),
+        let (old, new) = ("4Gi", "8192Mi");
+        let rows: [(&[&PersistentVolumeClaim], &str, Growth); 5] = [
+            (&[&small, &grown], old, Growth::Claims(vec!["a".to_owned()])),
+            (&[&small, &grown], new, Growth::Claims(vec!["a".to_owned()])),
+            (&[&grown, &grown], old, Growth::Set),
+            (&[&grown, &grown], new, Growth::Done),
+            (&[], new, Growth::Done),
         ];
         for (claims, set, wanted) in rows {
             assert_eq!(growth("8Gi", Some(set), claims), wanted);
         }
-        assert_eq!(growth("4Gi", Some(&new), &[&small]), Growth::Done, "nothing shrinks");
-        assert_eq!(provisioned(Some(&old), &[&small, &grown], "8Gi"), Some("8Gi"));
-        assert_eq!(
-            provisioned(Some(&old), &[&small], "8Gi"),
-            Some("4Gi"),
-            "a size that was refused can be taken back"
-        );
-        assert_eq!(
-            provisioned(Some(&old), &[&small, &grown], "4Gi"),
-            Some("4Gi"),
-            "a claim was grown by hand"
-        );
-        assert_eq!(provisioned(None, &[], "4Gi"), None);
+        assert_eq!(growth("4Gi", Some(new), &[&small]), Growth::Done, "nothing shrinks");
+        assert_eq!(provisioned(&[&small, &grown], "8Gi"), Some("8Gi"));
+        assert_eq!(provisioned(&[&small], "8Gi"), Some("4Gi"), "a size that was refused can be taken back");
+        assert_eq!(provisioned(&[&small, &grown], "4Gi"), Some("4Gi"), "a claim was grown by hand");
+        assert_eq!(provisioned(&[], "4Gi"), None);
         assert_eq!(still_growing("8Gi", &[&grown, &claim("c", "8Gi", "8Gi")]), ["b"]);
     }
 
@@ -235,9 +217,9 @@ mod tests {
             ("2Gi", "4Gi", recreated(true)),
             ("4Gi", "4Gi", Growth::Done),
         ] {
-            assert_eq!(growth(wanted, Some(&set(template)), &[&unbound]), expected, "{wanted} {template}");
+            assert_eq!(growth(wanted, Some(template), &[&unbound]), expected, "{wanted} {template}");
         }
-        assert_eq!(provisioned(Some(&set("4Gi")), &[&unbound], "2Gi"), None, "it can be taken back");
+        assert_eq!(provisioned(&[&unbound], "2Gi"), None, "it can be taken back");
         for with_data in [
             json!({"metadata": {"annotations": {CLUSTER_ANNOTATION: "fac1d2e3a4b5c6d7"}}}),
             json!({"spec": {"volumeName": "pv-7"}}),
@@ -246,14 +228,11 @@ mod tests {
             let mut restored = json!(unbound);
             json_patch(&mut restored, &with_data);
             let restored = serde_json::from_value(restored).unwrap();
-            let found = growth("8Gi", Some(&set("4Gi")), &[&restored]);
+            let found = growth("8Gi", Some("4Gi"), &[&restored]);
             assert_eq!(found, Growth::Claims(vec!["a".to_owned()]), "{with_data}");
         }
         let grown = claim("b", "4Gi", "4Gi");
-        assert_eq!(
-            growth("8Gi", Some(&set("4Gi")), &[&unbound, &grown]),
-            Growth::Claims(vec!["b".to_owned()])
-        );
+        assert_eq!(growth("8Gi", Some("4Gi"), &[&unbound, &grown]), Growth::Claims(vec!["b".to_owned()]));
     }
 
     #[test]
@@ -262,9 +241,6 @@ mod tests {
         let now = k8s_openapi::jiff::Timestamp::from_second(1).unwrap();
         going.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now));
         assert_eq!(growth("8Gi", None, &[&going]), Growth::Done);
-        let mut old = set("4Gi");
-        old.metadata.deletion_timestamp = going.metadata.deletion_timestamp.clone();
-        assert_eq!(growth("8Gi", Some(&old), &[]), Growth::Done);
     }
 
     #[test]

@@ -33,6 +33,10 @@ pub const NAME_CONFLICT: &str = "NameConflict";
 pub const OBJECT_REFUSED: &str = "ObjectRefused";
 /// The claims grow, or the StatefulSet is made again for larger ones.
 pub const STORAGE_RESIZING: &str = "StorageResizing";
+/// The sidecars' volumes have yet to move to `spec.storage.storageClassName`.
+pub const STORAGE_CLASS_CHANGING: &str = "StorageClassChanging";
+/// An application's volume ties a pod to a lost node, and a person must decide.
+pub const VOLUME_PINNED: &str = "VolumePinned";
 /// Members serve, and the user's own containers beside them are not ready.
 pub const APP_NOT_READY: &str = "AppNotReady";
 /// Members serve, and the application works in none of the pods.

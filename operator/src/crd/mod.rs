@@ -22,6 +22,7 @@ mod services;
 pub mod spec;
 pub mod status;
 pub mod user;
+pub mod volume_claims;
 
 pub use access::{AccessScope, AccessSpec};
 pub use application::ApplicationSpec;

@@ -97,14 +97,14 @@ pub(super) fn optional_text<'de, D: Deserializer<'de>>(deserializer: D) -> Resul
 /// CEL: whether `field` is an integer or a valid quantity.
 ///
 /// `string(x) == x` tests for a string, because the CEL library of `outrigger-local` has no `type()`.
-fn is_valid(field: &str) -> String {
+pub(super) fn is_valid(field: &str) -> String {
     format!("(string({field}) != {field} || isQuantity({field}))")
 }
 
 /// CEL: the bytes of `field` as a double.
 ///
 /// `asInteger()` fails for `1.5Gi`. The double can be off by a small fraction of a byte, so the rules below allow for that.
-fn value(field: &str) -> String {
+pub(super) fn value(field: &str) -> String {
     format!("(string({field}) == {field} ? quantity({field}).asApproximateFloat() : double({field}))")
 }
 

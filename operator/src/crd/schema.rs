@@ -152,18 +152,24 @@ fn check_metadata(document: &Value, found: &mut Vec<Violation>) {
 
 /// Checks the sizes that the rules compute with, because the CEL library panics on one like 1e999.
 fn check_sizes(document: &Value, found: &mut Vec<Violation>) {
-    for field in [
+    let templates = at(document, "spec.volumeClaimTemplates").and_then(Value::as_array).map_or(0, Vec::len);
+    let of_templates = (0..templates).flat_map(|index| {
+        ["requests", "limits"]
+            .map(|kind| format!("spec.volumeClaimTemplates[{index}].spec.resources.{kind}.storage"))
+    });
+    let fixed = [
         "spec.storage.size",
         "spec.consensus.quota",
         "spec.application.limit",
         "spec.clients.maxRequestSize",
         "spec.sidecar.resources.limits.memory",
         "spec.sidecar.resources.requests.memory",
-    ] {
-        let value = at(document, field);
+    ];
+    for field in fixed.map(str::to_owned).into_iter().chain(of_templates) {
+        let value = at(document, &field);
         if value.and_then(Value::as_str).is_some_and(|text| quantity::bytes(text).is_none()) {
             let rule = "must be a quantity, such as 512Mi or 1.5Gi";
-            found.push(Violation::new(field, rule, value));
+            found.push(Violation::new(&field, rule, value));
         }
     }
 }
@@ -289,7 +295,8 @@ fn flag(schema: &Value, name: &str) -> bool {
 }
 
 fn at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
-    path.split('.').filter(|part| !part.is_empty()).try_fold(document, |value, part| value.get(part))
+    let mut parts = path.split(['.', '[', ']']).filter(|part| !part.is_empty());
+    parts.try_fold(document, |value, part| value.get(part).or_else(|| value.get(part.parse::<usize>().ok()?)))
 }
 
 fn brief(value: &Value) -> String {
@@ -303,3 +310,5 @@ fn brief(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod volume_tests;

@@ -27,6 +27,7 @@ use super::quantity;
 use super::security::{AuthSpec, TlsSpec};
 use super::services::{DisruptionBudgetSpec, Metadata, ServicesSpec};
 use super::status::RaftClusterStatus;
+use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules};
 
 /// A replicated, quorum-backed sidecar cluster: its size, its pods and how it heals.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -115,6 +116,11 @@ use super::status::RaftClusterStatus;
         .message("spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow")
         .field_path(".spec.storage.size")
         .reason(Reason::FieldValueInvalid),
+    validation = rules::only_grows(),
+    validation = rules::same_names(),
+    validation = rules::unchanged(&["storageClassName"]),
+    validation = rules::unchanged(&["accessModes", "volumeMode"]),
+    validation = rules::unchanged(&["volumeAttributesClassName", "volumeName", "selector", "dataSource", "dataSourceRef"]),
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.founding) || !has(oldSelf.status.founding.state) || oldSelf.status.founding.state in ['None', 'Staging'] || (has(self.spec.bootstrap) ? has(oldSelf.spec.bootstrap) && (oldSelf.status.founding.state == 'AbandoningRestore' || self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap) || oldSelf.status.founding.state == 'Latched') || (oldSelf.status.founding.state == 'Latched' && has(self.spec.bootstrap) && has(self.spec.bootstrap.restoreFrom.from) && has(self.spec.bootstrap.restoreFrom.from.startEmptyIfNone) && self.spec.bootstrap.restoreFrom.from.startEmptyIfNone)")
         .message("spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster")
         .field_path(".spec.bootstrap")
@@ -203,6 +209,18 @@ pub struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_disruption_budget: Option<DisruptionBudgetSpec>,
 
+    /// The application's volumes, as in a StatefulSet; at most 10. Backups do not contain them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = MAX_TEMPLATES))]
+    #[x_kube(validation = Rule::new("self.all(t, self.filter(o, o.metadata.name == t.metadata.name).size() == 1)")
+        .message("two templates have the same metadata.name: rename one")
+        .reason(Reason::FieldValueInvalid))]
+    pub volume_claim_templates: Vec<ClaimTemplate>,
+
+    /// When the PVCs of `volumeClaimTemplates` are deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persistent_volume_claim_retention_policy: Option<RetentionPolicy>,
+
     /// The sidecar itself.
     #[serde(default)]
     pub sidecar: SidecarSpec,
@@ -235,7 +253,7 @@ pub struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationSpec>,
 
-    /// Each member's volume.
+    /// Each sidecar's volume.
     #[serde(default)]
     pub storage: StorageSpec,
 
@@ -350,15 +368,9 @@ impl fmt::Display for LogLevel {
     }
 }
 
-/// Each member's volume.
+/// Each sidecar's volume.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
-        .message("spec.storage.storageClassName is immutable: volumes stay in the class that they were made in; make a new RaftCluster and move the data")
-        .field_path(".storageClassName")
-        .reason(Reason::FieldValueForbidden)
-)]
 pub struct StorageSpec {
     /// The volume's size; it may grow later, never shrink.
     #[serde(default = "default_storage_size", deserialize_with = "quantity::text")]
@@ -367,7 +379,7 @@ pub struct StorageSpec {
         .message("must be a quantity of at most 64Ti, such as 4Gi")
         .reason(Reason::FieldValueInvalid))]
     pub size: String,
-    /// The storage class; the cluster's default when absent.
+    /// The StorageClass; the default class when absent. Naming another class replaces the volumes, one member at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,

@@ -7,6 +7,8 @@
     reason = "KubeSchema repeats each struct inside a function, where `pub` reaches nobody"
 )]
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -67,6 +69,9 @@ pub struct RaftClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub provisioned_storage: Option<String>,
+    /// For each of `spec.volumeClaimTemplates` that has volumes, the size in bytes below which it cannot be set.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub provisioned_claim_bytes: BTreeMap<String, i64>,
     /// The software that the members run; several while they are rolled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,

@@ -72,7 +72,7 @@ pub enum PluginError {
         "RaftCluster {name} waits for no file: {}",
         if *exists {
             "it has its data already, or is just being founded, and nothing that exists is overwritten; upload into a RaftCluster of another name, or \
-             delete this one and its claims first (docs/operating/backup-restore.md)"
+             delete this one and its sidecars' PVCs first (docs/operating/backup-restore.md)"
         } else {
             "its spec has no bootstrap.restoreFrom.upload: true"
         }

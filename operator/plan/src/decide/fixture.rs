@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::facts::{
     Answer, Configuration, Facts, FaultKind, MemberPhase, Peer, Pod, Progress, RaftRole, Repair, Report,
-    Roster, RosterRole,
+    Roster, RosterRole, Volumes,
 };
 use crate::founding::{Founding, Permit};
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
@@ -134,6 +134,7 @@ pub fn facts(size: u8, founding: Founding, report: impl Fn(u8) -> Report) -> Fac
         terminating: BTreeSet::new(),
         fresh_cluster: cluster(0xf),
         learners: None,
+        volumes: Volumes::default(),
     }
 }
 

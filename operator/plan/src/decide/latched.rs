@@ -3,7 +3,7 @@
 use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, learners, repair, scale, update};
+use super::{found, learners, repair, scale, storage_class, update};
 use crate::facts::{Facts, FaultKind, MemberPhase, Peer, Report};
 use crate::ids::{ClusterId, Ordinal, quorum};
 
@@ -34,6 +34,7 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
         .or_else(|| learners::before_voters(&live))
         .or_else(|| update::outdated(&live))
         .or_else(|| repair::lost(&live))
+        .or_else(|| storage_class::voters(&live))
         .or_else(|| unwell(&live))
         .unwrap_or(Decision::Settled)
 }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use super::live::Live;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, repair, update};
+use super::{found, repair, storage_class, update};
 use crate::facts::{Facts, RosterRole};
 use crate::ids::{ClusterId, Ordinal};
 use crate::readiness;
@@ -74,6 +74,7 @@ fn next(facts: &Facts, cluster: ClusterId) -> Option<Decision> {
         found::strays(live.facts, cluster),
         rolling_update(&live),
         repair::lost(&live),
+        storage_class::learners(&live),
         unhealthy(&live),
     ];
     // One learner that waits does not delay a step for another.

@@ -14,12 +14,14 @@ mod live;
 mod repair;
 mod scale;
 mod step;
+mod storage_class;
 mod update;
 mod wait;
 mod words;
 
 pub use by_hand::ByHand;
 pub use step::{Decision, Step};
+pub use storage_class::is_available;
 pub use wait::Wait;
 
 use crate::facts::Facts;

@@ -13,7 +13,7 @@ use super::by_hand::ByHand;
 use super::live::Live;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::{Answer, Facts, FaultKind, Repair, Report};
+use crate::facts::{Answer, Facts, FaultKind, Pod, Repair, Report};
 use crate::ids::{Ordinal, quorum};
 
 pub(super) fn repair(live: &Live<'_>) -> Option<Decision> {
@@ -77,11 +77,23 @@ pub(super) fn lost(live: &Live<'_>) -> Option<Decision> {
         let silent = matches!(state.answer, Answer::Silent(_));
         let node = state.lost_node.as_ref().filter(|_| silent)?;
         let is_wanted = wanted.contains_key(&live.facts.name.pod(*pod));
-        is_wanted.then(|| decide(live, *pod, format!("needs {node}, which is gone or not ready"), true))
+        let replace = || decide(live, *pod, format!("needs {node}, which is gone or not ready"), true);
+        is_wanted.then(|| pinned(live.facts, *pod, state).map_or_else(replace, Decision::Wait))
     });
     let first = decisions.next()?;
     let acts = |decision: &Decision| matches!(decision, Decision::Act(_));
     Some(if acts(&first) { first } else { decisions.find(acts).unwrap_or(first) })
+}
+
+/// The reason to wait, if an application's volume ties a pod to its lost node. A short outage of the node needs no person.
+fn pinned(facts: &Facts, pod: Ordinal, state: &Pod) -> Option<Wait> {
+    let advice = facts.volumes.pinned.get(&pod)?.clone();
+    let is_early = matches!(facts.repair, Repair::After(after) if state.unhealthy_for < after);
+    Some(if is_early {
+        Wait::MembersUnwell { pods: vec![facts.name.pod(pod)] }
+    } else {
+        Wait::VolumePinned { advice }
+    })
 }
 
 fn decide(live: &Live<'_>, ordinal: Ordinal, fault: String, lost_node: bool) -> Decision {

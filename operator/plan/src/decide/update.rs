@@ -140,7 +140,7 @@ fn protect_application(facts: &Facts, next: Ordinal) -> Option<Wait> {
 }
 
 /// The follower that is least behind, of those with room on their disks if there is one. Drained members are left out: the leader refuses to hand over to them.
-fn successor(live: &Live<'_>) -> Option<Ordinal> {
+pub(super) fn successor(live: &Live<'_>) -> Option<Ordinal> {
     let others = live.voters().filter(|(pod, report)| *pod != live.pod && !report.draining);
     others
         .max_by_key(|(_, report): &(Ordinal, &Report)| (!report.disk_full, report.applied))

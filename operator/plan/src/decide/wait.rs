@@ -224,6 +224,12 @@ pub enum Wait {
         /// Why the operator does not replace it.
         why: ByHand,
     },
+    /// An application's volume ties a pod to a lost node.
+    #[error("{advice}")]
+    VolumePinned {
+        /// What a person must decide.
+        advice: String,
+    },
     /// A member has committed entries that an elected leader contradicts: the others may have lost acknowledged writes.
     #[error(
         "{pod} has data that the other members contradict, and may be the only one to have it: no volume is replaced before a \
@@ -335,6 +341,7 @@ impl Wait {
             | Self::ForeignCluster { .. }
             | Self::AllDrained { .. }
             | Self::RepairByHand { .. }
+            | Self::VolumePinned { .. }
             | Self::Diverged { .. }
             | Self::SidecarTooOld { .. }
             | Self::RepairRefused { .. }

@@ -4,6 +4,7 @@
 //! Pure: the same input gives the same objects, byte for byte, so that an unchanged cluster is never written to. Each object has its own
 //! file.
 
+pub mod claims;
 mod client_port;
 mod config_map;
 mod env;
@@ -19,9 +20,7 @@ mod secrets;
 mod services;
 mod stateful_set;
 
-use std::collections::BTreeMap;
-
-use k8s_openapi::api::core::v1::{ConfigMap, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -29,14 +28,15 @@ use serde_json::Value;
 
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
 pub use self::labels::{
-    CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, DEFAULT_REQUESTS_LABEL,
+    CLAIM_SPEC_ANNOTATION, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, DEFAULT_REQUESTS_LABEL,
     GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL,
-    SIDECAR_READY_LABEL, all as labels_of, learner_selector, selector, without_other_clusters,
+    SIDECAR_READY_LABEL, TEMPLATE_LABEL, all as labels_of, learner_selector, selector,
+    without_other_clusters,
 };
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
-pub use self::pod::SIDECAR;
 pub(super) use self::pod::upgrade_default_spread;
+pub use self::pod::{DATA as DATA_VOLUME, SIDECAR};
 pub use self::secrets::secret;
 use super::budget::Needed;
 use super::ids::ClusterName;
@@ -82,10 +82,8 @@ pub struct Blueprint<'a> {
     pub owner: &'a OwnerReference,
     /// How many pods the StatefulSet asks for.
     pub pods: u8,
-    /// The size in the claim template: that of the present StatefulSet, until it is recreated for a larger one.
-    pub claim_size: &'a str,
-    /// The claim template's labels if the StatefulSet exists, because a claim template cannot be changed.
-    pub claim_labels: Option<&'a BTreeMap<String, String>>,
+    /// The claim templates of the StatefulSet, if it exists: they are immutable. Without them, those of the spec are rendered.
+    pub claim_templates: Option<&'a [PersistentVolumeClaim]>,
     /// How many pods an eviction has to leave.
     pub needed: Needed,
     /// How many voters have a ready sidecar, if the pods' readiness does not include their sidecars'.
@@ -250,7 +248,7 @@ pub fn client_ca_name(name: &ClusterName) -> String {
     format!("{name}-client-ca")
 }
 
-/// A member's claim.
+/// The name of the PVC of a pod's sidecar.
 #[must_use]
 pub fn claim_name(pod: &str) -> String {
     format!("{}-{pod}", pod::DATA)

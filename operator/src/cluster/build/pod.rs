@@ -18,7 +18,7 @@ use crate::crd::quantity;
 /// The sidecar's container.
 pub const SIDECAR: &str = "outrigger-sidecar";
 /// The volume of the log and the snapshots.
-pub(super) const DATA: &str = "outrigger-data";
+pub const DATA: &str = "outrigger-data";
 /// An empty volume that is mounted over the service account's token, to hide it from the sidecar.
 ///
 /// In memory: cluster-autoscaler removes no node with a pod that has a volume on the node's disk.

@@ -5,29 +5,10 @@
 
 use serde_json::{Value, json};
 
-use super::{Blueprint, headless_name, labels, pod, stateful_set_name};
+use super::{Blueprint, claims, headless_name, labels, pod, stateful_set_name};
 
 pub(super) fn stateful_set(blueprint: Blueprint<'_>) -> Value {
     let name = blueprint.name();
-    let storage = &blueprint.spec.storage;
-    let claim_labels = blueprint
-        .claim_labels
-        .cloned()
-        .unwrap_or_else(|| labels::of_claims(name, blueprint.exposure.default_access));
-    let mut claim = json!({
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "metadata": {"name": pod::DATA, "labels": claim_labels},
-        "spec": {
-            "accessModes": ["ReadWriteOnce"],
-            "resources": {"requests": {"storage": blueprint.claim_size}},
-        },
-    });
-    if let Some(class) = &storage.storage_class_name
-        && let Some(Value::Object(spec)) = claim.get_mut("spec")
-    {
-        spec.insert("storageClassName".to_owned(), json!(class));
-    }
     let mut set = json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
@@ -40,7 +21,7 @@ pub(super) fn stateful_set(blueprint: Blueprint<'_>) -> Value {
             "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
             "selector": {"matchLabels": labels::matching(name)},
             "template": pod::template(blueprint),
-            "volumeClaimTemplates": [claim],
+            "volumeClaimTemplates": claims::templates(blueprint),
         },
     });
     if let Some(seconds) = blueprint.spec.min_ready_seconds.filter(|seconds| *seconds > 0)

@@ -61,8 +61,7 @@ fn changed(
     let mut blueprint = Blueprint {
         ready_voters: None,
         default_requests: false,
-        claim_labels: None,
-        claim_size: &wanted.storage_size,
+        claim_templates: None,
         wanted: &wanted,
         spec: &cluster.spec,
         owner: &owner,

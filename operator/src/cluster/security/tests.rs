@@ -14,7 +14,7 @@ use crate::cluster::facts::Answer;
 use crate::cluster::ids::Ordinal;
 use crate::cluster::plan::fixture::healthy;
 use crate::cluster::validate::validate;
-use crate::cluster::volumes::template_labels;
+use crate::cluster::volumes::templates;
 
 /// The objects of one namespace.
 struct World {
@@ -89,8 +89,7 @@ impl World {
             spec: &self.cluster.spec,
             owner: &OwnerReference::default(),
             pods: 3,
-            claim_size: "4Gi",
-            claim_labels: self.set.as_ref().and_then(template_labels),
+            claim_templates: self.set.as_ref().and_then(templates),
             needed: Needed::None,
             exposure: posture.exposure,
             server_ca: None,

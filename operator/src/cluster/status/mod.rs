@@ -76,6 +76,7 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         fault_tolerance: count(counts.can_lose()),
         selector: previous.selector.clone(),
         provisioned_storage: previous.provisioned_storage.clone(),
+        provisioned_claim_bytes: previous.provisioned_claim_bytes.clone(),
         leader: leader.map(|leader| members::leader(facts, leader, context)),
         leader_service: previous.leader_service.clone(),
         version: members::versions(&members),

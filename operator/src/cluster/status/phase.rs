@@ -80,6 +80,7 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::MembersUnwell { .. }
             | Wait::RepairLater { .. }
             | Wait::RepairByHand { .. }
+            | Wait::VolumePinned { .. }
             | Wait::Diverged { .. }
             | Wait::SidecarTooOld { .. }
             | Wait::RepairRefused { .. }

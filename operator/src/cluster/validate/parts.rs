@@ -29,6 +29,7 @@ impl Invalid {
             },
             Self::Revisions { .. }
             | Self::ReservedName { .. }
+            | Self::VolumeNameTaken { .. }
             | Self::ManagedVariable { .. }
             | Self::ReservedPort { .. }
             | Self::HostNetwork => Part::PodTemplate,

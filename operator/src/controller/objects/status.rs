@@ -66,7 +66,7 @@ pub(crate) fn note_skipped_restore(status: &mut RaftClusterStatus, is_wanted: bo
     let is_skipped = is_wanted && status.cluster_id.is_some() && status.restored.is_none();
     let said = is_skipped.then(|| {
         let said = "the volumes that were found have a cluster, which was taken up with its own data: spec.bootstrap.restoreFrom has no effect; \
-                    for the snapshot, create a RaftCluster of another name, or delete this one with its claims first";
+                    for the snapshot, create a RaftCluster of another name, or delete this one with its sidecars' PVCs first";
         Verdict::yes("VolumesHadACluster", said)
     });
     note(status, conditions::RESTORE_SKIPPED, said, context);
@@ -171,12 +171,18 @@ pub(crate) fn note_invalid(
 ) {
     let invalid = (!errors.is_empty()).then(|| Verdict::yes("SpecInvalid", describe(errors, is_stopped)));
     note(status, conditions::SPEC_INVALID, invalid.clone(), context);
-    let is_stalled = |found: &Condition| found.type_ == conditions::STALLED && found.status == "True";
     match invalid {
         Some(invalid) if is_stopped => note_wrong(status, invalid, context),
-        // A typo must not hide a more serious reason for `Stalled`.
-        Some(invalid) if !status.conditions.iter().any(is_stalled) => note_stalled(status, invalid, context),
-        Some(_) | None => {}
+        Some(invalid) => note_stalled_too(status, invalid, context),
+        None => {}
+    }
+}
+
+/// Sets `Stalled`, unless it is true already: a typo must not hide a more serious reason.
+pub(crate) fn note_stalled_too(status: &mut RaftClusterStatus, why: Verdict, context: Context<'_>) {
+    let is_stalled = |found: &Condition| found.type_ == conditions::STALLED && found.status == "True";
+    if !status.conditions.iter().any(is_stalled) {
+        note_stalled(status, why, context);
     }
 }
 

@@ -6,5 +6,7 @@ pub(crate) mod containers;
 pub(crate) mod nodes;
 pub(crate) mod observe;
 pub(crate) mod obstacles;
+mod pinned;
 pub(crate) mod placement;
 pub(crate) mod pod_status;
+pub(crate) mod storage;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{
-    Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod as KubePod,
+    Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim, Pod as KubePod,
 };
 use kube::api::ListParams;
 use kube::{Api, Client};
@@ -73,7 +73,11 @@ async fn lost_with_its_volume(
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let claim = observed.claims.get(&ordinal)?;
+    lost_nodes_of(client, observed.claims.get(&ordinal)?).await
+}
+
+/// The only nodes that can use a PVC's volume, if none of them is ready.
+pub(super) async fn lost_nodes_of(client: &Client, claim: &PersistentVolumeClaim) -> Option<String> {
     let volume = claim.spec.as_ref()?.volume_name.as_deref()?;
     let lost = async {
         let volumes: Api<PersistentVolume> = Api::all(client.clone());

@@ -26,14 +26,46 @@ use crate::crd::RaftCluster;
 use crate::members::{Unwell, ask, now};
 
 /// The live objects.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Observed {
     /// The set, if it exists.
     pub(crate) set: Option<StatefulSet>,
     pub(crate) pods: BTreeMap<Ordinal, KubePod>,
+    /// The sidecars' PVCs.
     pub(crate) claims: BTreeMap<Ordinal, PersistentVolumeClaim>,
+    pub(crate) storage: Storage,
     /// The kubelet's message for each pod with a container that was killed by a probe.
     pub(crate) killed_by_probes: BTreeMap<Ordinal, String>,
+}
+
+/// What is known about volumes, beside the sidecars' PVCs. `storage::complete` fills in what a list by label does not find.
+#[derive(Debug, Default)]
+pub(crate) struct Storage {
+    pub(crate) application: Vec<ApplicationClaim>,
+    /// The PVCs of other clusters that have a name that this one needs.
+    pub(crate) conflicts: Vec<String>,
+    /// Why the sidecars' volumes cannot move to the spec's storage class.
+    pub(crate) class_problem: Option<String>,
+}
+
+/// A PVC of one of `spec.volumeClaimTemplates`, or of a template that was removed.
+#[derive(Debug)]
+pub(crate) struct ApplicationClaim {
+    pub(crate) template: String,
+    pub(crate) pod: Ordinal,
+    pub(crate) claim: PersistentVolumeClaim,
+}
+
+impl Storage {
+    /// Picks the application's PVCs of the StatefulSet `name`.
+    fn listed(name: &ClusterName, claims: &[PersistentVolumeClaim]) -> Self {
+        let application = claims.iter().filter_map(|claim| {
+            let template = claim.labels().get(build::TEMPLATE_LABEL)?.clone();
+            let pod = name.ordinal_of(claim.name_any().strip_prefix(&format!("{template}-"))?)?;
+            Some(ApplicationClaim { template, pod, claim: claim.clone() })
+        });
+        Self { application: application.collect(), ..Self::default() }
+    }
 }
 
 /// Reads a cluster's objects from the API server, not from a cache.
@@ -68,6 +100,7 @@ pub(crate) async fn observe(
     Ok(Observed {
         killed_by_probes: killed_by_probes(client, namespace, &pods).await,
         pods,
+        storage: Storage::listed(name, &claims.items),
         claims: by_ordinal(claims.items, |claim| {
             name.ordinal_of(claim.strip_prefix(&build::claim_name(""))?)
         }),

@@ -23,7 +23,9 @@ pub(crate) async fn refused_pods(
 ) -> Result<Option<Obstacle>, PassError> {
     let is_missing = observed.pods.len() < usize::from(observed.pods_wanted());
     // While a claim is being deleted, its pod waits for it, which is no refusal.
-    let claim_goes = observed.claims.values().any(|claim| claim.metadata.deletion_timestamp.is_some());
+    let mut claims =
+        observed.claims.values().chain(observed.storage.application.iter().map(|found| &found.claim));
+    let claim_goes = claims.any(|claim| claim.metadata.deletion_timestamp.is_some());
     let Some(set) = observed.set.as_ref().filter(|_| is_missing && !claim_goes) else {
         return Ok(None);
     };

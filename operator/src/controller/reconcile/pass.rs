@@ -2,6 +2,7 @@
 
 mod leader_service;
 mod security;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod wrong_register;
@@ -32,7 +33,7 @@ use crate::cluster::register::{self, RegisterError};
 use crate::cluster::security::Posture;
 use crate::cluster::status::{Context, decide, text};
 use crate::cluster::validate::{self, Invalid, Part, Wanted, disables};
-use crate::cluster::volumes::{provisioned, template_labels, template_size};
+use crate::cluster::volumes::templates;
 use crate::controller::backup::{backup_schedule, restores};
 use crate::controller::leader::owners::{Owners, Rivals};
 use crate::controller::objects::apply::{self, Applied, Obstacle, Reach, Written};
@@ -43,6 +44,7 @@ use crate::controller::objects::{fail_point, status};
 use crate::controller::observed::budgets::Budgets;
 use crate::controller::observed::observe::{self, Observed};
 use crate::controller::observed::placement::Placement;
+use crate::controller::observed::storage as observed_storage;
 use crate::controller::observed::{containers, nodes, obstacles};
 use crate::controller::roles::RoleLabeler;
 use crate::controller::users::{UserIndex, UsersMemory};
@@ -193,6 +195,7 @@ impl Turn<'_> {
         let wanted = self.wanted;
         let client = &self.tools.client;
         let mut observed = observe::observe(client, &wanted.namespace, &wanted.name).await?;
+        observed_storage::complete(client, wanted, &mut observed).await?;
         self.memory.readiness_unknown = sidecar_readiness::label_pods(client, wanted, &mut observed).await;
         // Without a StatefulSet there is no valid template to keep.
         self.is_stopped |= observed.set.is_none() && disables(self.errors, Part::PodTemplate);
@@ -247,6 +250,7 @@ impl Turn<'_> {
         executor.mark_claims(&facts).await?;
         executor.delete_due(&tended.due).await?;
         match decision {
+            _ if tended.due.recreates_set() => Ok(AFTER_A_STEP),
             Decision::Settled if !obstacles.is_empty() => Ok(FOR_A_PERSON),
             Decision::Settled if tended.differed || !tended.due.is_empty() => Ok(AFTER_A_STEP),
             Decision::Settled if !observed.is_set_taken_up() => Ok(WAITING),
@@ -341,6 +345,7 @@ impl Turn<'_> {
         let rollout = observed.rollout(live, self.now.0);
         let mut pods = observed.ask(&wanted.name, clients, &rollout, &mut self.memory.unwell).await;
         nodes::note_lost(&self.tools.client, observed, &mut pods).await?;
+        let volumes = observed_storage::facts(&self.tools.client, wanted, observed, &mut pods).await;
         self.memory.lost_nodes.note(&mut pods, members::now());
         let restore = restores::wanted(&self.tools.client, (live, wanted), &founding, &pods).await?;
         let outdated = pods.values().filter(|pod| pod.outdated).count();
@@ -363,6 +368,7 @@ impl Turn<'_> {
             volume_clusters: observed.volume_clusters(),
             kept: observed.kept(),
             terminating: observed.terminating(),
+            volumes,
             fresh_cluster: mint(),
             learners: None,
         };
@@ -391,9 +397,7 @@ impl Turn<'_> {
             spec: &live.spec,
             owner: &owner,
             pods,
-            // A claim template cannot be changed: a larger size needs a new StatefulSet.
-            claim_size: observed.set.as_ref().and_then(template_size).unwrap_or(&wanted.storage_size),
-            claim_labels: observed.set.as_ref().and_then(template_labels),
+            claim_templates: observed.set.as_ref().and_then(templates),
             needed: budget::needed(facts),
             ready_voters: sidecar_readiness::ready_voters(wanted, observed),
             default_requests: observed.has_default_requests(),
@@ -406,7 +410,10 @@ impl Turn<'_> {
         // Without both Secrets the StatefulSet is not written: new pods would mount a missing one, or somebody else's.
         // Without pods there is none either, unless it made some that are to stop.
         let is_needed = pods > 0 || observed.set.is_some();
-        let with_set = is_needed && !observed.is_set_going() && kept.obstacles.is_empty();
+        let with_set = is_needed
+            && !observed.is_set_going()
+            && !observed.blocks_set(wanted)
+            && kept.obstacles.is_empty();
         // The pods of a new cluster wait for their certificate, which cert-manager may still be issuing.
         let keeps_template = disables(self.errors, Part::PodTemplate)
             || (self.security.lacks_certificate() && observed.set.is_some());
@@ -428,10 +435,7 @@ impl Turn<'_> {
         (tended, obstacles): (&Tended, &[Obstacle]),
     ) -> RaftClusterStatus {
         made.selector = Some(build::selector(&self.wanted.name));
-        let claims: Vec<_> = observed.claims.values().collect();
-        if let Some(size) = provisioned(observed.set.as_ref(), &claims, &self.wanted.storage_size) {
-            made.provisioned_storage = Some(size.to_owned());
-        }
+        storage::note(&mut made, &[storage::Pool { wanted: self.wanted, observed, facts }], context);
         if tended.differed && !self.acts() {
             status::note_differs(&mut made, context);
         } else if tended.differed || !observed.is_set_taken_up() {

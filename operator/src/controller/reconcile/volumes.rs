@@ -1,4 +1,8 @@
-//! Carries out what `cluster::volumes` decides about claims, and reports how far a growth has come.
+//! Maintains the PVCs, and recreates the StatefulSet when its claim templates must change.
+
+mod application;
+#[cfg(test)]
+mod tests;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -8,14 +12,18 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::execute::Executor;
-use crate::cluster::build::INSTANCE_LABEL;
+use crate::cluster::build::{DATA_VOLUME, INSTANCE_LABEL};
+use crate::cluster::claim_metadata;
+use crate::cluster::claim_templates::{Drift, has_other_class};
 use crate::cluster::ids::Ordinal;
 use crate::cluster::validate::Wanted;
-use crate::cluster::volumes::{Growth, growth, is_kept, is_prunable, owners, still_growing};
+use crate::cluster::volumes::{
+    Growth, growth, is_kept, is_prunable, is_unbound, owners, still_growing, template_size,
+};
 use crate::controller::objects::apply::{MANAGER, Obstacle};
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::fail_point;
-use crate::crd::DeletionPolicy;
+use crate::crd::{DeletionPolicy, Metadata};
 
 /// What a pass did about the claims.
 #[derive(Debug, Default)]
@@ -32,26 +40,45 @@ pub(crate) struct Tended {
 /// Objects that are no longer wanted.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
-    /// Whether to delete the StatefulSet, to recreate it with another size in its claim template.
+    /// Whether to delete the StatefulSet, to recreate it with other claim templates.
     set: bool,
-    /// The claims of pods that are gone, and those that never got a volume and ask for another size than is wanted now.
-    claims: Vec<Ordinal>,
+    /// The PVCs that never got a volume and differ from the spec. The StatefulSet recreates them.
+    unbound: Vec<PersistentVolumeClaim>,
+    /// The PVCs of pods that a scale-down has removed.
+    surplus: Vec<PersistentVolumeClaim>,
 }
 
 impl Due {
     pub(crate) fn is_empty(&self) -> bool {
-        !self.set && self.claims.is_empty()
+        !self.set && self.unbound.is_empty() && self.surplus.is_empty()
+    }
+
+    /// Whether the StatefulSet is deleted. A step that was decided for the old one must then be decided again.
+    pub(crate) fn recreates_set(&self) -> bool {
+        self.set
     }
 
     /// Postpones the deletion of the StatefulSet, and of the claims that would be recreated from its old template.
     pub(crate) fn keep_set(&mut self) {
         if self.set {
-            *self = Self::default();
+            self.set = false;
+            self.unbound.clear();
         }
     }
 }
 
-impl Executor<'_> {
+/// The PVCs of one claim template, and what the spec asks of them.
+struct Family<'a> {
+    template: &'a str,
+    size: &'a str,
+    metadata: Metadata,
+    when_scaled: DeletionPolicy,
+    current: Vec<(Ordinal, &'a PersistentVolumeClaim)>,
+    /// Those that are going to be replaced. They are not resized, which their storage class may not allow.
+    outdated: Vec<(Ordinal, &'a PersistentVolumeClaim)>,
+}
+
+impl<'a> Executor<'a> {
     /// Gives the claims the owners that the deletion policy asks for.
     ///
     /// While nothing may be changed (`acts` is false) none is added. But one that is not wanted any more is taken away even then: otherwise
@@ -62,8 +89,15 @@ impl Executor<'_> {
         owner: &OwnerReference,
         acts: bool,
     ) -> Result<(), PassError> {
-        for claim in self.observed.claims.values() {
-            let Some(owners) = owners(claim, owner, wanted.deletion_policy) else { continue };
+        let sidecars = self.observed.claims.values().map(|claim| (claim, wanted.deletion_policy));
+        let application = self.observed.storage.application.iter().map(|found| {
+            // The PVCs of a removed template are no longer the cluster's to delete.
+            let is_wanted = wanted.volumes.template(&found.template).is_some();
+            (&found.claim, if is_wanted { wanted.volumes.when_deleted } else { DeletionPolicy::Retain })
+        });
+        let claims: Vec<(&PersistentVolumeClaim, DeletionPolicy)> = sidecars.chain(application).collect();
+        for (claim, policy) in claims {
+            let Some(owners) = owners(claim, owner, policy) else { continue };
             if acts || owners.len() < claim.owner_references().len() {
                 // The version keeps owners from being lost that another writer has added.
                 let patch = json!({"metadata": {
@@ -76,55 +110,108 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Lets the claims grow, and finds those that are not wanted any more.
+    /// Labels and resizes the claims, and finds what must be deleted.
     ///
-    /// `settled`: nothing else is under way, so that the StatefulSet may be recreated.
-    pub(crate) async fn tend_claims(&self, wanted: &Wanted, settled: bool) -> Result<Tended, PassError> {
-        let claims: Vec<&PersistentVolumeClaim> = self.observed.claims.values().collect();
-        for claim in &claims {
-            if is_prunable(claim, &wanted.name) {
+    /// `settled`: nothing else is under way.
+    pub(crate) async fn tend_claims(&self, wanted: &'a Wanted, settled: bool) -> Result<Tended, PassError> {
+        for claim in self.observed.claims.values() {
+            if is_prunable(claim, wanted) {
                 let patch = json!({"metadata": {"labels": {INSTANCE_LABEL: null}}});
                 self.patch_claim(&claim.name_any(), patch, "taking a label off").await?;
             }
         }
         let mut tended = Tended::default();
-        match growth(&wanted.storage_size, self.observed.set.as_ref(), &claims) {
-            Growth::Done => {}
-            Growth::Claims(names) => {
-                for name in names {
-                    let size = &wanted.storage_size;
-                    let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
-                    match self.patch_claim(&name, patch, "growing").await {
-                        Ok(()) => tracing::info!(claim = name, size, "asked to grow"),
-                        Err(error) => tended.obstacles.push(Obstacle::Refused(error.refusal()?)),
-                    }
+        self.adopt(wanted, &mut tended).await?;
+        let mut families = vec![self.sidecars(wanted)];
+        families.extend(wanted.volumes.templates.iter().map(|template| self.application(wanted, template)));
+        for family in &families {
+            self.resize(wanted, family, settled, &mut tended).await?;
+            for (pod, claim) in family.current.iter().chain(&family.outdated) {
+                if let Some(patch) = claim_metadata::patch(&family.metadata, &claim.metadata) {
+                    self.try_patch(claim, patch, "setting the labels and annotations of", &mut tended)
+                        .await?;
+                }
+                if settled
+                    && family.when_scaled == DeletionPolicy::Delete
+                    && self.is_surplus(wanted, *pod, claim)
+                {
+                    tended.due.surplus.push((*claim).clone());
                 }
             }
-            Growth::Recreate { claims, set } => {
-                let is_one = |claim: &PersistentVolumeClaim| claims.contains(&claim.name_any());
-                let ones = self.observed.claims.iter().filter(|(_, claim)| is_one(claim));
-                tended.due = Due { set, claims: ones.map(|(pod, _)| *pod).collect() };
-                tended.growing =
-                    Some(format!("{} are made again with {}", claims.join(", "), wanted.storage_size));
+            let unbound = family.outdated.iter().filter(|(_, claim)| is_unbound(claim) && !is_going(claim));
+            tended.due.unbound.extend(unbound.map(|(_, claim)| (*claim).clone()));
+        }
+        // This does not wait for `settled`: a member may be down because of the old template.
+        let drift = self.observed.drift(wanted);
+        tended.due.set |= drift != Drift::None;
+        if !self.observed.may_recreate_set(wanted) {
+            tended.due.keep_set();
+        }
+        if drift == Drift::Names && !self.observed.pods.is_empty() {
+            let error = "spec.volumeClaimTemplates: templates cannot be added or removed while there are pods; revert the change, or \
+                         set spec.hibernated to true until the pods are gone";
+            tended.obstacles.push(Obstacle::Refused(error.to_owned()));
+        }
+        tended.obstacles.extend(self.observed.storage.conflicts.iter().cloned().map(Obstacle::NameConflict));
+        Ok(tended)
+    }
+
+    fn sidecars(&self, wanted: &'a Wanted) -> Family<'a> {
+        let claims = self.observed.claims.iter().map(|(pod, claim)| (*pod, claim));
+        let (outdated, current) = claims.partition(|(_, claim)| has_other_class(&wanted.volumes, claim));
+        Family {
+            template: DATA_VOLUME,
+            size: &wanted.storage_size,
+            metadata: wanted.storage_metadata.clone(),
+            when_scaled: wanted.deletion_policy,
+            current,
+            outdated,
+        }
+    }
+
+    async fn resize(
+        &self,
+        wanted: &Wanted,
+        family: &Family<'_>,
+        settled: bool,
+        tended: &mut Tended,
+    ) -> Result<(), PassError> {
+        let size = family.size;
+        let claims: Vec<&PersistentVolumeClaim> = family.current.iter().map(|(_, claim)| *claim).collect();
+        let named = |names: &[String]| -> Vec<&PersistentVolumeClaim> {
+            claims.iter().copied().filter(|claim| names.contains(&claim.name_any())).collect()
+        };
+        let template = self.observed.own_set(wanted).and_then(|set| template_size(set, family.template));
+        match growth(size, template, &claims) {
+            Growth::Done => {}
+            Growth::Claims(names) => {
+                for claim in named(&names) {
+                    tracing::info!(claim = claim.name_any(), size, "resizing");
+                    let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+                    self.try_patch(claim, patch, "growing", tended).await?;
+                }
+                tended.growing = Some(format!("{} grow to {size}", names.join(", ")));
+            }
+            Growth::Recreate { claims: names, set } => {
+                tended.due.set |= set;
+                tended.due.unbound.extend(named(&names).into_iter().cloned());
+                tended.growing = Some(format!("{} are made again with {size}", names.join(", ")));
             }
             Growth::Set => {
                 // A hibernated cluster has no pods that anything could happen to.
-                tended.due.set = settled || (wanted.hibernated && self.observed.pods.is_empty());
+                tended.due.set |= settled || (wanted.hibernated && self.observed.pods.is_empty());
                 tended.growing =
                     Some("the StatefulSet is made again for it once nothing else is under way".to_owned());
             }
         }
         // The file system of most volumes grows only while a pod uses it.
-        let used = self.observed.claims.iter().filter(|(pod, _)| self.observed.pods.contains_key(pod));
-        let used: Vec<&PersistentVolumeClaim> = used.map(|(_, claim)| claim).collect();
-        let growing = still_growing(&wanted.storage_size, &used);
+        let used = family.current.iter().filter(|(pod, _)| self.observed.pods.contains_key(pod));
+        let used: Vec<&PersistentVolumeClaim> = used.map(|(_, claim)| *claim).collect();
+        let growing = still_growing(size, &used);
         if !growing.is_empty() {
-            tended.growing = Some(format!("{} grow to {}", growing.join(", "), wanted.storage_size));
+            tended.growing = Some(format!("{} grow to {size}", growing.join(", ")));
         }
-        if settled && wanted.deletion_policy == DeletionPolicy::Delete {
-            tended.due.claims.extend(self.surplus(wanted));
-        }
-        Ok(tended)
+        Ok(())
     }
 
     /// Deletes what is due, only after the status was written: an operator that has lost the Lease is rejected at that write.
@@ -133,7 +220,7 @@ impl Executor<'_> {
             self.remake_set().await?;
         }
         let api: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), self.namespace);
-        for claim in due.claims.iter().filter_map(|ordinal| self.observed.claims.get(ordinal)) {
+        for claim in due.unbound.iter().chain(&due.surplus) {
             // Only as it was seen: it may have got a volume, or a mark, since.
             let preconditions =
                 Some(Preconditions { uid: claim.uid(), resource_version: claim.resource_version() });
@@ -152,21 +239,32 @@ impl Executor<'_> {
             ..DeleteParams::default()
         };
         let name = set.name_any();
-        tracing::info!(set = name, "made again for a larger claim template; its pods stay");
+        tracing::info!(set = name, "recreating it with new claim templates; its pods stay");
         let deleted = api.delete(&name, &how).await.map(drop);
         fail_point::reached("set-orphaned");
         deleted.doing(|| format!("remaking StatefulSet {}/{name}", self.namespace))
     }
 
-    /// The claims that a scale-down with the policy `Delete` leaves to be deleted: those of pods that are gone.
-    fn surplus(&self, wanted: &Wanted) -> Vec<Ordinal> {
-        let is_surplus = |(ordinal, claim): &(&Ordinal, &PersistentVolumeClaim)| {
-            ordinal.0 >= wanted.replicas
-                && !self.observed.pods.contains_key(ordinal)
-                && claim.metadata.deletion_timestamp.is_none()
-                && !is_kept(claim)
-        };
-        self.observed.claims.iter().filter(is_surplus).map(|(ordinal, _)| *ordinal).collect()
+    /// Whether a scale-down has removed a PVC's pod, and nothing protects the PVC.
+    fn is_surplus(&self, wanted: &Wanted, pod: Ordinal, claim: &PersistentVolumeClaim) -> bool {
+        pod.0 >= wanted.replicas
+            && !self.observed.pods.contains_key(&pod)
+            && !is_going(claim)
+            && !is_kept(claim)
+    }
+
+    /// Patches a PVC. A refusal is reported in the status, and does not stop the other PVCs.
+    async fn try_patch(
+        &self,
+        claim: &PersistentVolumeClaim,
+        patch: Value,
+        doing: &str,
+        tended: &mut Tended,
+    ) -> Result<(), PassError> {
+        if let Err(error) = self.patch_claim(&claim.name_any(), patch, doing).await {
+            tended.obstacles.push(Obstacle::Refused(error.refusal()?));
+        }
+        Ok(())
     }
 
     async fn patch_claim(&self, claim: &str, patch: Value, doing: &str) -> Result<(), PassError> {
@@ -177,45 +275,6 @@ impl Executor<'_> {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-    use crate::cluster::validate::validate;
-    use crate::controller::objects::fake_api::FakeApi;
-    use crate::controller::observed::observe::Observed;
-    use crate::crd::RaftCluster;
-
-    const PATH: &str = "/api/v1/namespaces/shop/persistentvolumeclaims/data-0";
-
-    /// The claim's owners after a pass that must change nothing, under this policy.
-    async fn owners_under(policy: &str, owners: Value) -> Value {
-        let api = FakeApi::default();
-        api.put(PATH, json!({"metadata": {"name": "data-0", "ownerReferences": owners}}));
-        let claim = serde_json::from_value(api.get(PATH).unwrap()).unwrap();
-        let spec = serde_json::from_value(json!({"deletionPolicy": policy, "paused": true})).unwrap();
-        let wanted = validate(&RaftCluster::new("orders", spec)).unwrap();
-        let owner = serde_json::from_value(ours()).unwrap();
-        let observed = Observed {
-            set: None,
-            pods: BTreeMap::new(),
-            claims: [(Ordinal(0), claim)].into(),
-            killed_by_probes: BTreeMap::new(),
-        };
-        let executor = Executor { client: &api.client(), namespace: "shop", observed: &observed };
-        executor.own_claims(&wanted, &owner, false).await.unwrap();
-        api.get(PATH).unwrap()["metadata"]["ownerReferences"].clone()
-    }
-
-    fn ours() -> Value {
-        json!({"apiVersion": "outrigger.dev/v1alpha1", "kind": "RaftCluster", "name": "orders", "uid": "1"})
-    }
-
-    #[tokio::test]
-    async fn volumes_that_shall_stay_stop_belonging_to_a_paused_cluster_and_no_others_begin_to() {
-        assert_eq!(owners_under("Retain", json!([ours()])).await, json!([]));
-        assert_eq!(owners_under("Delete", json!([])).await, json!([]));
-        assert_eq!(owners_under("Delete", json!([ours()])).await, json!([ours()]));
-    }
+fn is_going(claim: &PersistentVolumeClaim) -> bool {
+    claim.metadata.deletion_timestamp.is_some()
 }

@@ -152,21 +152,11 @@ fn names_are_checked_as_an_api_server_and_our_rule_would() {
 }
 
 #[test]
-fn the_storage_class_cannot_be_changed_added_or_dropped() {
-    let with = |class: Option<&str>| {
-        let storage = class.map_or_else(|| json!({}), |class| json!({"storageClassName": class}));
-        document(&json!({"storage": storage}))
-    };
-    let rows = [
-        (None, None, true),
-        (Some("fast"), Some("fast"), true),
-        (Some("fast"), Some("slow"), false),
-        (None, Some("fast"), false),
-        (Some("fast"), None, false),
-    ];
-    for (before, after, allowed) in rows {
+fn the_storage_class_can_be_changed_added_or_dropped() {
+    let with = |class: Option<&str>| document(&json!({"storage": {"storageClassName": class}}));
+    for (before, after) in [(Some("fast"), Some("slow")), (None, Some("fast")), (Some("fast"), None)] {
         let old = check(&with(before), None).unwrap();
-        assert_eq!(check(&with(after), Some(&old)).is_ok(), allowed, "{before:?} → {after:?}");
+        assert!(check(&with(after), Some(&old)).is_ok(), "{before:?} → {after:?}");
     }
 }
 

@@ -10,7 +10,9 @@ use outrigger_core::admin::AdminRequest;
 use outrigger_core::roster::{self, RosterEntry, Route};
 use outrigger_core::types as core;
 use outrigger_plan::decide::{Decision, Step, plan};
-use outrigger_plan::facts::{Answer, Facts, MemberPhase, Peer, Pod, Repair, Restore, Roster, RosterRole};
+use outrigger_plan::facts::{
+    Answer, Facts, MemberPhase, Peer, Pod, Repair, Restore, Roster, RosterRole, Volumes,
+};
 use outrigger_plan::founding::Founding;
 use outrigger_plan::ids::{ClusterId, ClusterName, Ordinal};
 use outrigger_plan::trackers::{Stuck, Unwell};
@@ -138,6 +140,7 @@ impl Cluster {
             kept: BTreeSet::new(),
             terminating: BTreeSet::new(),
             learners: None,
+            volumes: Volumes::default(),
             fresh_cluster: fresh.unwrap_or_else(|| unreachable!("an id is never 0")),
         };
         if self.learners > 0 || self.learner_pods_wanted > 0 {

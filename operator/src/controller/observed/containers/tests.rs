@@ -1,8 +1,6 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
-use std::collections::BTreeMap;
-
 use super::*;
 use crate::cluster::ids::Ordinal;
 use crate::crd::{Health, Lag, MemberRole, MemberStatus};
@@ -113,12 +111,7 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     };
     let previous = RaftClusterStatus::default();
     let context = Context { previous: &previous, generation: Some(1), now: &Time(now()) };
-    let observed = |pod: KubePod| Observed {
-        set: None,
-        pods: [(Ordinal(0), pod)].into(),
-        claims: BTreeMap::new(),
-        killed_by_probes: BTreeMap::new(),
-    };
+    let observed = |pod: KubePod| Observed { pods: [(Ordinal(0), pod)].into(), ..Observed::default() };
     let mut status = RaftClusterStatus { members: vec![row(Some("no answer"))], ..previous.clone() };
     let killed = pod("64Mi", &json!({"running": {}}), &end(137, "OOMKilled", JUST_NOW));
     tell(&mut status, &observed(killed), context);

@@ -34,7 +34,7 @@ async fn lost(api: &FakeApi) -> Option<String> {
     let claim = json!({"metadata": {"name": "outrigger-data-orders-2"}, "spec": {"volumeName": "pv-2"}});
     let claims = [(Ordinal(2), serde_json::from_value(claim).unwrap())].into();
     let pods = [(Ordinal(2), pod)].into();
-    let observed = Observed { set: None, pods, claims, killed_by_probes: BTreeMap::new() };
+    let observed = Observed { pods, claims, ..Observed::default() };
     let silent = Pod {
         answer: Answer::Silent("no answer".to_owned()),
         outdated: false,

@@ -1,0 +1,170 @@
+//! Moves the sidecars' volumes to another storage class by replacing them: one at a time, the leader's last.
+//!
+//! A volume is replaced only while every other voter is in sync. So a class that never binds costs one member, and the change stops there.
+
+use std::cmp::Reverse;
+
+use super::live::Live;
+use super::step::{Decision, Step};
+use super::update::successor;
+use crate::facts::Facts;
+use crate::ids::Ordinal;
+use crate::readiness;
+use crate::standing::Standing;
+
+/// The next step for the voters.
+pub(super) fn voters(live: &Live<'_>) -> Option<Decision> {
+    // A sole voter has the only copy of the data.
+    if live.leader.configuration.voters.len() < 3 {
+        return None;
+    }
+    let pod = next(live.facts, Some(live.pod), |pod| live.is_well(pod))?;
+    let step = match successor(live).filter(|_| pod == live.pod) {
+        Some(to) => Step::Transfer { pod, cluster: live.cluster, to },
+        None => Step::ReplaceVolume { pod, lost_node: false },
+    };
+    Some(live.not_durable().map_or(Decision::Act(step), Decision::Wait))
+}
+
+/// The next step for the learners, once the voters are done.
+pub(super) fn learners(live: &Live<'_>) -> Option<Decision> {
+    if !live.voting.volumes.other_class.is_empty() || !live.of_voters().unwell().is_empty() {
+        return None;
+    }
+    let is_in_sync = |pod| Standing::of(live.facts, pod, Some(live.leader)) == Standing::InStep;
+    let pod = next(live.facts, None, is_in_sync)?;
+    Some(Decision::Act(Step::ReplaceVolume { pod, lost_node: false }))
+}
+
+/// The pod whose volume can be replaced now.
+fn next(facts: &Facts, leader: Option<Ordinal>, is_in_sync: impl Fn(Ordinal) -> bool) -> Option<Ordinal> {
+    let pods = || (0..facts.replicas).map(Ordinal);
+    // A member that is out of sync keeps its volume, unless it never had data: a reverted class may bind but fail to mount.
+    let is_expendable = |pod: &Ordinal| {
+        let has_data = facts.volume_clusters.contains_key(pod) && !facts.terminating.contains(pod);
+        let is_reachable = facts.pods.get(pod).is_some_and(|fact| fact.lost_node.is_none());
+        (is_in_sync(*pod) || !has_data) && is_reachable && !facts.kept.contains(pod)
+    };
+    let others_are_available = |pod: &Ordinal| {
+        pods().all(|other| other == *pod || (is_in_sync(other) && is_available(facts, other)))
+    };
+    let is_ready = |pod: &Ordinal| facts.pods.get(pod).is_some_and(|fact| fact.containers_ready);
+    pods()
+        .filter(|pod| facts.restart_outdated && facts.volumes.other_class.contains(pod))
+        .filter(is_expendable)
+        .filter(others_are_available)
+        .min_by_key(|pod| (Some(*pod) == leader, is_ready(pod), Reverse(*pod)))
+}
+
+/// Whether the sidecar and the application work in a pod, and its volume is not being deleted.
+#[must_use]
+pub fn is_available(facts: &Facts, pod: Ordinal) -> bool {
+    facts.pods.get(&pod).is_some_and(|fact| fact.serves)
+        && readiness::works(facts, pod)
+        && !facts.rollout.not_available.contains(&pod)
+        && !facts.terminating.contains(&pod)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::decide::fixture::*;
+    use crate::decide::{Wait, plan};
+    use crate::ids::ConfigurationIndex;
+
+    /// Three members whose volumes have data, and these of them the old class. Pod 1 leads.
+    fn moving(left: &[u8]) -> Facts {
+        let mut facts = healthy(3);
+        facts.volume_clusters = (0..3).map(|pod| (Ordinal(pod), cluster(A))).collect();
+        facts.volumes.other_class = left.iter().copied().map(Ordinal).collect();
+        facts
+    }
+
+    fn replaces(pod: u8) -> Decision {
+        Decision::Act(Step::ReplaceVolume { pod: Ordinal(pod), lost_node: false })
+    }
+
+    #[test]
+    fn followers_go_first_and_the_leader_transfers_leadership() {
+        assert_eq!(plan(&moving(&[0, 1, 2])), replaces(2));
+        assert_eq!(plan(&moving(&[0, 1])), replaces(0));
+        assert!(matches!(plan(&moving(&[1])), Decision::Act(Step::Transfer { pod: Ordinal(1), .. })));
+        assert_eq!(plan(&moving(&[])), Decision::Settled);
+    }
+
+    #[test]
+    fn no_volume_is_replaced_while_that_could_cost_data_or_the_application() {
+        type Change = fn(&mut Facts);
+        let rows: [(&str, Change); 9] = [
+            ("the new class does not bind", |facts| silence(facts, 2)),
+            ("the new member lags", |facts| seen_by_the_leader(facts, 2, |seen| seen.lag = 5_000)),
+            ("its application is not ready", |facts| only_ready(facts, &[0, 1])),
+            ("minReadySeconds has not passed", |facts| facts.rollout.not_available = [Ordinal(2)].into()),
+            ("its volume is being deleted", |facts| facts.terminating = [Ordinal(2)].into()),
+            ("the next member is silent", |facts| silence(facts, 0)),
+            ("the next volume is kept", |facts| facts.kept = [Ordinal(0)].into()),
+            ("the strategy is OnDelete", |facts| facts.restart_outdated = false),
+            ("the configuration is not on disk", |facts| {
+                edit_all(facts, |report| report.durable_configuration_index = ConfigurationIndex(19));
+            }),
+        ];
+        for (what, change) in rows {
+            let mut facts = moving(&[0]);
+            change(&mut facts);
+            assert!(!matches!(plan(&facts), Decision::Act(_)), "{what}");
+        }
+        let mut sole = healthy(1);
+        sole.volumes.other_class = [Ordinal(0)].into();
+        assert_eq!(plan(&sole), Decision::Settled);
+    }
+
+    #[test]
+    fn learners_follow_the_voters_one_at_a_time() {
+        let with_old_learners = |voters: &[u8]| {
+            let mut facts = with_learners(moving(voters), 2);
+            facts.learners.as_mut().unwrap().volumes.other_class = [Ordinal(0), Ordinal(1)].into();
+            facts
+        };
+        assert_eq!(plan(&with_old_learners(&[0])), replaces(0));
+        let mut facts = with_old_learners(&[]);
+        let step = Step::ReplaceVolume { pod: Ordinal(1), lost_node: false };
+        assert_eq!(plan(&facts), Decision::Act(Step::Learners(Box::new(step))));
+        let learners = facts.learners.as_mut().unwrap();
+        learners.volumes.other_class.remove(&Ordinal(1));
+        silence(learners, 1);
+        assert!(matches!(plan(&facts), Decision::Wait(Wait::MembersUnwell { .. })));
+    }
+
+    #[test]
+    fn an_interrupted_replacement_is_finished_before_the_next_one() {
+        let mut facts = moving(&[0, 1, 2]);
+        facts.terminating = [Ordinal(0)].into();
+        assert_eq!(plan(&facts), replaces(0));
+    }
+
+    #[test]
+    fn a_revert_replaces_a_volume_that_never_had_data() {
+        let mut facts = moving(&[2]);
+        silence(&mut facts, 2);
+        facts.volume_clusters.remove(&Ordinal(2));
+        assert_eq!(plan(&facts), replaces(2));
+    }
+
+    #[test]
+    fn a_pod_with_application_volumes_on_a_lost_node_is_left_to_a_person() {
+        let mut facts = moving(&[0, 1, 2]);
+        silence(&mut facts, 2);
+        facts.volumes.pinned = [(Ordinal(2), "decide".to_owned())].into();
+        let mut lost_for = |seconds| {
+            let pod = facts.pods.get_mut(&Ordinal(2)).unwrap();
+            (pod.lost_node, pod.unhealthy_for) = (Some("node-3".to_owned()), Duration::from_secs(seconds));
+            plan(&facts)
+        };
+        assert_eq!(lost_for(10), Decision::Wait(Wait::MembersUnwell { pods: vec!["orders-2".to_owned()] }));
+        assert_eq!(lost_for(300), Decision::Wait(Wait::VolumePinned { advice: "decide".to_owned() }));
+        facts.volumes.pinned.clear();
+        assert_eq!(plan(&facts), Decision::Act(Step::ReplaceVolume { pod: Ordinal(2), lost_node: true }));
+    }
+}

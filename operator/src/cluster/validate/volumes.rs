@@ -1,0 +1,95 @@
+//! Reads what the spec says about volumes.
+
+use serde_json::Value;
+
+use super::{Invalid, items};
+use crate::crd::volume_claims::{ClaimTemplate, Retention};
+use crate::crd::{DeletionPolicy, RaftCluster};
+
+/// The volumes that the spec asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WantedVolumes {
+    /// The RaftCluster's name, which the PVCs of voters and learners are labelled with.
+    pub cluster: String,
+    /// The StorageClass of the sidecars' volumes.
+    pub sidecar_class: Option<String>,
+    /// The application's claim templates.
+    pub templates: Vec<ClaimTemplate>,
+    /// What happens to the application's PVCs when the RaftCluster is deleted.
+    pub when_deleted: DeletionPolicy,
+    /// What happens to the application's PVCs when a scale-down removes their pod.
+    pub when_scaled: DeletionPolicy,
+}
+
+impl WantedVolumes {
+    /// The application's claim template of this name.
+    #[must_use]
+    pub fn template(&self, name: &str) -> Option<&ClaimTemplate> {
+        self.templates.iter().find(|template| template.metadata.name == name)
+    }
+}
+
+/// Reads the volumes. Pod volumes that collide with a claim template are added to `wrong`.
+pub(super) fn read(cluster: &RaftCluster, wrong: &mut Vec<Invalid>) -> WantedVolumes {
+    let spec = &cluster.spec;
+    let retention = spec.persistent_volume_claim_retention_policy.unwrap_or_default();
+    let policy = |retention| match retention {
+        Retention::Retain => DeletionPolicy::Retain,
+        Retention::Delete => DeletionPolicy::Delete,
+    };
+    let wanted = WantedVolumes {
+        cluster: cluster.metadata.name.clone().unwrap_or_default(),
+        sidecar_class: spec.storage.storage_class_name.clone(),
+        templates: spec.volume_claim_templates.clone(),
+        when_deleted: retention.when_deleted.map_or(spec.deletion_policy, policy),
+        when_scaled: policy(retention.when_scaled),
+    };
+    for (index, volume) in items(spec.template.get("spec"), "volumes").enumerate() {
+        let name = volume.get("name").and_then(Value::as_str).unwrap_or_default();
+        // Many StatefulSets repeat a template as a volume with its own name as `claimName`. That hides no other volume.
+        let is_placeholder = volume.pointer("/persistentVolumeClaim/claimName") == volume.get("name");
+        if wanted.template(name).is_some() && !is_placeholder {
+            wrong.push(Invalid::VolumeNameTaken { index, found: name.to_owned() });
+        }
+    }
+    wanted
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::validate::validate;
+
+    fn cluster(mut spec: Value) -> RaftCluster {
+        let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+        spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim}]);
+        RaftCluster::new("db", serde_json::from_value(spec).unwrap())
+    }
+
+    #[test]
+    fn a_pod_volume_must_not_have_the_name_of_a_claim_template() {
+        let with = |volume: Value| validate(&cluster(json!({"template": {"spec": {"volumes": [volume]}}})));
+        assert!(with(json!({"name": "cache", "emptyDir": {}})).is_ok());
+        assert!(with(json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}})).is_ok());
+        assert!(with(json!({"name": "data", "persistentVolumeClaim": {"claimName": "shared"}})).is_err());
+        let error = with(json!({"name": "data", "emptyDir": {}})).unwrap_err()[0].to_string();
+        assert!(error.starts_with("spec.template.spec.volumes[0].name: \"data\""), "{error}");
+    }
+
+    #[test]
+    fn deletion_follows_the_deletion_policy_and_a_scale_down_does_not() {
+        use DeletionPolicy::{Delete, Retain};
+        for (policy, retention, expected) in [
+            ("Retain", Value::Null, (Retain, Retain)),
+            ("Delete", Value::Null, (Delete, Retain)),
+            ("Delete", json!({"whenDeleted": "Retain"}), (Retain, Retain)),
+            ("Retain", json!({"whenScaled": "Delete"}), (Retain, Delete)),
+        ] {
+            let spec = json!({"deletionPolicy": policy, "persistentVolumeClaimRetentionPolicy": retention});
+            let wanted = validate(&cluster(spec)).unwrap().volumes;
+            assert_eq!((wanted.when_deleted, wanted.when_scaled), expected, "{policy} {retention}");
+        }
+    }
+}
