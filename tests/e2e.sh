@@ -60,6 +60,10 @@ if [[ -z ${KUBECONFIG:-} ]]; then
   rm -f target/images/outrigger-roll.tar
   buildah --storage-driver vfs push --quiet outrigger:0.1.0 "oci-archive:$PWD/target/images/outrigger-roll.tar:docker.io/library/outrigger:roll" >/dev/null
   tests/cluster/load-image target/images/*.tar "${released[@]}" "$cache/etcdctl-image/etcdctl.tar" "$cache/s3-image/versitygw.tar" >/dev/null
+  if runs nats; then
+    nats=$(bash tests/e2e/nats-image.sh)
+    tests/cluster/load-image "$nats" >/dev/null
+  fi
   if runs postgres; then
     patroni=$(bash tests/e2e/postgres-image.sh)
     tests/cluster/load-image "$patroni" >/dev/null

@@ -105,7 +105,7 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("metadata.name must be at most 40 characters and hold no dot: pod names and labels take the rest of a name's 63 characters")
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("has(self.spec.serviceName) ? (has(oldSelf.spec.serviceName) ? self.spec.serviceName == oldSelf.spec.serviceName : self.spec.serviceName == self.metadata.name + '-peers') : (!has(oldSelf.spec.serviceName) || oldSelf.spec.serviceName == self.metadata.name + '-peers')")
-        .message("spec.serviceName is immutable: to change it, set spec.deletionPolicy to Retain, delete the RaftCluster and create it again with the new value; it adopts the retained PVCs")
+        .message("spec.serviceName is immutable: to change it, set spec.deletionPolicy (and persistentVolumeClaimRetentionPolicy.whenDeleted, if present) to Retain, delete the RaftCluster and create it again with the new value; it adopts the retained PVCs")
         .field_path(".spec.serviceName")
         .reason(Reason::FieldValueForbidden),
     validation = Rule::new("!has(self.spec.serviceName) || !(self.spec.serviceName in [self.metadata.name + '-client', self.metadata.name + '-read', self.metadata.name + '-learners'])")

@@ -15,6 +15,7 @@ mod learners_update;
 mod lost_node;
 mod many;
 mod monitoring;
+mod nats;
 mod postgres;
 mod quorum_lost;
 mod recreate;
@@ -24,6 +25,8 @@ mod rest;
 mod roll;
 mod scale;
 mod secure;
+mod service_name;
+mod stay_ready;
 mod story;
 mod upgrade;
 
@@ -129,6 +132,17 @@ pub(crate) fn all() -> Vec<Scenario> {
             "bad-rollout",
             "an update to a template that is never ready stops, and is reverted"
         ),
+        scenario!(
+            nats,
+            "nats",
+            "NATS as its Helm chart runs it: own headless Service and budget, minReadySeconds"
+        ),
+        scenario!(
+            service_name,
+            "service-name",
+            "spec.serviceName with TLS, backups and a rename; metadata of Services and PVCs"
+        ),
+        scenario!(stay_ready, "stay-ready", "the application stays in its Service during a quorum loss"),
         scenario!(bad_input, "bad-input", "what is wrong is said, with the fix, and hurts nobody else"),
         scenario!(
             certificates,
