@@ -85,6 +85,12 @@ pub struct Wanted {
 }
 
 impl Wanted {
+    /// The same spec for the learners' StatefulSet, with its name and its number of pods.
+    #[must_use]
+    pub fn of_learners(&self) -> Self {
+        Self { name: self.name.learners(), replicas: self.learners, learners: 0, ..self.clone() }
+    }
+
     /// The sidecar's flags for the pods' own state machine, which it feeds at `listen`; none without one.
     #[must_use]
     pub fn application_flags(&self, listen: &str) -> Vec<(&'static str, String)> {

@@ -128,7 +128,7 @@ fn rolling_update(live: &Live<'_>) -> Option<Decision> {
     Some(wait.or_else(queued).unwrap_or(Decision::Act(Step::RestartPod { pod })))
 }
 
-/// The wait for learners that have the current template and do not work.
+/// The wait for learners that have the current template and are not available.
 fn failing(live: &Live<'_>) -> Option<Decision> {
     let updated = || reachable(live.facts).filter(|pod| !is_outdated(live.facts, *pod));
     let unhealthy = names(live, updated().filter(|pod| !serves(live, *pod)));
@@ -136,7 +136,11 @@ fn failing(live: &Live<'_>) -> Option<Decision> {
         return Some(Decision::Wait(Wait::MembersUnwell { pods: unhealthy }));
     }
     let pods = names(live, updated().filter(|pod| !works(live, *pod)));
-    (!pods.is_empty()).then_some(Decision::Wait(Wait::RestartedNotReady { pods }))
+    if !pods.is_empty() {
+        return Some(Decision::Wait(Wait::RestartedNotReady { pods }));
+    }
+    let pods = names(live, updated().filter(|pod| live.facts.rollout.not_available.contains(pod)));
+    (!pods.is_empty()).then_some(Decision::Wait(Wait::MinReadySeconds { pods }))
 }
 
 fn unhealthy(live: &Live<'_>) -> Option<Decision> {

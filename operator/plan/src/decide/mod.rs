@@ -41,6 +41,13 @@ pub fn plan(facts: &Facts) -> Decision {
     }
 }
 
+/// Whether a cluster with learners has nothing to do or to wait for, apart from them.
+#[must_use]
+pub fn are_voters_settled(facts: &Facts) -> bool {
+    let Founding::Latched(cluster) = facts.founding else { return false };
+    facts.learners.is_some() && latched::latched(facts, cluster) == Decision::Settled
+}
+
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
 #[cfg(test)]

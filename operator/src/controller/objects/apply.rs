@@ -3,6 +3,8 @@
 //! An object that has a child's name but belongs to somebody else is never written to: the condition `NameConflict` holds until it is gone
 //! or renamed.
 
+mod learners;
+
 use std::collections::HashMap;
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -105,14 +107,7 @@ pub(crate) async fn apply(
         Budget::AsItIs => {}
     }
     if reach.with_set && !is_unprotected {
-        let obstacles = applier.applied.obstacles.len();
-        if !reach.keeps_template {
-            applier.one::<StatefulSet>(&children.stateful_set).await?;
-        }
-        applier.applied.is_set_stale = reach.keeps_template || applier.applied.obstacles.len() > obstacles;
-        if applier.applied.is_set_stale && reach.writes {
-            applier.scale(&children.stateful_set).await?;
-        }
+        applier.stateful_set(&children.stateful_set, reach).await?;
     }
     Ok(applier.applied)
 }
@@ -156,30 +151,51 @@ impl<'a> Applier<'a> {
         is_ours(live, self.uid, self.cluster)
     }
 
+    /// Applies a StatefulSet, or only its replica count if the template is invalid or rejected.
+    async fn stateful_set(&mut self, wanted: &Value, reach: Reach) -> Result<(), PassError> {
+        let obstacles = self.applied.obstacles.len();
+        if !reach.keeps_template {
+            self.one::<StatefulSet>(wanted).await?;
+        }
+        self.applied.is_set_stale = reach.keeps_template || self.applied.obstacles.len() > obstacles;
+        if self.applied.is_set_stale && reach.writes {
+            self.scale(wanted).await?;
+        }
+        Ok(())
+    }
+
     /// Applies the headless Service, or only checks it if it is the user's.
     async fn headless(&mut self, children: &Children) -> Result<(), PassError> {
-        let name = children.headless.name_any();
-        let named = format!("Service {}/{name}", self.namespace);
         if children.allows_own_headless
-            && let Some(live) =
-                self.api::<Service>().get_opt(&name).await.doing(|| format!("reading {named}"))?
-            && (!self.is_ours(&live) || headless::is_taken_over(&live, MANAGER))
+            && let Some(own) = self.users_service(&children.headless.name_any()).await?
         {
-            let labels =
-                children.stateful_set.pointer("/spec/template/metadata/labels").and_then(Value::as_object);
-            let labels = labels
-                .into_iter()
-                .flatten()
-                .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
-            let problems = headless::problems(&live, &labels.collect());
-            if !problems.is_empty() {
-                self.applied
-                    .obstacles
-                    .push(Obstacle::Headless(format!("{named} (spec.serviceName): {}", problems.join("; "))));
-            }
+            self.check_headless(&own, &children.stateful_set, "spec.serviceName");
             return Ok(());
         }
         self.one::<Service>(&serde_json::to_value(&children.headless)?).await
+    }
+
+    /// The Service with this name, if the user manages it.
+    async fn users_service(&self, name: &str) -> Result<Option<Service>, PassError> {
+        let live = self.api::<Service>().get_opt(name).await;
+        let live = live.doing(|| format!("reading Service {}/{name}", self.namespace))?;
+        Ok(live.filter(|live| !self.is_ours(live) || headless::is_taken_over(live, MANAGER)))
+    }
+
+    /// Reports why a Service cannot give DNS names to the pods of a StatefulSet. `fields` are those that depend on it.
+    fn check_headless(&mut self, service: &Service, set: &Value, fields: &str) {
+        let labels = set.pointer("/spec/template/metadata/labels").and_then(Value::as_object);
+        let labels = labels
+            .into_iter()
+            .flatten()
+            .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
+        let problems = headless::problems(service, &labels.collect());
+        if !problems.is_empty() {
+            let named = format!("Service {}/{}", self.namespace, service.name_any());
+            self.applied
+                .obstacles
+                .push(Obstacle::Headless(format!("{named} ({fields}): {}", problems.join("; "))));
+        }
     }
 
     pub(crate) async fn one<K>(&mut self, wanted: &Value) -> Result<(), PassError>
@@ -254,7 +270,8 @@ impl<'a> Applier<'a> {
 
     /// Writes only the replica count of the StatefulSet, so that an error in the template does not stop scaling.
     async fn scale(&mut self, wanted: &Value) -> Result<(), PassError> {
-        let (api, name) = (self.api::<StatefulSet>(), build::stateful_set_name(self.cluster));
+        let api = self.api::<StatefulSet>();
+        let name = wanted.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default().to_owned();
         let named = format!("StatefulSet {}/{name}", self.namespace);
         let replicas = wanted.pointer("/spec/replicas").and_then(Value::as_i64);
         let differs =

@@ -32,7 +32,9 @@ pub(crate) fn tell(status: &mut RaftClusterStatus, observed: &Observed, context:
     // Below level 2, a member may run an older sidecar, which has lower limits.
     let defaults =
         if status.feature_level >= Some(2) { ClientLimits::DEFAULT } else { ClientLimits::COVERED };
-    for (ordinal, pod) in &observed.pods {
+    for (observed, (ordinal, pod)) in
+        observed.sets().flat_map(|set| set.pods.iter().map(move |pod| (set, pod)))
+    {
         let name = pod.name_any();
         small.extend(too_small(pod, defaults).map(|said| format!("{name}: {said}")));
         let killed = observed.killed_by_probes.get(ordinal).map(String::as_str);

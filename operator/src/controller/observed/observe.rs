@@ -36,6 +36,8 @@ pub(crate) struct Observed {
     pub(crate) storage: Storage,
     /// The kubelet's message for each pod with a container that was killed by a probe.
     pub(crate) killed_by_probes: BTreeMap<Ordinal, String>,
+    /// The same for the learners' StatefulSet. No other field includes a learner's objects.
+    pub(crate) learners: Option<Box<Observed>>,
 }
 
 /// What is known about volumes, beside the sidecars' PVCs. `storage::complete` fills in what a list by label does not find.
@@ -68,13 +70,23 @@ impl Storage {
     }
 }
 
-/// Reads a cluster's objects from the API server, not from a cache.
+/// Reads the voters' objects from the API server, not from a cache.
 pub(crate) async fn observe(
     client: &Client,
     namespace: &str,
     name: &ClusterName,
 ) -> Result<Observed, PassError> {
-    let selected = ListParams::default().labels(&build::selector(name));
+    selected(client, namespace, name, &build::selector(name)).await
+}
+
+/// Reads the StatefulSet `name`, and its pods and PVCs among those that `selector` matches.
+pub(crate) async fn selected(
+    client: &Client,
+    namespace: &str,
+    name: &ClusterName,
+    selector: &str,
+) -> Result<Observed, PassError> {
+    let selected = ListParams::default().labels(selector);
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let pods: Api<KubePod> = Api::namespaced(client.clone(), namespace);
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
@@ -105,6 +117,7 @@ pub(crate) async fn observe(
             name.ordinal_of(claim.strip_prefix(&build::claim_name(""))?)
         }),
         set,
+        learners: None,
     })
 }
 
@@ -116,6 +129,24 @@ fn by_ordinal<K: kube::Resource>(
 }
 
 impl Observed {
+    /// The voters' objects, and then the learners'.
+    pub(crate) fn sets(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.learners.as_deref())
+    }
+
+    /// The pods of voters and learners.
+    pub(crate) fn all_pods(&self) -> impl Iterator<Item = &KubePod> {
+        self.sets().flat_map(|set| set.pods.values())
+    }
+
+    /// Whether there is no StatefulSet, pod or PVC.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.set.is_none()
+            && self.pods.is_empty()
+            && self.claims.is_empty()
+            && self.storage.application.is_empty()
+    }
+
     /// How many pods the StatefulSet asks for.
     ///
     /// Without one, the highest ordinal decides, so that the next StatefulSet takes over all pods and stops none.

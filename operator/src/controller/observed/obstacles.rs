@@ -59,16 +59,12 @@ fn newest(events: &[Event], made: Option<Timestamp>, now: Timestamp) -> Option<S
 
 /// The pods whose sidecar is ready and whose own containers are not, which the operator cannot repair.
 pub(crate) fn unready_apps(observed: &Observed) -> Vec<String> {
-    observed
-        .pods
-        .values()
-        .filter_map(|pod| Some(format!("{}/{}", pod.name_any(), unready_app(pod)?)))
-        .collect()
+    observed.all_pods().filter_map(|pod| Some(format!("{}/{}", pod.name_any(), unready_app(pod)?))).collect()
 }
 
 /// The names of the pods that are still starting.
 pub(crate) fn starting_pods(observed: &Observed) -> Vec<String> {
-    let staying = observed.pods.values().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let staying = observed.all_pods().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     staying.filter(|pod| is_starting(pod)).map(|pod| pod.name_any()).collect()
 }
 

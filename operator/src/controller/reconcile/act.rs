@@ -35,6 +35,9 @@ impl Turn<'_> {
             Work::Ours(Step::SetPods { to, .. }) => {
                 return Ok(self.apply(&live, (facts, kept), executor.observed, to).await?.obstacles);
             }
+            Work::Ours(Step::Learners(step)) => {
+                return self.act_on_learners(*step, live, (facts, kept), executor).await;
+            }
             Work::Ours(Step::WriteFounding { next, .. }) => {
                 let before = live.status.clone().unwrap_or_default();
                 let client = &self.tools.client;
@@ -58,7 +61,6 @@ impl Turn<'_> {
             // `members::call` has made these calls already.
             Work::Ours(
                 Step::Found { .. }
-                | Step::Learners(_)
                 | Step::Unstage { .. }
                 | Step::Form { .. }
                 | Step::Abandon { .. }

@@ -20,7 +20,8 @@ use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::fail_point;
 use crate::controller::observed::observe::Observed;
 
-/// The objects of one cluster, to be changed.
+/// The objects of one StatefulSet, to be changed.
+#[derive(Clone, Copy)]
 pub(crate) struct Executor<'a> {
     pub(crate) client: &'a Client,
     pub(crate) namespace: &'a str,
@@ -28,6 +29,16 @@ pub(crate) struct Executor<'a> {
 }
 
 impl Executor<'_> {
+    /// The executor for the learners' StatefulSet.
+    pub(crate) fn learners(&self) -> Option<Self> {
+        Some(Self { observed: self.observed.learners.as_deref()?, ..*self })
+    }
+
+    /// This executor, and then the learners'.
+    pub(crate) fn sets(&self) -> impl Iterator<Item = Self> {
+        std::iter::once(*self).chain(self.learners())
+    }
+
     /// Deletes a pod; the StatefulSet recreates it from the present template.
     pub(crate) async fn restart(&self, pod: Ordinal) -> Result<(), PassError> {
         let Some(live) = self.observed.pods.get(&pod) else { return Ok(()) };

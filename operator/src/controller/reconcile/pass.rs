@@ -1,6 +1,8 @@
 //! One pass over one cluster: observe → validate → plan → apply → execute → status.
 
+mod facts;
 mod leader_service;
+mod learners;
 mod security;
 mod storage;
 #[cfg(test)]
@@ -10,31 +12,31 @@ mod wrong_register;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, Resource as _};
 
+use self::facts::Trackers;
 use self::leader_service::LeaderService;
 use self::security::Security;
 use super::execute::{self, Executor};
 use super::rollout_slots::RolloutSlots;
 use super::sidecar_readiness;
 use super::volumes::Tended;
-use crate::admin_client::AdminClients;
 use crate::certificates::Lifetimes;
 use crate::cluster::budget;
 use crate::cluster::build::{self, Blueprint, Settings};
 use crate::cluster::facts::Facts;
 use crate::cluster::founding::Founding;
 use crate::cluster::ids::ClusterId;
-use crate::cluster::plan::{Decision, Wait};
+use crate::cluster::plan::{Decision, Wait, are_voters_settled};
 use crate::cluster::readiness::OneReady;
 use crate::cluster::register::{self, RegisterError};
 use crate::cluster::security::Posture;
 use crate::cluster::status::{Context, decide, text};
 use crate::cluster::validate::{self, Invalid, Part, Wanted, disables};
 use crate::cluster::volumes::templates;
-use crate::controller::backup::{backup_schedule, restores};
+use crate::controller::backup::backup_schedule;
 use crate::controller::leader::owners::{Owners, Rivals};
 use crate::controller::objects::apply::{self, Applied, Obstacle, Reach, Written};
 use crate::controller::objects::certificates::{CertificateCache, CertificateRequest, Certified};
@@ -45,13 +47,13 @@ use crate::controller::observed::budgets::Budgets;
 use crate::controller::observed::observe::{self, Observed};
 use crate::controller::observed::placement::Placement;
 use crate::controller::observed::storage as observed_storage;
-use crate::controller::observed::{containers, nodes, obstacles};
+use crate::controller::observed::{containers, obstacles};
 use crate::controller::roles::RoleLabeler;
 use crate::controller::users::{UserIndex, UsersMemory};
 use crate::crd::backup::BackupSummary;
 use crate::crd::conditions::{self, Verdict};
 use crate::crd::{Phase, RaftCluster, RaftClusterStatus};
-use crate::members::{self, LostNodes, Stuck, Unwell};
+use crate::members::Stuck;
 
 /// The wait after a step, whose effect can soon be seen.
 pub(crate) const AFTER_A_STEP: Duration = Duration::from_millis(250);
@@ -65,8 +67,10 @@ const FOR_A_PERSON: Duration = Duration::from_secs(15);
 /// What is remembered of one cluster between passes; a restart of the operator may lose all of it.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    unwell: Unwell,
-    lost_nodes: LostNodes,
+    voters: Trackers,
+    learners: Trackers,
+    /// No learner is wanted, and none of their objects is left, so they need not be read.
+    has_no_learners: bool,
     stuck: Stuck,
     one_ready: OneReady,
     placement: Placement,
@@ -196,6 +200,7 @@ impl Turn<'_> {
         let client = &self.tools.client;
         let mut observed = observe::observe(client, &wanted.namespace, &wanted.name).await?;
         observed_storage::complete(client, wanted, &mut observed).await?;
+        observed.learners = self.observe_learners(&live).await?;
         self.memory.readiness_unknown = sidecar_readiness::label_pods(client, wanted, &mut observed).await;
         // Without a StatefulSet there is no valid template to keep.
         self.is_stopped |= observed.set.is_none() && disables(self.errors, Part::PodTemplate);
@@ -204,6 +209,9 @@ impl Turn<'_> {
         let mut facts = self.facts(&live, &observed, kept.clients.as_deref()).await?;
         // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
         execute::keep_claims(client, &wanted.namespace, &mut facts, &mut observed.claims).await?;
+        if let (Some(facts), Some(observed)) = (&mut facts.learners, &mut observed.learners) {
+            execute::keep_claims(client, &wanted.namespace, facts, &mut observed.claims).await?;
+        }
         let previous = live.status.clone().unwrap_or_default();
         let context = Context { previous: &previous, generation: live.metadata.generation, now: self.now };
         let (decision, made) = decide(&facts, context);
@@ -232,7 +240,7 @@ impl Turn<'_> {
         self.memory.backup.clone_from(&status.backup);
         // The status is written before the step, so that it names the step even if the operator dies in between.
         if self.acts() {
-            status::note_disruption(&mut status, &decision, !tended.due.is_empty());
+            status::note_disruption(&mut status, &decision, tended.has_deletions());
         }
         if failed.is_some() {
             // Whoever waits for this edit waits until it has taken effect.
@@ -247,13 +255,17 @@ impl Turn<'_> {
         if !self.acts() {
             return Ok(if self.is_stopped { FOR_A_PERSON } else { AT_REST });
         }
-        executor.mark_claims(&facts).await?;
-        executor.delete_due(&tended.due).await?;
+        for ((executor, facts), due) in
+            executor.sets().zip(facts.sets()).zip([&tended.due, &tended.due_of_learners])
+        {
+            executor.mark_claims(facts).await?;
+            executor.delete_due(due).await?;
+        }
         match decision {
-            _ if tended.due.recreates_set() => Ok(AFTER_A_STEP),
+            _ if tended.due.recreates_set() || tended.due_of_learners.recreates_set() => Ok(AFTER_A_STEP),
             Decision::Settled if !obstacles.is_empty() => Ok(FOR_A_PERSON),
-            Decision::Settled if tended.differed || !tended.due.is_empty() => Ok(AFTER_A_STEP),
-            Decision::Settled if !observed.is_set_taken_up() => Ok(WAITING),
+            Decision::Settled if tended.differed || tended.has_deletions() => Ok(AFTER_A_STEP),
+            Decision::Settled if !observed.sets().all(Observed::is_set_taken_up) => Ok(WAITING),
             Decision::Settled => Ok(AT_REST),
             Decision::Wait(wait) => Ok(if wait.needs_a_person() { FOR_A_PERSON } else { pause(&wait) }),
             Decision::Act(step) => {
@@ -285,29 +297,41 @@ impl Turn<'_> {
         self.memory.placement.refresh(&self.tools.client, executor.observed, self.wanted.replicas).await;
         self.memory
             .budgets
-            .refresh(&self.tools.client, self.wanted, &Vec::from_iter(executor.observed.pods.values()))
+            .refresh(&self.tools.client, self.wanted, &Vec::from_iter(executor.observed.all_pods()))
             .await;
         executor.own_claims(self.wanted, &owner, self.acts()).await?;
+        // The learners get a new template first. If the operator dies in between, no voter is restarted before them.
+        let learners = self.tend_learners(live, (facts, kept), executor, settled).await?;
         let applied = self.apply(live, (facts, kept), executor.observed, facts.pods_wanted).await?;
+        let mut tended =
+            self.tend_set(self.wanted, executor, applied, settled || are_voters_settled(facts)).await?;
+        tended.add_learners(learners);
+        let leader_service = self.apply_leader_service(live).await?;
+        tended.obstacles.extend(leader_service.obstacles);
+        tended.differed |= leader_service.differed;
+        Ok(tended)
+    }
+
+    /// Maintains the PVCs of one StatefulSet that was just applied.
+    async fn tend_set(
+        &self,
+        wanted: &Wanted,
+        executor: &Executor<'_>,
+        applied: Applied,
+        settled: bool,
+    ) -> Result<Tended, PassError> {
         let mut tended = Tended::default();
         if self.acts() {
-            tended = executor.tend_claims(self.wanted, settled).await?;
+            tended = executor.tend_claims(wanted, settled).await?;
         }
         if applied.is_set_stale {
             tended.due.keep_set();
         }
-        let refused = obstacles::refused_pods(
-            &self.tools.client,
-            &self.wanted.namespace,
-            executor.observed,
-            self.now.0,
-        )
-        .await?;
+        let refused =
+            obstacles::refused_pods(executor.client, &wanted.namespace, executor.observed, self.now.0)
+                .await?;
         tended.obstacles.splice(0..0, applied.obstacles.into_iter().chain(refused));
         tended.differed = applied.differed;
-        let leader_service = self.apply_leader_service(live).await?;
-        tended.obstacles.extend(leader_service.obstacles);
-        tended.differed |= leader_service.differed;
         Ok(tended)
     }
 
@@ -326,55 +350,12 @@ impl Turn<'_> {
             lifetimes: tools.lifetimes,
             // A new pod's certificate must exist before the pod does.
             pods: observed.pods_wanted().max(wanted.replicas),
-            learners: wanted.learners,
+            learners: observed.learners.as_ref().map_or(0, |set| set.pods_wanted()).max(wanted.learners),
         };
         let mut kept = self.memory.certificates.keep(&tools.client, request).await?;
         self.security = Security::read(tools, request, live, observed).await?;
         kept.obstacles.extend(self.security.tls.obstacles.iter().cloned());
         Ok(kept)
-    }
-
-    async fn facts(
-        &mut self,
-        live: &RaftCluster,
-        observed: &Observed,
-        clients: Option<&AdminClients>,
-    ) -> Result<Facts, PassError> {
-        let wanted = self.wanted;
-        let founding = founding(live)?;
-        let rollout = observed.rollout(live, self.now.0);
-        let mut pods = observed.ask(&wanted.name, clients, &rollout, &mut self.memory.unwell).await;
-        nodes::note_lost(&self.tools.client, observed, &mut pods).await?;
-        let volumes = observed_storage::facts(&self.tools.client, wanted, observed, &mut pods).await;
-        self.memory.lost_nodes.note(&mut pods, members::now());
-        let restore = restores::wanted(&self.tools.client, (live, wanted), &founding, &pods).await?;
-        let outdated = pods.values().filter(|pod| pod.outdated).count();
-        let rolls = wanted.restart_outdated && self.acts();
-        let turn = (wanted.namespace.as_str(), wanted.name.0.as_str());
-        let mut facts = Facts {
-            may_roll: rolls && self.tools.rolls.may_roll(turn, outdated, members::now()),
-            name: wanted.name.clone(),
-            replicas: wanted.replicas,
-            paused: wanted.paused,
-            hibernated: wanted.hibernated,
-            hibernated_pods: wanted.hibernated_pods,
-            restore,
-            repair: wanted.repair,
-            restart_outdated: wanted.restart_outdated,
-            rollout,
-            founding,
-            pods_wanted: observed.pods_wanted(),
-            pods,
-            volume_clusters: observed.volume_clusters(),
-            kept: observed.kept(),
-            terminating: observed.terminating(),
-            volumes,
-            fresh_cluster: mint(),
-            learners: None,
-        };
-        self.memory.stuck.note(&mut facts, members::now());
-        self.memory.one_ready.note(&mut facts, members::now());
-        Ok(facts)
     }
 
     /// Writes the children that differ, or only reports that some do while nothing may be changed.
@@ -392,21 +373,41 @@ impl Turn<'_> {
         }
         let wanted = self.wanted;
         let owner = live.controller_owner_ref(&()).unwrap_or_default();
-        let blueprint = Blueprint {
-            wanted,
+        let children = build::children(Blueprint { pods, ..self.blueprint(live, &owner, facts, observed) });
+        let place = (wanted.namespace.as_str(), &wanted.name);
+        let reach = self.reach(wanted, observed, kept, pods);
+        let client = &self.tools.client;
+        let mut applied =
+            apply::apply(client, place, &owner.uid, &children, (reach, &mut self.memory.written)).await?;
+        applied.obstacles.splice(0..0, kept.obstacles.iter().cloned());
+        Ok(applied)
+    }
+
+    /// What the voters' objects are rendered from.
+    fn blueprint<'a>(
+        &'a self,
+        live: &'a RaftCluster,
+        owner: &'a OwnerReference,
+        facts: &Facts,
+        observed: &'a Observed,
+    ) -> Blueprint<'a> {
+        Blueprint {
+            wanted: self.wanted,
             spec: &live.spec,
-            owner: &owner,
-            pods,
+            owner,
+            pods: facts.pods_wanted,
             claim_templates: observed.set.as_ref().and_then(templates),
             needed: budget::needed(facts),
-            ready_voters: sidecar_readiness::ready_voters(wanted, observed),
+            ready_voters: sidecar_readiness::ready_voters(self.wanted, observed),
             default_requests: observed.has_default_requests(),
             exposure: self.security.posture.exposure,
             server_ca: self.security.tls.server_ca.as_deref(),
             settings: &self.tools.settings,
-        };
-        let children = build::children(blueprint);
-        let place = (wanted.namespace.as_str(), &wanted.name);
+        }
+    }
+
+    /// What may be written for a StatefulSet with this number of pods.
+    fn reach(&self, wanted: &Wanted, observed: &Observed, kept: &Certified, pods: u8) -> Reach {
         // Without both Secrets the StatefulSet is not written: new pods would mount a missing one, or somebody else's.
         // Without pods there is none either, unless it made some that are to stop.
         let is_needed = pods > 0 || observed.set.is_some();
@@ -418,12 +419,7 @@ impl Turn<'_> {
         let keeps_template = disables(self.errors, Part::PodTemplate)
             || (self.security.lacks_certificate() && observed.set.is_some());
         let Posture { keeps_policy, needs_policy, .. } = self.security.posture;
-        let reach = Reach { writes: self.acts(), with_set, keeps_template, keeps_policy, needs_policy };
-        let client = &self.tools.client;
-        let mut applied =
-            apply::apply(client, place, &owner.uid, &children, (reach, &mut self.memory.written)).await?;
-        applied.obstacles.splice(0..0, kept.obstacles.iter().cloned());
-        Ok(applied)
+        Reach { writes: self.acts(), with_set, keeps_template, keeps_policy, needs_policy }
     }
 
     /// Adds what only Kubernetes knows to the status.
@@ -435,10 +431,13 @@ impl Turn<'_> {
         (tended, obstacles): (&Tended, &[Obstacle]),
     ) -> RaftClusterStatus {
         made.selector = Some(build::selector(&self.wanted.name));
-        storage::note(&mut made, &[storage::Pool { wanted: self.wanted, observed, facts }], context);
+        let of_learners = self.wanted.of_learners();
+        let sets = [self.wanted, &of_learners].into_iter().zip(observed.sets()).zip(facts.sets());
+        let pools = sets.map(|((wanted, observed), facts)| storage::Pool { wanted, observed, facts });
+        storage::note(&mut made, &Vec::from_iter(pools), context);
         if tended.differed && !self.acts() {
             status::note_differs(&mut made, context);
-        } else if tended.differed || !observed.is_set_taken_up() {
+        } else if tended.differed || !observed.sets().all(Observed::is_set_taken_up) {
             let said = "objects were written, and whoever acts on them has yet to see it";
             status::note_under_way(&mut made, Verdict::yes("Changing", said), context);
         }

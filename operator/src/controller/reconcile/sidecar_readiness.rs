@@ -45,7 +45,7 @@ pub(crate) fn ready_voters(wanted: &Wanted, observed: &Observed) -> Option<u8> {
 }
 
 fn selects_by_label(wanted: &Wanted, observed: &Observed) -> bool {
-    !wanted.gates_readiness || observed.pods.values().any(is_ungated)
+    !wanted.gates_readiness || observed.all_pods().any(is_ungated)
 }
 
 /// Updates the labels, also in `observed`. Returns the condition `SidecarReadinessUnknown` if it is true.
@@ -53,9 +53,11 @@ pub(crate) async fn label_pods(client: &Client, wanted: &Wanted, observed: &mut 
     let labels_all = selects_by_label(wanted, observed);
     // A label that is left over from an earlier setting stays correct until its pod is replaced.
     let has_label = |pod: &Pod| labels_all || pod.labels().contains_key(SIDECAR_READY_LABEL);
+    let learners = observed.learners.iter_mut().flat_map(|set| set.pods.values_mut());
     let mut pods: Vec<&mut Pod> = observed
         .pods
         .values_mut()
+        .chain(learners)
         .filter(|pod| pod.metadata.deletion_timestamp.is_none() && has_label(pod))
         .collect();
     let probes = join_all(pods.iter().map(|pod| probe(pod))).await;

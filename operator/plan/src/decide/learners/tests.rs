@@ -71,6 +71,7 @@ fn unhealthy_learners_delay_neither_scaling_nor_repair_of_voters() {
     let mut facts = three_and_two();
     silence(learners(&mut facts), 0);
     assert_eq!(wait(&facts), Wait::MembersUnwell { pods: named(0) });
+    assert!(crate::decide::are_voters_settled(&facts));
     halt(learners(&mut facts), 1, FaultKind::RolledBack);
     assert!(matches!(wait(&facts), Wait::RepairByHand { pod, .. } if pod == "orders-learners-1"));
     assert_eq!(admitted(&Facts { replicas: 5, ..facts.clone() }), roster_with(5, 2));
@@ -134,6 +135,9 @@ fn a_rolling_update_restarts_the_learners_first_and_one_at_a_time() {
     let mut restarting = facts.clone();
     learners(&mut restarting).pods.remove(&Ordinal(1));
     assert_eq!(wait(&restarting), Wait::MembersUnwell { pods: named(1) });
+    let mut recent = facts.clone();
+    learners(&mut recent).rollout.not_available = [Ordinal(1)].into();
+    assert_eq!(wait(&recent), Wait::MinReadySeconds { pods: named(1) });
     assert_eq!(act(&facts), on_learners(restart(0)));
     outdate(learners(&mut facts), &[]);
     assert_eq!(act(&facts), restart(2));

@@ -65,7 +65,7 @@ impl Turn<'_> {
         let labeler = self.memory.role_labeler.take().filter(|labeler| labeler.follows(&request));
         let labeler =
             labeler.unwrap_or_else(|| RoleLabeler::start(self.cluster_pods(), request, voters.clone()));
-        labeler.update(voters, member_pods(observed).filter_map(|pod| pod.resource_version()).collect());
+        labeler.update(voters, observed.all_pods().filter_map(|pod| pod.resource_version()).collect());
         self.memory.role_labeler = Some(labeler);
     }
 
@@ -120,7 +120,7 @@ impl Turn<'_> {
         context: Context<'_>,
     ) {
         let LeaderService { record: current, obstacle } = &self.leader_service;
-        let selected = member_pods(observed).find(|pod| is_selected(pod, &self.wanted.name));
+        let selected = observed.all_pods().find(|pod| is_selected(pod, &self.wanted.name));
         status.leader_service = current
             .clone()
             .map(|record| LeaderServiceStatus { pod: selected.map(|pod| pod.name_any()), ..record });
@@ -163,11 +163,6 @@ impl Turn<'_> {
 
 fn record(status: &RaftClusterStatus) -> Option<LeaderServiceStatus> {
     status.leader_service.clone().map(|service| LeaderServiceStatus { pod: None, ..service })
-}
-
-/// The pods that can be the leader.
-fn member_pods(observed: &Observed) -> impl Iterator<Item = &Pod> {
-    observed.pods.values()
 }
 
 /// Whether a Service sends traffic to the pod.

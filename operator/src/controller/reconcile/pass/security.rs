@@ -40,7 +40,7 @@ impl Security {
         let CertificateRequest { wanted, settings, .. } = request;
         let policies = list_policies(&tools.client, wanted).await?;
         let workload = Workload {
-            learners: Vec::new(),
+            learners: observed.learners.iter().flat_map(|set| set.pods.values()).collect(),
             set: observed.set.as_ref(),
             pods: observed.pods.values().collect(),
             claims: observed.claims.values().collect(),
@@ -129,7 +129,7 @@ impl Turn<'_> {
         }
         let tls_ready = wanted.tls.as_ref().map(|_| posture.tls_ready(tls.problem.as_ref(), facts));
         let awaits_tls = self.security.lacks_certificate()
-            || facts.reports().any(|(_, report)| !report.tls_problem.is_empty());
+            || facts.all_reports().any(|(_, report)| !report.tls_problem.is_empty());
         let awaited =
             tls_ready.as_ref().filter(|_| awaits_tls).or(auth_enabled.as_ref().filter(|_| awaits_auth));
         if let Some(awaited) = awaited.filter(|_| !wanted.hibernated) {

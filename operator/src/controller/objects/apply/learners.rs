@@ -1,0 +1,58 @@
+//! Applies and deletes the learners' objects.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt as _;
+
+use super::{Applier, Reach};
+use crate::cluster::build::LearnerChildren;
+use crate::controller::objects::errors::PassError;
+
+impl Applier<'_> {
+    /// Writes the objects that differ. `service_name` is `spec.serviceName`.
+    pub(crate) async fn learners(
+        &mut self,
+        children: &LearnerChildren,
+        service_name: Option<&str>,
+        reach: Reach,
+    ) -> Result<(), PassError> {
+        let name = self.cluster.learners().0;
+        if let Some(service) = service_name
+            && let Some(own) = self.users_service(service).await?
+        {
+            self.check_headless(&own, &children.stateful_set, "spec.serviceName, with spec.learners");
+        }
+        for service in &children.services {
+            self.one::<Service>(&serde_json::to_value(service)?).await?;
+        }
+        let before_policy = self.applied.obstacles.len();
+        match &children.policy {
+            Some(_) if reach.keeps_policy => {}
+            Some(policy) => self.one::<NetworkPolicy>(&serde_json::to_value(policy)?).await?,
+            None => self.gone::<NetworkPolicy>(&name).await?,
+        }
+        let is_unprotected = reach.needs_policy && self.applied.obstacles.len() > before_policy;
+        match &children.budget {
+            Some(budget) => self.one::<PodDisruptionBudget>(&serde_json::to_value(budget)?).await?,
+            None => self.gone::<PodDisruptionBudget>(&name).await?,
+        }
+        if reach.with_set && !is_unprotected {
+            self.stateful_set(&children.stateful_set, reach).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the objects, once there are no pods.
+    pub(crate) async fn remove_learners(&mut self, children: &LearnerChildren) -> Result<(), PassError> {
+        let name = self.cluster.learners().0;
+        self.applied.is_set_stale = true;
+        self.gone::<StatefulSet>(&name).await?;
+        for service in &children.services {
+            self.gone::<Service>(&service.name_any()).await?;
+        }
+        self.gone::<PodDisruptionBudget>(&name).await?;
+        self.gone::<NetworkPolicy>(&name).await
+    }
+}
