@@ -35,6 +35,7 @@ if [ "${1:-}" = cluster ]; then
   need iptables iptables
   need buildah buildah
   need busybox busybox-static
+  need jq jq
 fi
 [ ${#missing[@]} -eq 0 ] && exit 0
 if [ "$(id -u)" -ne 0 ]; then

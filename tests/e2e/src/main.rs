@@ -6,6 +6,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "its output is its report")]
 
 mod audit;
+mod claims;
 mod containers;
 mod kubectl;
 mod pod_process;

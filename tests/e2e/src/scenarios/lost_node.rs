@@ -43,7 +43,10 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 /// A member and its node; not the node that the load comes through.
-async fn victim(kubectl: &Kubectl, others: impl Iterator<Item = &String>) -> Result<(String, String)> {
+pub(super) async fn victim(
+    kubectl: &Kubectl,
+    others: impl Iterator<Item = &String>,
+) -> Result<(String, String)> {
     for pod in others {
         let node = kubectl.run(&["get", "pod", pod, "-o", "jsonpath={.spec.nodeName}"]).await?;
         if node != SERVICES_THROUGH {

@@ -16,6 +16,7 @@ mod lost_node;
 mod many;
 mod monitoring;
 mod nats;
+mod pinned_volume;
 mod postgres;
 mod quorum_lost;
 mod recreate;
@@ -27,8 +28,11 @@ mod scale;
 mod secure;
 mod service_name;
 mod stay_ready;
+mod storage_class;
 mod story;
+mod takeover;
 mod upgrade;
+mod volumes;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -100,6 +104,21 @@ pub(crate) fn all() -> Vec<Scenario> {
             "a lost volume is replaced under a new id; no second cluster, whatever is lost"
         ),
         scenario!(
+            volumes,
+            "volumes",
+            "application volumes grow, refuse bad edits, and follow their retention policy"
+        ),
+        scenario!(
+            takeover,
+            "takeover",
+            "the guide's commands move a StatefulSet with its data into a RaftCluster"
+        ),
+        scenario!(
+            storage_class,
+            "storage-class",
+            "the sidecars' volumes move to another class; a bad class is reverted"
+        ),
+        scenario!(
             backup,
             "backup",
             "backups go to an S3 server, by hand and by a schedule, whoever is killed; a new cluster begins with one"
@@ -158,6 +177,11 @@ pub(crate) fn all() -> Vec<Scenario> {
         scenario!(upgrade, "upgrade", "the chart is upgraded, rolled back, uninstalled and installed again"),
         scenario!(from_release, "from-release", "helm upgrade from the last release's chart and images"),
         scenario!(lost_node, "lost-node", "a node is cut off for good, and its member replaced elsewhere"),
+        scenario!(
+            pinned_volume,
+            "pinned-volume",
+            "a lost node has an application's volume: a person decides"
+        ),
         scenario!(rest, "rest", "at rest nothing is written, and the operator was never denied anything"),
         scenario!(
             many,
