@@ -34,7 +34,15 @@ impl Containers {
     /// # Errors
     /// `kubectl` fails, or there are no pods.
     pub(crate) async fn of(kubectl: &Kubectl, cluster: &str) -> Result<Self> {
-        let pods = kubectl.get(&["pods", "-l", &format!("outrigger.dev/cluster={cluster}")]).await?;
+        Self::selected(kubectl, &format!("outrigger.dev/cluster={cluster}")).await
+    }
+
+    /// Reads the pods that a label selector matches.
+    ///
+    /// # Errors
+    /// `kubectl` fails, or there are no pods.
+    pub(crate) async fn selected(kubectl: &Kubectl, selector: &str) -> Result<Self> {
+        let pods = kubectl.get(&["pods", "-l", selector]).await?;
         let mut found = BTreeMap::new();
         for pod in pods.get("items").and_then(Value::as_array).context("no items")? {
             let text = |path: &str| pod.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -49,7 +57,7 @@ impl Containers {
             };
             found.insert(text("/metadata/name"), containers);
         }
-        ensure!(!found.is_empty(), "{cluster} has no pods");
+        ensure!(!found.is_empty(), "no pod matches {selector}");
         Ok(Self(found))
     }
 

@@ -12,6 +12,7 @@ mod in_place;
 mod leader_service;
 mod learners;
 mod learners_update;
+mod learners_volumes;
 mod lost_node;
 mod many;
 mod monitoring;
@@ -93,10 +94,11 @@ pub(crate) fn all() -> Vec<Scenario> {
             "learners",
             "0 → 2 → 0 learners; no write waits for them; a learner loses its volume"
         ),
+        scenario!(learners_update, "learners-update", "learners get updates first, and hibernate"),
         scenario!(
-            learners_update,
-            "learners-update",
-            "learners get updates first, have their own volumes, and hibernate"
+            learners_volumes,
+            "learners-volumes",
+            "learners have volumes that grow and change class, and are updated in place"
         ),
         scenario!(
             replace,

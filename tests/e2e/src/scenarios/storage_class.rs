@@ -47,7 +47,7 @@ async fn reports(db: &Subject, text: &str) -> Result<()> {
     .map(drop)
 }
 
-async fn create_class(kubectl: &Kubectl, name: &str, provisioner: &Value) -> Result<()> {
+pub(super) async fn create_class(kubectl: &Kubectl, name: &str, provisioner: &Value) -> Result<()> {
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
         "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer",

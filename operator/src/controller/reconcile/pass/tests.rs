@@ -187,3 +187,28 @@ async fn a_new_cluster_gets_no_pods_if_its_network_policy_is_rejected() {
     let refused = message(&status, "ObjectRefused").unwrap();
     assert!(refused.contains("NetworkPolicy") && !refused.contains("StatefulSet"), "{refused}");
 }
+
+#[tokio::test]
+async fn without_learners_only_their_own_leftover_objects_are_deleted() {
+    let (set, service) = (format!("{SET}-learners"), format!("{CORE}/services/orders-read"));
+    for (owner, replicas, is_deleted) in [("1", 0, true), ("another cluster", 0, false), ("1", 2, false)] {
+        let api = api(&json!({}));
+        let spec = json!({"replicas": replicas, "selector": {}, "template": {}});
+        api.put(&set, json!({"metadata": owned("orders-learners", owner), "spec": spec}));
+        api.put(&service, json!({"metadata": owned("orders-read", owner)}));
+        reconcile(&api).await;
+        assert_eq!(
+            [&set, &service].map(|path| api.get(path).is_none()),
+            [is_deleted; 2],
+            "{owner}, {replicas}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_service_name_that_the_learners_need_is_reported() {
+    let api = api(&json!({"learners": 1, "serviceName": "orders-read"}));
+    let status = reconcile(&api).await;
+    let expected = "spec.serviceName: orders-read is the name of a Service for spec.learners";
+    assert!(message(&status, "ObjectRefused").is_some_and(|text| text.contains(expected)), "{status:?}");
+}
