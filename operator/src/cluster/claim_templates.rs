@@ -1,13 +1,13 @@
 //! Compares a StatefulSet's claim templates, and the PVCs that were created from them, with the spec. Sizes are left to `volumes`.
 //!
-//! Defaults and webhooks change a stored spec, which would then differ forever. So the comparison uses an annotation that records what the
+//! Defaults and webhooks change a stored spec, which would then differ forever. So the comparison uses a label that records what the
 //! operator asked for.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 
-use super::build::{CLAIM_SPEC_ANNOTATION, CLUSTER_ANNOTATION, claims};
+use super::build::{CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, claims};
 use super::claim_metadata;
 use super::validate::{Wanted, WantedVolumes};
 use super::volumes::{is_unbound, templates};
@@ -55,7 +55,7 @@ pub fn drift(wanted: &Wanted, set: &StatefulSet) -> Drift {
 pub fn requests_class(wanted: &WantedVolumes, template: &PersistentVolumeClaim) -> bool {
     match requested_spec(template) {
         Some(spec) => *spec == claims::sidecar_spec(wanted),
-        // An earlier operator wrote no annotation.
+        // An earlier operator wrote no label.
         None => class(template) == wanted.sidecar_class.as_ref(),
     }
 }
@@ -85,7 +85,7 @@ pub fn is_generated(claim: &PersistentVolumeClaim) -> bool {
 }
 
 fn requested_spec(claim: &PersistentVolumeClaim) -> Option<&String> {
-    claim.annotations().get(CLAIM_SPEC_ANNOTATION)
+    claim.labels().get(CLAIM_SPEC_LABEL)
 }
 
 fn class(claim: &PersistentVolumeClaim) -> Option<&String> {
@@ -105,8 +105,8 @@ mod tests {
         validate(&RaftCluster::new("db", serde_json::from_value(spec).unwrap())).unwrap()
     }
 
-    fn claim(class: Option<&str>, annotations: &Value) -> Value {
-        json!({"metadata": {"name": "outrigger-data", "annotations": annotations}, "spec": {"storageClassName": class}})
+    fn claim(class: Option<&str>, metadata: &Value) -> Value {
+        json!({"metadata": metadata, "spec": {"storageClassName": class}})
     }
 
     #[test]
@@ -128,9 +128,9 @@ mod tests {
     #[test]
     fn a_volume_is_replaced_only_for_a_class_that_the_spec_names() {
         let fast = claims::sidecar_spec(&wanted(Some("fast")).volumes);
-        let (requested, none) = (json!({CLAIM_SPEC_ANNOTATION: fast}), json!({}));
-        let with_data = json!({CLAIM_SPEC_ANNOTATION: fast, CLUSTER_ANNOTATION: "000000000000000a"});
-        for (what, class, live, annotations, expected) in [
+        let (requested, none) = (json!({"labels": {CLAIM_SPEC_LABEL: fast}}), json!({}));
+        let with_data = json!({"labels": {CLAIM_SPEC_LABEL: fast}, "annotations": {CLUSTER_ANNOTATION: "000000000000000a"}});
+        for (what, class, live, metadata, expected) in [
             ("another class", Some("fast"), "slow", &none, true),
             ("the default class is named", Some("slow"), "slow", &none, false),
             ("a webhook rewrote the class", Some("fast"), "fast-eu", &requested, false),
@@ -139,7 +139,7 @@ mod tests {
             ("no class, with data", None, "fast", &with_data, false),
             ("the default class", None, "slow", &none, false),
         ] {
-            let claim = serde_json::from_value(claim(Some(live), annotations)).unwrap();
+            let claim = serde_json::from_value(claim(Some(live), metadata)).unwrap();
             assert_eq!(has_other_class(&wanted(class).volumes, &claim), expected, "{what}");
         }
     }

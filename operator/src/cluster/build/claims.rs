@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-use super::labels::{self, CLAIM_SPEC_ANNOTATION, CLUSTER_LABEL, DEFAULT_REQUESTS_LABEL, TEMPLATE_LABEL};
+use super::labels::{self, CLAIM_SPEC_LABEL, CLUSTER_LABEL, DEFAULT_REQUESTS_LABEL, TEMPLATE_LABEL};
 use super::{Blueprint, pod};
 use crate::cluster::claim_metadata::with_keys;
 use crate::cluster::validate::WantedVolumes;
@@ -41,13 +42,10 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
     claim(&metadata(pod::DATA, labels, &wanted.storage_metadata, sidecar_spec(&wanted.volumes)), &spec)
 }
 
-fn metadata(name: &str, labels: BTreeMap<String, String>, own: &Metadata, spec: String) -> ObjectMeta {
-    let mut metadata = ObjectMeta {
-        name: Some(name.to_owned()),
-        labels: Some(labels),
-        annotations: Some([(CLAIM_SPEC_ANNOTATION.to_owned(), spec)].into()),
-        ..ObjectMeta::default()
-    };
+fn metadata(name: &str, mut labels: BTreeMap<String, String>, own: &Metadata, spec: String) -> ObjectMeta {
+    labels.insert(CLAIM_SPEC_LABEL.to_owned(), spec);
+    let mut metadata =
+        ObjectMeta { name: Some(name.to_owned()), labels: Some(labels), ..ObjectMeta::default() };
     with_keys(own).apply_to(&mut metadata);
     metadata
 }
@@ -56,20 +54,26 @@ fn claim(metadata: &ObjectMeta, spec: &Value) -> Value {
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
 }
 
-/// The value of [`CLAIM_SPEC_ANNOTATION`] for the sidecar's PVCs.
+/// The value of [`CLAIM_SPEC_LABEL`] for the sidecar's PVCs.
 #[must_use]
 pub fn sidecar_spec(volumes: &WantedVolumes) -> String {
-    json!({"storageClassName": volumes.sidecar_class}).to_string()
+    hash(&json!({"storageClassName": volumes.sidecar_class}))
 }
 
-/// The value of [`CLAIM_SPEC_ANNOTATION`] for the PVCs of an application's template.
+/// The value of [`CLAIM_SPEC_LABEL`] for the PVCs of an application's template.
 #[must_use]
 pub fn application_spec(template: &ClaimTemplate) -> String {
     let mut spec = json!(template.spec);
     if let Some(Value::Object(resources)) = spec.get_mut("resources") {
         resources.remove("requests");
     }
-    spec.to_string()
+    hash(&spec)
+}
+
+/// It is stored on PVCs, so it must be the same in every build.
+fn hash(spec: &Value) -> String {
+    let hash = digest(&SHA256, spec.to_string().as_bytes());
+    hash.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The labels by which the operator finds the PVCs of an application's template.

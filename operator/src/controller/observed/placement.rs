@@ -48,7 +48,7 @@ impl Placement {
         let (majority, _) = self.checked.as_ref().filter(|_| self.has_other_node)?;
         let message = format!(
             "node {} runs a majority of the voters, so the quorum is lost with it; other nodes are available: cordon it and delete \
-             one of its pods at a time, and its PVC too if the volume is local",
+             one of its pods at a time, and the sidecar's PVC too if that volume is local",
             majority.node
         );
         Some(Verdict::yes("VotersNotSpread", message))

@@ -162,7 +162,7 @@ async fn a_corrected_template_recreates_only_unbound_pvcs_that_came_from_it() {
         edit(&api, "data-db-0", |claim| {
             claim["status"]["phase"] = json!(phase);
             if !is_generated {
-                claim["metadata"]["annotations"].take();
+                claim["metadata"]["labels"].as_object_mut().unwrap().remove(build::CLAIM_SPEC_LABEL);
             }
         });
         reconcile(&api, &json!({"volumeClaimTemplates": [corrected]})).await;
