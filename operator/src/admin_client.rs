@@ -16,8 +16,8 @@ use futures::Stream;
 use hyper_util::rt::TokioIo;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{
-    AbandonRequest, AdmitRequest, FormRequest, FoundFromRequest, FoundRequest, StageRequest, Staged,
-    StatusRequest, StatusResponse, TransferRequest,
+    AbandonRequest, AdmitRequest, FormRequest, FoundFromRequest, FoundRequest, StagePreviousRequest,
+    StageRequest, Staged, StatusRequest, StatusResponse, TransferRequest,
 };
 use outrigger_tls::{ClientStream as TlsStream, ConnectError, Ends, Expected};
 use tokio::net::TcpStream;
@@ -193,6 +193,16 @@ impl AdminClients {
         let call = self.long("Stage", at);
         let mut client = self.client(at)?;
         call.finish(client.stage(call.request(parts))).await.map(|answer| answer.staged)
+    }
+
+    /// Has an empty disk stage the retired cluster's data on its volume.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn stage_previous(&self, at: &Callee, request: StagePreviousRequest) -> Result<(), AdminError> {
+        let call = self.long("StagePrevious", at);
+        let mut client = self.client(at)?;
+        call.finish(client.stage_previous(call.request(request))).await.map(drop)
     }
 
     /// Has an empty disk drop its staged file.

@@ -101,6 +101,7 @@ impl Runner {
             terminating: BTreeSet::new(),
             fresh_cluster: mint(),
             learners: None,
+            recovery: Default::default(),
             volumes: Volumes::default(),
         };
         self.stuck.note(&mut facts, outrigger_operator::members::now());
@@ -144,8 +145,8 @@ impl Runner {
                     None => Ok(()),
                 }
             }
-            // The facts have no learners.
-            Step::Learners(_) => Ok(()),
+            // The facts have no learners and no recovery.
+            Step::Learners(_) | Step::Recover(_) => Ok(()),
             // `members::call` has carried these out already.
             Step::Found { .. }
             | Step::Unstage { .. }

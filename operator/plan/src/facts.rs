@@ -8,6 +8,7 @@ use std::time::Duration;
 pub use crate::application::Application;
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Sha256, Term};
+use crate::recovery::{Previous, Recovery};
 use crate::rollout::Rollout;
 pub use crate::volumes::Volumes;
 
@@ -36,6 +37,8 @@ pub struct Facts {
     pub rollout: Rollout,
     /// The founding register, as read for this snapshot.
     pub founding: Founding,
+    /// The requested, current or last recovery.
+    pub recovery: Recovery,
     /// How many pods are asked for at present (a StatefulSet's `spec.replicas`); ordinals below it should exist.
     pub pods_wanted: u8,
     /// The pods that exist; a wanted pod without an entry counts as silent.
@@ -349,6 +352,8 @@ pub struct Report {
     pub tls_problem: String,
     /// The snapshot file that waits on its empty disk.
     pub staged: Option<Staged>,
+    /// What its volume holds of the cluster that was retired last; `None` until it has read that.
+    pub previous: Option<Previous>,
 }
 
 impl Facts {

@@ -1,6 +1,7 @@
 //! The founding register: the one place that says which cluster exists, changed by compare-and-set only.
 //!
-//! `None → Permitted(A) → Latched(A)`, or `Permitted(A) → Abandoning(A) → Permitted(B)`. After `Latched` nothing is ever permitted again.
+//! `None → Permitted(A) → Latched(A)`, or `Permitted(A) → Abandoning(A) → Permitted(B)`. After `Latched` nothing is permitted again;
+//! only a [recovery](crate::recovery) replaces the cluster.
 //! A cluster that begins with a snapshot file goes `None → Staging → Permitted(A)`, where the permit names the file; from then on no permit
 //! without a file follows.
 //! This module defines the states and the lawful changes; its callers store the register.

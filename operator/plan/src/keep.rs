@@ -23,7 +23,17 @@ pub fn changes(facts: &Facts) -> BTreeMap<Ordinal, Option<String>> {
             is_back.then_some((pod, None))
         }
     };
-    facts.reports().filter_map(change).collect()
+    retired(facts).chain(facts.reports().filter_map(change)).collect()
+}
+
+/// Marks for the volumes of a replaced cluster whose pods have not joined the new one.
+fn retired(facts: &Facts) -> impl Iterator<Item = (Ordinal, Option<String>)> {
+    let record = facts.recovery.record.as_ref().filter(|record| !record.stage.is_active());
+    facts.volume_clusters.iter().filter_map(move |(pod, cluster)| {
+        let has_joined = facts.report(*pod).is_some_and(|report| report.cluster == facts.founding.cluster());
+        let is_due = record?.retired.contains(cluster) && !has_joined && !facts.kept.contains(pod);
+        is_due.then(|| (*pod, Some(format!("RETIRED/{cluster}"))))
+    })
 }
 
 #[cfg(test)]

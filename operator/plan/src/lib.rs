@@ -10,6 +10,7 @@ pub mod founding;
 pub mod ids;
 pub mod keep;
 pub mod readiness;
+pub mod recovery;
 pub mod rollout;
 pub mod standing;
 pub mod trackers;

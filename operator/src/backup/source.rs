@@ -80,7 +80,7 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
     }
     let wanted = of.backup.as_deref().unwrap_or_default();
     let backup = backup.ok_or_else(|| {
-        format!("there is no RaftBackup {wanted} in this namespace: `kubectl get rbk` lists them; edit spec.bootstrap.restoreFrom.backup")
+        format!("there is no RaftBackup {wanted} in this namespace: `kubectl get rbk` lists them; name another in spec.bootstrap.restoreFrom.backup or --from-backup")
     })?;
     let status = backup.status.clone().unwrap_or_default();
     match (status.phase, status.to, status.key) {

@@ -13,6 +13,7 @@ pub mod in_place;
 pub mod leader_service;
 pub mod memory;
 pub mod placement;
+pub mod recovery;
 pub mod register;
 pub mod report;
 pub mod schedule;

@@ -29,6 +29,12 @@ pub enum RegisterError {
     /// A field does not hold a file's digest.
     #[error("status.founding.stagedSha256 is wrong")]
     NotASha256(#[source] NotASha256),
+    /// A field of `status.recovery` is malformed.
+    #[error("status.recovery.{field} is invalid; restore its previous value")]
+    Recovery {
+        /// The field.
+        field: &'static str,
+    },
     /// The size is not one that a cluster can have.
     #[error("status.founding.size is {found}; 1, 3, 5, 7 or 9 is expected")]
     Size {

@@ -11,6 +11,7 @@ use super::facts::{
     Staged,
 };
 use super::ids::{ClusterId, ConfigurationIndex, Index, MemberId, Sha256, Term};
+use super::recovery::{Previous, Survivor};
 
 /// Why an answer is not believed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -114,7 +115,23 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         fault_kind,
         tls_problem: status.client_tls.map(|tls| tls.problem).unwrap_or_default(),
         staged: status.staged.and_then(staged),
+        previous: status.previous.and_then(previous),
     })
+}
+
+fn previous(previous: v1::Previous) -> Option<Previous> {
+    let data = match MemberId::from_wire(previous.member_id) {
+        Some(member) => Ok(Survivor {
+            member,
+            last: (Term(previous.last_term), Index(previous.last_index)),
+            commit: Index(previous.commit_index),
+            revision: previous.revision,
+            configuration: previous.conf_state.map(configuration).unwrap_or_default(),
+            has_halted: previous.halted,
+        }),
+        None => Err(previous.problem),
+    };
+    Some(Previous { cluster: ClusterId::from_wire(previous.cluster_id)?, data })
 }
 
 fn application(status: v1::ApplicationStatus) -> Application {

@@ -42,6 +42,8 @@ pub struct Wanted {
     pub hibernated: bool,
     /// How many pods ran before a hibernation; 0 without one.
     pub hibernated_pods: u8,
+    /// The environment variables that a recovery gives the sidecar.
+    pub recovery_variables: Vec<(&'static str, String)>,
     /// Whether the cluster shall have begun with a snapshot.
     pub restores: bool,
     /// What happens to the volumes when the resource is deleted.
@@ -286,6 +288,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         paused: spec.paused,
         hibernated: spec.hibernated,
         hibernated_pods: hibernated_pods(cluster),
+        recovery_variables: super::recovery::variables(cluster),
         restores: spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.is_optional()),
         deletion_policy: spec.deletion_policy,
         election_timeout,

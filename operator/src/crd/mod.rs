@@ -16,6 +16,7 @@ pub mod leader_service;
 pub mod load;
 mod meta_schema;
 pub mod quantity;
+pub mod recovery;
 pub mod schema;
 mod security;
 mod services;

@@ -18,6 +18,7 @@ use super::backup::BackupSummary;
 use super::bootstrap::{RestoredStatus, SnapshotStatus};
 use super::leader_service::LeaderServiceStatus;
 use super::meta_schema::{ConditionSchema, TimeSchema};
+use super::recovery::RecoveryStatus;
 
 /// What stands.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -26,7 +27,7 @@ pub struct RaftClusterStatus {
     /// The generation of the spec that this speaks of; -1 before an operator has seen the resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The cluster's identity: latched once, for good.
+    /// The cluster's ID. Only `kubectl outrigger recover` changes it.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// The register that decides who founds, changed by compare-and-set only.
@@ -111,6 +112,9 @@ pub struct RaftClusterStatus {
     /// The snapshot that the cluster began with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredStatus>,
+    /// The current or last run of `kubectl outrigger recover`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryStatus>,
     /// What is being done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
@@ -164,7 +168,7 @@ pub enum FoundingState {
     Abandoning,
     /// Likewise, and the next cluster begins with the snapshot, too.
     AbandoningRestore,
-    /// The cluster exists; nothing is ever permitted again.
+    /// The cluster exists; only a recovery replaces it.
     Latched,
 }
 
@@ -187,6 +191,8 @@ pub enum Phase {
     Electing,
     /// Too few voters answer.
     QuorumLost,
+    /// `kubectl outrigger recover` is replacing the cluster.
+    Recovering,
     /// `spec.paused` is set.
     Paused,
     /// `spec.hibernated` is set: no pods run, and the volumes stay.
@@ -346,6 +352,8 @@ pub enum OperationType {
     ScaleDown,
     /// A member's volume is replaced.
     Repair,
+    /// The cluster is replaced by a new one under the same name.
+    Recover,
     /// Members are restarted with another configuration.
     Update,
 }

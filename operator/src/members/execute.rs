@@ -62,6 +62,7 @@ pub async fn call(
         | Step::WriteFounding { .. }
         | Step::Stage { .. }
         | Step::Learners(_)
+        | Step::Recover(_)
         | Step::ReplaceVolume { .. }
         | Step::RestartPod { .. }) => return Ok(Work::Ours(step)),
     }

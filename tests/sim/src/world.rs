@@ -12,6 +12,7 @@ mod calls;
 mod claims;
 mod clients;
 mod compactions;
+mod disaster;
 mod empty;
 mod end;
 mod event;
@@ -27,6 +28,7 @@ mod operator;
 mod pods;
 mod probes;
 mod process;
+mod recoveries;
 mod replay;
 mod report;
 mod restores;
@@ -120,6 +122,9 @@ pub struct World {
     watchers: watchers::Watchers,
     replays: replay::Replays,
     operator: operator::Cluster,
+    recoveries: recoveries::Recoveries,
+    /// Set from a disaster on.
+    expected: Option<disaster::Expected>,
     nemesis: nemesis::Nemesis,
     probes: probes::Probes,
     /// By cluster, as an abandoned one has terms and indexes of its own; id 0 holds what is checked across clusters.
@@ -188,6 +193,8 @@ impl World {
             watchers: watchers::Watchers::new(seed),
             replays: replay::Replays::default(),
             operator: operator::Cluster::new(&schedule),
+            recoveries: recoveries::Recoveries::default(),
+            expected: None,
             nemesis: nemesis::Nemesis::default(),
             probes: probes::Probes::default(),
             invariants: BTreeMap::from([(ClusterId(0), invariants::all())]),
@@ -225,6 +232,10 @@ impl World {
         self.heal();
         self.check_liveness();
         self.judge();
+        self.outcome()
+    }
+
+    fn outcome(self) -> Outcome {
         Outcome {
             violation: self.violation,
             simulated: self.now,

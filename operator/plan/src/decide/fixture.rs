@@ -10,6 +10,7 @@ use crate::facts::{
 };
 use crate::founding::{Founding, Permit};
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
+use crate::recovery::Recovery;
 use crate::rollout::Rollout;
 
 pub fn cluster(id: u64) -> ClusterId {
@@ -68,6 +69,7 @@ pub fn empty(ordinal: u8) -> Report {
         fault: String::new(),
         fault_kind: FaultKind::Unknown,
         staged: None,
+        previous: None,
     }
 }
 
@@ -127,6 +129,7 @@ pub fn facts(size: u8, founding: Founding, report: impl Fn(u8) -> Report) -> Fac
         may_roll: true,
         rollout: Rollout::default(),
         founding,
+        recovery: Recovery::default(),
         pods_wanted: size,
         pods: (0..size).map(|ordinal| (Ordinal(ordinal), pod(report(ordinal)))).collect(),
         volume_clusters: BTreeMap::new(),

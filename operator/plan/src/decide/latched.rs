@@ -3,7 +3,7 @@
 use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, learners, repair, scale, storage_class, update};
+use super::{found, learners, recover, repair, scale, storage_class, update};
 use crate::facts::{Facts, FaultKind, MemberPhase, Peer, Report};
 use crate::ids::{ClusterId, Ordinal, quorum};
 
@@ -29,7 +29,7 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
         .or_else(|| scale::roster(&live))
         .or_else(|| scale::pods(&live))
         .or_else(|| found::strays(facts, cluster))
-        .or_else(|| scale::joining(&live))
+        .or_else(|| scale::joining(&live).map(|joining| recover::kept_volume(facts).unwrap_or(joining)))
         .or_else(|| hibernate(&live))
         .or_else(|| learners::before_voters(&live))
         .or_else(|| update::outdated(&live))

@@ -1,6 +1,6 @@
 //! Facts in, at most one step out.
 //!
-//! The order of a pass is: paused → found → restart outdated pods that are dead or halted → wait for a change in flight →
+//! The order of a pass is: paused → recover → found → restart outdated pods that are dead or halted → wait for a change in flight →
 //! repair → scale → forget strays → update. The caller carries the step out, gathers new facts, and asks again.
 //!
 //! Who is a member is read from the members' configuration, never inferred from a pod's ordinal or from the status. A step that removes
@@ -11,6 +11,7 @@ mod found;
 mod latched;
 mod learners;
 mod live;
+mod recover;
 mod repair;
 mod scale;
 mod step;
@@ -20,7 +21,7 @@ mod wait;
 mod words;
 
 pub use by_hand::ByHand;
-pub use step::{Decision, Step};
+pub use step::{Decision, RecoveryStep, Step};
 pub use storage_class::is_available;
 pub use wait::Wait;
 
@@ -32,6 +33,9 @@ use crate::founding::Founding;
 pub fn plan(facts: &Facts) -> Decision {
     if facts.paused {
         return Decision::Wait(Wait::Paused);
+    }
+    if let Some(decision) = recover::recover(facts) {
+        return decision;
     }
     match &facts.founding {
         Founding::None | Founding::Staging => found::unrecorded(facts),

@@ -4,6 +4,7 @@ use super::wait::Wait;
 use crate::facts::{Peer, Roster};
 use crate::founding::{Founding, Permit};
 use crate::ids::{ClusterId, ConfigurationIndex, MemberId, Ordinal};
+use crate::recovery::Record;
 
 /// The outcome of a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,6 +111,29 @@ pub enum Step {
     },
     /// Take this step on the learners' StatefulSet: its ordinals are those of [`Facts::learners`](crate::facts::Facts::learners).
     Learners(Box<Step>),
+    /// A step that only a recovery takes.
+    Recover(RecoveryStep),
+}
+
+/// A step that only a recovery takes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecoveryStep {
+    /// Store this record and [`Record::register`] in one compare-and-set.
+    Record(Box<Record>),
+    /// Delete a pod of a lost node without waiting for its kubelet. Its volumes stay.
+    ForceDelete {
+        /// The pod.
+        pod: Ordinal,
+    },
+    /// Have a pod export the retired cluster's data on its volume, and stage the file.
+    StagePrevious {
+        /// The pod.
+        pod: Ordinal,
+        /// The member ID of its new, empty data directory.
+        member: MemberId,
+        /// The name of the staged file.
+        source: String,
+    },
 }
 
 impl Step {
@@ -118,6 +142,7 @@ impl Step {
     pub fn is_disruptive(&self) -> bool {
         match self {
             Self::ReplaceVolume { .. } | Self::RestartPod { .. } => true,
+            Self::Recover(step) => matches!(step, RecoveryStep::ForceDelete { .. }),
             Self::Learners(step) => step.is_disruptive(),
             Self::SetPods { from, to } => *to < *from,
             Self::WriteFounding { .. }

@@ -99,6 +99,18 @@ pub enum Wait {
         /// The cluster that was given up.
         cluster: ClusterId,
     },
+    /// A recovery is in progress.
+    #[error("recovering: {step}")]
+    Recovering {
+        /// What it waits for.
+        step: String,
+    },
+    /// A recovery cannot go on without a person.
+    #[error("the recovery is blocked: {why}")]
+    RecoveryBlocked {
+        /// The cause and the remedy.
+        why: String,
+    },
     /// A pod halted on a fault.
     #[error("{pod} halted: {}", brief(fault))]
     PodFaulted {
@@ -337,6 +349,7 @@ impl Wait {
             | Self::FounderAbandoned { .. }
             | Self::RestoreFailed { .. }
             | Self::RestoreRemoved { .. }
+            | Self::RecoveryBlocked { .. }
             | Self::PodFaulted { .. }
             | Self::ForeignCluster { .. }
             | Self::AllDrained { .. }
@@ -352,6 +365,7 @@ impl Wait {
             | Self::Hibernated
             | Self::PodsSilent { .. }
             | Self::Staging { .. }
+            | Self::Recovering { .. }
             | Self::AwaitsUpload { .. }
             | Self::Forming { .. }
             | Self::NoLeader { .. }

@@ -211,6 +211,8 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
     if let Some(Value::Array(variables)) = container.get_mut("env") {
         variables.extend(client_limits(blueprint));
         variables.extend(sidecar.env.iter().map(|variable| json!(variable)));
+        let of_recovery = blueprint.wanted.recovery_variables.iter();
+        variables.extend(of_recovery.map(|(name, value)| json!({"name": name, "value": value})));
     }
     container
 }

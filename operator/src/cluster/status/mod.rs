@@ -11,6 +11,7 @@ mod outage;
 mod phase;
 mod progress;
 mod quorum;
+mod recovery;
 mod verdicts;
 
 use std::time::Duration;
@@ -95,6 +96,7 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         backup: previous.backup.clone(),
         restoring: previous.restoring.clone(),
         restored: previous.restored.clone(),
+        recovery: previous.recovery.clone(),
         operation,
         disruptions: previous.disruptions,
         conditions: previous.conditions.clone(),
@@ -134,6 +136,7 @@ pub fn text(decision: &Decision) -> String {
             }
             Step::Transfer { to, .. } => format!("leadership goes to pod {to}"),
             Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
+            Step::Recover(step) => recovery::text(step),
             Step::Learners(step) => format!("learners: {}", text(&Decision::Act((**step).clone()))),
             Step::RestartPod { pod } => format!("pod {pod} is updated to the new template"),
         },

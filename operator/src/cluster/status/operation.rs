@@ -20,6 +20,7 @@ pub(super) fn operation(
 ) -> Option<OperationStatus> {
     let previous = context.previous.operation.as_ref();
     let current = match (&facts.founding, decision) {
+        _ if facts.recovery.is_active() => Some((OperationType::Recover, None)),
         // No pod counts as outdated until the StatefulSet controller has caught up.
         (_, Decision::Settled) if facts.is_template_pending() => {
             return previous.filter(|previous| previous.kind == OperationType::Update).cloned();
@@ -58,6 +59,7 @@ fn is_unfinished(operation: &OperationStatus, facts: &Facts, counts: &Counts<'_>
         OperationType::ScaleUp | OperationType::ScaleDown => {
             counts.leader.is_none() || direction(facts, counts).is_some()
         }
+        OperationType::Recover => facts.recovery.is_active(),
         OperationType::Repair => counts.unwell.iter().any(|(pod, _)| operation.member.as_ref() == Some(pod)),
         OperationType::Update => facts.is_template_pending() || facts.all_pods().any(|pod| pod.outdated),
     }
@@ -96,6 +98,7 @@ type About = (OperationType, Option<String>);
 fn of_step(facts: &Facts, step: &Step, counts: &Counts<'_>) -> About {
     match step {
         Step::SetPods { from, to } => (scale(from.cmp(to)).unwrap_or(OperationType::ScaleUp), None),
+        Step::Recover(_) => (OperationType::Recover, None),
         Step::Learners(step) => of_step(facts.learners.as_deref().unwrap_or(facts), step, counts),
         Step::Admit { .. } => (direction(facts, counts).unwrap_or(OperationType::ScaleUp), None),
         Step::ReplaceVolume { pod, .. } => (OperationType::Repair, Some(facts.name.pod(*pod))),

@@ -11,6 +11,7 @@ use crate::crd::Phase;
 pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>, quorum: Quorum) -> Phase {
     let phase = match quorum {
         _ if facts.paused => Phase::Paused,
+        _ if facts.recovery.is_active() => Phase::Recovering,
         Quorum::Lost => Phase::QuorumLost,
         Quorum::WakingUp => Phase::Reconciling,
         Quorum::Hibernated => Phase::Hibernated,
@@ -64,6 +65,8 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::AwaitsUpload { .. }
             | Wait::RestoreFailed { .. }
             | Wait::RestoreRemoved { .. }
+            | Wait::Recovering { .. }
+            | Wait::RecoveryBlocked { .. }
             | Wait::PodsSilent { .. }
             | Wait::NotEmpty { .. }
             | Wait::VolumesCarryCluster { .. }

@@ -35,7 +35,7 @@ impl Quorum {
         let is_in_time = |since: Time| !has_elapsed(&since, WAKE_UP_WITHIN, context);
         if !matches!(facts.founding, Founding::Latched(_)) {
             Self::NotLost
-        } else if facts.pods_wanted == 0 && stays_asleep {
+        } else if facts.pods_wanted == 0 && stays_asleep && !facts.recovery.is_active() {
             Self::Hibernated
         } else if counts.leader.is_some() || counts.responding >= counts.quorum.max(1) {
             Self::NotLost
@@ -72,7 +72,7 @@ pub(super) fn waking_since(facts: &Facts, counts: &Counts<'_>, context: Context<
     if facts.pods_wanted > 0 {
         return since.filter(|_| counts.leader.is_none());
     }
-    if facts.hibernated || facts.paused {
+    if facts.hibernated || facts.paused || facts.recovery.is_active() {
         return None;
     }
     let was_hibernated = facts.hibernated_pods > 0 || context.previous.phase == Some(Phase::Hibernated);

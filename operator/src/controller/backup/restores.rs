@@ -18,11 +18,12 @@ use crate::cluster::build::job::{JobBlueprint, addresses};
 use crate::cluster::facts::{Facts, Pod, Restore, Staging};
 use crate::cluster::founding::Founding;
 use crate::cluster::ids::{MemberId, Ordinal};
+use crate::cluster::recovery;
 use crate::cluster::validate::Wanted;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::crd::RaftCluster;
 use crate::crd::backup::RaftBackup;
-use crate::crd::bootstrap::{BootstrapSpec, SnapshotStatus};
+use crate::crd::bootstrap::{BootstrapSpec, RestoreSource, SnapshotStatus};
 
 /// How long a failure or an empty listing stands before the store is asked again: it may be back, or have the file now.
 const TRIED_AGAIN_AFTER: Duration = Duration::from_secs(300);
@@ -49,12 +50,17 @@ pub(crate) async fn wanted(
     founding: &Founding,
     pods: &BTreeMap<Ordinal, Pod>,
 ) -> Result<Option<Restore>, PassError> {
-    let Some(bootstrap) = live.spec.bootstrap.as_ref().filter(|_| !founding.is_latched()) else {
+    let is_recovery = recovery::active(live).is_some();
+    let Some(bootstrap) = bootstrap(live).filter(|_| is_recovery || !founding.is_latched()) else {
         return Ok(None);
     };
-    // The first pod that answers founds.
-    let founder = pods.values().find_map(Pod::report);
-    let found = find(client, &wanted.namespace, bootstrap).await?;
+    let founder = if is_recovery {
+        recovery::backup_founder(pods).map(|(_, report)| report)
+    } else {
+        // The first pod that answers founds.
+        pods.values().find_map(Pod::report)
+    };
+    let found = find(client, &wanted.namespace, &bootstrap).await?;
     let mut restore = Restore {
         source: String::new(),
         sha256: None,
@@ -88,6 +94,15 @@ pub(crate) async fn wanted(
         };
     }
     Ok(Some(restore))
+}
+
+/// What the next cluster starts from. A recovery ignores `spec.bootstrap`.
+fn bootstrap(live: &RaftCluster) -> Option<BootstrapSpec> {
+    let Some(recovery) = recovery::active(live) else { return live.spec.bootstrap.clone() };
+    let backup = Some(recovery.backup.clone()?);
+    Some(BootstrapSpec {
+        restore_from: RestoreSource { backup, from: None, upload: false, revision_bump: None },
+    })
 }
 
 /// The snapshot that a spec names, or why there is none.
@@ -171,8 +186,8 @@ pub(crate) async fn stage(
     (live, wanted): (&RaftCluster, &Wanted),
     (pod, member): (Ordinal, MemberId),
 ) -> Result<Option<String>, PassError> {
-    let Some(bootstrap) = &live.spec.bootstrap else { return Ok(None) };
-    let Ok(found) = find(client, &wanted.namespace, bootstrap).await? else { return Ok(None) };
+    let Some(bootstrap) = bootstrap(live) else { return Ok(None) };
+    let Ok(found) = find(client, &wanted.namespace, &bootstrap).await? else { return Ok(None) };
     let Some(stored) = &found.stored else { return Ok(None) };
     let owner = live.controller_owner_ref(&()).unwrap_or_default();
     let name = job_name(wanted, &found, member);

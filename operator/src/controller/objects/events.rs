@@ -13,7 +13,8 @@ use kube::api::PostParams;
 use kube::{Api, Client, Resource, ResourceExt as _};
 
 use super::apply::MANAGER;
-use crate::cluster::plan::{Decision, Step};
+use crate::cluster::plan::{Decision, RecoveryStep, Step};
+use crate::cluster::recovery::Stage;
 use crate::cluster::status::text;
 use crate::crd::conditions;
 use crate::crd::{FoundingState, OperationStatus, OperationType, RaftClusterStatus};
@@ -94,8 +95,24 @@ pub(crate) fn taken(step: &Step) -> Note {
         Step::Admit { .. } => Note::normal("RosterWritten", said),
         Step::Transfer { .. } => Note::normal("LeadershipTransferred", said),
         Step::ReplaceVolume { .. } => Note::warning("VolumeReplaced", said),
+        Step::Recover(step) => recovery(step, said),
         Step::Learners(step) => Note { text: said, ..taken(step) },
         Step::RestartPod { .. } => Note::normal("PodRestarted", said),
+    }
+}
+
+fn recovery(step: &RecoveryStep, said: String) -> Note {
+    match step {
+        RecoveryStep::ForceDelete { .. } => Note::warning("PodForceDeleted", said),
+        RecoveryStep::StagePrevious { .. } => Note::normal("SnapshotStaged", said),
+        RecoveryStep::Record(record) => match record.stage {
+            Stage::Complete => Note::warning("Recovered", said),
+            Stage::Refused => Note::warning("RecoveryRefused", said),
+            Stage::Canceled => Note::normal("RecoveryCanceled", said),
+            Stage::Stopping | Stage::Checking | Stage::Founding | Stage::Canceling => {
+                Note::normal("Recovering", said)
+            }
+        },
     }
 }
 
@@ -153,6 +170,7 @@ fn named(kind: OperationType) -> &'static str {
         OperationType::ScaleUp => "ScaleUp",
         OperationType::ScaleDown => "ScaleDown",
         OperationType::Repair => "Repair",
+        OperationType::Recover => "Recovery",
         OperationType::Update => "Update",
     }
 }

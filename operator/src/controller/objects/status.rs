@@ -207,10 +207,13 @@ fn note_stalled(status: &mut RaftClusterStatus, why: Verdict, context: Context<'
 /// Adds the command that diagnoses a lost quorum to the condition `QuorumLost`.
 pub(crate) fn note_quorum_command(status: &mut RaftClusterStatus, wanted: &Wanted) {
     let is_lost = |found: &&mut Condition| found.type_ == conditions::QUORUM_LOST && found.status == "True";
-    if let Some(lost) = status.conditions.iter_mut().find(is_lost) {
+    if let Some(lost) =
+        status.conditions.iter_mut().find(is_lost).filter(|_| status.phase != Some(Phase::Recovering))
+    {
         let Wanted { name, namespace, .. } = wanted;
-        lost.message +=
-            &format!("; before deleting anything, run `kubectl outrigger quorum {name} -n {namespace}`");
+        lost.message += &format!(
+            "; do not delete any PVC: `kubectl outrigger quorum {name} -n {namespace}` tells whether the quorum can return or `recover` is needed"
+        );
     }
 }
 

@@ -46,6 +46,9 @@ impl Turn<'_> {
                 let after = live.status.clone().unwrap_or_default();
                 self.tools.teller.tell(&live, events::turned(&before, &after)).await;
             }
+            Work::Ours(Step::Recover(step)) => {
+                return executor.recover(step, live, &facts.name, kept.clients.as_deref()).await;
+            }
             Work::Ours(Step::ReplaceVolume { pod, lost_node }) => {
                 executor.replace_volume(pod, lost_node).await?
             }

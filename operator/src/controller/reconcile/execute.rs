@@ -45,6 +45,12 @@ impl Executor<'_> {
         self.end(live, None).await
     }
 
+    /// Deletes a pod without waiting for its kubelet.
+    pub(super) async fn force_delete(&self, pod: Ordinal) -> Result<(), PassError> {
+        let Some(live) = self.observed.pods.get(&pod) else { return Ok(()) };
+        self.end(live, Some(0)).await
+    }
+
     /// Deletes a claim and then its pod: the StatefulSet recreates both, and the new member starts with an empty disk.
     ///
     /// On a lost node nothing can confirm the pod's end, so the pod is deleted without a grace period. If the old member still runs there,

@@ -31,6 +31,7 @@ use crate::cluster::founding::Founding;
 use crate::cluster::ids::ClusterId;
 use crate::cluster::plan::{Decision, Wait, are_voters_settled};
 use crate::cluster::readiness::OneReady;
+use crate::cluster::recovery;
 use crate::cluster::register::{self, RegisterError};
 use crate::cluster::security::Posture;
 use crate::cluster::status::{Context, decide, text};
@@ -127,7 +128,7 @@ pub(crate) async fn pass(
         return Ok(Some(FOR_A_PERSON));
     };
     let now = Time(Timestamp::now());
-    if let Err(wrong) = founding(&live) {
+    if let Err(wrong) = founding(&live).and_then(|_| recovery::read(&live, &now)) {
         wrong_register::report(tools, live, memory, (&wrong.to_string(), &now)).await?;
         return Ok(Some(FOR_A_PERSON));
     }

@@ -83,7 +83,8 @@ impl World {
 
     /// A member to ask, if all members that answer are of one cluster; clusters that this disk has abandoned do not count.
     fn whom_to_join(&mut self, process: &mut Process) -> Option<(u8, ClusterId)> {
-        let abandoned = process.dir.identity().abandoned.clone();
+        let retired = self.recoveries.template(process.at.pod).retired;
+        let abandoned = [process.dir.identity().abandoned.clone(), retired].concat();
         match joining::candidates(self.seeds(process.at), |seed| seed.cluster, &abandoned) {
             Candidates::Members(cluster, members) => {
                 process.random.pick(&members).map(|seed| (seed.pod, cluster))

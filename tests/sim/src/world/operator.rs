@@ -140,6 +140,7 @@ impl Cluster {
             kept: BTreeSet::new(),
             terminating: BTreeSet::new(),
             learners: None,
+            recovery: Default::default(),
             volumes: Volumes::default(),
             fresh_cluster: fresh.unwrap_or_else(|| unreachable!("an id is never 0")),
         };
@@ -210,6 +211,7 @@ impl World {
 
     fn begin_pass(&mut self, operator: usize) {
         let mut facts = self.operator.empty_facts();
+        self.add_recovery(&mut facts);
         if operator == 1 && self.operator.second_is_old {
             if !restores::is_read_by_old_operators(&facts.founding) {
                 self.operator_event(operator, What::Pass, SECOND);
@@ -252,7 +254,7 @@ impl World {
             None => Answer::Silent("timed out".to_owned()),
         };
         let now = Duration::from_micros(self.now);
-        let learner = self.learner_ordinal(pod);
+        let (learner, lost_node) = (self.learner_ordinal(pod), self.lost_node(pod));
         let Some(this) = self.operator.operators.get_mut(operator) else { return };
         let unhealthy_for = this.unwell.note(Ordinal(pod), &answer, now);
         let Some(pass) = &mut this.pass else { return };
@@ -261,15 +263,7 @@ impl World {
         let (ordinal, stuck_for) = (Ordinal(learner.unwrap_or(pod)), Duration::ZERO);
         set.pods.insert(
             ordinal,
-            Pod {
-                answer,
-                outdated,
-                unhealthy_for,
-                stuck_for,
-                serves,
-                containers_ready: true,
-                lost_node: None,
-            },
+            Pod { answer, outdated, unhealthy_for, stuck_for, serves, containers_ready: true, lost_node },
         );
         set.kept.extend(is_kept.then_some(ordinal));
         set.volume_clusters.extend(marked.map(|cluster| (ordinal, cluster)));
@@ -341,7 +335,9 @@ impl World {
                 let member = core::MemberId(member.get());
                 self.call_process(pod.0, |world, process| world.stage(process, member, false));
             }
-            Step::Found { pod, permit, roster, seeds, .. } => {
+            Step::Recover(step) => self.take_recovery_step(step, version),
+            Step::Found { pod, permit, roster, seeds, revision_bump } => {
+                self.recoveries.bump = revision_bump;
                 let founding = FoundingRequest {
                     cluster: core::ClusterId(permit.cluster.get()),
                     member: core::MemberId(permit.founder_member.get()),
@@ -406,7 +402,7 @@ impl World {
     }
 
     /// Calls a pod's process for the operator, if the network allows.
-    fn call_process(
+    pub(super) fn call_process(
         &mut self,
         pod: u8,
         what: impl FnOnce(&mut Self, &mut super::process::Process) -> Ending,

@@ -175,8 +175,9 @@ impl World {
                 continue;
             }
             there.wanted = wanted;
+            there.outdated &= !wanted;
+            self.recoveries.pod_changes(pod, wanted);
             if wanted {
-                there.outdated = false;
                 self.start_pod_after(pod, 300 * MS, 3 * SECOND);
             } else {
                 self.stop_pod(pod);
@@ -194,7 +195,7 @@ impl World {
 
     pub(super) fn pod_starts(&mut self, pod: u8, life: u32) {
         let is_due = self.pod(pod).is_some_and(|pod| pod.life == life && pod.wanted && pod.process.is_none());
-        if !is_due {
+        if !is_due || self.recoveries.away.contains(&pod) {
             return;
         }
         if let Some(there) = self.pod_mut(pod) {
@@ -209,7 +210,7 @@ impl World {
         let (disk, number) = (there.volume.disk.clone(), there.volume.number);
         self.tell(Some(at), || format!("starts on disk {number}"), number);
         let before = disk.counts();
-        match DataDir::open(disk.shared(), &data_dir(), fresh) {
+        match self.open_data_dir(pod, &disk, fresh) {
             Ok(dir) => {
                 let member = dir.identity().member;
                 let abandoned = dir.identity().abandoned.clone();
@@ -217,7 +218,7 @@ impl World {
                 let seen = Observation::Opened { member, disk: number, abandoned };
                 self.observe(ClusterId(0), &seen);
                 process.life = Life::Opening;
-                let ending = self.live(&mut process);
+                let ending = self.inspect_previous(&process).unwrap_or_else(|| self.live(&mut process));
                 let tick = self.tick_of(pod);
                 self.after(tick, Happening::Process(at, Input::Tick));
                 self.put_back(process, ending);

@@ -24,6 +24,7 @@ impl World {
         let process = there.process.as_deref().filter(|_| there.paused_until <= self.now)?;
         let mut report = of_process(process, self.address_of(pod))?;
         report.staged = process.dir.staged().map(super::restores::report);
+        report.previous = self.recoveries.previous(pod);
         if let Life::Member(running) = &process.life {
             of_node(&mut report, &running.node().status());
         }
@@ -84,6 +85,7 @@ fn of_disk(
         }),
         tls_problem: String::new(),
         staged: None,
+        previous: None,
     })
 }
 
@@ -136,6 +138,6 @@ fn peer(status: &NodeStatus, member: &MemberStatus) -> Option<Peer> {
     })
 }
 
-fn ids(members: &[outrigger_core::types::MemberId]) -> BTreeSet<MemberId> {
+pub(super) fn ids(members: &[outrigger_core::types::MemberId]) -> BTreeSet<MemberId> {
     members.iter().filter_map(|id| MemberId::from_wire(id.0)).collect()
 }

@@ -20,7 +20,7 @@ const KEYS: [&str; 3] = ["r0", "r1", "r2"];
 /// The file's newest revision, and how far beyond it the cluster begins.
 const REVISION: i64 = 40;
 const BUMP: i64 = 1_000;
-const FILE: [u8; 32] = [7; 32];
+pub(super) const FILE: [u8; 32] = [7; 32];
 const SOURCE: &str = "backup monday";
 const BYTES: u64 = 9_000;
 
@@ -59,7 +59,7 @@ impl World {
         if !matches!(process.life, Life::Empty { .. }) || process.member() != member {
             return Ending::GoesOn;
         }
-        let staged = if is_wanted { write(process) } else { process.dir.drop_staged() };
+        let staged = if is_wanted { write(process, file()) } else { process.dir.drop_staged() };
         if staged.is_err() {
             return Ending::Crash(boundary::FOUNDING);
         }
@@ -76,12 +76,16 @@ impl World {
         if wanted.is_some() {
             self.coverage.note("founded with a snapshot");
         }
+        if let Some(state) = process.dir.staged().and_then(|staged| self.recoveries.state(staged)) {
+            return Some(state);
+        }
         let view = wanted.map_or_else(View::default, |_| restored());
         Some(SavedState { view, ..SavedState::default() })
     }
 
     /// Checks a member that answers a client: the file's keys are there, and its revisions are left behind.
     pub(super) fn see_restored(&mut self, running: &Running) {
+        self.see_recovered(running);
         if !self.schedule.restores {
             return;
         }
@@ -99,14 +103,17 @@ impl World {
     }
 }
 
-fn write(process: &mut Process) -> Result<(), IdentityError> {
+fn file() -> Staged {
+    let (sha256, source, keys) = (Sha256(FILE), SOURCE.to_owned(), KEYS.len() as u64);
+    Staged { sha256, source, bytes: BYTES, keys, revision: REVISION }
+}
+
+pub(super) fn write(process: &mut Process, staged: Staged) -> Result<(), IdentityError> {
     let (file, _) = process.dir.draft_staged(BYTES)?;
     let failed = |source| {
         let (operation, path) = ("write", process.dir.staged_path());
         IdentityError::Io(outrigger_storage::fs::IoFailure { operation, path, source })
     };
     file.write_at(&[7; BYTES as usize], 0).and_then(|()| file.sync_all()).map_err(failed)?;
-    let (sha256, source) = (Sha256(FILE), SOURCE.to_owned());
-    let keys = KEYS.len() as u64;
-    process.dir.keep_staged(Staged { sha256, source, bytes: BYTES, keys, revision: REVISION })
+    process.dir.keep_staged(staged)
 }

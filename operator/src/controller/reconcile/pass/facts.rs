@@ -7,6 +7,7 @@ use kube::Client;
 use super::{Turn, founding, mint};
 use crate::admin_client::AdminClients;
 use crate::cluster::facts::Facts;
+use crate::cluster::recovery::{self, Recovery};
 use crate::cluster::validate::Wanted;
 use crate::controller::backup::restores;
 use crate::controller::objects::errors::PassError;
@@ -48,6 +49,7 @@ impl Turn<'_> {
         // Both are asked at once, because a learner's position is compared with the leader's.
         let (voters, learners) = tokio::join!(voters, OptionFuture::from(learners));
         let mut facts = Facts { learners: learners.transpose()?.map(Box::new), ..voters? };
+        facts.recovery = recovery::read(live, self.now)?;
         facts.restore = restores::wanted(client, (live, wanted), &facts.founding, &facts.pods).await?;
         let outdated = facts.all_pods().filter(|pod| pod.outdated).count();
         let turn = (wanted.namespace.as_str(), wanted.name.0.as_str());
@@ -86,6 +88,7 @@ impl Source<'_> {
             restart_outdated: wanted.restart_outdated,
             rollout,
             founding: founding(self.live)?,
+            recovery: Recovery::default(),
             pods_wanted: observed.pods_wanted(),
             pods,
             volume_clusters: observed.volume_clusters(),

@@ -1,0 +1,235 @@
+//! The steps of a recovery; [`crate::recovery`] describes its stages.
+//!
+//! A recovery deletes no volume. Pods that start during and after it rename the old data directory instead of running its member, so once
+//! all earlier pods are gone, the old cluster cannot be reached through a Service.
+
+mod check;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::by_hand::ByHand;
+use super::learners;
+use super::step::{Decision, RecoveryStep, Step};
+use super::wait::Wait;
+use crate::facts::{Configuration, Facts, MemberPhase, Peer, RosterRole};
+use crate::founding::{Founding, Permit};
+use crate::ids::{ClusterId, MemberId, quorum};
+use crate::recovery::{Record, Request, Stage};
+
+/// How long a pod that the recovery needs may be silent before a person is asked.
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// The next step of a recovery; `None` if none is requested or in progress.
+pub(super) fn recover(facts: &Facts) -> Option<Decision> {
+    if let Some(record) = requested(facts) {
+        return Some(write(record));
+    }
+    let record = facts.recovery.active()?;
+    let stopped = |stage| stop(facts, record).unwrap_or_else(|| write(Record { stage, ..record.clone() }));
+    Some(match (record.stage, &record.permit) {
+        (Stage::Stopping, _) => stopped(Stage::Checking),
+        (Stage::Canceling, _) => stopped(Stage::Canceled),
+        (Stage::Checking | Stage::Founding, _) if facts.pods_wanted < record.pods => {
+            Decision::Act(Step::SetPods { from: facts.pods_wanted, to: record.pods })
+        }
+        (Stage::Founding, Some(permit)) => found(facts, record, permit),
+        (Stage::Checking | Stage::Founding, _) => check::check(facts, record),
+        (Stage::Complete | Stage::Canceled | Stage::Refused, _) => return None,
+    })
+}
+
+/// The wait for a pod that cannot join the recovered cluster, because its old volume is kept on a lost node.
+pub(super) fn kept_volume(facts: &Facts) -> Option<Decision> {
+    facts.recovery.record.as_ref()?;
+    let mut kept = facts.pods.iter().filter(|(pod, _)| pod.0 < facts.replicas && facts.kept.contains(pod));
+    let (pod, node) = kept.find_map(|(ordinal, pod)| Some((*ordinal, pod.lost_node.as_ref()?)))?;
+    let (pod, fault) = (facts.name.pod(pod), format!("needs {node}, which is gone or not ready"));
+    Some(Decision::Wait(Wait::RepairByHand { pod, fault, why: ByHand::Kept }))
+}
+
+/// The record of a request that is new and names the current cluster.
+fn requested(facts: &Facts) -> Option<Record> {
+    let Request { attempt, cluster, backup, lost, cancel } = facts.recovery.request.clone()?;
+    let (last, active) = (facts.recovery.record.as_ref(), facts.recovery.active());
+    let is_current =
+        active.map_or(facts.founding == Founding::Latched(cluster), |now| now.cluster == cluster);
+    if !is_current || attempt != last.map_or(0, |last| last.attempt).saturating_add(1) {
+        return None;
+    }
+    if let Some(active) = active.filter(|_| cancel) {
+        return Some(Record { attempt, ..canceled(active, "canceled on request") });
+    }
+    let record = Record {
+        attempt,
+        stage: Stage::Refused,
+        cluster,
+        backup,
+        lost,
+        pods: facts.replicas.max(facts.pods_wanted).max(active.map_or(facts.hibernated_pods, |now| now.pods)),
+        permit: active.and_then(|now| now.permit.clone()),
+        revision: last.map_or(0, |last| last.revision),
+        retired: last.map(|last| last.retired.clone()).unwrap_or_default(),
+        resumed: last.and_then(|last| last.resumed),
+        message: String::new(),
+    };
+    let refusal = match active {
+        Some(_) => None,
+        None if cancel => Some("no recovery is in progress".to_owned()),
+        None if record.backup.is_none() && answers_with_quorum(facts, cluster) => {
+            Some("a quorum of the voters responds, so nothing is lost".to_owned())
+        }
+        None => deleted_volumes(facts, &record),
+    };
+    Some(refusal.map_or_else(|| restarted(&record), |message| Record { message, ..record.clone() }))
+}
+
+/// The record that starts over with new pods. A cluster that was permitted is retired too; it has never served.
+fn restarted(record: &Record) -> Record {
+    let mut retired = others_retired(record);
+    retired.push(record.cluster);
+    let message = String::new();
+    Record { stage: Stage::Stopping, permit: None, retired, resumed: None, message, ..record.clone() }
+}
+
+fn canceled(record: &Record, why: &str) -> Record {
+    let (retired, resumed) = (others_retired(record), Some(record.cluster));
+    Record {
+        stage: Stage::Canceling,
+        permit: None,
+        retired,
+        resumed,
+        message: why.to_owned(),
+        ..record.clone()
+    }
+}
+
+fn others_retired(record: &Record) -> Vec<ClusterId> {
+    let earlier = record.retired.iter().copied().filter(|cluster| *cluster != record.cluster);
+    earlier.chain(record.permit.as_ref().map(|permit| permit.cluster)).collect()
+}
+
+fn answers_with_quorum(facts: &Facts, cluster: ClusterId) -> bool {
+    let reports = || facts.members_of(cluster).map(|(_, report)| report);
+    let newest = reports().max_by_key(|report| report.configuration_index);
+    newest.is_some_and(|newest| {
+        is_quorum(&newest.configuration, &reports().map(|report| report.member).collect())
+    })
+}
+
+/// Whether these members can elect a leader. A joint configuration needs a majority of both halves.
+fn is_quorum(configuration: &Configuration, members: &BTreeSet<MemberId>) -> bool {
+    let is_majority =
+        |voters: &BTreeSet<MemberId>| voters.intersection(members).count() >= quorum(voters.len());
+    let Configuration { voters, voters_outgoing, .. } = configuration;
+    is_majority(voters) && (voters_outgoing.is_empty() || is_majority(voters_outgoing))
+}
+
+/// Why stopping the pods would destroy data that the recovery needs, if it would.
+fn deleted_volumes(facts: &Facts, record: &Record) -> Option<String> {
+    let pods = facts.terminating.iter().map(|pod| facts.name.pod(*pod));
+    let pods: Vec<String> = pods.filter(|pod| !record.lost.contains(pod)).collect();
+    (record.backup.is_none() && !pods.is_empty()).then(|| {
+        format!(
+            "the PVCs of {} are terminating, so stopping the pods would delete their data: run `kubectl outrigger backup {} --stale --wait`, \
+             then recover with --from-backup",
+            pods.join(", "),
+            facts.name
+        )
+    })
+}
+
+/// The next step towards having no pods; `None` when there are none.
+fn stop(facts: &Facts, record: &Record) -> Option<Decision> {
+    if facts.pods_wanted > 0 {
+        let stop = Decision::Act(Step::SetPods { from: facts.pods_wanted, to: 0 });
+        return Some(deleted_volumes(facts, record).map_or(stop, blocked));
+    }
+    if let Some(stop) = learners::stop(facts) {
+        return Some(stop);
+    }
+    let (mut stopping, mut unreachable) = (Vec::new(), Vec::new());
+    for set in facts.sets() {
+        for (ordinal, pod) in &set.pods {
+            let name = set.name.pod(*ordinal);
+            match pod.lost_node {
+                None => stopping.push(name),
+                // The old cluster stays, so its members need not be fenced.
+                Some(_) if record.stage == Stage::Canceling => {}
+                // A terminating pod stays in EndpointSlices until its object is gone.
+                Some(_) if record.lost.contains(&name) => {
+                    let step = Step::Recover(RecoveryStep::ForceDelete { pod: *ordinal });
+                    let is_learner = set.name != facts.name;
+                    return Some(Decision::Act(if is_learner {
+                        Step::Learners(Box::new(step))
+                    } else {
+                        step
+                    }));
+                }
+                Some(_) => unreachable.push(name),
+            }
+        }
+    }
+    if !unreachable.is_empty() {
+        let problem = format!("{} cannot be stopped, because the node is not ready", unreachable.join(", "));
+        return Some(needs_consent(facts, &problem, &unreachable));
+    }
+    (!stopping.is_empty()).then(|| waiting(format!("waiting for {} to stop", stopping.join(", "))))
+}
+
+/// Has the permitted pod bootstrap a cluster with itself as the only voter. The others join it like new members.
+fn found(facts: &Facts, record: &Record, permit: &Permit) -> Decision {
+    let founder = facts.name.ordinal_of(&permit.founder).and_then(|pod| Some((pod, facts.report(pod)?)));
+    let Some((pod, report)) = founder else {
+        if facts.recovery.elapsed < PATIENCE {
+            return waiting(format!("waiting for {} to respond", permit.founder));
+        }
+        let problem = format!("{} does not respond", permit.founder);
+        return needs_consent(facts, &problem, std::slice::from_ref(&permit.founder));
+    };
+    if report.phase == MemberPhase::Faulted {
+        let problem = format!("{} halted: {}", permit.founder, report.fault);
+        return needs_consent(facts, &problem, std::slice::from_ref(&permit.founder));
+    }
+    if report.member == permit.founder_member && report.cluster == Some(permit.cluster) {
+        if report.configuration.voters.is_empty() {
+            return waiting(format!("{} is loading the new cluster's data", permit.founder));
+        }
+        return write(Record { stage: Stage::Complete, ..record.clone() });
+    }
+    let staged = report.staged.as_ref().filter(|staged| Some(staged.sha256) == permit.staged);
+    let Some(staged) = staged.filter(|_| report.member == permit.founder_member) else {
+        // The volume was replaced, or has lost the file.
+        return write(restarted(record));
+    };
+    let (name, address) = (permit.founder.clone(), report.address.clone());
+    Decision::Act(Step::Found {
+        pod,
+        permit: permit.clone(),
+        roster: [(name.clone(), RosterRole::Voter)].into(),
+        seeds: vec![Peer { id: report.member, name, address, progress: None }],
+        revision_bump: record.revision - staged.revision,
+    })
+}
+
+fn write(record: Record) -> Decision {
+    Decision::Act(Step::Recover(RecoveryStep::Record(Box::new(record))))
+}
+
+fn waiting(step: String) -> Decision {
+    Decision::Wait(Wait::Recovering { step })
+}
+
+fn blocked(why: String) -> Decision {
+    Decision::Wait(Wait::RecoveryBlocked { why })
+}
+
+fn needs_consent(facts: &Facts, problem: &str, pods: &[String]) -> Decision {
+    blocked(format!(
+        "{problem}. Fix this and the recovery continues, or go on without that data: `kubectl outrigger recover {} --lost {}`",
+        facts.name,
+        pods.join(",")
+    ))
+}

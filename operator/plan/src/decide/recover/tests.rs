@@ -1,0 +1,287 @@
+use super::check::REVISION_STEP;
+use super::*;
+use crate::decide::fixture::*;
+use crate::decide::plan;
+use crate::facts::{Report, Restore, Staged, Staging};
+use crate::ids::{Index, Ordinal, Sha256, Term};
+use crate::keep;
+use crate::recovery::{Previous, Survivor};
+
+const NEW: u64 = 0xf;
+
+fn request(lost: &[u8]) -> Request {
+    let lost = lost.iter().map(|pod| format!("orders-{pod}")).collect();
+    Request { attempt: 1, cluster: cluster(A), backup: None, lost, cancel: false }
+}
+
+/// A restarted pod. Its volume has the old cluster's log up to `last`, or nothing.
+fn restarted_pod(ordinal: u8, size: u8, last: Option<(u64, u64)>) -> Report {
+    let survivor = last.map(|(term, index)| Survivor {
+        member: member(ordinal),
+        last: (Term(term), Index(index)),
+        commit: Index(index),
+        revision: index.cast_signed(),
+        configuration: serving(ordinal, size).configuration,
+        has_halted: false,
+    });
+    let previous = Previous { cluster: cluster(A), data: survivor.ok_or_else(|| "no data".to_owned()) };
+    Report { member: member(ordinal + 50), previous: Some(previous), ..empty(ordinal) }
+}
+
+fn file(source: &str) -> Staged {
+    Staged { sha256: Sha256([7; 32]), source: source.to_owned(), bytes: 1, keys: 1, revision: 5 }
+}
+
+/// Kubernetes and the sidecars, as far as a recovery sees them.
+#[derive(Clone)]
+struct World {
+    facts: Facts,
+    /// What each volume has after it is mounted again.
+    volumes: Vec<Option<(u64, u64)>>,
+    first_revision: Option<i64>,
+}
+
+impl World {
+    /// Only the last pod runs a member, and the others were confirmed as lost.
+    fn new(volumes: &[Option<(u64, u64)>]) -> Self {
+        let size = u8::try_from(volumes.len()).unwrap();
+        let before = |pod| if pod == size - 1 { serving(pod, size) } else { empty(pod) };
+        let mut facts = facts(size, Founding::Latched(cluster(A)), before);
+        facts.recovery.request = Some(request(&(0..size - 1).collect::<Vec<_>>()));
+        Self { facts, volumes: volumes.to_vec(), first_revision: None }
+    }
+
+    fn record(&self) -> &Record {
+        self.facts.recovery.record.as_ref().unwrap()
+    }
+
+    #[allow(clippy::wildcard_enum_match_arm, reason = "a recovery must take no other step")]
+    fn apply(&mut self, step: Step) {
+        let facts = &mut self.facts;
+        match step {
+            Step::Recover(RecoveryStep::Record(record)) => {
+                facts.founding = record.register().unwrap_or_else(|| facts.founding.clone());
+                facts.recovery.record = Some(*record);
+            }
+            Step::SetPods { to, .. } if to == facts.pods_wanted => {}
+            Step::SetPods { to, .. } => {
+                let start = |(at, last): (u8, &Option<_>)| (Ordinal(at), pod(restarted_pod(at, to, *last)));
+                (facts.pods_wanted, facts.pods) = (to, (0..to).zip(&self.volumes).map(start).collect());
+            }
+            Step::Recover(RecoveryStep::StagePrevious { pod, source, .. }) => {
+                edit(facts, pod.0, |report| report.staged = Some(file(&source)));
+            }
+            Step::Stage { pod, .. } => edit(facts, pod.0, |report| report.staged = Some(file("backup"))),
+            Step::Found { pod, permit, revision_bump, .. } => edit(facts, pod.0, |report| {
+                if let Some(staged) = report.staged.take() {
+                    assert_eq!(permit.staged, Some(staged.sha256));
+                    self.first_revision = Some(staged.revision + revision_bump);
+                    (report.phase, report.cluster) = (MemberPhase::Member, Some(permit.cluster));
+                    report.configuration.voters.insert(report.member);
+                }
+            }),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Takes up to `steps` steps, and returns what it stopped at: `None` if the recovery is over.
+    fn run(&mut self, steps: usize) -> Option<Decision> {
+        for _ in 0..steps {
+            match recover(&self.facts)? {
+                Decision::Act(step) => self.apply(step),
+                wait @ (Decision::Wait(_) | Decision::Settled) => return Some(wait),
+            }
+        }
+        recover(&self.facts)
+    }
+
+    fn finish(&mut self) -> Stage {
+        assert_eq!(self.run(30), None);
+        self.record().stage
+    }
+
+    fn blocked(&mut self) -> String {
+        let found = self.run(30);
+        let Some(Decision::Wait(Wait::RecoveryBlocked { why })) = found else { panic!("{found:?}") };
+        why
+    }
+
+    fn ask_again(&mut self, change: impl FnOnce(&mut Request)) {
+        let mut request = self.facts.recovery.request.clone().unwrap_or_else(|| request(&[]));
+        request.attempt = self.record().attempt + 1;
+        change(&mut request);
+        self.facts.recovery.request = Some(request);
+    }
+}
+
+const ONE_LEFT: [Option<(u64, u64)>; 3] = [None, None, Some((4, 90))];
+/// Record, stop, record, start, export, record, bootstrap, record.
+const STEPS: usize = 8;
+
+#[test]
+fn every_step_may_be_repeated_and_the_request_may_vanish_once_it_is_recorded() {
+    for interrupted in 0..STEPS {
+        let mut world = World::new(&ONE_LEFT);
+        let Some(Decision::Act(step)) = world.run(interrupted) else {
+            panic!("over after {interrupted} steps")
+        };
+        assert_eq!(world.facts.founding, Founding::Latched(cluster(A)));
+        world.apply(step.clone());
+        world.apply(step);
+        if interrupted % 2 == 0 {
+            // A GitOps tool replaces the manifest, and may set anything in the spec.
+            (world.facts.recovery.request, world.facts.hibernated) = (None, true);
+        }
+        assert_eq!(world.finish(), Stage::Complete);
+        assert_eq!(world.facts.founding, Founding::Latched(cluster(NEW)));
+        assert_eq!(
+            (&world.record().retired, world.first_revision),
+            (&vec![cluster(A)], Some(90 + REVISION_STEP))
+        );
+    }
+}
+
+#[test]
+fn a_cancellation_at_any_step_keeps_the_old_cluster() {
+    for steps in 1..STEPS {
+        let mut world = World::new(&ONE_LEFT);
+        world.run(steps);
+        let permitted: Vec<_> = world.record().permit.iter().map(|permit| permit.cluster).collect();
+        world.ask_again(|request| request.cancel = true);
+        assert_eq!(world.finish(), Stage::Canceled, "after {steps} steps");
+        assert_eq!(world.facts.founding, Founding::Latched(cluster(A)));
+        assert_eq!((&world.record().retired, world.record().resumed), (&permitted, Some(cluster(A))));
+        assert_eq!(plan(&world.facts), Decision::Act(Step::SetPods { from: 0, to: 3 }));
+    }
+}
+
+#[test]
+fn nothing_happens_without_a_current_request() {
+    let mut world = World::new(&ONE_LEFT);
+    let stale = [Request { cluster: cluster(B), ..request(&[]) }, Request { attempt: 2, ..request(&[]) }];
+    for request in stale.map(Some).into_iter().chain([None]) {
+        world.facts.recovery.request = request;
+        assert_eq!(recover(&world.facts), None);
+    }
+}
+
+#[test]
+fn a_request_is_refused_once_while_a_quorum_responds_or_the_survivor_would_vanish() {
+    let mut healthy = World { facts: healthy(3), ..World::new(&ONE_LEFT) };
+    healthy.facts.recovery.request = Some(request(&[0, 1]));
+    let mut deleted = World::new(&ONE_LEFT);
+    deleted.facts.terminating.insert(Ordinal(2));
+    for mut world in [healthy, deleted] {
+        assert_eq!(world.finish(), Stage::Refused);
+        assert!(world.facts.pods_wanted == 3 && world.record().retired.is_empty());
+        world.facts.terminating.clear();
+        silence(&mut world.facts, 0);
+        silence(&mut world.facts, 1);
+        assert_eq!(recover(&world.facts), None, "a later outage must not revive the request");
+    }
+}
+
+#[test]
+fn a_volume_that_was_only_unmounted_restores_the_quorum_instead() {
+    let mut world = World::new(&[None, Some((4, 80)), Some((4, 90))]);
+    assert_eq!(world.finish(), Stage::Canceled);
+    assert_eq!((world.record().resumed, world.first_revision), (Some(cluster(A)), None));
+}
+
+#[test]
+fn halted_members_and_half_of_a_joint_configuration_are_no_quorum() {
+    let changes: [fn(&mut Survivor); 2] = [
+        |survivor| survivor.has_halted = true,
+        |survivor| survivor.configuration.voters_outgoing = [2, 3, 4].map(member).into(),
+    ];
+    for change in changes {
+        let mut world = World::new(&[None, Some((4, 80)), Some((4, 90))]);
+        world.run(4);
+        edit(&mut world.facts, 2, |report| change(report.previous.as_mut().unwrap().data.as_mut().unwrap()));
+        assert_eq!(world.finish(), Stage::Complete);
+    }
+}
+
+#[test]
+fn the_highest_term_wins_even_on_a_volume_that_was_given_up() {
+    let mut world = World::new(&[None, Some((5, 80)), None, None, Some((4, 90))]);
+    assert_eq!(world.finish(), Stage::Complete);
+    assert_eq!(world.record().permit.as_ref().unwrap().founder, "orders-1");
+    assert_eq!(world.first_revision, Some(90 + REVISION_STEP));
+}
+
+#[test]
+fn a_pod_that_was_not_given_up_is_never_skipped() {
+    let mut world = World::new(&[None, None, None, Some((4, 80)), Some((4, 90))]);
+    world.run(4);
+    silence(&mut world.facts, 4);
+    assert!(matches!(world.run(9), Some(Decision::Wait(Wait::Recovering { .. }))));
+    world.facts.recovery.elapsed = PATIENCE;
+    assert!(world.blocked().contains("--lost orders-4"));
+    world.volumes[4] = None;
+    world.ask_again(|_| {});
+    assert!(world.blocked().contains("orders-4 may have the newest data, but no data"));
+    world.ask_again(|request| drop(request.lost.replace("orders-4".to_owned())));
+    assert_eq!(world.finish(), Stage::Complete);
+}
+
+#[test]
+fn no_empty_cluster_is_founded() {
+    let mut world = World::new(&[None, None, None]);
+    world.facts.recovery.request = Some(request(&[0, 1, 2]));
+    assert!(world.blocked().contains("--from-backup"));
+    let mut replaced = World::new(&ONE_LEFT);
+    replaced.run(6);
+    replaced.volumes[2] = None;
+    edit(&mut replaced.facts, 2, |report| {
+        *report = Report { member: member(99), ..restarted_pod(2, 3, None) }
+    });
+    assert!(replaced.blocked().contains("--lost orders-2"));
+    assert_eq!(replaced.record().retired, [cluster(NEW), cluster(A)]);
+}
+
+#[test]
+fn only_pods_that_were_given_up_are_force_deleted() {
+    let mut world = World { facts: with_learners(healthy(3), 1), ..World::new(&ONE_LEFT) };
+    world.facts.recovery.request = Some(Request { backup: Some("nightly".to_owned()), ..request(&[0]) });
+    world.run(1);
+    world.facts.pods_wanted = 0;
+    assert_eq!(plan(&world.facts), Decision::Act(Step::Learners(Box::new(Step::SetPods { from: 1, to: 0 }))));
+    world.facts.learners = None;
+    world.facts.pods.get_mut(&Ordinal(1)).unwrap().lost_node = Some("node-1".to_owned());
+    assert!(world.blocked().contains("--lost orders-1"));
+    world.facts.pods.get_mut(&Ordinal(0)).unwrap().lost_node = Some("node-0".to_owned());
+    assert_eq!(
+        plan(&world.facts),
+        Decision::Act(Step::Recover(RecoveryStep::ForceDelete { pod: Ordinal(0) }))
+    );
+}
+
+#[test]
+fn a_sidecar_that_ignores_the_recovery_blocks_it() {
+    let mut world = World::new(&ONE_LEFT);
+    world.run(4);
+    edit(&mut world.facts, 0, |report| *report = serving(0, 3));
+    assert!(world.blocked().contains("spec.sidecar.image"));
+}
+
+#[test]
+fn a_rollback_starts_beyond_every_earlier_revision() {
+    let mut world = World { facts: healthy(3), ..World::new(&[Some((4, 90)); 3]) };
+    let restore = |staging| Restore { source: "backup".to_owned(), sha256: None, revision_bump: 0, staging };
+    world.facts.restore = Some(restore(Staging::Failed("access denied".to_owned())));
+    world.facts.recovery.request = Some(Request { backup: Some("nightly".to_owned()), ..request(&[]) });
+    assert!(world.blocked().contains("access denied"));
+    world.facts.restore = Some(restore(Staging::Idle));
+    world.facts.recovery.record.as_mut().unwrap().revision = 7 * REVISION_STEP;
+    assert_eq!((world.finish(), world.first_revision), (Stage::Complete, Some(8 * REVISION_STEP)));
+}
+
+#[test]
+fn the_old_volume_of_an_absent_pod_is_kept() {
+    let mut world = World::new(&ONE_LEFT);
+    world.facts.volume_clusters = [(Ordinal(0), cluster(A)), (Ordinal(2), cluster(A))].into();
+    world.finish();
+    silence(&mut world.facts, 0);
+    assert_eq!(keep::changes(&world.facts), [(Ordinal(0), Some(format!("RETIRED/{}", cluster(A))))].into());
+}

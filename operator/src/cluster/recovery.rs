@@ -1,0 +1,207 @@
+//! Converts a recovery's request and record to and from their forms in the RaftCluster.
+
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt as _;
+pub use outrigger_plan::recovery::{Previous, Record, Recovery, Request, Stage, Survivor, backup_founder};
+
+use super::founding::Founding;
+use super::register::{self, RegisterError};
+use crate::crd::RaftCluster;
+use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, RecoveryStatus};
+
+/// The recovery facts of a RaftCluster.
+///
+/// # Errors
+/// `status.recovery` is malformed. Ignoring it could start a retired cluster.
+pub fn read(cluster: &RaftCluster, now: &Time) -> Result<Recovery, RegisterError> {
+    let status = stored(cluster);
+    let elapsed = status.map(|status| now.0.duration_since(status.last_transition_time.0));
+    let request = pending(cluster).and_then(|request| {
+        let RecoveryRequest { uid: _, cluster_id, attempt, backup, lost, cancel } = request;
+        let (attempt, cluster) = (u32::try_from(attempt).ok()?, cluster_id.parse().ok()?);
+        Some(Request { attempt, cluster, backup, lost: lost.into_iter().collect(), cancel })
+    });
+    Ok(Recovery {
+        request,
+        record: status.map(from_status).transpose()?,
+        elapsed: elapsed.and_then(|elapsed| Duration::try_from(elapsed).ok()).unwrap_or_default(),
+    })
+}
+
+/// `status.recovery`.
+#[must_use]
+pub fn stored(cluster: &RaftCluster) -> Option<&RecoveryStatus> {
+    cluster.status.as_ref()?.recovery.as_ref()
+}
+
+/// `status.recovery`, if that recovery is in progress.
+#[must_use]
+pub fn active(cluster: &RaftCluster) -> Option<&RecoveryStatus> {
+    stored(cluster).filter(|status| Stage::from(status.stage).is_active())
+}
+
+/// The attempt that the next request must name.
+#[must_use]
+pub fn next_attempt(cluster: &RaftCluster) -> i32 {
+    stored(cluster).map_or(0, |status| status.attempt).saturating_add(1)
+}
+
+/// The request in the annotation, if it is for this object and cluster, and has not been processed.
+#[must_use]
+pub fn pending(cluster: &RaftCluster) -> Option<RecoveryRequest> {
+    let request: RecoveryRequest =
+        serde_json::from_str(cluster.annotations().get(RECOVER_ANNOTATION)?).ok()?;
+    let is_current = cluster.metadata.uid.as_ref() == Some(&request.uid)
+        && cluster.status.as_ref()?.cluster_id.as_ref() == Some(&request.cluster_id)
+        && request.attempt == next_attempt(cluster);
+    is_current.then_some(request)
+}
+
+/// The sidecar's environment variables that keep retired clusters from running. Empty if the cluster was never recovered.
+///
+/// They are not flags, because an older sidecar rejects unknown flags.
+#[must_use]
+pub fn variables(cluster: &RaftCluster) -> Vec<(&'static str, String)> {
+    let Some(status) = stored(cluster) else { return Vec::new() };
+    let retired = Some(status.retired_clusters.join(",")).filter(|ids| !ids.is_empty());
+    let variables = [
+        ("OUTRIGGER_RETIRED_CLUSTERS", retired),
+        ("OUTRIGGER_RESUMED_CLUSTER", status.resumed_cluster.clone()),
+    ];
+    variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+/// The record's form in `status.recovery`.
+#[must_use]
+pub fn to_status(record: Record, now: Time) -> RecoveryStatus {
+    let Record { attempt, stage, cluster, backup, lost, pods, permit, revision, retired, resumed, message } =
+        record;
+    RecoveryStatus {
+        attempt: i32::try_from(attempt).unwrap_or(i32::MAX),
+        stage: stage.into(),
+        last_transition_time: now,
+        message,
+        cluster_id: cluster.to_string(),
+        backup,
+        lost: lost.into_iter().collect(),
+        pods: i32::from(pods),
+        founding: permit.map(|permit| register::to_status(&Founding::Permitted(permit))),
+        revision,
+        retired_clusters: retired.iter().map(ToString::to_string).collect(),
+        resumed_cluster: resumed.map(|cluster| cluster.to_string()),
+    }
+}
+
+fn from_status(status: &RecoveryStatus) -> Result<Record, RegisterError> {
+    let wrong = |field| RegisterError::Recovery { field };
+    let permit = match status.founding.as_ref().map(register::from_status) {
+        None => None,
+        Some(Ok(Founding::Permitted(permit))) if permit.staged.is_some() => Some(permit),
+        Some(_) => return Err(wrong("founding")),
+    };
+    let retired = status.retired_clusters.iter().map(|id| id.parse()).collect::<Result<_, _>>();
+    let resumed = status.resumed_cluster.as_deref().map(str::parse).transpose();
+    Ok(Record {
+        attempt: u32::try_from(status.attempt).map_err(|_| wrong("attempt"))?,
+        stage: status.stage.into(),
+        cluster: status.cluster_id.parse().map_err(|_| wrong("clusterID"))?,
+        backup: status.backup.clone(),
+        lost: status.lost.iter().cloned().collect(),
+        pods: u8::try_from(status.pods).map_err(|_| wrong("pods"))?,
+        permit,
+        revision: status.revision,
+        retired: retired.map_err(|_| wrong("retiredClusters"))?,
+        resumed: resumed.map_err(|_| wrong("resumedCluster"))?,
+        message: status.message.clone(),
+    })
+}
+
+impl From<Stage> for RecoveryStage {
+    fn from(stage: Stage) -> Self {
+        match stage {
+            Stage::Stopping => Self::Stopping,
+            Stage::Checking => Self::Checking,
+            Stage::Founding => Self::Founding,
+            Stage::Complete => Self::Complete,
+            Stage::Canceling => Self::Canceling,
+            Stage::Canceled => Self::Canceled,
+            Stage::Refused => Self::Refused,
+        }
+    }
+}
+
+impl From<RecoveryStage> for Stage {
+    fn from(stage: RecoveryStage) -> Self {
+        match stage {
+            RecoveryStage::Stopping => Self::Stopping,
+            RecoveryStage::Checking => Self::Checking,
+            RecoveryStage::Founding => Self::Founding,
+            RecoveryStage::Complete => Self::Complete,
+            RecoveryStage::Canceling => Self::Canceling,
+            RecoveryStage::Canceled => Self::Canceled,
+            RecoveryStage::Refused => Self::Refused,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const OLD: &str = "000000000000000a";
+
+    fn cluster(request: &Value, recovery: &Value) -> RaftCluster {
+        let metadata =
+            json!({"name": "orders", "uid": "u1", "annotations": {RECOVER_ANNOTATION: request.to_string()}});
+        let status = json!({"clusterID": OLD, "recovery": recovery});
+        let object = json!({"apiVersion": "outrigger.dev/v1alpha1", "kind": "RaftCluster", "metadata": metadata, "spec": {}, "status": status});
+        serde_json::from_value(object).unwrap()
+    }
+
+    fn founding() -> Value {
+        json!({
+            "attempt": 1, "stage": "Founding", "lastTransitionTime": "2026-12-01T00:00:00Z", "message": "m", "clusterID": OLD,
+            "backup": "nightly", "lost": ["orders-0"], "pods": 3, "revision": 7, "retiredClusters": ["0000000000000009", OLD],
+            "founding": {
+                "state": "Restoring", "clusterID": "000000000000000b", "founder": "orders-2",
+                "founderMemberID": "0000000000000007", "size": 1, "stagedSha256": "07".repeat(32),
+            },
+        })
+    }
+
+    #[test]
+    fn a_copied_or_processed_request_has_no_effect() {
+        let request =
+            |uid: &str, id: &str, attempt: i32| json!({"uid": uid, "clusterID": id, "attempt": attempt});
+        assert!(pending(&cluster(&request("u1", OLD, 1), &Value::Null)).is_some());
+        assert!(pending(&cluster(&request("u1", OLD, 2), &founding())).is_some());
+        for stale in
+            [request("u0", OLD, 2), request("u1", "0000000000000009", 2), request("u1", OLD, 1), json!(true)]
+        {
+            assert_eq!(pending(&cluster(&stale, &founding())), None, "{stale}");
+        }
+    }
+
+    #[test]
+    fn a_record_survives_the_status_and_a_malformed_one_is_not_ignored() {
+        let live = cluster(&Value::Null, &founding());
+        let status = stored(&live).unwrap();
+        let now = &status.last_transition_time;
+        assert_eq!(&to_status(read(&live, now).unwrap().record.unwrap(), now.clone()), status);
+        let mut edited = founding();
+        edited["retiredClusters"] = json!(["x"]);
+        let error = read(&cluster(&Value::Null, &edited), now).unwrap_err();
+        assert_eq!(error, RegisterError::Recovery { field: "retiredClusters" });
+    }
+
+    #[test]
+    fn only_a_recovered_cluster_gets_variables() {
+        assert!(variables(&cluster(&Value::Null, &Value::Null)).is_empty());
+        let retired = ("OUTRIGGER_RETIRED_CLUSTERS", format!("0000000000000009,{OLD}"));
+        assert_eq!(variables(&cluster(&Value::Null, &founding())), [retired]);
+    }
+}

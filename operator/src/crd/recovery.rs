@@ -1,0 +1,93 @@
+//! `status.recovery`, and the annotation that requests a recovery.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::FoundingStatus;
+use super::meta_schema::TimeSchema;
+
+/// The annotation on a RaftCluster that holds a [`RecoveryRequest`] as JSON.
+pub const RECOVER_ANNOTATION: &str = "outrigger.dev/recover";
+
+/// What a person has confirmed in `kubectl outrigger recover`.
+///
+/// It names the object, the cluster and the attempt, so a copy in Git or in a backup of the namespace has no effect.
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RecoveryRequest {
+    /// The UID of the RaftCluster.
+    pub uid: String,
+    /// The cluster to replace.
+    #[serde(rename = "clusterID")]
+    pub cluster_id: String,
+    /// `status.recovery.attempt` plus one.
+    pub attempt: i32,
+    /// The RaftBackup to start from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// Pods whose data may be lost, and that may be force-deleted.
+    #[serde(default)]
+    pub lost: Vec<String>,
+    /// Cancel the recovery in progress instead.
+    #[serde(default)]
+    pub cancel: bool,
+}
+
+/// The current or last run of `kubectl outrigger recover`.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct RecoveryStatus {
+    /// How many requests have been processed.
+    pub attempt: i32,
+    /// How far the recovery is.
+    pub stage: RecoveryStage,
+    /// When it last advanced.
+    #[schemars(with = "TimeSchema")]
+    pub last_transition_time: Time,
+    /// What the new cluster starts from, or why there is none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
+    /// The cluster that is replaced.
+    #[serde(rename = "clusterID")]
+    pub cluster_id: String,
+    /// The RaftBackup that the new cluster starts from. Absent if it starts from the most up-to-date member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// Pods whose data was given up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<String>,
+    /// How many pods have their volumes checked.
+    pub pods: i32,
+    /// The permit to bootstrap the new cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub founding: Option<FoundingStatus>,
+    /// The highest first revision that any recovery has chosen.
+    #[serde(default)]
+    pub revision: i64,
+    /// Clusters that no new pod runs or joins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired_clusters: Vec<String>,
+    /// The cluster whose data new pods put back, after a canceled recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resumed_cluster: Option<String>,
+}
+
+/// How far a recovery is.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecoveryStage {
+    /// All pods are being stopped.
+    Stopping,
+    /// New pods read their volumes without running the old cluster.
+    Checking,
+    /// One pod bootstraps the new cluster.
+    Founding,
+    /// The new cluster has replaced the old one.
+    Complete,
+    /// All pods are being stopped, to start the old cluster again.
+    Canceling,
+    /// The old cluster was kept.
+    Canceled,
+    /// The request was refused, and no pod was stopped.
+    Refused,
+}
