@@ -208,6 +208,7 @@ async fn without_learners_only_their_own_leftover_objects_are_deleted() {
 #[tokio::test]
 async fn a_service_name_that_the_learners_need_is_reported() {
     let api = api(&json!({"learners": 1, "serviceName": "orders-read"}));
+    api.put(&format!("{CORE}/services/orders-read"), json!({"metadata": owned("orders-read", "1")}));
     let status = reconcile(&api).await;
     let expected = "spec.serviceName: orders-read is the name of a Service for spec.learners";
     assert!(message(&status, "ObjectRefused").is_some_and(|text| text.contains(expected)), "{status:?}");
