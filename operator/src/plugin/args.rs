@@ -13,6 +13,8 @@ Examples:
   kubectl outrigger transfer orders --to orders-1     move the leadership
   kubectl outrigger backup orders --wait              make a backup now
   kubectl outrigger quorum orders                     too few members answer: what can still be done?
+  kubectl outrigger recover orders                    replace a cluster whose quorum is lost permanently
+  kubectl outrigger recover orders --from-backup b1   roll it back to a backup
   kubectl outrigger export orders orders-2 -o o.db    save what a stopped member's volume has
   kubectl outrigger upload orders -f o.db             begin a new RaftCluster with a snapshot, also one of etcd's
 
@@ -68,6 +70,8 @@ pub(super) enum Verb {
         #[arg(value_parser = name)]
         name: String,
     },
+    /// Replace a cluster under the same name, after a permanent quorum loss or from a backup. Shows what may be lost, and asks.
+    Recover(Recover),
     /// Save what a stopped member's volume has as a snapshot file, also without a quorum.
     Export(Export),
     /// Bring the snapshot that a new RaftCluster waits for (spec.bootstrap.restoreFrom.upload): one of etcd's will do, too.
@@ -89,6 +93,26 @@ pub(super) struct Backup {
     /// Take what one member has, without asking a quorum what is newest.
     #[arg(long)]
     pub(super) stale: bool,
+}
+
+/// `kubectl outrigger recover`.
+#[derive(ClapArgs, Debug)]
+pub(super) struct Recover {
+    /// The RaftCluster.
+    #[arg(value_parser = name)]
+    pub(super) name: String,
+    /// Start from this RaftBackup instead of the most up-to-date member, even if there is a quorum.
+    #[arg(long, value_name = "BACKUP")]
+    pub(super) from_backup: Option<String>,
+    /// Pods whose volumes are permanently gone, although their PVCs exist.
+    #[arg(long, value_name = "POD,...", value_delimiter = ',')]
+    pub(super) lost: Vec<String>,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    pub(super) yes: bool,
+    /// Stop the recovery in progress, and start the old cluster again.
+    #[arg(long, conflicts_with_all = ["from_backup", "lost"])]
+    pub(super) cancel: bool,
 }
 
 /// `kubectl outrigger export`.

@@ -61,6 +61,11 @@ impl ClusterReader<'_> {
         self.labelled(CLUSTER_LABEL).await
     }
 
+    /// The learners' pods.
+    pub(super) async fn learners(&self) -> Result<Vec<Pod>, PluginError> {
+        self.labelled(LEARNER_LABEL).await
+    }
+
     async fn labelled(&self, label: &str) -> Result<Vec<Pod>, PluginError> {
         let selected = ListParams::default().labels(&format!("{label}={}", self.name));
         let what = || format!("listing the pods of {}/{}", self.namespace, self.name);
@@ -72,7 +77,7 @@ impl ClusterReader<'_> {
     /// Reads everything once; without `exec`, no command is run in a pod.
     pub(super) async fn look(&self, exec: bool) -> Result<Seen, PluginError> {
         let (cluster, mut pods, learners) =
-            tokio::try_join!(self.cluster(), self.members(), self.labelled(LEARNER_LABEL))?;
+            tokio::try_join!(self.cluster(), self.members(), self.learners())?;
         let live = if exec {
             self.live(&cluster, &pods).await
         } else {

@@ -49,6 +49,9 @@ pub enum PluginError {
         /// Why.
         said: String,
     },
+    /// A recovery did not replace the cluster.
+    #[error(transparent)]
+    Recovery(#[from] super::recover::Refusal),
     /// A running member's volume is in use.
     #[error(
         "{pod} has a pod, and its volume is in use: stop the members first, with `kubectl patch rcl {cluster} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":true}}}}'`"

@@ -2,8 +2,8 @@
 //! person who runs it.
 //!
 //! `cluster_reader` gathers the RaftCluster, its pods and the leader's own status; `view` makes one plain value of them, and `render` the
-//! text; both are pure. `ask` runs the sidecar's own commands in a pod, as `kubectl exec` does. Nothing goes through the operator, so the
-//! plugin works while the operator is down.
+//! text; both are pure. `ask` runs the sidecar's own commands in a pod, as `kubectl exec` does. Only `backup` and `recover` need the
+//! operator; the other commands work while it is down.
 
 mod args;
 mod ask;
@@ -13,6 +13,7 @@ mod errors;
 mod export;
 mod kubeconfig;
 mod quorum;
+mod recover;
 mod render;
 mod report;
 mod run;
@@ -21,4 +22,5 @@ mod view;
 
 pub use self::args::Args;
 pub use self::errors::PluginError;
+pub use self::recover::Refusal;
 pub use self::run::execute;

@@ -1,5 +1,6 @@
 //! `kubectl outrigger quorum`: who has what, and the way back that loses least. It only looks.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
@@ -13,12 +14,15 @@ use super::ask;
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
 use crate::cluster::build::{CLUSTER_ANNOTATION, CLUSTER_LABEL, claim_name};
+use crate::cluster::recovery;
 use crate::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
 
 mod advice;
+mod proposal;
 mod voters;
 
-pub(super) use advice::render;
+pub(super) use advice::{members, render};
+pub(super) use proposal::{Proposal, from_backup, propose};
 use voters::Majority;
 
 /// One voter, as it is found.
@@ -42,10 +46,28 @@ pub(super) struct Found {
     pub(super) name: String,
     /// Those that vote, and members that answer without a vote: they may have the newest data.
     pub(super) voters: Vec<Voter>,
+    /// The other pods of the voters' StatefulSet.
+    others: Vec<Voter>,
+    learners: Vec<Voter>,
     majority: Majority,
     /// The backup with the highest revision.
     pub(super) backup: Option<BackupSummary>,
     pub(super) is_hibernated: bool,
+    is_recovering: bool,
+}
+
+impl Found {
+    /// Every pod of the voters' StatefulSet.
+    fn pods(&self) -> impl Iterator<Item = &Voter> {
+        self.voters.iter().chain(&self.others)
+    }
+
+    /// The member with the most up-to-date log.
+    fn newest(&self) -> Option<(&Voter, &StatusJson)> {
+        let members = self.pods().filter_map(|voter| Some((voter, voter.member()?)));
+        // Of equal logs, the operator takes the first.
+        members.min_by_key(|(_, said)| Reverse((said.last_term, said.last_index)))
+    }
 }
 
 /// A volume that has a member's data.
@@ -62,12 +84,14 @@ type Volumes = BTreeMap<String, Volume>;
 
 /// Reads the voters and their volumes, and asks each voter that runs.
 pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginError> {
-    let (cluster, pods, volumes) = tokio::try_join!(reader.cluster(), reader.members(), volumes(reader))?;
+    let (cluster, pods, learners, volumes) =
+        tokio::try_join!(reader.cluster(), reader.members(), reader.learners(), volumes(reader))?;
+    let is_recovering = recovery::active(&cluster).is_some();
     let (spec, status) = (cluster.spec, cluster.status.unwrap_or_default());
     let api = reader.pods();
     let asked = async |names: BTreeSet<String>| {
         let voters = names.into_iter().map(|name| {
-            let pod = pods.iter().find(|pod| pod.name_any() == name);
+            let pod = pods.iter().chain(&learners).find(|pod| pod.name_any() == name);
             let volume = volumes.get(&name).and_then(|volume| volume.name.clone());
             voter(&api, name, pod, volume)
         });
@@ -90,10 +114,20 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
         }
         None => Majority::unconfigured(expected, &voters),
     };
+    let wanted = (0..spec.replicas).map(|pod| format!("{}-{pod}", reader.name));
+    let is_other = |name: &String| voters.iter().all(|voter| voter.name != *name);
+    let others = pods.iter().map(kube::ResourceExt::name_any).chain(wanted).filter(is_other).collect();
+    let (mut others, mut of_learners) =
+        tokio::try_join!(asked(others), asked(learners.iter().map(kube::ResourceExt::name_any).collect()))?;
+    leave_out(&mut others);
+    leave_out(&mut of_learners);
     Ok(Found {
         namespace: reader.namespace.to_owned(),
         name: reader.name.to_owned(),
         voters,
+        others,
+        learners: of_learners,
+        is_recovering,
         majority,
         backup: backup(reader, cluster_id.as_deref(), status.backup).await,
         is_hibernated: spec.hibernated,
@@ -172,11 +206,12 @@ impl Voter {
         self.said.as_deref().ok().filter(|said| said.phase == "member")
     }
 
-    /// Whether it may come back with what it had: a silent one with its volume, or one that halted on data that is whole.
+    /// Whether it may come back with what it had: its PVC had data and may only be unreachable or unmounted, or it halted on intact data.
     fn may_return(&self) -> bool {
         match &self.said {
             Err(_) => self.volume.is_some(),
-            Ok(said) => said.phase == "faulted" && said.fault_kind != "damaged",
+            Ok(said) if said.phase == "faulted" => said.fault_kind != "damaged",
+            Ok(said) => said.phase != "member" && self.volume.is_some(),
         }
     }
 
@@ -206,6 +241,26 @@ mod tests {
         };
         let volume = Some("pv".to_owned());
         Voter { name: name.to_owned(), said: Ok(Box::new(said)), votes: true, node: None, volume }
+    }
+
+    pub(super) fn found(voters: Vec<Voter>, backup: Option<i64>) -> Found {
+        let answering = voters.iter().filter(|voter| voter.votes && voter.member().is_some()).count();
+        let nightly = |revision| BackupSummary {
+            name: Some("nightly".to_owned()),
+            revision: Some(revision),
+            ..BackupSummary::default()
+        };
+        Found {
+            namespace: "shop".to_owned(),
+            name: "orders".to_owned(),
+            majority: Majority { names: voters.iter().map(|voter| voter.name.clone()).collect(), answering },
+            voters,
+            others: Vec::new(),
+            learners: Vec::new(),
+            backup: backup.map(nightly),
+            is_hibernated: false,
+            is_recovering: false,
+        }
     }
 
     pub(super) fn silent(name: &str, volume: bool) -> Voter {

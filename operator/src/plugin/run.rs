@@ -14,7 +14,7 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
-use super::{ask, backup, errors, export, kubeconfig, quorum, report, upload};
+use super::{ask, backup, errors, export, kubeconfig, quorum, recover, report, upload};
 use crate::deadline::with_deadline;
 use crate::output::{self, CLEAR};
 
@@ -61,6 +61,10 @@ async fn dispatch(args: Args) -> Result<(), PluginError> {
                 quorum::look(&ClusterReader { client: &client, namespace: &namespace, name: &name }).await?;
             output::line(&mut io::stdout(), quorum::render(&found).trim_end()).ok();
             Ok(())
+        }
+        Verb::Recover(how) => {
+            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
+            recover::recover(&reader, &how).await
         }
         Verb::Export(how) => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };

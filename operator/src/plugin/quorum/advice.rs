@@ -4,11 +4,16 @@
 use super::{Found, Voter};
 use crate::output::table;
 
-/// What stands, and what to do.
+/// The voters, and what to do.
 pub(in crate::plugin) fn render(found: &Found) -> String {
+    format!("{}\n{}\n", members(found), advice(found))
+}
+
+/// A table of the voters.
+pub(in crate::plugin) fn members(found: &Found) -> String {
     let header = ["VOTER", "STATE", "LAST ENTRY", "REVISION", "NODE", "VOLUME", "MESSAGE"];
     let rows: Vec<Vec<String>> = found.voters.iter().map(row).collect();
-    format!("{}\n{}\n", table(&header, &rows), advice(found))
+    table(&header, &rows)
 }
 
 fn row(voter: &Voter) -> Vec<String> {
@@ -26,8 +31,16 @@ fn row(voter: &Voter) -> Vec<String> {
 }
 
 fn advice(found: &Found) -> String {
+    let Found { namespace, name, .. } = found;
+    let recover = format!("kubectl outrigger recover {name} -n {namespace}");
+    let wake = format!(
+        "kubectl patch rcl {name} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":false}}}}'"
+    );
     let (voters, members) = (found.majority.names.len(), found.majority.answering);
     let quorum = voters / 2 + 1;
+    if found.is_recovering {
+        return format!("A recovery is in progress, so the pods run no members. Follow it with: {recover}");
+    }
     if voters == 0 {
         return "There is no cluster yet, and nothing to lose.".to_owned();
     }
@@ -40,152 +53,88 @@ fn advice(found: &Found) -> String {
     let head = format!("{members} of {voters} voters answer, and a quorum needs {quorum}.");
     if back.len() >= missing {
         let which = if back.len() == missing { "" } else { "any " };
+        let next = if found.is_hibernated {
+            format!("spec.hibernated stops them: {wake}")
+        } else {
+            format!(
+                "See the messages above, and kubectl describe pod -n {namespace} NAME.\n\
+                 Only if those volumes are gone permanently: {recover} --lost {}",
+                back.join(",")
+            )
+        };
         return format!(
-            "{head} Bring back {which}{missing} of {}, with their volumes, and nothing is lost.\nDelete no claim and no volume. {}",
-            back.join(", "),
-            if found.is_hibernated {
-                format!(
-                    "spec.hibernated stops them: kubectl patch rcl {} -n {} --type merge -p '{{\"spec\":{{\"hibernated\":false}}}}'",
-                    found.name, found.namespace
-                )
-            } else {
-                format!(
-                    "The messages above say what keeps them, and kubectl describe pod -n {} NAME says more",
-                    found.namespace
-                )
-            }
+            "{head} Bring back {which}{missing} of {}, with their volumes, and nothing is lost.\nDo not delete any PVC or volume. {next}",
+            back.join(", ")
         );
     }
-    format!("{head} {}", last_resort(found, back.len()))
+    if found.is_hibernated {
+        return format!(
+            "{head} Too few volumes are left. Start the members, so that their data can be compared: {wake}\nThen run: {recover}"
+        );
+    }
+    format!("{head} The quorum is lost for good.\n{}", last_resort(found, &recover, &back))
 }
 
-/// Too few volumes are left for a quorum: the newest of what is left begins a new cluster.
-fn last_resort(found: &Found, silent: usize) -> String {
-    let Found { namespace, name, .. } = found;
-    let newest = found
-        .voters
-        .iter()
-        .filter_map(|voter| Some((voter, voter.member()?)))
-        .max_by_key(|(_, said)| (said.last_term, said.last_index));
+/// Too few volumes are left for a quorum. `silent` are the voters that may still have theirs.
+fn last_resort(found: &Found, recover: &str, silent: &[&str]) -> String {
+    let newest = found.newest().map(|(voter, said)| (&voter.name, said.revision));
     let backup = found.backup.as_ref().and_then(|backup| Some((backup.name.as_deref()?, backup.revision?)));
-    let perhaps = if silent > 0 {
-        "A silent one whose volume is there may have more than those that answer: bring it back first, and look again."
-    } else {
-        "Writes that only the lost ones had are gone; nobody can say whether there are any."
-    };
-    let Some((voter, said)) = newest else {
-        if let Some(said) = stopped(found, backup) {
-            return said;
+    let mut lines = vec![match newest {
+        Some((pod, revision)) => format!("{pod} has the newest data that is left (revision {revision})."),
+        None => "No voter's data can be read.".to_owned(),
+    }];
+    if !silent.is_empty() {
+        lines
+            .push(format!("{} may have newer data: bring it back first, and look again.", silent.join(", ")));
+    }
+    lines.push(match (newest, backup) {
+        (None, None) => "And there is no backup.".to_owned(),
+        (Some(_), None) => format!("Run: {recover}"),
+        (Some((_, newest)), Some((backup, revision))) if revision <= newest => {
+            format!("The newest backup, {backup}, is older (revision {revision}). Run: {recover}")
         }
-        return match backup {
-            Some((backup, revision)) => format!(
-                "No voter's data can be read. {perhaps}\nThe newest backup is {backup}, with everything up to revision {revision}: begin a new RaftCluster with spec.bootstrap.restoreFrom.backup: {backup}"
-            ),
-            None => format!("No voter's data can be read, and there is no backup. {perhaps}"),
-        };
-    };
-    let compared = match backup {
-        Some((backup, revision)) if revision > said.revision => {
+        (_, Some((backup, revision))) => {
             format!(
-                "\nThe backup {backup} is newer (revision {revision}): take it instead, with restoreFrom.backup: {backup}."
+                "The backup {backup} is newer (revision {revision}). Run: {recover} --from-backup {backup}"
             )
         }
-        Some((backup, revision)) => format!("\nThe newest backup, {backup}, is older (revision {revision})."),
-        None => String::new(),
-    };
-    let pod = &voter.name;
-    format!(
-        "The quorum is lost for good.\n{pod} has the newest data that is left (revision {}). {perhaps}{compared}\n\
-         1. Stop the members:          kubectl patch rcl {name} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":true}}}}'\n\
-         2. Save what {pod} has:  kubectl outrigger export {name} {pod} -n {namespace} -o {name}.db\n\
-         3. Begin a new RaftCluster with that file: docs/operations.md, \"Quorum lost\"",
-        said.revision
-    )
-}
-
-/// The way back from volumes whose members are stopped; `None` if there are none.
-fn stopped(found: &Found, backup: Option<(&str, i64)>) -> Option<String> {
-    let Found { namespace, name, .. } = found;
-    let volumes = found.voters.iter().filter(|voter| found.is_hibernated && voter.volume.is_some());
-    let pods: Vec<&str> = volumes.map(|voter| voter.name.as_str()).collect();
-    let [pod] = pods.as_slice() else {
-        return (!pods.is_empty()).then(|| {
-            format!(
-                "The members are stopped, so nobody can say which of {} has the newest data. Start them, and look again:\n\
-                 kubectl patch rcl {name} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":false}}}}'",
-                pods.join(" and ")
-            )
-        });
-    };
-    let compared = backup.map_or_else(String::new, |(backup, revision)| {
-        format!(
-            "\nThe newest backup, {backup}, has everything up to revision {revision}: if `outrigger snapshot status {name}.db` says less, take the backup, \
-             with restoreFrom.backup: {backup}."
-        )
     });
-    Some(format!(
-        "The members are stopped. {pod} has a volume: kubectl outrigger export {name} {pod} -n {namespace} -o {name}.db{compared}\n\
-         Then begin a new RaftCluster with that file: docs/operations.md, \"Quorum lost\""
-    ))
+    lines.join("\n")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{answers, silent};
-    use super::super::voters::Majority;
+    use super::super::tests::{answers, found, silent};
     use super::*;
-    use crate::crd::backup::BackupSummary;
-
-    fn majority(voters: &[Voter]) -> Majority {
-        let answering = voters.iter().filter(|voter| voter.votes && voter.member().is_some()).count();
-        Majority { names: voters.iter().map(|voter| voter.name.clone()).collect(), answering }
-    }
 
     fn said(voters: Vec<Voter>, backup: Option<i64>) -> String {
-        let backup = backup.map(|revision| BackupSummary {
-            name: Some("nightly".to_owned()),
-            revision: Some(revision),
-            ..BackupSummary::default()
-        });
-        let (namespace, name) = ("shop".to_owned(), "orders".to_owned());
-        advice(&Found { namespace, name, majority: majority(&voters), voters, backup, is_hibernated: false })
+        advice(&found(voters, backup))
     }
 
     #[test]
-    fn of_stopped_members_one_volume_is_exported_and_several_are_compared_first() {
-        let said = |volumes: [bool; 5], revision| {
-            let voters = (0..5).zip(volumes).map(|(pod, volume)| silent(&format!("orders-{pod}"), volume));
-            let backup =
-                BackupSummary { name: Some("nightly".to_owned()), revision, ..BackupSummary::default() };
-            let (namespace, name) = ("shop".to_owned(), "orders".to_owned());
-            let voters: Vec<Voter> = voters.collect();
-            advice(&Found {
-                namespace,
-                name,
-                majority: majority(&voters),
-                voters,
-                backup: Some(backup),
-                is_hibernated: true,
-            })
-        };
-        let one = said([false, false, true, false, false], Some(7));
-        assert!(one.contains("export orders orders-2") && one.contains("up to revision 7"), "{one}");
-        let two = said([false, true, true, false, false], None);
-        assert!(two.contains("which of orders-1 and orders-2") && !two.contains("export"), "{two}");
+    fn stopped_members_are_started_first_and_a_recovery_is_followed() {
+        let found =
+            found(vec![silent("orders-0", true), silent("orders-1", false), silent("orders-2", false)], None);
+        let stopped = advice(&Found { is_hibernated: true, ..found.clone() });
+        assert!(
+            stopped.contains(r#""hibernated":false"#) && stopped.ends_with("recover orders -n shop"),
+            "{stopped}"
+        );
+        assert!(advice(&Found { is_recovering: true, ..found }).contains("in progress"));
     }
 
     #[test]
-    fn while_enough_volumes_are_there_only_the_way_without_a_loss_is_named() {
+    fn while_enough_volumes_are_there_the_way_without_a_loss_comes_first() {
         let whole = said(
             vec![answers("orders-0", (2, 9), 5), answers("orders-1", (2, 9), 5), silent("orders-2", false)],
             None,
         );
-        assert!(whole.contains("nothing is lost") && !whole.contains("export"), "{whole}");
+        assert!(whole.contains("nothing is lost") && !whole.contains("recover"), "{whole}");
         let one = said(
             vec![answers("orders-0", (2, 9), 5), silent("orders-1", true), silent("orders-2", false)],
             None,
         );
-        assert!(one.contains("Bring back 1 of orders-1") && !one.contains("export"), "{one}");
+        assert!(one.contains("Bring back 1 of orders-1") && one.ends_with("--lost orders-1"), "{one}");
         let any = said(
             vec![answers("orders-0", (2, 9), 5), silent("orders-1", true), silent("orders-2", true)],
             None,
@@ -198,7 +147,7 @@ mod tests {
         let mut learner = answers("orders-2", (2, 12), 8);
         learner.votes = false;
         let text = said(vec![silent("orders-0", false), answers("orders-1", (2, 9), 5), learner], None);
-        assert!(text.contains("1 of 3 voters answer") && text.contains("export orders orders-2"), "{text}");
+        assert!(text.contains("1 of 3 voters answer") && text.contains("orders-2 has the newest"), "{text}");
     }
 
     #[test]
@@ -234,7 +183,7 @@ mod tests {
             silent("orders-4", false),
         ];
         let text = said(voters, None);
-        assert!(text.contains("export orders orders-1 -n shop -o orders.db"), "{text}");
+        assert!(text.contains("orders-1 has the newest"), "{text}");
     }
 
     #[test]
@@ -244,7 +193,7 @@ mod tests {
         assert!(said(voters(), Some(7)).contains("nightly is newer (revision 7)"));
         assert!(said(voters(), Some(4)).contains("nightly, is older (revision 4)"));
         let lost = || vec![silent("orders-0", false), silent("orders-1", false), silent("orders-2", false)];
-        assert!(said(lost(), Some(4)).contains("restoreFrom.backup: nightly"));
+        assert!(said(lost(), Some(4)).contains("recover orders -n shop --from-backup nightly"));
         assert!(said(lost(), None).contains("there is no backup"));
     }
 

@@ -1,0 +1,121 @@
+//! Prints a recovery's progress until it ends or needs a person.
+
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use tokio::time::{Instant, sleep};
+
+use super::{Refusal, annotate, say};
+use crate::cluster::recovery;
+use crate::crd::recovery::RecoveryStage;
+use crate::crd::{RaftCluster, conditions};
+use crate::plugin::cluster_reader::ClusterReader;
+use crate::plugin::errors::PluginError;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the operator has to accept a request, and the members to become ready afterwards.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// `Stalled` may still describe the previous attempt for a moment.
+const STALLED_FOR: Duration = Duration::from_secs(5);
+
+/// Follows this attempt, or a later one that replaces it.
+pub(super) async fn follow(
+    reader: &ClusterReader<'_>,
+    attempt: i32,
+    cancels: bool,
+) -> Result<(), PluginError> {
+    let (mut last, mut stage) = (String::new(), None);
+    let (mut stage_since, mut not_stalled_at) = (Instant::now(), Instant::now());
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let cluster = reader.cluster().await?;
+        let Some(stored) = recovery::stored(&cluster).filter(|stored| stored.attempt >= attempt) else {
+            let is_late = stage_since.elapsed() > PATIENCE;
+            if recovery::pending(&cluster).is_none() || (is_late && annotate(reader, &cluster, None).await?) {
+                let is_over = cancels && recovery::active(&cluster).is_none();
+                return Err(if is_over { Refusal::NothingToCancel } else { Refusal::NotStarted }.into());
+            }
+            not_stalled_at = Instant::now();
+            continue;
+        };
+        if stage.replace(stored.stage) != Some(stored.stage) {
+            stage_since = Instant::now();
+        }
+        let stalled = holding(&cluster, conditions::STALLED).or_else(|| paused(&cluster));
+        if stalled.is_none() {
+            not_stalled_at = Instant::now();
+        }
+        let stalled = stalled.filter(|_| not_stalled_at.elapsed() > STALLED_FOR);
+        let progress =
+            condition(&cluster, conditions::READY).map(|ready| ready.message.clone()).unwrap_or_default();
+        let outcome = match stored.stage {
+            RecoveryStage::Canceled if cancels => {
+                Some(Ok("Canceled. The old cluster's members are starting.".to_owned()))
+            }
+            RecoveryStage::Canceled | RecoveryStage::Refused => {
+                Some(Err(Refusal::Kept(stored.message.clone())))
+            }
+            RecoveryStage::Complete => {
+                let is_ready = holding(&cluster, conditions::READY).is_some();
+                (is_ready || stalled.is_some() || stage_since.elapsed() > PATIENCE)
+                    .then(|| Ok(summary(reader, &cluster)))
+            }
+            RecoveryStage::Stopping
+            | RecoveryStage::Checking
+            | RecoveryStage::Founding
+            | RecoveryStage::Canceling => {
+                // An error in an unrelated part of the spec sets `Stalled` too, while the recovery advances.
+                match stalled
+                    .filter(|stalled| stalled.reason != "SpecInvalid" || stage_since.elapsed() > PATIENCE)
+                {
+                    Some(stalled) => return Err(Refusal::Blocked(stalled.message.clone()).into()),
+                    None => None,
+                }
+            }
+        };
+        if let Some(outcome) = outcome {
+            // Another person's new request stays.
+            if recovery::pending(&cluster).is_some() || annotate(reader, &cluster, None).await? {
+                say(&outcome?);
+                return Ok(());
+            }
+        } else if progress != last {
+            say(&format!("{:?}: {progress}", stored.stage));
+            last = progress;
+        }
+    }
+}
+
+fn summary(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> String {
+    let ClusterReader { name, namespace, .. } = reader;
+    let status = cluster.status.clone().unwrap_or_default();
+    let (old, source) = status.recovery.map(|stored| (stored.cluster_id, stored.message)).unwrap_or_default();
+    let mut lines = vec![format!(
+        "Recovered: cluster {} has replaced {old}; {source}.",
+        status.cluster_id.unwrap_or_default()
+    )];
+    if let Some(ready) = condition(cluster, conditions::READY).filter(|ready| ready.status != "True") {
+        lines.push(format!(
+            "It has {} of {} voters and is not ready yet: {}.",
+            status.voters, cluster.spec.replicas, ready.message
+        ));
+    }
+    lines.push(format!(
+        "The old data is in /var/lib/outrigger/data-{old} on each volume that had it. After checking the new cluster, delete it in every pod:\n  \
+         kubectl exec -n {namespace} {name}-0 -c outrigger-sidecar -- /outrigger retired delete"
+    ));
+    lines.join("\n")
+}
+
+fn paused(cluster: &RaftCluster) -> Option<&Condition> {
+    condition(cluster, conditions::READY).filter(|_| cluster.spec.paused)
+}
+
+fn condition<'a>(cluster: &'a RaftCluster, kind: &str) -> Option<&'a Condition> {
+    cluster.status.as_ref()?.conditions.iter().find(|found| found.type_ == kind)
+}
+
+/// The condition, if it is true.
+pub(super) fn holding<'a>(cluster: &'a RaftCluster, kind: &str) -> Option<&'a Condition> {
+    condition(cluster, kind).filter(|found| found.status == "True")
+}

@@ -1,0 +1,73 @@
+//! Why `kubectl outrigger recover` did not replace the cluster.
+
+/// Each text says what to do next.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The cluster was never bootstrapped.
+    #[error("status.clusterID is not set, so there is no cluster to recover; see the condition Ready")]
+    NoCluster,
+    /// The spec keeps the operator from acting, or the members from responding.
+    #[error("spec.{0} is true; set it to false, and run this command again")]
+    Stopped(&'static str),
+    /// `--lost` names something else than a pod.
+    #[error("--lost {0}: the cluster has no pod of this name")]
+    UnknownPod(String),
+    /// `--lost` names a member that responds.
+    #[error("--lost {0}: this member responds with its data; leave it out")]
+    NotLost(String),
+    /// Nothing is wrong.
+    #[error(
+        "a quorum of the voters responds, so there is nothing to recover; to roll back, use --from-backup"
+    )]
+    HasQuorum,
+    /// Enough volumes exist.
+    #[error(
+        "the quorum can return without any loss: bring back {missing} of {}. Only if their volumes are gone permanently, add --lost {}",
+        pods.join(", "),
+        pods.join(",")
+    )]
+    CanReturn {
+        /// How many more voters are needed.
+        missing: usize,
+        /// The voters that may still have their data.
+        pods: Vec<String>,
+    },
+    /// A volume that cannot be read now may be the most up to date.
+    #[error("{} may have newer data than the members that respond; bring that back first, or add --lost {}", .0.join(", "), .0.join(","))]
+    MayBeNewer(Vec<String>),
+    /// Only a backup is left.
+    #[error("no voter has readable data; use --from-backup {}", .0.as_deref().unwrap_or("with a RaftBackup of this cluster"))]
+    NoData(Option<String>),
+    /// The backup cannot be used.
+    #[error("--from-backup {name}: {problem}; `kubectl get rbk` lists the backups")]
+    Backup {
+        /// The RaftBackup.
+        name: String,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// The answer was not the cluster's name.
+    #[error("not confirmed, so nothing was changed; --yes skips the question")]
+    NotConfirmed,
+    /// Somebody else was faster.
+    #[error(
+        "a different recovery was requested in the meantime; run this command without options to follow it, or with --cancel"
+    )]
+    Concurrent,
+    /// There is nothing to cancel.
+    #[error("no recovery is in progress, and a complete one cannot be canceled")]
+    NothingToCancel,
+    /// The request was not processed.
+    #[error(
+        "the operator did not start the recovery, so the request was withdrawn; check that the operator runs, and that it and the CRD are up to date"
+    )]
+    NotStarted,
+    /// The operator refused, or found that the quorum can return.
+    #[error("the cluster was not replaced: {0}")]
+    Kept(String),
+    /// The recovery waits for a person.
+    #[error(
+        "{0}\nRun this command again to follow the recovery, or add --cancel to go back to the old cluster."
+    )]
+    Blocked(String),
+}
