@@ -353,6 +353,7 @@ fn a_platform_that_gives_ids_is_asked_for_none() {
 fn claims_wear_no_label_by_which_others_prune() {
     let children = made(json!({}));
     let labels = &children.stateful_set["spec"]["volumeClaimTemplates"][0]["metadata"]["labels"];
-    let wanted = json!({CLUSTER_LABEL: "orders", "app.kubernetes.io/managed-by": "outrigger-operator"});
+    // Stored PVCs depend on this hash: `printf '{"storageClassName":null}' | sha256sum`.
+    let wanted = json!({CLUSTER_LABEL: "orders", "app.kubernetes.io/managed-by": "outrigger-operator", CLAIM_SPEC_LABEL: "ec85bf16717483d4"});
     assert_eq!(labels, &wanted);
 }
