@@ -20,11 +20,14 @@ mod nats;
 mod pinned_volume;
 mod postgres;
 mod quorum_lost;
+mod recover;
+mod recover_lost_node;
 mod recreate;
 mod replace;
 mod report;
 mod rest;
 mod roll;
+mod rollback;
 mod scale;
 mod secure;
 mod service_name;
@@ -133,8 +136,10 @@ pub(crate) fn all() -> Vec<Scenario> {
         scenario!(
             quorum_lost,
             "quorum-lost",
-            "two of three volumes are lost for good: the recipe, step by step, to a cluster with everything"
+            "two of three volumes are lost for good: export and upload move the data to another RaftCluster"
         ),
+        scenario!(recover, "recover", "two of three volumes are lost: recover survives every interruption"),
+        scenario!(rollback, "rollback", "recover --from-backup is canceled once, and then rolls back"),
         scenario!(
             monitoring,
             "monitoring",
@@ -183,6 +188,11 @@ pub(crate) fn all() -> Vec<Scenario> {
             pinned_volume,
             "pinned-volume",
             "a lost node has an application's volume: a person decides"
+        ),
+        scenario!(
+            recover_lost_node,
+            "recover-lost-node",
+            "recover goes on without a node, and its member returns"
         ),
         scenario!(rest, "rest", "at rest nothing is written, and the operator was never denied anything"),
         scenario!(

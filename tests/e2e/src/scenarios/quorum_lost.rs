@@ -1,14 +1,15 @@
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use outrigger_tests::wait;
 use serde_json::json;
 
 use crate::kubectl::Kubectl;
 use crate::scenarios::backup::everything;
+use crate::scenarios::recover::lose_volume;
 use crate::subject::{CHANGE, Subject, manifest};
 use crate::writer::Writer;
 use crate::{Outcome, World, seen};
 
-/// The recipe of docs/operations.md, each step as it is printed there.
+/// "Export a member's data" of docs/operating/disaster-recovery.md.
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let lost = Subject::create(kubectl, "lost", &json!({})).await?;
     let writer = Writer::start(lost.service().await?)?;
@@ -18,8 +19,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     lost.ready().await?;
     let before = everything(&lost).await?;
     for pod in ["lost-0", "lost-1"] {
-        kubectl.run(&["delete", "pvc", &format!("outrigger-data-{pod}"), "--wait=false"]).await?;
-        kubectl.run(&["delete", "pod", pod, "--wait=false"]).await?;
+        lose_volume(kubectl, pod).await?;
     }
     let said = lost.told("QuorumLost").await?;
     ensure!(said.contains("kubectl outrigger quorum lost -n e2e-quorum-lost"), "{said}");
@@ -29,15 +29,11 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         anyhow::Ok(said)
     })
     .await?;
-    ensure!(advice.contains("export lost lost-2"), "{advice}");
-    seen("two of three volumes are lost: `kubectl outrigger quorum` names the way back");
-    let stop = advice.lines().find(|line| line.contains("hibernated")).context("it names no way to stop")?;
     ensure!(
-        stop.contains(
-            r#"kubectl patch rcl lost -n e2e-quorum-lost --type merge -p '{"spec":{"hibernated":true}}'"#
-        ),
-        "{stop}"
+        advice.contains("lost-2 has the newest") && advice.contains("recover lost -n e2e-quorum-lost"),
+        "{advice}"
     );
+    seen("two of three volumes are lost: `kubectl outrigger quorum` names the way back");
     lost.patch(&json!({"hibernated": true})).await?;
     wait::until_ok("the members' end", CHANGE, async || {
         let pods = kubectl.run(&["get", "pods", "-l", "outrigger.dev/cluster=lost", "-o", "name"]).await?;
