@@ -141,7 +141,9 @@ impl Turn<'_> {
                 "NameTaken",
                 format!("{object} has another owner: delete it, or change spec.leaderService.name"),
             )),
-            Some(Obstacle::Refused(why)) => Some(Verdict::no("Refused", why.clone())),
+            Some(Obstacle::Refused(why) | Obstacle::Headless(why)) => {
+                Some(Verdict::no("Refused", why.clone()))
+            }
             None if self.wanted.hibernated => Some(Verdict::no("Hibernated", "spec.hibernated is true")),
             None if labeler.is_none() => Some(Verdict::no(
                 "Changing",
