@@ -131,9 +131,9 @@ mod tests {
         let mut facts = with_old_learners(&[]);
         let step = Step::ReplaceVolume { pod: Ordinal(1), lost_node: false };
         assert_eq!(plan(&facts), Decision::Act(Step::Learners(Box::new(step))));
-        let learners = facts.learners.as_mut().unwrap();
-        learners.volumes.other_class.remove(&Ordinal(1));
-        silence(learners, 1);
+        let set = facts.learners.as_mut().unwrap();
+        set.volumes.other_class.remove(&Ordinal(1));
+        silence(set, 1);
         assert!(matches!(plan(&facts), Decision::Wait(Wait::MembersUnwell { .. })));
     }
 
