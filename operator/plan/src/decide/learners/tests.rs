@@ -28,8 +28,8 @@ fn roster_with(voters: u8, learners: u8) -> Roster {
 }
 
 fn admitted(facts: &Facts) -> Roster {
-    let Step::Admit { roster, .. } = act(facts) else { panic!("{:?}", act(facts)) };
-    roster
+    let Step::Admit { roster: names, .. } = act(facts) else { panic!("{:?}", act(facts)) };
+    names
 }
 
 fn outdate(facts: &mut Facts, pods: &[u8]) {
