@@ -91,7 +91,7 @@ ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e co
 	@PROFILE=release bash .ci/stages $(STAGES)
 
 chart: ## Check the Helm chart: lint, golden files, refused values, alerts (UPDATE=1 writes the golden files anew; needs Go)
-	@bash tests/deps.sh chart
+	@bash tests/deps.sh prometheus
 	@bash tests/chart.sh
 	@bash tests/chart/alerts.sh
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that a build or a test needs, when one is missing. With the argument `cluster`, those of the
-# real Kubernetes cluster for tests too; with `chaos`, those of a private network; with `integration`, `chart`, `prometheus`, `lint`, `java` or `consumers`, the tools of those.
+# real Kubernetes cluster for tests too; with `chaos`, those of a private network; with `integration`, `prometheus`, `lint`, `java` or `consumers`, the tools of those.
 set -euo pipefail
 missing=()
 need() { command -v "$1" >/dev/null 2>&1 || missing+=("$2"); }
@@ -11,8 +11,7 @@ protoc=$(command -v protoc || echo /usr/bin/protoc)
 need cc build-essential
 need python3 python3
 if [ "${1:-}" = integration ]; then need strace strace; need curl curl; need openssl openssl; fi
-if [ "${1:-}" = chart ]; then need promtool promtool; fi
-if [ "${1:-}" = prometheus ]; then need prometheus prometheus; fi
+if [ "${1:-}" = prometheus ]; then need prometheus prometheus; need promtool prometheus; fi
 if [ "${1:-}" = lint ]; then need shellcheck shellcheck; fi
 if [ "${1:-}" = postgres ]; then need mmdebstrap mmdebstrap; need buildah buildah; need openssl openssl; fi
 if [ "${1:-}" = java ]; then
