@@ -21,7 +21,6 @@ if [[ ! -f $archive ]]; then
     # shellcheck disable=SC2016 # mmdebstrap passes the root directory as $1
     mmdebstrap --quiet --variant=minbase --format=tar \
       --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt=force-unsafe-io \
-      --aptopt='APT::Keep-Downloaded-Packages "false"' \
       --customize-hook='printf "#!/bin/sh\nexit 101\n" >"$1/policy-rc.d" && chmod +x "$1/policy-rc.d"' \
       "$suite" "$work/rootfs" http://deb.debian.org/debian >&2
     mv "$work/rootfs" "$cache/$suite.rootfs"
