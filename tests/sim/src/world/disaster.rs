@@ -53,12 +53,12 @@ impl World {
         world.heal();
         world.wait_for_rest();
         if let (None, Founding::Latched(old)) = (&world.violation, world.operator.register.clone()) {
-            world.recover(old, &mut Random::new(seed, PURPOSE));
+            world.disaster(old, &mut Random::new(seed, PURPOSE));
         }
         world.outcome()
     }
 
-    fn recover(&mut self, old: ids::ClusterId, random: &mut Random) {
+    fn disaster(&mut self, old: ids::ClusterId, random: &mut Random) {
         let from_backup = self.operator.replicas == 1 || random.chance(250);
         self.expect_kept(ClusterId(old.get()));
         let lost = self.strike(from_backup, random);
@@ -80,7 +80,7 @@ impl World {
         if from_backup && self.operator.register == Founding::Latched(old) {
             self.ask(&request);
         }
-        self.finish(&request);
+        self.finish_recovery(&request);
         for pod in lost {
             self.node_returns(pod);
         }
@@ -146,7 +146,7 @@ impl World {
     }
 
     /// Repeats the command until the cluster is replaced, or has its quorum back.
-    fn finish(&mut self, request: &Request) {
+    fn finish_recovery(&mut self, request: &Request) {
         let end = self.now + SETTLES_WITHIN;
         while self.violation.is_none() {
             self.run_until(self.now + 10 * SECOND);
@@ -176,7 +176,7 @@ impl World {
     /// Waits until the operator is at rest and clients have written.
     fn wait_for_rest(&mut self) {
         self.run_until(self.now + 10 * SECOND);
-        self.clients.hurry(self.operator.replicas);
+        self.clients.hurry(&self.operator.pods());
         let end = self.now + SETTLES_WITHIN;
         while self.violation.is_none() {
             self.run_until(self.now + STEP);
