@@ -197,22 +197,8 @@ impl Turn<'_> {
     }
 
     async fn turn(mut self, live: RaftCluster) -> Result<Duration, PassError> {
-        let wanted = self.wanted;
-        let client = &self.tools.client;
-        let mut observed = observe::observe(client, &wanted.namespace, &wanted.name).await?;
-        observed_storage::complete(client, wanted, &mut observed).await?;
-        observed.learners = self.observe_learners(&live).await?;
-        self.memory.readiness_unknown = sidecar_readiness::label_pods(client, wanted, &mut observed).await;
-        // Without a StatefulSet there is no valid template to keep.
-        self.is_stopped |= observed.set.is_none() && disables(self.errors, Part::PodTemplate);
-        let kept = self.certificates(&live, &observed).await?;
-        self.follow_leader(&live, &observed, &kept);
-        let mut facts = self.facts(&live, &observed, kept.clients.as_deref()).await?;
-        // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
-        execute::keep_claims(client, &wanted.namespace, &mut facts, &mut observed.claims).await?;
-        if let (Some(facts), Some(observed)) = (&mut facts.learners, &mut observed.learners) {
-            execute::keep_claims(client, &wanted.namespace, facts, &mut observed.claims).await?;
-        }
+        let (client, wanted) = (&self.tools.client, self.wanted);
+        let (observed, kept, facts) = self.observe(&live).await?;
         let previous = live.status.clone().unwrap_or_default();
         let context = Context { previous: &previous, generation: live.metadata.generation, now: self.now };
         let (decision, made) = decide(&facts, context);
@@ -284,6 +270,26 @@ impl Turn<'_> {
                 Ok(again)
             }
         }
+    }
+
+    /// Reads the objects, renews the certificates, and asks the members.
+    async fn observe(&mut self, live: &RaftCluster) -> Result<(Observed, Certified, Facts), PassError> {
+        let (client, wanted) = (&self.tools.client, self.wanted);
+        let mut observed = observe::observe(client, &wanted.namespace, &wanted.name).await?;
+        observed_storage::complete(client, wanted, &mut observed).await?;
+        observed.learners = self.observe_learners(live).await?;
+        self.memory.readiness_unknown = sidecar_readiness::label_pods(client, wanted, &mut observed).await;
+        // Without a StatefulSet there is no valid template to keep.
+        self.is_stopped |= observed.set.is_none() && disables(self.errors, Part::PodTemplate);
+        let kept = self.certificates(live, &observed).await?;
+        self.follow_leader(live, &observed, &kept);
+        let mut facts = self.facts(live, &observed, kept.clients.as_deref()).await?;
+        // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
+        execute::keep_claims(client, &wanted.namespace, &mut facts, &mut observed.claims).await?;
+        if let (Some(facts), Some(observed)) = (&mut facts.learners, &mut observed.learners) {
+            execute::keep_claims(client, &wanted.namespace, facts, &mut observed.claims).await?;
+        }
+        Ok((observed, kept, facts))
     }
 
     /// Maintains what the plan's steps do not cover: the objects and the claims.
