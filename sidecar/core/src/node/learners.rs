@@ -7,6 +7,7 @@ use raft::eraftpb::Message;
 use super::Node;
 use super::config::MAX_INFLIGHT_APPENDS;
 use super::reads;
+use crate::error::Refusal;
 use crate::types::MemberId;
 
 /// Unacknowledged appends to one permanent learner.
@@ -48,6 +49,14 @@ impl Node {
     /// Moves the messages for permanent learners behind those that a commit waits for. The order per receiver is kept.
     pub(super) fn voters_first(&self, messages: &mut [Message]) {
         messages.sort_by_key(|message| self.members.is_permanent_learner(MemberId(message.to)));
+    }
+
+    /// Whether this learner leaves a refused batch of reads or lease calls pending, to be sent again in the next term or after a timeout.
+    ///
+    /// A leader that lost its quorum refuses at once. Immediate retries of all learners would flood it until they forget it.
+    pub(super) fn awaits_next_leader<T>(&self, outcome: &Result<T, Refusal>) -> bool {
+        matches!(outcome, Err(Refusal::LeaderChanged))
+            && self.members.is_permanent_learner(self.config.own.id)
     }
 
     /// Whether a snapshot for this member must wait for other transfers to end.

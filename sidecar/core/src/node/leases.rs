@@ -126,7 +126,9 @@ impl Node {
             Some(refusal) => Err(wire::refusal_from_wire(&refusal)),
             None => Ok(lifetimes.into_iter().map(Option::<Lifetime>::from).collect()),
         };
-        let answers = self.lease_calls.answered(batch, outcome);
-        self.tell_lease_callers(answers);
+        if !self.awaits_next_leader(&outcome) {
+            let answers = self.lease_calls.answered(batch, outcome);
+            self.tell_lease_callers(answers);
+        }
     }
 }

@@ -227,7 +227,9 @@ impl Node {
                 // way.
                 if self.leader() == Some(from) && !self.is_leader() {
                     let outcome = refusal.map_or(Ok(Index(index)), |r| Err(wire::refusal_from_wire(&r)));
-                    self.reads_answered(batch, &outcome);
+                    if !self.awaits_next_leader(&outcome) {
+                        self.reads_answered(batch, &outcome);
+                    }
                 }
             }
             PeerOp::Leases(asked) => self.leases_asked(from, asked),
