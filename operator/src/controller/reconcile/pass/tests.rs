@@ -195,7 +195,9 @@ async fn without_learners_only_their_own_leftover_objects_are_deleted() {
         let api = api(&json!({}));
         let spec = json!({"replicas": replicas, "selector": {}, "template": {}});
         api.put(&set, json!({"metadata": owned("orders-learners", owner), "spec": spec}));
-        api.put(&service, json!({"metadata": owned("orders-read", owner)}));
+        for name in ["orders-read", "orders-learners"] {
+            api.put(&format!("{CORE}/services/{name}"), json!({"metadata": owned(name, owner)}));
+        }
         reconcile(&api).await;
         assert_eq!(
             [&set, &service].map(|path| api.get(path).is_none()),
