@@ -44,9 +44,9 @@ impl World {
     /// Runs the recovery that a seed describes. With `log`, everything that happens is kept as text.
     #[must_use]
     pub fn run_recovery(seed: u64, log: bool) -> Outcome {
-        // Every fourth seed mixes versions, and no sidecar can read the retired data of that imaginary feature level.
-        let drawn = generate::schedule(seed * 4 + 1, Shape { seconds: BEFORE, replicas: None });
+        let drawn = generate::schedule(seed, Shape { seconds: BEFORE, replicas: None });
         let mut world = Self::new(Schedule { restores: false, apps: false, auth: false, ..drawn }, log);
+        world.versions.only_the_shipped_level();
         // The model of watching clients cannot change clusters.
         world.queue.retain(|scheduled| !matches!(scheduled.happening, Happening::Watcher(_)));
         world.run_until(u64::from(BEFORE) * SECOND);

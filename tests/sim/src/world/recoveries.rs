@@ -154,7 +154,7 @@ impl World {
         let retired = self.retired(process)?;
         let data = match retired.inspect() {
             Err(error) if error.is_of_the_disk() => return Some(Ending::Crash(boundary::RECOVERY)),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(outrigger_text::error_chain(&error)),
             Ok(found) => Ok(survivor(&found)?),
         };
         let cluster = ClusterId::from_wire(retired.cluster.0)?;

@@ -14,6 +14,7 @@ use super::World;
 use super::end::Ending;
 use super::event::At;
 use super::process::Running;
+use super::streams::HOSTS;
 use crate::random::Random;
 
 /// The level of the last release.
@@ -57,6 +58,12 @@ impl Versions {
             understood: BTreeMap::new(),
             raised: BTreeMap::new(),
         }
+    }
+
+    /// Makes every pod run the level that this build ships, the only one at which a stopped member's data can be read.
+    pub(super) fn only_the_shipped_level(&mut self) {
+        self.is_mixed = false;
+        self.understood = (0..HOSTS).map(|pod| (pod, Level::UNDERSTOOD)).collect();
     }
 
     /// The highest feature level that the pod's process understands.
