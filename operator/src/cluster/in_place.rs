@@ -175,9 +175,8 @@ impl Restart {
         if sidecar_status(pod)?.state.as_ref().is_none_or(|state| state.running.is_none()) {
             return Some(Self::Stopped);
         }
-        let patched_at = pod.annotations().get(PATCHED_AT_ANNOTATION).and_then(|at| at.parse().ok());
         let is_recent = |at: Timestamp| now.duration_since(at).unsigned_abs() < RESTART_DEADLINE;
-        Some(if patched_at.is_some_and(is_recent) { Self::Pending } else { Self::Overdue })
+        Some(if patched_at(pod).is_some_and(is_recent) { Self::Pending } else { Self::Overdue })
     }
 }
 
@@ -202,7 +201,15 @@ fn sidecar_status(pod: &Pod) -> Option<&ContainerStatus> {
     all.find(|found| found.name == SIDECAR)
 }
 
-fn image(pod: &Pod) -> Option<&str> {
+/// When the sidecar's image was last patched.
+#[must_use]
+pub fn patched_at(pod: &Pod) -> Option<Timestamp> {
+    pod.annotations().get(PATCHED_AT_ANNOTATION)?.parse().ok()
+}
+
+/// The sidecar's image in the pod's spec.
+#[must_use]
+pub fn image(pod: &Pod) -> Option<&str> {
     let spec = pod.spec.as_ref()?;
     let mut all = spec.init_containers.iter().flatten().chain(&spec.containers);
     all.find(|found| found.name == SIDECAR)?.image.as_deref()

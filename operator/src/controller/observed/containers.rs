@@ -3,19 +3,22 @@
 //! Both are read from the live pods, because a LimitRange of the namespace may add limits that no spec names.
 
 use k8s_openapi::api::core::v1::{Container, Pod as KubePod};
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
 use super::observe::Observed;
 use super::pod_status::{ended, statuses, waiting};
 use crate::cluster::build::SIDECAR;
-use crate::cluster::in_place::was_replaced;
+use crate::cluster::in_place::{Restart, patched_at, was_replaced};
 use crate::cluster::memory::{CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes};
 use crate::cluster::status::Context;
 use crate::controller::objects::status::note;
 use crate::crd::RaftClusterStatus;
 use crate::crd::conditions::{self, Verdict};
 use crate::crd::quantity::bytes;
+
+/// How long a patched sidecar may take to start before it counts as failing without an Event.
+const STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
 
 /// What is wrong with a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +40,8 @@ pub(crate) fn tell(status: &mut RaftClusterStatus, observed: &Observed, context:
     {
         let name = pod.name_any();
         small.extend(too_small(pod, defaults).map(|said| format!("{name}: {said}")));
-        let killed = observed.killed_by_probes.get(ordinal).map(String::as_str);
-        let Some(trouble) = trouble(pod, killed, context.now.0) else { continue };
+        let event = observed.kubelet_messages.get(ordinal).map(String::as_str);
+        let Some(trouble) = trouble(pod, event, context.now.0) else { continue };
         if let Some(member) = status.members.iter_mut().find(|member| member.name == name) {
             let said = member.message.take().unwrap_or_default();
             // The message of a silent member may be this text already.
@@ -69,7 +72,7 @@ pub(crate) fn tell(status: &mut RaftClusterStatus, observed: &Observed, context:
 }
 
 /// What is wrong with the first container that does not run or ended a short time ago.
-fn trouble(pod: &KubePod, killed: Option<&str>, now: Timestamp) -> Option<Trouble> {
+fn trouble(pod: &KubePod, event: Option<&str>, now: Timestamp) -> Option<Trouble> {
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
     }
@@ -77,7 +80,7 @@ fn trouble(pod: &KubePod, killed: Option<&str>, now: Timestamp) -> Option<Troubl
         .filter(|status| !was_replaced(pod, status))
         .find_map(|status| Some((status, ended(status, now)?)));
     let Some((status, end)) = end else {
-        let text = waiting(pod)?;
+        let text = waiting(pod).or_else(|| not_restarted(pod, event, now))?;
         return Some(Trouble { text, out_of_memory: false });
     };
     let name = &status.name;
@@ -90,10 +93,20 @@ fn trouble(pod: &KubePod, killed: Option<&str>, now: Timestamp) -> Option<Troubl
         );
         format!("container {name} was killed for want of memory (OOMKilled; {limit})")
     } else {
-        let why = killed.or(end.reason.as_deref()).unwrap_or("no reason is known");
+        let why = event.or(end.reason.as_deref()).unwrap_or("no reason is known");
         format!("container {name} ended with exit code {} ({why})", end.exit_code)
     };
     Some(Trouble { text, out_of_memory })
+}
+
+/// Why the sidecar does not run after its image was patched.
+///
+/// While the kubelet fails to pull an init container's new image, the status only shows that the old container has completed.
+fn not_restarted(pod: &KubePod, event: Option<&str>, now: Timestamp) -> Option<String> {
+    Restart::of(pod, now).filter(|restart| *restart == Restart::Stopped)?;
+    let is_late = patched_at(pod).is_none_or(|at| now.duration_since(at) >= STARTS_WITHIN);
+    let why = event.or(is_late.then_some("see the pod's Events"))?;
+    Some(format!("container {SIDECAR} has not started with its new image: {why}"))
 }
 
 /// A message if the sidecar's memory limit is too low for the quota and the client limits that it was started with.

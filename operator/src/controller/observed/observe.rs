@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::availability::is_available;
 use super::pod_status::{
-    app_down, are_containers_ready, is_sidecar_ready, killed_by_probes, waiting, why_no_address,
+    app_down, are_containers_ready, is_sidecar_ready, kubelet_messages, waiting, why_no_address,
 };
 use crate::admin_client::{AdminClients, Callee};
 use crate::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
@@ -34,8 +34,8 @@ pub(crate) struct Observed {
     /// The sidecars' PVCs.
     pub(crate) claims: BTreeMap<Ordinal, PersistentVolumeClaim>,
     pub(crate) storage: Storage,
-    /// The kubelet's message for each pod with a container that was killed by a probe.
-    pub(crate) killed_by_probes: BTreeMap<Ordinal, String>,
+    /// The kubelet's message for each pod with a container that was killed by a probe or cannot be restarted.
+    pub(crate) kubelet_messages: BTreeMap<Ordinal, String>,
     /// The same for the learners' StatefulSet. No other field includes a learner's objects.
     pub(crate) learners: Option<Box<Observed>>,
 }
@@ -110,7 +110,7 @@ pub(crate) async fn selected(
     };
     let pods = by_ordinal(pods.items.into_iter().filter(is_ours), |pod| name.ordinal_of(pod));
     Ok(Observed {
-        killed_by_probes: killed_by_probes(client, namespace, &pods).await,
+        kubelet_messages: kubelet_messages(client, namespace, &pods).await,
         pods,
         storage: Storage::listed(name, &claims.items),
         claims: by_ordinal(claims.items, |claim| {

@@ -12,6 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use crate::cluster::build::{GATES_READINESS_ANNOTATION, SIDECAR, SIDECAR_READY_LABEL};
 use crate::cluster::ids::Ordinal;
+use crate::cluster::in_place::{self, Restart};
 use crate::cluster::rollout::Down;
 
 /// How long the end of a container is reported after the container runs again.
@@ -124,10 +125,10 @@ pub(crate) fn statuses(pod: &KubePod) -> impl Iterator<Item = &ContainerStatus> 
     all.into_iter().flatten().flatten()
 }
 
-/// The kubelet's message for each pod with a container that was killed by a probe.
+/// The kubelet's message for each pod with a container that was killed by a probe, or whose patched sidecar image cannot be pulled.
 ///
-/// The exit code alone does not tell, so Events are read, but only for pods whose exit code allows it.
-pub(crate) async fn killed_by_probes(
+/// The pod's status shows neither cause, so Events are read, but only for pods whose status allows one.
+pub(crate) async fn kubelet_messages(
     client: &Client,
     namespace: &str,
     pods: &BTreeMap<Ordinal, KubePod>,
@@ -137,16 +138,21 @@ pub(crate) async fn killed_by_probes(
         let mut ends = statuses(pod).filter_map(|status| ended(status, now));
         ends.any(|end| BY_SIGNAL.contains(&end.exit_code) && end.reason.as_deref() != Some("OOMKilled"))
     };
+    let is_stopped = |pod: &KubePod| Restart::of(pod, now) == Some(Restart::Stopped);
     let events: Api<Event> = Api::namespaced(client.clone(), namespace);
-    let asked = pods.iter().filter(|(_, pod)| by_signal(pod)).map(|(ordinal, pod)| {
+    let asked = pods.iter().filter(|(_, pod)| is_stopped(pod) || by_signal(pod)).map(|(ordinal, pod)| {
         let events = events.clone();
         async move {
             let uid = pod.uid().unwrap_or_default();
-            let killing = ListParams::default().fields(&format!("involvedObject.uid={uid},reason=Killing"));
-            match events.list(&killing).await {
-                Ok(found) => Some((*ordinal, newest_probe(found.items)?)),
+            let (selector, needle) = match in_place::image(pod).filter(|_| is_stopped(pod)) {
+                Some(image) => ("type=Warning", format!("\"{image}\"")),
+                None => ("reason=Killing", "probe".to_owned()),
+            };
+            let selected = ListParams::default().fields(&format!("involvedObject.uid={uid},{selector}"));
+            match events.list(&selected).await {
+                Ok(found) => Some((*ordinal, newest_with(found.items, &needle)?)),
                 Err(error) => {
-                    tracing::warn!(pod = pod.name_any(), %error, "the Events that tell why it was killed cannot be read");
+                    tracing::warn!(pod = pod.name_any(), %error, "the Events that tell why a container is down cannot be read");
                     None
                 }
             }
@@ -155,10 +161,9 @@ pub(crate) async fn killed_by_probes(
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-fn newest_probe(events: Vec<Event>) -> Option<String> {
-    let of_probes =
-        events.into_iter().filter(|event| event.message.iter().any(|text| text.contains("probe")));
-    of_probes.max_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0))?.message
+fn newest_with(events: Vec<Event>, needle: &str) -> Option<String> {
+    let matching = events.into_iter().filter(|event| event.message.iter().any(|text| text.contains(needle)));
+    matching.max_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0))?.message
 }
 
 /// How a container ended last, if it is still down or was restarted only a short time ago.

@@ -33,7 +33,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     seen("pods with the default spread of 696bd0b get today's without a restart");
 
     update_while_the_operator_dies(&db, &before).await?;
-    for (image, symptom) in [(MISSING_IMAGE, "InvalidImageName"), (CRASHING_IMAGE, "exit code")] {
+    for (image, symptom) in [(MISSING_IMAGE, "invalid reference format"), (CRASHING_IMAGE, "exit code")] {
         revert(&db, image, symptom).await?;
     }
     Containers::of(kubectl, "db").await?.ensure_same_apps(&before)?;

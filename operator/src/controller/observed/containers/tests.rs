@@ -3,6 +3,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cluster::ids::Ordinal;
+use crate::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
 use crate::crd::{Health, Lag, MemberRole, MemberStatus};
 
 fn now() -> Timestamp {
@@ -20,6 +21,24 @@ fn pod(limit: &str, state: &Value, last: &Value) -> KubePod {
 
 fn end(code: i32, reason: &str, at: &str) -> Value {
     json!({"terminated": {"exitCode": code, "reason": reason, "finishedAt": at}})
+}
+
+#[test]
+fn a_replaced_sidecar_is_reported_only_if_its_successor_does_not_start() {
+    let prefix = format!("container {SIDECAR} has not started with its new image: ");
+    for (patched, event, expected) in [
+        (now().to_string(), None, None),
+        (now().to_string(), Some("Failed to pull"), Some("Failed to pull")),
+        (JUST_NOW.to_owned(), None, Some("see the pod's Events")),
+    ] {
+        let mut pod = pod("64Mi", &end(137, "Error", JUST_NOW), &json!({}));
+        pod.status.as_mut().unwrap().init_container_statuses.as_mut().unwrap()[0].container_id =
+            Some("a".into());
+        pod.annotations_mut().insert(REPLACED_ANNOTATION.into(), "a".into());
+        pod.annotations_mut().insert(PATCHED_AT_ANNOTATION.into(), patched);
+        let text = trouble(&pod, event, now()).map(|trouble| trouble.text);
+        assert_eq!(text, expected.map(|why| format!("{prefix}{why}")));
+    }
 }
 
 const JUST_NOW: &str = "2026-01-01T11:55:00Z";
