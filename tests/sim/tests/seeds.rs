@@ -11,3 +11,14 @@ fn the_first_seeds_violate_nothing() {
         assert!(outcome.operations > 0, "seed {seed} did nothing");
     }
 }
+
+#[test]
+fn a_seed_with_learners_violates_nothing() {
+    let schedule = schedule(4, Shape { seconds: 100, replicas: None });
+    assert_eq!((schedule.replicas, schedule.learners), (3, 2));
+    let outcome = run(&schedule, false);
+    assert_eq!(outcome.violation, None);
+    for step in ["learner joined", "all learners lost", "leader left with only learners"] {
+        assert!(outcome.coverage.of(step) > 0, "{step}");
+    }
+}
