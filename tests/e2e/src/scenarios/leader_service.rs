@@ -42,9 +42,10 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let template = async || kubectl.run(&["get", "statefulset/web", "-o", "jsonpath={.spec.template}"]).await;
     let (before, watch) = (template().await?, LabelWatch::start(kubectl)?);
     let mut notes = raft(&web).await?;
+    // Before a pod is deleted, whose candidacy would last until its lease expires.
+    notes.push(election(&web).await?);
     notes.extend(key(world, &web).await?);
     faults(&web).await?;
-    notes.push(election(&web).await?);
     ensure!(template().await? == before, "spec.leaderService changed the pod template");
     conflicts_and_removal(&web).await?;
     notes.push(format!("{} moves of the label, never on two pods", watch.finish().await?));
@@ -91,11 +92,28 @@ async fn raft(web: &Subject) -> Result<Vec<String>> {
     ])
 }
 
+async fn election(web: &Subject) -> Result<String> {
+    web.patch(&json!({"leaderService": {"election": "jobs"}})).await?;
+    let service = Service::find(web, "web-leader").await?;
+    let mut times = Vec::new();
+    for _ in 0..3 {
+        let oldest = ["get", "--prefix", "jobs/", "--sort-by=create", "--limit=2", "--print-value-only"];
+        let candidates = web.outrigger("web-0", &oldest).await?;
+        let (winner, next) = candidates.trim().split_once('\n').context("fewer than two candidates")?;
+        service.reaches(winner).await?;
+        // etcdctl resigns on SIGTERM.
+        process(web, winner, "/etcdctl\0elect").await?.signal("TERM").await?;
+        times.push(service.moves_to(next).await?);
+    }
+    seen("the Service follows the winner of an election");
+    Ok(format!("election: {times:.2?}"))
+}
+
 async fn key(world: &World, web: &Subject) -> Result<Vec<String>> {
     let kubectl = &web.kubectl;
     let metadata = json!({"labels": {"tier": "primary"}});
     web.patch(
-        &json!({"leaderService": {"key": KEY, "name": "primary", "type": "NodePort", "metadata": metadata}}),
+        &json!({"leaderService": {"election": null, "key": KEY, "name": "primary", "type": "NodePort", "metadata": metadata}}),
     )
     .await?;
     reason(web, "NoLeaderKey").await?;
@@ -167,27 +185,10 @@ async fn faults(web: &Subject) -> Result<()> {
     Ok(())
 }
 
-async fn election(web: &Subject) -> Result<String> {
-    web.patch(&json!({"leaderService": {"key": null, "election": "jobs"}})).await?;
-    let service = Service::find(web, "primary").await?;
-    let mut times = Vec::new();
-    for _ in 0..3 {
-        let oldest = ["get", "--prefix", "jobs/", "--sort-by=create", "--limit=2", "--print-value-only"];
-        let candidates = web.outrigger("web-0", &oldest).await?;
-        let (winner, next) = candidates.trim().split_once('\n').context("fewer than two candidates")?;
-        service.reaches(winner).await?;
-        // etcdctl resigns on SIGTERM.
-        process(web, winner, "/etcdctl\0elect").await?.signal("TERM").await?;
-        times.push(service.moves_to(next).await?);
-    }
-    seen("the Service follows the winner of an election");
-    Ok(format!("election: {times:.2?}"))
-}
-
 async fn conflicts_and_removal(web: &Subject) -> Result<()> {
     let kubectl = &web.kubectl;
     let both = web
-        .patch(&json!({"leaderService": {"key": KEY}}))
+        .patch(&json!({"leaderService": {"election": "jobs"}}))
         .await
         .err()
         .context("key and election were accepted")?;
