@@ -131,7 +131,7 @@ lint: ## Lint the shell, Python and Go files
 verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	$(CARGO) clippy --workspace --test processes --test determinism --test stable --test upgrades --test patroni --test record_release --locked -- -D warnings
+	$(CARGO) clippy --workspace --test processes --test determinism --test recoveries --test stable --test upgrades --test patroni --test record_release --locked -- -D warnings
 	@# With fail-points the dependencies have the features that clippy has already checked them with.
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
 	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check

@@ -23,7 +23,8 @@ WORKSPACE = ["--locked", "--workspace"]
 AT_ONCE = 3
 # The tests, and the programs that they start.
 PRODUCT = ["build", "--tests", "--bin=outrigger", "--bin=outrigger-local"]
-TOOLS = ["test", "--no-run", "--lib", "--bin=outrigger-e2e", "--bin=outrigger-scale", "--test=determinism", "--test=stable"]
+TOOL_TESTS = ["--test=determinism", "--test=recoveries", "--test=stable"]
+TOOLS = ["test", "--no-run", "--lib", "--bin=outrigger-e2e", "--bin=outrigger-scale", *TOOL_TESTS]
 
 
 @dataclass(frozen=True)

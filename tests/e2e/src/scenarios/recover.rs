@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use outrigger_operator::crd::RaftClusterStatus;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
@@ -37,10 +37,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         lose_volume(kubectl, pod).await?;
     }
     orders.told("QuorumLost").await?;
-    wait::until_ok("the question", CHANGE, async || {
-        refused(world, kubectl, &["recover", NAME], "not confirmed").await
-    })
-    .await?;
+    refused(world, kubectl, &["recover", NAME], "not confirmed").await?;
     ensure!(orders.status().await?.recovery.is_none(), "a recovery was started without confirmation");
     seen("recover refuses a healthy cluster, and changes nothing without confirmation");
 
@@ -90,12 +87,19 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 async fn interrupted(world: &World, orders: &Subject) -> Result<()> {
     let mut command = Command::new(&world.plugin);
     command.args(["recover", NAME, "--namespace", orders.kubectl.namespace()]);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
-    child.stdin.take().context("no stdin")?.write_all(b"orders\n").await?;
-    orders
-        .until("the recovery's start", |status| status.recovery.as_ref().map(drop).context("none yet"))
-        .await?;
-    Ok(child.kill().await?)
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true);
+    // It refuses if the survivor responds too late.
+    for _ in 0..3 {
+        let mut child = command.spawn()?;
+        child.stdin.take().context("no stdin")?.write_all(b"orders\n").await?;
+        let started = orders
+            .until("the recovery's start", |status| status.recovery.as_ref().map(drop).context("none yet"));
+        tokio::select! {
+            started = started => return started.map(drop),
+            _ = child.wait() => {}
+        }
+    }
+    bail!("the command requested no recovery")
 }
 
 /// What a recovery must not replace.
@@ -122,7 +126,15 @@ pub(super) async fn contents(kubectl: &Kubectl, pod: &str, flags: &[&str]) -> Re
 }
 
 pub(super) async fn etcdctl(kubectl: &Kubectl, pod: &str, args: &[&str]) -> Result<String> {
-    kubectl.run(&[&["exec", pod, "-c", "app", "--", "/etcdctl"], args].concat()).await
+    kubectl
+        .run(
+            &[
+                &["exec", pod, "-c", "app", "--", "/etcdctl", "--dial-timeout=30s", "--command-timeout=30s"],
+                args,
+            ]
+            .concat(),
+        )
+        .await
 }
 
 pub(super) async fn lose_volume(kubectl: &Kubectl, pod: &str) -> Result<()> {
@@ -130,13 +142,14 @@ pub(super) async fn lose_volume(kubectl: &Kubectl, pod: &str) -> Result<()> {
     kubectl.run(&["delete", "pod", pod, "--wait=false"]).await.map(drop)
 }
 
-/// Runs the plugin, which must fail with this text.
+/// Runs the plugin, which must fail with this text. It is repeated after other errors, because a busy member may respond too late.
 pub(super) async fn refused(world: &World, kubectl: &Kubectl, args: &[&str], text: &str) -> Result<()> {
-    let result = world.plugin(kubectl, args).await;
-    ensure!(
-        result.as_ref().is_err_and(|error| error.to_string().contains(text)),
-        "expected {text:?}: {result:?}"
-    );
+    let result = wait::until_ok(text, CHANGE, async || match world.plugin(kubectl, args).await {
+        Err(error) if !error.to_string().contains(text) => Err(error),
+        result => Ok(result),
+    })
+    .await?;
+    ensure!(result.is_err(), "expected {text:?}: {result:?}");
     Ok(())
 }
 

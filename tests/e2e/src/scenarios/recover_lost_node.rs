@@ -54,10 +54,7 @@ async fn without(world: &World, orders: &Subject, absent: &str, wiped: &str) -> 
     lose_volume(kubectl, wiped).await?;
     orders.told("QuorumLost").await?;
     let advice = format!("bring back 1 of {absent}.");
-    wait::until_ok("the refusal", CHANGE, async || {
-        refused(world, kubectl, &["recover", "orders"], &advice).await
-    })
-    .await?;
+    refused(world, kubectl, &["recover", "orders"], &advice).await?;
     seen("recover refuses while the silent voter's volume could restore the quorum");
 
     let output = world.plugin(kubectl, &["recover", "orders", "--lost", absent, "--yes"]).await?;

@@ -14,7 +14,6 @@ use super::World;
 use super::end::Ending;
 use super::event::At;
 use super::process::Running;
-use super::streams::HOSTS;
 use crate::random::Random;
 
 /// The level of the last release.
@@ -32,6 +31,8 @@ const UPGRADED: u32 = 800;
 #[derive(Debug)]
 pub(super) struct Versions {
     is_mixed: bool,
+    /// The level of every pod, unless versions are mixed.
+    usual: Level,
     /// Everything is healed: all pods get the newer version.
     is_over: bool,
     random: Random,
@@ -53,6 +54,7 @@ impl Versions {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             is_mixed: seed.is_multiple_of(MIXED_EVERY),
+            usual: USUAL,
             is_over: false,
             random: Random::new(seed, 0x1e7e1),
             understood: BTreeMap::new(),
@@ -62,18 +64,17 @@ impl Versions {
 
     /// Makes every pod run the level that this build ships, the only one at which a stopped member's data can be read.
     pub(super) fn only_the_shipped_level(&mut self) {
-        self.is_mixed = false;
-        self.understood = (0..HOSTS).map(|pod| (pod, Level::UNDERSTOOD)).collect();
+        (self.is_mixed, self.usual) = (false, Level::UNDERSTOOD);
     }
 
     /// The highest feature level that the pod's process understands.
     pub(super) fn understood(&self, pod: u8) -> Level {
-        self.understood.get(&pod).copied().unwrap_or(USUAL)
+        self.understood.get(&pod).copied().unwrap_or(self.usual)
     }
 
     /// The level that a cluster has to reach once everything is healed.
     pub(super) fn due(&self) -> Level {
-        if self.is_mixed { NEWER } else { USUAL }
+        if self.is_mixed { NEWER } else { self.usual }
     }
 }
 
