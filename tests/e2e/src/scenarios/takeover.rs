@@ -47,7 +47,8 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         "the guide's commands keep the data of a StatefulSet whose policy is Delete, with the operator killed on the way",
     );
 
-    kubectl.run(&["delete", "raftcluster/db", "--cascade=foreground"]).await?;
+    kubectl.run(&["delete", "raftcluster/db"]).await?;
+    kubectl.run(&["wait", "--for=delete", "statefulset/db", "--timeout=150s"]).await?;
     start_stateful_set(kubectl).await?;
     ensure_names(kubectl, &PODS).await?;
     seen("the StatefulSet gets its data back after the RaftCluster is deleted");
