@@ -1,16 +1,23 @@
 //! `kubectl` and `helm`, as people run them.
 
+use std::collections::BTreeMap;
 use std::process::Stdio;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// A command that takes longer than this hangs.
 const LONGEST: Duration = Duration::from_secs(180);
+/// The pause before the same command runs again. Without it, a loop that waits for a condition takes a whole core from the cluster.
+const REPEAT_AFTER: Duration = Duration::from_millis(500);
+
+/// When each recent command may run again.
+static DUE: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 
 /// What a command said, and whether it succeeded.
 #[derive(Clone, Debug)]
@@ -28,6 +35,11 @@ pub(crate) struct Said {
 /// # Errors
 /// It cannot be started, or does not end.
 pub(crate) async fn tell(program: &str, args: &[&str], input: Option<&str>) -> Result<Said> {
+    let line = format!("{program} {args:?} {input:?}");
+    let due = DUE.lock().unwrap_or_else(PoisonError::into_inner).remove(&line);
+    if let Some(due) = due {
+        sleep_until(due).await;
+    }
     let mut command = Command::new(program);
     command.args(args).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     command.stdin(if input.is_some() { Stdio::piped() } else { Stdio::null() });
@@ -39,6 +51,10 @@ pub(crate) async fn tell(program: &str, args: &[&str], input: Option<&str>) -> R
         .await
         .with_context(|| format!("{program} {} hangs", args.join(" ")))?
         .with_context(|| format!("waiting for {program}"))?;
+    let mut due = DUE.lock().unwrap_or_else(PoisonError::into_inner);
+    let now = Instant::now();
+    due.retain(|_, due| *due > now);
+    due.insert(line, now + REPEAT_AFTER);
     Ok(Said {
         out: String::from_utf8_lossy(&output.stdout).into_owned(),
         err: String::from_utf8_lossy(&output.stderr).into_owned(),
