@@ -257,21 +257,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         &spec.repair.unhealthy_after,
         &RepairSpec::default().unhealthy_after,
     );
-    let retention = &consensus.compaction.retention;
-    let history = match consensus.compaction.mode {
-        CompactionMode::Periodic => {
-            let field = "spec.consensus.compaction.retention";
-            History::Age(time(field, retention, &usual.compaction.retention))
-        }
-        CompactionMode::Revision => retention.parse().map_or_else(
-            |_| {
-                wrong.push(Invalid::Revisions { found: retention.clone() });
-                History::All
-            },
-            History::Revisions,
-        ),
-        CompactionMode::None => History::All,
-    };
+    let history = history(consensus, &mut wrong);
     wrong.extend(cluster.metadata.name.is_none().then_some(Invalid::NoName));
     wrong.extend(schedule(cluster).into_iter().chain(env::errors(&spec.sidecar.env)));
     let quota_bytes = size("spec.consensus.quota", (&consensus.quota, &usual.quota), &mut wrong);
@@ -318,6 +304,28 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         client_flags: spec.clients.iter().flat_map(|spec| clients::flags(spec, &mut wrong)).collect(),
     };
     (wanted, wrong)
+}
+
+/// How much history is kept. An unreadable retention is added to `wrong`.
+fn history(consensus: &ConsensusSpec, wrong: &mut Vec<Invalid>) -> History {
+    let retention = &consensus.compaction.retention;
+    match consensus.compaction.mode {
+        CompactionMode::Periodic => {
+            let field = "spec.consensus.compaction.retention";
+            History::Age(duration(field, retention).unwrap_or_else(|invalid| {
+                wrong.push(invalid);
+                duration(field, &ConsensusSpec::default().compaction.retention).unwrap_or_default()
+            }))
+        }
+        CompactionMode::Revision => retention.parse().map_or_else(
+            |_| {
+                wrong.push(Invalid::Revisions { found: retention.clone() });
+                History::All
+            },
+            History::Revisions,
+        ),
+        CompactionMode::None => History::All,
+    }
 }
 
 /// The number of voters; a wrong one is noted, and the present one taken.

@@ -21,7 +21,14 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     endpoints(kubectl, "db-client", 3).await?;
     let writer = Writer::start(db.service().await?)?;
     db.patch(&json!({"sidecar": {"gatesReadiness": false}})).await?;
-    db.was_told("PodRestarted").await?;
+    db.until("the first restart", |status| {
+        ensure!(
+            status.rollout.as_ref().is_some_and(|rollout| rollout.outdated_pods < 3),
+            "no pod was restarted"
+        );
+        Ok(())
+    })
+    .await?;
     kill_operators().await?;
     db.ready().await?;
     let proof = writer.finish().await?;
