@@ -27,7 +27,17 @@ const UPLOAD_DEADLINE: Duration = Duration::from_secs(31 * 60);
 
 /// Asks a pod's member for its status.
 pub(super) async fn status(pods: &Api<Pod>, pod: &str) -> Result<StatusJson, PluginError> {
-    let json = run(pods, pod, &["status", "-o", "json", "--timeout", "3s"], LOOK).await?;
+    status_within(pods, pod, LOOK).await
+}
+
+/// The same with another deadline. The command's own timeout is a second shorter, because its error says more.
+pub(super) async fn status_within(
+    pods: &Api<Pod>,
+    pod: &str,
+    within: Duration,
+) -> Result<StatusJson, PluginError> {
+    let own = format!("{}s", within.as_secs().saturating_sub(1));
+    let json = run(pods, pod, &["status", "-o", "json", "--timeout", &own], within).await?;
     serde_json::from_str(&json).map_err(|source| PluginError::Unreadable { pod: pod.to_owned(), source })
 }
 

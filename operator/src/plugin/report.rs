@@ -11,6 +11,7 @@ mod scrub;
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
@@ -32,6 +33,8 @@ use crate::output;
 
 /// How many commands run in pods at once.
 const CONCURRENT_EXECS: usize = 4;
+/// Longer than that of `kubectl outrigger status`, because an overloaded member is one that a report must cover.
+const STATUS_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Writes the archive, and prints what it lacks.
 pub(super) async fn report(reader: &ClusterReader<'_>, how: &Report) -> Result<(), PluginError> {
@@ -85,7 +88,8 @@ async fn member_statuses(reader: &ClusterReader<'_>, pods: &[Pod]) -> Vec<Part> 
     let api = &reader.pods();
     let statuses = stream::iter(pods).map(|pod| async move {
         let name = pod.name_any();
-        let status = ask::status(api, &name).await.map_err(|error| error_chain(&error));
+        let status =
+            ask::status_within(api, &name, STATUS_DEADLINE).await.map_err(|error| error_chain(&error));
         let text = status
             .and_then(|status| serde_json::to_string_pretty(&status).map_err(|error| error.to_string()));
         Part::new(format!("members/{name}.json"), text)

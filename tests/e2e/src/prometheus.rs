@@ -1,24 +1,30 @@
 //! A Prometheus process on loopback, configured from the monitoring objects that the chart renders.
 
+mod discovery;
 mod scrape_config;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outrigger_tests::{http1, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
 
-pub(crate) use self::scrape_config::items;
+pub(crate) use self::discovery::items;
 use crate::kubectl::tell;
+use crate::seen;
 use crate::subject::CHANGE;
 
 /// The scrape and evaluation interval.
 const INTERVAL: &str = "3s";
+/// How often targets are discovered.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The labels of a series.
 pub(crate) type Labels = BTreeMap<String, String>;
@@ -67,6 +73,7 @@ impl Rendered {
 pub(crate) struct Prometheus {
     address: SocketAddr,
     _process: Child,
+    _discovery: JoinSet<()>,
     _directory: TempDir,
 }
 
@@ -76,9 +83,9 @@ impl Prometheus {
     /// # Errors
     /// It is not installed, or rejects the configuration.
     pub(crate) async fn start(rendered: &Rendered) -> Result<Self> {
-        let kubeconfig = std::env::var("KUBECONFIG").context("reading KUBECONFIG")?;
+        let mut sources = BTreeSet::new();
         let jobs: Result<Vec<_>> =
-            rendered.monitors.iter().map(|monitor| scrape_config::of(monitor, &kubeconfig)).collect();
+            rendered.monitors.iter().map(|monitor| scrape_config::of(monitor, &mut sources)).collect();
         let config = json!({"global": {"evaluation_interval": INTERVAL}, "rule_files": ["rules.yaml"], "scrape_configs": jobs?});
         let directory = tempfile::tempdir()?;
         for (file, content) in [("prometheus.yaml", &config), ("rules.yaml", &rendered.rules)] {
@@ -96,7 +103,16 @@ impl Prometheus {
             status = process.wait() => anyhow::bail!("prometheus exited: {}", status?),
             ready = wait::until_ok("Prometheus", CHANGE, async || http1::get(address, "/-/ready").await) => ready?,
         };
-        Ok(Self { address, _process: process, _directory: directory })
+        let (mut discovery, path) = (JoinSet::new(), directory.path().to_owned());
+        discovery.spawn(async move {
+            loop {
+                if let Err(error) = discovery::refresh(&sources, &path).await {
+                    seen(&format!("discovering targets: {error:#}"));
+                }
+                tokio::time::sleep(DISCOVERY_INTERVAL).await;
+            }
+        });
+        Ok(Self { address, _process: process, _discovery: discovery, _directory: directory })
     }
 
     /// The series that an instant query returns, without those whose value is NaN.
