@@ -93,14 +93,22 @@ async fn fetch(reader: &ClusterReader<'_>, log: &Log<'_>, tail: u32) -> Result<S
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Drops the operator's lines whose field `namespace` names another one, in both log formats. They belong to other tenants.
+/// Drops the operator's lines about other namespaces, which may belong to other tenants.
 fn without_other_namespaces(log: &str, namespace: &str) -> String {
-    let is_kept = |line: &&str| {
-        let field = line.split_once(r#""namespace":"#).or_else(|| line.split_once(" namespace="));
-        let named = field.and_then(|(_, rest)| rest.trim_start_matches('"').split(['"', ' ', '\n']).next());
-        named.is_none_or(|named| named == namespace)
+    log.split_inclusive('\n')
+        .filter(|line| namespace_of(line).is_none_or(|named| named == namespace))
+        .collect()
+}
+
+/// The namespace in the field `namespace`, or in the field `object` (`KIND NAMESPACE/NAME`), in both log formats.
+fn namespace_of(line: &str) -> Option<&str> {
+    let field = |name: &str| {
+        let (_, rest) =
+            line.split_once(&format!(r#""{name}":"#)).or_else(|| line.split_once(&format!(" {name}=")))?;
+        rest.trim_start_matches('"').split('"').next()
     };
-    log.split_inclusive('\n').filter(is_kept).collect()
+    let of_object = || Some(field("object")?.split_once(' ')?.1.split_once('/')?.0);
+    field("namespace").and_then(|value| value.split_whitespace().next()).or_else(of_object)
 }
 
 #[cfg(test)]
@@ -130,8 +138,10 @@ mod tests {
 
     #[test]
     fn the_operators_lines_about_other_namespaces_are_dropped() {
-        let kept = "{\"fields\":{\"namespace\":\"shop\"}}\nINFO a namespace=\"shop\" name=b\nINFO a namespace=shop\nINFO stopping\n";
-        let others = "{\"fields\":{\"namespace\":\"shop-eu\"}}\nINFO a namespace=\"bank\" name=b\nINFO a namespace=bank\n";
+        let kept = "{\"fields\":{\"namespace\":\"shop\"}}\nINFO a namespace=\"shop\" name=b\nINFO a namespace=shop\nINFO stopping\n\
+            INFO applied object=\"Service shop/a\"\n";
+        let others = "{\"fields\":{\"namespace\":\"shop-eu\"}}\nINFO a namespace=\"bank\" name=b\nINFO a namespace=bank\n\
+            {\"object\":\"Service bank/a\"}\n";
         assert_eq!(without_other_namespaces(&format!("{others}{kept}"), "shop"), kept);
     }
 }
