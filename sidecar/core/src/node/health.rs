@@ -26,7 +26,10 @@ impl Node {
 
     pub(super) fn reported(&mut self, from: MemberId, report: Report) {
         self.peers.reported(from, report, self.elections.now());
-        if report.slow && !self.stalls.is_slow() {
+        // A slow voter sends its own reports only to voters. Without a response, a learner would still take it for healthy.
+        let answers_learner =
+            self.members.is_permanent_learner(from) && self.members.conf_state().is_voter(self.config.own.id);
+        if report.slow && (!self.stalls.is_slow() || answers_learner) {
             self.report_to(from);
         }
     }

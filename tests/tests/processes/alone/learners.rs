@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use outrigger_proto::etcdserverpb::MemberListRequest;
 use outrigger_proto::etcdserverpb::cluster_client::ClusterClient;
-use outrigger_tests::etcd_wire::{PutRequest, lazy_channel};
+use outrigger_tests::etcd_wire::{DeleteRangeRequest, lazy_channel};
 
 use crate::learners::start;
 
@@ -43,9 +43,9 @@ async fn losing_all_learners_delays_no_write_and_they_catch_up_by_snapshot() -> 
     // 12 MiB, which is more than the leader keeps below its snapshot.
     let mut client = cluster.member(leader)?.etcd()?;
     for number in 0..96 {
-        let put =
-            PutRequest { key: "large".into(), value: vec![7; 128 << 10].into(), ..PutRequest::default() };
-        client.put(put, UNDELAYED).await.with_context(|| format!("write {number}"))?;
+        // Deletes of a long key grow the log and not the keyspace, so snapshots stay frequent.
+        let delete = DeleteRangeRequest { key: vec![7; 128 << 10].into(), ..DeleteRangeRequest::default() };
+        client.delete(delete, UNDELAYED).await.with_context(|| format!("write {number}"))?;
     }
     cluster.put(leader, "last", "written").await?;
     let needed = before.commit_index;

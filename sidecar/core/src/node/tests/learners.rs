@@ -96,6 +96,24 @@ fn a_write_needs_no_tick_when_all_learners_are_lost() {
 }
 
 #[test]
+fn a_learner_stays_healthy_when_the_voters_disks_become_as_slow_as_its_own() {
+    let mut cluster = with_learners(3, 1);
+    for hung in [&[FIRST_LEARNER][..], &[1, 2, 3]] {
+        hung.iter().for_each(|id| cluster.members.get_mut(&MemberId(*id)).unwrap().is_disk_hung = true);
+        cluster.start_put(1, "slow");
+        cluster.settle();
+        cluster.tick();
+        cluster.tick();
+    }
+    let stall = |cluster: &Cluster| cluster.members[&MemberId(FIRST_LEARNER)].node.status().stall;
+    for _ in 0..20 {
+        cluster.tick();
+        assert!(!stall(&cluster).is_unhealthy);
+    }
+    assert!(stall(&cluster).wal);
+}
+
+#[test]
 fn a_read_is_confirmed_without_the_learners() {
     let mut cluster = with_learners(3, 4);
     cluster.event(LEADER, Event::Read { id: ReadId(u64::MAX), deadline_ticks: 5 });
