@@ -75,7 +75,8 @@ async fn raft(web: &Subject) -> Result<Vec<String>> {
     let failover = frozen.elapsed();
     sidecar.signal("CONT").await?;
     let next = next?;
-    ensure!(failover < MOVES_WITHIN * 2, "the election and the move took {failover:?}");
+    // An election takes up to 2 s, and twice that after a split vote.
+    ensure!(failover < MOVES_WITHIN + Duration::from_secs(4), "the election and the move took {failover:?}");
     web.until("the thawed member follows", |status| {
         ensure!(
             status.ready_replicas == 3 && status.leader.as_ref().is_some_and(|leader| leader.name == next),
