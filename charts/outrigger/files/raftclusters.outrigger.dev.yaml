@@ -721,10 +721,153 @@ spec:
                     nullable: true
                     type: integer
                 type: object
+              leaderService:
+                description: A Service that routes to the leader only. It does not fence a former leader.
+                nullable: true
+                properties:
+                  election:
+                    description: The name of an etcd election, exactly as its candidates pass it. The winner's value names the leader's pod.
+                    maxLength: 1024
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  key:
+                    description: The etcd key whose value names the leader's pod, such as Patroni's `/service/SCOPE/leader`.
+                    maxLength: 1024
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  metadata:
+                    description: Additional labels and annotations of the Service.
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations.
+                        maxProperties: 256
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                          reason: FieldValueInvalid
+                          rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels. They replace the operator's `app.kubernetes.io` labels of the same key.
+                        maxProperties: 256
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                          reason: FieldValueInvalid
+                          rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                    type: object
+                  name:
+                    description: The Service's name. Defaults to `NAME-leader`.
+                    maxLength: 63
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'must be a Service name, such as pg-primary: lowercase letters, digits and ''-'', beginning with a letter'
+                      reason: FieldValueInvalid
+                      rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+                  ports:
+                    description: The Service's ports. Defaults to the client port, 2379.
+                    items:
+                      description: A port, as in a Service.
+                      properties:
+                        appProtocol:
+                          description: The application protocol, such as `http`.
+                          nullable: true
+                          type: string
+                        name:
+                          description: Required if there are several ports.
+                          nullable: true
+                          type: string
+                        nodePort:
+                          description: The port on each node, for the types `NodePort` and `LoadBalancer`. Allocated if absent.
+                          format: int32
+                          nullable: true
+                          type: integer
+                        port:
+                          description: The port that clients connect to.
+                          format: int32
+                          maximum: 65535.0
+                          minimum: 1.0
+                          type: integer
+                        protocol:
+                          description: '`TCP`, `UDP` or `SCTP`. Defaults to `TCP`.'
+                          nullable: true
+                          type: string
+                        targetPort:
+                          description: The number or name of the container's port. Defaults to `port`.
+                          nullable: true
+                          x-kubernetes-int-or-string: true
+                      required:
+                      - port
+                      type: object
+                    type: array
+                  type:
+                    description: How a Service is exposed.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    nullable: true
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .election
+                  message: 'spec.leaderService takes key or election, not both: remove one'
+                  reason: FieldValueInvalid
+                  rule: '!has(self.key) || !has(self.election)'
+              learners:
+                description: 'The number of additional pods whose members do not vote: 0 to 20. They have the same template, and no write waits for them.'
+                format: int32
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: 'spec.learners must be 0 to 20, because the leader sends every write to each learner: run further pods as clients of the Service'
+                  reason: FieldValueInvalid
+                  rule: self >= 0 && self <= 20
+              minReadySeconds:
+                description: How long an updated pod must be ready before the rolling update continues. Defaults to 0.
+                format: int32
+                minimum: 0.0
+                nullable: true
+                type: integer
               paused:
                 default: false
                 description: While true nothing is changed; the status stays live.
                 type: boolean
+              persistentVolumeClaimRetentionPolicy:
+                description: When the PVCs of `volumeClaimTemplates` are deleted.
+                nullable: true
+                properties:
+                  whenDeleted:
+                    description: Whether PVCs are kept.
+                    enum:
+                    - Retain
+                    - Delete
+                    nullable: true
+                    type: string
+                  whenScaled:
+                    default: Retain
+                    description: When a scale-down removes their pod. Hibernation is not a scale-down.
+                    enum:
+                    - Retain
+                    - Delete
+                    type: string
+                type: object
+              podDisruptionBudget:
+                description: Settings for the generated PodDisruptionBudget.
+                nullable: true
+                properties:
+                  enabled:
+                    default: true
+                    description: 'Whether the operator creates it. Set it to false if you have your own: a pod with two budgets cannot be evicted.'
+                    type: boolean
+                type: object
               repair:
                 default:
                   policy: Automatic
@@ -759,11 +902,121 @@ spec:
                 - message: 'spec.replicas must be 1, 3, 5, 7 or 9: an even number of voters tolerates no more failures than the odd number below it'
                   reason: FieldValueInvalid
                   rule: self % 2 == 1 && self >= 1 && self <= 9
+              serviceName:
+                description: |-
+                  The headless Service that gives the pods their DNS names. Defaults to `NAME-peers`. If you own a Service of this name it is used
+                  unchanged, and otherwise it is created. Immutable.
+                maxLength: 63
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: 'must be a Service name: lowercase letters, digits and hyphens, beginning with a letter, such as nats-headless'
+                  reason: FieldValueInvalid
+                  rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+              services:
+                description: Settings for the generated Services.
+                nullable: true
+                properties:
+                  client:
+                    description: The Service `NAME-client`.
+                    nullable: true
+                    properties:
+                      metadata:
+                        description: Additional labels and annotations.
+                        nullable: true
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Annotations.
+                            maxProperties: 256
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                              reason: FieldValueInvalid
+                              rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                          labels:
+                            additionalProperties:
+                              type: string
+                            description: Labels. They replace the operator's `app.kubernetes.io` labels of the same key.
+                            maxProperties: 256
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                              reason: FieldValueInvalid
+                              rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                        type: object
+                      type:
+                        default: ClusterIP
+                        description: The Service type. Clients outside Kubernetes must also be admitted by `spec.access`.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                  headless:
+                    description: The headless Service, if the operator creates it.
+                    nullable: true
+                    properties:
+                      metadata:
+                        description: Additional labels and annotations.
+                        nullable: true
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Annotations.
+                            maxProperties: 256
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                              reason: FieldValueInvalid
+                              rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                          labels:
+                            additionalProperties:
+                              type: string
+                            description: Labels. They replace the operator's `app.kubernetes.io` labels of the same key.
+                            maxProperties: 256
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                              reason: FieldValueInvalid
+                              rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                        type: object
+                    type: object
+                type: object
               sidecar:
                 default:
                   logLevel: info
                 description: The sidecar itself.
                 properties:
+                  env:
+                    description: Additional environment variables. Settings that the operator manages are rejected.
+                    items:
+                      description: An environment variable, as in a container.
+                      properties:
+                        name:
+                          description: The variable's name.
+                          type: string
+                        value:
+                          description: Its value.
+                          nullable: true
+                          type: string
+                        valueFrom:
+                          description: The source of its value, such as `secretKeyRef`, `configMapKeyRef`, `fieldRef` or `resourceFieldRef`.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  gatesReadiness:
+                    description: |-
+                      Whether a pod is unready while its sidecar is. If false, the application stays in its own Services, for example during a quorum
+                      loss. Defaults to true. A change restarts the pods.
+                    nullable: true
+                    type: boolean
                   image:
                     description: The image; the operator's own version's image when absent.
                     nullable: true
@@ -779,7 +1032,7 @@ spec:
                     - trace
                     type: string
                   resources:
-                    description: What it may use.
+                    description: Requests and limits. If absent, a new cluster requests 50m of CPU and 128Mi of memory. Set `{}` to request nothing.
                     nullable: true
                     properties:
                       limits:
@@ -823,8 +1076,33 @@ spec:
               storage:
                 default:
                   size: 4Gi
-                description: Each member's volume.
+                description: Each sidecar's volume.
                 properties:
+                  metadata:
+                    description: Additional labels and annotations of the sidecars' PVCs.
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations.
+                        maxProperties: 256
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                          reason: FieldValueInvalid
+                          rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels. They replace the operator's `app.kubernetes.io` labels of the same key.
+                        maxProperties: 256
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'keys that begin with outrigger.dev/ are reserved for the operator: choose another prefix'
+                          reason: FieldValueInvalid
+                          rule: self.all(key, !key.startsWith('outrigger.dev/'))
+                    type: object
                   size:
                     default: 4Gi
                     description: The volume's size; it may grow later, never shrink.
@@ -835,16 +1113,11 @@ spec:
                       reason: FieldValueInvalid
                       rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 1.0 && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) < 70368744177664.5'
                   storageClassName:
-                    description: The storage class; the cluster's default when absent.
+                    description: The StorageClass; the default class when absent. Naming another class replaces the volumes, one member at a time.
                     maxLength: 253
                     nullable: true
                     type: string
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .storageClassName
-                  message: 'spec.storage.storageClassName is immutable: volumes stay in the class that they were made in; make a new RaftCluster and move the data'
-                  reason: FieldValueForbidden
-                  rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               template:
                 default: {}
                 description: |-
@@ -949,6 +1222,229 @@ spec:
                     - OnDelete
                     type: string
                 type: object
+              volumeClaimTemplates:
+                description: The application's volumes, as in a StatefulSet; at most 10. Backups do not contain them.
+                items:
+                  description: A PVC that each pod gets for the application, named TEMPLATE-POD.
+                  properties:
+                    apiVersion:
+                      description: Ignored.
+                      nullable: true
+                      type: string
+                    kind:
+                      description: Ignored.
+                      nullable: true
+                      type: string
+                    metadata:
+                      description: The volume's name, and the PVCs' labels and annotations.
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations of the PVCs, also of existing ones. Keys that begin with `outrigger.dev/` are ignored.
+                          nullable: true
+                          type: object
+                        creationTimestamp:
+                          description: Ignored.
+                          nullable: true
+                          type: string
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: Labels of the PVCs, also of existing ones. Keys that begin with `outrigger.dev/` are ignored.
+                          nullable: true
+                          type: object
+                        name:
+                          description: The name that `volumeMounts` refer to.
+                          maxLength: 63
+                          type: string
+                          x-kubernetes-validations:
+                          - message: must be lower-case letters, digits and '-', such as data
+                            reason: FieldValueInvalid
+                            rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                          - message: 'must not be outrigger or begin with outrigger-, which is reserved for the sidecar''s volumes: choose another name'
+                            reason: FieldValueInvalid
+                            rule: self != 'outrigger' && !self.startsWith('outrigger-')
+                        namespace:
+                          description: Ignored.
+                          nullable: true
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    spec:
+                      description: The PVCs' spec.
+                      properties:
+                        accessModes:
+                          description: How the volume can be mounted, such as `ReadWriteOnce`.
+                          items:
+                            description: How a volume can be mounted.
+                            enum:
+                            - ReadWriteOnce
+                            - ReadWriteOncePod
+                            - ReadWriteMany
+                            - ReadOnlyMany
+                            type: string
+                          maxItems: 4
+                          minItems: 1
+                          type: array
+                        dataSource:
+                          description: The VolumeSnapshot or PVC that a new volume is filled from.
+                          nullable: true
+                          properties:
+                            apiGroup:
+                              description: Its API group; the core group when absent.
+                              nullable: true
+                              type: string
+                            kind:
+                              description: Its kind.
+                              type: string
+                            name:
+                              description: Its name.
+                              type: string
+                            namespace:
+                              description: Its namespace, in `dataSourceRef` only.
+                              nullable: true
+                              type: string
+                          required:
+                          - kind
+                          - name
+                          type: object
+                        dataSourceRef:
+                          description: The object that a volume populator fills a new volume from.
+                          nullable: true
+                          properties:
+                            apiGroup:
+                              description: Its API group; the core group when absent.
+                              nullable: true
+                              type: string
+                            kind:
+                              description: Its kind.
+                              type: string
+                            name:
+                              description: Its name.
+                              type: string
+                            namespace:
+                              description: Its namespace, in `dataSourceRef` only.
+                              nullable: true
+                              type: string
+                          required:
+                          - kind
+                          - name
+                          type: object
+                        resources:
+                          description: The volume's size. It can grow, but not shrink.
+                          properties:
+                            limits:
+                              description: The largest acceptable size of a new volume.
+                              nullable: true
+                              properties:
+                                storage:
+                                  description: A quantity, such as `10Gi`.
+                                  maxLength: 32
+                                  nullable: false
+                                  x-kubernetes-int-or-string: true
+                                  x-kubernetes-validations:
+                                  - message: must be a quantity, such as 10Gi
+                                    reason: FieldValueInvalid
+                                    rule: (string(self) != self || isQuantity(self))
+                              required:
+                              - storage
+                              type: object
+                            requests:
+                              description: The smallest acceptable size.
+                              properties:
+                                storage:
+                                  description: A quantity, such as `10Gi`.
+                                  maxLength: 32
+                                  nullable: false
+                                  x-kubernetes-int-or-string: true
+                                  x-kubernetes-validations:
+                                  - message: must be a quantity, such as 10Gi
+                                    reason: FieldValueInvalid
+                                    rule: (string(self) != self || isQuantity(self))
+                              required:
+                              - storage
+                              type: object
+                          required:
+                          - requests
+                          type: object
+                        selector:
+                          description: Selects the PersistentVolumes that can be bound.
+                          nullable: true
+                          properties:
+                            matchExpressions:
+                              description: Requirements that must all be met.
+                              items:
+                                description: A requirement on a label.
+                                properties:
+                                  key:
+                                    description: The label's key.
+                                    type: string
+                                  operator:
+                                    description: '`In`, `NotIn`, `Exists` or `DoesNotExist`.'
+                                    type: string
+                                  values:
+                                    description: The values for `In` and `NotIn`.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: Labels that must all match.
+                              type: object
+                          type: object
+                        storageClassName:
+                          description: The StorageClass; the default class when absent.
+                          maxLength: 253
+                          nullable: true
+                          type: string
+                        volumeAttributesClassName:
+                          description: The VolumeAttributesClass.
+                          maxLength: 253
+                          nullable: true
+                          type: string
+                        volumeMode:
+                          default: Filesystem
+                          description: Whether the volume has a file system or is a block device.
+                          enum:
+                          - Filesystem
+                          - Block
+                          type: string
+                        volumeName:
+                          description: The PersistentVolume to bind, which only one pod can get.
+                          maxLength: 253
+                          nullable: true
+                          type: string
+                      required:
+                      - accessModes
+                      - resources
+                      type: object
+                    status:
+                      description: Ignored.
+                      nullable: true
+                      properties:
+                        phase:
+                          description: Ignored.
+                          nullable: true
+                          type: string
+                      type: object
+                  required:
+                  - metadata
+                  - spec
+                  type: object
+                maxItems: 10
+                type: array
+                x-kubernetes-validations:
+                - message: 'two templates have the same metadata.name: rename one'
+                  reason: FieldValueInvalid
+                  rule: self.all(t, self.filter(o, o.metadata.name == t.metadata.name).size() == 1)
             type: object
             x-kubernetes-validations:
             - fieldPath: .storage.size
@@ -967,6 +1463,10 @@ spec:
               message: 'spec.auth needs spec.tls with mode Required, so that passwords and tokens are encrypted: add `tls: {}`'
               reason: FieldValueInvalid
               rule: '!has(self.auth) || !self.auth.enabled || (has(self.tls) && self.tls.mode == ''Required'')'
+            - fieldPath: .leaderService.ports
+              message: 'spec.leaderService.ports must list your application''s ports: the default is the client port, which spec.access.scope Pod closes'
+              reason: FieldValueRequired
+              rule: '!has(self.leaderService) || (has(self.leaderService.ports) && self.leaderService.ports.size() > 0) || !has(self.access) || !has(self.access.scope) || self.access.scope != ''Pod'''
             - fieldPath: .auth
               message: 'spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false'
               reason: FieldValueForbidden
@@ -1028,7 +1528,7 @@ spec:
                     type: string
                 type: object
               clusterID:
-                description: 'The cluster''s identity: latched once, for good.'
+                description: The cluster's ID. Only `kubectl outrigger recover` changes it.
                 nullable: true
                 type: string
               conditions:
@@ -1152,6 +1652,28 @@ spec:
                 - name
                 - term
                 type: object
+              leaderService:
+                description: The Service of `spec.leaderService`, and the pod that it selects.
+                nullable: true
+                properties:
+                  election:
+                    description: The election that it follows.
+                    nullable: true
+                    type: string
+                  key:
+                    description: The key that it follows.
+                    nullable: true
+                    type: string
+                  name:
+                    description: The Service's name.
+                    type: string
+                  pod:
+                    description: The pod that it selects.
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
               learners:
                 default: 0
                 description: Members that do not vote.
@@ -1262,6 +1784,7 @@ spec:
                     - ScaleUp
                     - ScaleDown
                     - Repair
+                    - Recover
                     - Update
                     type: string
                 required:
@@ -1283,10 +1806,17 @@ spec:
                 - Degraded
                 - Electing
                 - QuorumLost
+                - Recovering
                 - Paused
                 - Hibernated
                 nullable: true
                 type: string
+              provisionedClaimBytes:
+                additionalProperties:
+                  format: int64
+                  type: integer
+                description: For each of `spec.volumeClaimTemplates` that has volumes, the size in bytes below which it cannot be set.
+                type: object
               provisionedStorage:
                 description: The size that the volumes have.
                 maxLength: 32
@@ -1302,14 +1832,120 @@ spec:
                 format: int32
                 nullable: true
                 type: integer
+              readyLearners:
+                description: Learners of `spec.learners` that are in sync with the leader. Absent without any.
+                format: int32
+                nullable: true
+                type: integer
               readyReplicas:
                 default: 0
-                description: Members that are caught up and serve.
+                description: Voters that are caught up and serve.
                 format: int32
                 type: integer
+              recovery:
+                description: The current or last run of `kubectl outrigger recover`.
+                nullable: true
+                properties:
+                  attempt:
+                    description: How many requests have been processed.
+                    format: int32
+                    type: integer
+                  backup:
+                    description: The RaftBackup that the new cluster starts from. Absent if it starts from the most up-to-date member.
+                    nullable: true
+                    type: string
+                  clusterID:
+                    description: The cluster that is replaced.
+                    type: string
+                  founding:
+                    description: The permit to bootstrap the new cluster.
+                    nullable: true
+                    properties:
+                      clusterID:
+                        description: The cluster that was permitted, is latched, or is being abandoned.
+                        nullable: true
+                        type: string
+                      founder:
+                        description: The pod that founds.
+                        nullable: true
+                        type: string
+                      founderMemberID:
+                        description: The member id of the founder's disk.
+                        nullable: true
+                        type: string
+                      size:
+                        description: How many initial voters.
+                        format: int32
+                        nullable: true
+                        type: integer
+                      stagedSha256:
+                        description: 'The snapshot file that the cluster begins with: its SHA-256, 64 hexadecimal digits.'
+                        nullable: true
+                        type: string
+                      state:
+                        default: None
+                        description: Where founding stands.
+                        enum:
+                        - None
+                        - Staging
+                        - Permitted
+                        - Restoring
+                        - Abandoning
+                        - AbandoningRestore
+                        - Latched
+                        type: string
+                    type: object
+                  lastTransitionTime:
+                    description: When it last advanced.
+                    format: date-time
+                    type: string
+                  lost:
+                    description: Pods whose data was given up.
+                    items:
+                      type: string
+                    type: array
+                  message:
+                    description: What the new cluster starts from, or why there is none.
+                    type: string
+                  pods:
+                    description: How many pods have their volumes checked.
+                    format: int32
+                    type: integer
+                  resumedCluster:
+                    description: The cluster whose data new pods put back, after a canceled recovery.
+                    nullable: true
+                    type: string
+                  retiredClusters:
+                    description: Clusters that no new pod runs or joins.
+                    items:
+                      type: string
+                    type: array
+                  revision:
+                    default: 0
+                    description: The highest first revision that any recovery has chosen.
+                    format: int64
+                    type: integer
+                  stage:
+                    description: How far the recovery is.
+                    enum:
+                    - Stopping
+                    - Checking
+                    - Founding
+                    - Complete
+                    - Canceling
+                    - Canceled
+                    - Refused
+                    type: string
+                required:
+                - attempt
+                - clusterID
+                - lastTransitionTime
+                - pods
+                - stage
+                type: object
               replicas:
                 default: 0
-                description: Pods that exist.
+                description: The voters' pods that exist.
                 format: int32
                 type: integer
               restored:
@@ -1420,10 +2056,38 @@ spec:
         - message: 'metadata.name must be at most 40 characters and hold no dot: pod names and labels take the rest of a name''s 63 characters'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40 && !self.metadata.name.contains('.')
+        - fieldPath: .spec.serviceName
+          message: 'spec.serviceName is immutable: to change it, set spec.deletionPolicy (and persistentVolumeClaimRetentionPolicy.whenDeleted, if present) to Retain, delete the RaftCluster and create it again with the new value; it adopts the retained PVCs'
+          reason: FieldValueForbidden
+          rule: 'has(self.spec.serviceName) ? (has(oldSelf.spec.serviceName) ? self.spec.serviceName == oldSelf.spec.serviceName : self.spec.serviceName == self.metadata.name + ''-peers'') : (!has(oldSelf.spec.serviceName) || oldSelf.spec.serviceName == self.metadata.name + ''-peers'')'
+        - fieldPath: .spec.serviceName
+          message: 'spec.serviceName must not be NAME-client, NAME-read or NAME-learners, which are generated Services: choose another name, such as NAME-headless'
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.serviceName) || !(self.spec.serviceName in [self.metadata.name + ''-client'', self.metadata.name + ''-read'', self.metadata.name + ''-learners''])'
         - fieldPath: .spec.storage.size
           message: 'spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow'
           reason: FieldValueInvalid
           rule: '!has(self.status) || !has(self.status.provisionedStorage) || !(string(self.spec.storage.size) != self.spec.storage.size || isQuantity(self.spec.storage.size)) || !(string(self.status.provisionedStorage) != self.status.provisionedStorage || isQuantity(self.status.provisionedStorage)) || (string(self.spec.storage.size) == self.spec.storage.size ? quantity(self.spec.storage.size).asApproximateFloat() : double(self.spec.storage.size)) + 0.5 > 1.0 * (string(self.status.provisionedStorage) == self.status.provisionedStorage ? quantity(self.status.provisionedStorage).asApproximateFloat() : double(self.status.provisionedStorage)) + 0.0'
+        - fieldPath: .spec.volumeClaimTemplates
+          message: 'spec.volumeClaimTemplates[].spec.resources.requests.storage must not be below the size of the existing PVCs (status.provisionedClaimBytes): volumes cannot shrink, so restore the previous size'
+          reason: FieldValueForbidden
+          rule: '!has(self.spec.volumeClaimTemplates) || !has(self.status) || !has(self.status.provisionedClaimBytes) || self.spec.volumeClaimTemplates.all(t, !(t.metadata.name in self.status.provisionedClaimBytes) || (string(t.spec.resources.requests.storage) == t.spec.resources.requests.storage ? quantity(t.spec.resources.requests.storage).asApproximateFloat() : double(t.spec.resources.requests.storage)) * 1.000000001 + 1.0 >= double(self.status.provisionedClaimBytes[t.metadata.name]))'
+        - fieldPath: .spec.volumeClaimTemplates
+          message: 'spec.volumeClaimTemplates cannot be added, removed or renamed while there are pods: first set spec.hibernated to true and wait until status.replicas is 0; the PVCs of a removed template are kept'
+          reason: FieldValueForbidden
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.replicas) || oldSelf.status.replicas == 0 || ((!has(self.spec.volumeClaimTemplates) || self.spec.volumeClaimTemplates.all(t, has(oldSelf.spec.volumeClaimTemplates) && oldSelf.spec.volumeClaimTemplates.exists(o, o.metadata.name == t.metadata.name))) && (!has(oldSelf.spec.volumeClaimTemplates) || oldSelf.spec.volumeClaimTemplates.all(t, has(self.spec.volumeClaimTemplates) && self.spec.volumeClaimTemplates.exists(o, o.metadata.name == t.metadata.name))))'
+        - fieldPath: .spec.volumeClaimTemplates
+          message: 'spec.volumeClaimTemplates[].spec.storageClassName cannot be changed on existing PVCs: restore the previous value; to change it for new PVCs only, first set spec.hibernated to true and wait until status.replicas is 0'
+          reason: FieldValueForbidden
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.replicas) || oldSelf.status.replicas == 0 || !has(oldSelf.status.provisionedClaimBytes) || !has(self.spec.volumeClaimTemplates) || !has(oldSelf.spec.volumeClaimTemplates) || self.spec.volumeClaimTemplates.all(t, !(t.metadata.name in oldSelf.status.provisionedClaimBytes) || oldSelf.spec.volumeClaimTemplates.all(o, o.metadata.name != t.metadata.name || ((has(t.spec.storageClassName) ? has(o.spec.storageClassName) && t.spec.storageClassName == o.spec.storageClassName : !has(o.spec.storageClassName)))))'
+        - fieldPath: .spec.volumeClaimTemplates
+          message: 'spec.volumeClaimTemplates[].spec.accessModes or volumeMode cannot be changed on existing PVCs: restore the previous value; to change it for new PVCs only, first set spec.hibernated to true and wait until status.replicas is 0'
+          reason: FieldValueForbidden
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.replicas) || oldSelf.status.replicas == 0 || !has(oldSelf.status.provisionedClaimBytes) || !has(self.spec.volumeClaimTemplates) || !has(oldSelf.spec.volumeClaimTemplates) || self.spec.volumeClaimTemplates.all(t, !(t.metadata.name in oldSelf.status.provisionedClaimBytes) || oldSelf.spec.volumeClaimTemplates.all(o, o.metadata.name != t.metadata.name || ((has(t.spec.accessModes) ? has(o.spec.accessModes) && t.spec.accessModes == o.spec.accessModes : !has(o.spec.accessModes)) && (has(t.spec.volumeMode) ? has(o.spec.volumeMode) && t.spec.volumeMode == o.spec.volumeMode : !has(o.spec.volumeMode)))))'
+        - fieldPath: .spec.volumeClaimTemplates
+          message: 'spec.volumeClaimTemplates[].spec.volumeAttributesClassName or volumeName or selector or dataSource or dataSourceRef cannot be changed on existing PVCs: restore the previous value; to change it for new PVCs only, first set spec.hibernated to true and wait until status.replicas is 0'
+          reason: FieldValueForbidden
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.replicas) || oldSelf.status.replicas == 0 || !has(oldSelf.status.provisionedClaimBytes) || !has(self.spec.volumeClaimTemplates) || !has(oldSelf.spec.volumeClaimTemplates) || self.spec.volumeClaimTemplates.all(t, !(t.metadata.name in oldSelf.status.provisionedClaimBytes) || oldSelf.spec.volumeClaimTemplates.all(o, o.metadata.name != t.metadata.name || ((has(t.spec.volumeAttributesClassName) ? has(o.spec.volumeAttributesClassName) && t.spec.volumeAttributesClassName == o.spec.volumeAttributesClassName : !has(o.spec.volumeAttributesClassName)) && (has(t.spec.volumeName) ? has(o.spec.volumeName) && t.spec.volumeName == o.spec.volumeName : !has(o.spec.volumeName)) && (has(t.spec.selector) ? has(o.spec.selector) && t.spec.selector == o.spec.selector : !has(o.spec.selector)) && (has(t.spec.dataSource) ? has(o.spec.dataSource) && t.spec.dataSource == o.spec.dataSource : !has(o.spec.dataSource)) && (has(t.spec.dataSourceRef) ? has(o.spec.dataSourceRef) && t.spec.dataSourceRef == o.spec.dataSourceRef : !has(o.spec.dataSourceRef)))))'
         - fieldPath: .spec.bootstrap
           message: 'spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster'
           reason: FieldValueForbidden

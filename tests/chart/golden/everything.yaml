@@ -39,6 +39,231 @@ metadata:
 automountServiceAccountToken: false
 
 ---
+# Source: outrigger/templates/dashboard.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: outrigger-dashboard
+  namespace: "grafana"
+  labels:
+    app.kubernetes.io/instance: outrigger
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: outrigger-operator
+    app.kubernetes.io/version: 0.1.0
+    grafana_dashboard: storage
+    helm.sh/chart: outrigger-0.1.0
+  annotations:
+    grafana_folder: Storage
+data:
+  outrigger.json: |
+    {
+      "uid": "outrigger",
+      "title": "Outrigger",
+      "tags": ["outrigger"],
+      "schemaVersion": 39,
+      "graphTooltip": 1,
+      "refresh": "30s",
+      "time": {"from": "now-1h", "to": "now"},
+      "templating": {
+        "list": [
+          {"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus"},
+          {"name": "namespace", "label": "Namespace", "type": "query", "datasource": {"type": "prometheus", "uid": "${datasource}"}, "query": "label_values(outrigger_operator_condition, namespace)", "refresh": 2, "sort": 1},
+          {"name": "raftcluster", "label": "RaftCluster", "type": "query", "datasource": {"type": "prometheus", "uid": "${datasource}"}, "query": "label_values(outrigger_operator_condition{namespace=\"$namespace\"}, name)", "refresh": 2, "sort": 1}
+        ]
+      },
+      "panels": [
+        {
+          "id": 1, "type": "stat", "title": "Status", "gridPos": {"x": 0, "y": 0, "w": 4, "h": 4},
+          "description": "The reason of the condition Ready.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "none", "thresholds": {"mode": "absolute", "steps": [{"color": "text", "value": null}]}}, "overrides": []},
+          "options": {"textMode": "name", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]}},
+          "targets": [
+            {"refId": "A", "expr": "max by (reason) (outrigger_operator_condition_reason{namespace=\"$namespace\", name=\"$raftcluster\", condition=\"Ready\"})", "legendFormat": "{{reason}}", "instant": true, "range": false}
+          ]
+        },
+        {
+          "id": 2, "type": "stat", "title": "Leader", "gridPos": {"x": 4, "y": 0, "w": 4, "h": 4},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "none", "thresholds": {"mode": "absolute", "steps": [{"color": "text", "value": null}]}, "noValue": "None"}, "overrides": []},
+          "options": {"textMode": "name", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]}},
+          "targets": [
+            {"refId": "A", "expr": "outrigger_raft_is_leader{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} == 1", "legendFormat": "{{pod}}", "instant": true, "range": false}
+          ]
+        },
+        {
+          "id": 3, "type": "stat", "title": "Members", "gridPos": {"x": 8, "y": 0, "w": 4, "h": 4},
+          "description": "From the leader's configuration. Learners do not count for the quorum.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "none", "thresholds": {"mode": "absolute", "steps": [{"color": "text", "value": null}]}}, "overrides": []},
+          "options": {"textMode": "value_and_name", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]}},
+          "targets": [
+            {"refId": "A", "expr": "max(outrigger_raft_voters{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} and outrigger_raft_is_leader{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} == 1)", "legendFormat": "Voters", "instant": true, "range": false},
+            {"refId": "B", "expr": "max(outrigger_raft_learners{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} and outrigger_raft_is_leader{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} == 1)", "legendFormat": "Learners", "instant": true, "range": false}
+          ]
+        },
+        {
+          "id": 4, "type": "stat", "title": "Quota used", "gridPos": {"x": 12, "y": 0, "w": 4, "h": 4},
+          "description": "Writes are rejected at 100%.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "percentunit", "thresholds": {"mode": "absolute", "steps": [{"color": "green", "value": null}, {"color": "orange", "value": 0.8}, {"color": "red", "value": 0.95}]}, "decimals": 1}, "overrides": []},
+          "options": {"textMode": "value", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]}},
+          "targets": [
+            {"refId": "A", "expr": "max(outrigger_kv_size_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} / outrigger_kv_quota_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Used", "instant": true, "range": false}
+          ]
+        },
+        {
+          "id": 5, "type": "stat", "title": "Certificates expire in", "gridPos": {"x": 16, "y": 0, "w": 4, "h": 4},
+          "description": "The earliest certificate of the peer port and of the client port.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "s", "thresholds": {"mode": "absolute", "steps": [{"color": "red", "value": null}, {"color": "green", "value": 864000}]}}, "overrides": []},
+          "options": {"textMode": "value_and_name", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]}},
+          "targets": [
+            {"refId": "A", "expr": "min(outrigger_peer_tls_certificate_expiry_seconds{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} > 0) - time()", "legendFormat": "Peer", "instant": true, "range": false},
+            {"refId": "B", "expr": "min(outrigger_client_tls_certificate_expiry_seconds{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} > 0) - time()", "legendFormat": "Client", "instant": true, "range": false}
+          ]
+        },
+        {
+          "id": 6, "type": "stat", "title": "Age of the latest backup", "gridPos": {"x": 20, "y": 0, "w": 4, "h": 4},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "s", "thresholds": {"mode": "absolute", "steps": [{"color": "text", "value": null}]}, "noValue": "No backup"}, "overrides": []},
+          "options": {"textMode": "value", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]}},
+          "targets": [
+            {"refId": "A", "expr": "time() - max(outrigger_operator_backup_last_success_timestamp_seconds{namespace=\"$namespace\", name=\"$raftcluster\"})", "legendFormat": "Age", "instant": true, "range": false}
+          ]
+        },
+        {"id": 7, "type": "row", "title": "Clients", "gridPos": {"x": 0, "y": 4, "w": 24, "h": 1}},
+        {
+          "id": 8, "type": "timeseries", "title": "Requests", "gridPos": {"x": 0, "y": 5, "w": 8, "h": 8},
+          "description": "Unary calls per second, on all members.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "reqps", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum by (grpc_method) (rate(grpc_server_started_total{namespace=\"$namespace\", raftcluster=\"$raftcluster\", grpc_type=\"unary\"}[$__rate_interval]))", "legendFormat": "{{grpc_method}}"}
+          ]
+        },
+        {
+          "id": 9, "type": "timeseries", "title": "Request latency, 99th percentile", "gridPos": {"x": 8, "y": 5, "w": 8, "h": 8},
+          "description": "The lowest bucket is 5 ms.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "s", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "histogram_quantile(0.99, sum by (grpc_method, le) (rate(grpc_server_handling_seconds_bucket{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval])))", "legendFormat": "{{grpc_method}}"}
+          ]
+        },
+        {
+          "id": 10, "type": "timeseries", "title": "Responses by status code", "gridPos": {"x": 16, "y": 5, "w": 8, "h": 8},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "reqps", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum by (grpc_code) (rate(grpc_server_handled_total{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval]))", "legendFormat": "{{grpc_code}}"}
+          ]
+        },
+        {
+          "id": 11, "type": "timeseries", "title": "Connections, watchers and leases", "gridPos": {"x": 0, "y": 13, "w": 8, "h": 8},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "short", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum(outrigger_client_connections{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Connections"},
+            {"refId": "B", "expr": "sum(outrigger_watchers{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Watchers"},
+            {"refId": "C", "expr": "sum(outrigger_watchers_behind{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Slow watchers"},
+            {"refId": "D", "expr": "max(outrigger_leases{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Leases"}
+          ]
+        },
+        {
+          "id": 12, "type": "timeseries", "title": "Pending requests", "gridPos": {"x": 8, "y": 13, "w": 8, "h": 8},
+          "description": "Proposals that are not applied yet, and linearizable reads that wait for their index.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "short", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum(outrigger_proposals_pending{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Proposals"},
+            {"refId": "B", "expr": "sum(outrigger_reads_pending{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Reads"}
+          ]
+        },
+        {
+          "id": 13, "type": "timeseries", "title": "Keyspace size", "gridPos": {"x": 16, "y": 13, "w": 8, "h": 8},
+          "description": "Keys, values and their history.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "bytes", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "max(outrigger_kv_size_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Size"},
+            {"refId": "B", "expr": "min(outrigger_kv_quota_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Quota"}
+          ]
+        },
+        {"id": 14, "type": "row", "title": "Raft", "gridPos": {"x": 0, "y": 21, "w": 24, "h": 1}},
+        {
+          "id": 15, "type": "timeseries", "title": "Leader changes in 15 minutes", "gridPos": {"x": 0, "y": 22, "w": 8, "h": 8},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "short", "min": 0, "decimals": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "round(max(increase(outrigger_raft_leader_changes_total{namespace=\"$namespace\", raftcluster=\"$raftcluster\", pool!=\"learners\"}[15m])))", "legendFormat": "Changes"}
+          ]
+        },
+        {
+          "id": 16, "type": "timeseries", "title": "Replication lag", "gridPos": {"x": 8, "y": 22, "w": 8, "h": 8},
+          "description": "Entries behind the leader's commit index.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "short", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "max by (peer) (outrigger_peer_lag_entries{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "{{peer}}"}
+          ]
+        },
+        {
+          "id": 17, "type": "timeseries", "title": "Peers that the leader cannot reach", "gridPos": {"x": 16, "y": 22, "w": 8, "h": 8},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "short", "min": 0, "decimals": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum((1 - outrigger_peer_active{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}) * (1 - outrigger_peer_is_learner{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}))", "legendFormat": "Voters"},
+            {"refId": "B", "expr": "sum((1 - outrigger_peer_active{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}) * outrigger_peer_is_learner{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Learners"}
+          ]
+        },
+        {"id": 18, "type": "row", "title": "Resources", "gridPos": {"x": 0, "y": 30, "w": 24, "h": 1}},
+        {
+          "id": 19, "type": "timeseries", "title": "WAL fsync, 99th percentile", "gridPos": {"x": 0, "y": 31, "w": 8, "h": 8},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "s", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "histogram_quantile(0.99, sum by (pod, le) (rate(outrigger_wal_fsync_seconds_bucket{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval])))", "legendFormat": "{{pod}}"}
+          ]
+        },
+        {
+          "id": 20, "type": "timeseries", "title": "WAL and snapshot size", "gridPos": {"x": 8, "y": 31, "w": 8, "h": 8},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "bytes", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "outrigger_wal_size_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"} + outrigger_snapshot_size_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}", "legendFormat": "{{pod}}"}
+          ]
+        },
+        {
+          "id": 21, "type": "timeseries", "title": "Backup size", "gridPos": {"x": 16, "y": 31, "w": 8, "h": 8},
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "bytes", "min": 0, "noValue": "No backup"}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "max(outrigger_operator_backup_size_bytes{namespace=\"$namespace\", name=\"$raftcluster\"})", "legendFormat": "Latest backup"}
+          ]
+        },
+        {
+          "id": 22, "type": "timeseries", "title": "Sidecar CPU", "gridPos": {"x": 0, "y": 39, "w": 12, "h": 8},
+          "description": "In cores.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "short", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "rate(process_cpu_seconds{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval])", "legendFormat": "{{pod}}"}
+          ]
+        },
+        {
+          "id": 23, "type": "timeseries", "title": "Sidecar memory", "gridPos": {"x": 12, "y": 39, "w": 12, "h": 8},
+          "description": "Resident memory.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "bytes", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "process_resident_memory_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}", "legendFormat": "{{pod}}"}
+          ]
+        }
+      ]
+    }
+
+---
 # Source: outrigger/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -57,6 +282,10 @@ rules:
     verbs: [get, list]
   - apiGroups: [""]
     resources: [persistentvolumes]
+    verbs: [get]
+  - apiGroups: [storage.k8s.io]
+    # Checked before volumes are moved to another class.
+    resources: [storageclasses]
     verbs: [get]
   - apiGroups: [coordination.k8s.io]
     # Whether another release that looks after a RaftCluster is alive.
@@ -118,17 +347,21 @@ rules:
     resources: [jobs]
     verbs: [get, list, watch, create, delete]
   - apiGroups: [apps]
-    # Deleted, without its pods, only to be made again with a larger claim template.
+    # Deleted, without its pods, only to be recreated with other claim templates.
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [apps]
+    # Compared to find out whether a pod can be updated in place.
+    resources: [controllerrevisions]
+    verbs: [get]
   - apiGroups: [""]
     # Deleted by nobody. But some clusters ask for that right when an object whose owner was deleted gets the next one.
     resources: [services, configmaps]
     verbs: [get, create, patch, delete]
   - apiGroups: [""]
-    # Restarted by deletion: the StatefulSet makes them anew.
+    # Deleted in a rolling update. Patched to set labels and the sidecar's image.
     resources: [pods]
-    verbs: [get, list, watch, delete]
+    verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
     # Marked with the cluster's id, and grown; deleted to give a member whose disk is lost an empty one, and by spec.deletionPolicy.
     resources: [persistentvolumeclaims]
@@ -138,8 +371,9 @@ rules:
     resources: [secrets]
     verbs: [get, create, update, delete]
   - apiGroups: [policy]
+    # Listed to report a second budget that blocks evictions.
     resources: [poddisruptionbudgets]
-    verbs: [get, create, patch, delete]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [networking.k8s.io]
     # Listed so that a generated policy does not open what other policies close.
     resources: [networkpolicies]
@@ -187,17 +421,21 @@ rules:
     resources: [jobs]
     verbs: [get, list, watch, create, delete]
   - apiGroups: [apps]
-    # Deleted, without its pods, only to be made again with a larger claim template.
+    # Deleted, without its pods, only to be recreated with other claim templates.
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [apps]
+    # Compared to find out whether a pod can be updated in place.
+    resources: [controllerrevisions]
+    verbs: [get]
   - apiGroups: [""]
     # Deleted by nobody. But some clusters ask for that right when an object whose owner was deleted gets the next one.
     resources: [services, configmaps]
     verbs: [get, create, patch, delete]
   - apiGroups: [""]
-    # Restarted by deletion: the StatefulSet makes them anew.
+    # Deleted in a rolling update. Patched to set labels and the sidecar's image.
     resources: [pods]
-    verbs: [get, list, watch, delete]
+    verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
     # Marked with the cluster's id, and grown; deleted to give a member whose disk is lost an empty one, and by spec.deletionPolicy.
     resources: [persistentvolumeclaims]
@@ -207,8 +445,9 @@ rules:
     resources: [secrets]
     verbs: [get, create, update, delete]
   - apiGroups: [policy]
+    # Listed to report a second budget that blocks evictions.
     resources: [poddisruptionbudgets]
-    verbs: [get, create, patch, delete]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [networking.k8s.io]
     # Listed so that a generated policy does not open what other policies close.
     resources: [networkpolicies]
@@ -450,6 +689,95 @@ spec:
           whenUnsatisfiable: DoNotSchedule
 
 ---
+# Source: outrigger/templates/podmonitor.yaml
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: outrigger-learners
+  namespace: outrigger-system
+  labels:
+    app.kubernetes.io/instance: outrigger
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: outrigger-operator
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: outrigger-0.1.0
+    release: prometheus
+spec:
+  namespaceSelector:
+    matchNames: ["shop","billing"]
+  selector:
+    matchExpressions:
+      - {key: outrigger.dev/learner-of, operator: Exists}
+  podMetricsEndpoints:
+    - port: outrigger-http
+      path: /metrics
+      interval: 15s
+      relabelings:
+        # Members export a label `name`, and `cluster` usually names the Kubernetes cluster.
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_label_outrigger_dev_learner_of]
+          targetLabel: raftcluster
+        - action: replace
+          replacement: learners
+          targetLabel: pool
+        - action: replace
+          sourceLabels: [namespace, pod]
+          separator: /
+          targetLabel: instance
+        - regex: voters/(.+)
+          replacement: etcd/$1
+          separator: /
+          sourceLabels:
+          - pool
+          - namespace
+          - raftcluster
+          targetLabel: job
+---
+# Source: outrigger/templates/podmonitor.yaml
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: outrigger-voters
+  namespace: outrigger-system
+  labels:
+    app.kubernetes.io/instance: outrigger
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: outrigger-operator
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: outrigger-0.1.0
+    release: prometheus
+spec:
+  namespaceSelector:
+    matchNames: ["shop","billing"]
+  selector:
+    matchExpressions:
+      - {key: outrigger.dev/cluster, operator: Exists}
+  podMetricsEndpoints:
+    - port: outrigger-http
+      path: /metrics
+      interval: 15s
+      relabelings:
+        # Members export a label `name`, and `cluster` usually names the Kubernetes cluster.
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_label_outrigger_dev_cluster]
+          targetLabel: raftcluster
+        - action: replace
+          replacement: voters
+          targetLabel: pool
+        - action: replace
+          sourceLabels: [namespace, pod]
+          separator: /
+          targetLabel: instance
+        - regex: voters/(.+)
+          replacement: etcd/$1
+          separator: /
+          sourceLabels:
+          - pool
+          - namespace
+          - raftcluster
+          targetLabel: job
+
+---
 # Source: outrigger/templates/metrics.yaml
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -464,47 +792,70 @@ metadata:
     helm.sh/chart: outrigger-0.1.0
     release: prometheus
 spec:
-  # Alerts for Prometheus. The chart installs them with metrics.prometheusRule.enabled; without the Prometheus operator, name this file under
-  # rule_files. `severity` is critical where somebody has to be woken, and warning where the next working day is early enough.
+  # Alerts for Prometheus. The chart installs them with metrics.prometheusRule.enabled; without the Prometheus Operator, list this file under
+  # rule_files. `severity` is critical if somebody must be paged, and warning if the next working day is early enough.
   #
-  # Those on outrigger_operator_* need the operators' metrics, with honor_labels; the last four need those of the members.
+  # Each alert needs a test in tests/chart/alerts_test.yaml and a row in docs/operating/monitoring.md.
   groups:
     - name: outrigger
       rules:
+        # The operator's series call a cluster `name`, and the members' series `raftcluster`. This one has both labels.
+        - record: outrigger:hibernated
+          expr: |
+            label_replace(
+              max by (namespace, name) (outrigger_operator_condition_reason{condition="QuorumLost", reason="Hibernated"}),
+              "raftcluster", "$1", "name", "(.+)")
+  
+        # These use the operator's metrics, scraped with honor_labels.
         - alert: OutriggerQuorumLost
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="QuorumLost"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="QuorumLost"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           for: 30s
           labels: {severity: critical}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: too few voters answer, and it takes no writes"
             description: "Begin with: kubectl outrigger quorum {{ $labels.name }} -n {{ $labels.namespace }}. Delete no pod and no volume before."
+            runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#quorum-lost
         - alert: OutriggerUnavailable
-          # Not while it is hibernated: then it is Ready.
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="Available"}) == 0 unless max by (namespace, name) (outrigger_operator_condition{condition="Ready"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="Available"}) == 0
+            unless max by (namespace, name) (outrigger_operator_condition{condition="Ready"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           for: 1m
           labels: {severity: critical}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} takes no writes"
             description: "The reason: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#first-steps
         - alert: OutriggerDiverged
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="Diverged"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="Diverged"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           labels: {severity: critical}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has lost acknowledged writes, which one member may still have"
             description: "Delete no volume. The member: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#preserve-a-volume
         - alert: OutriggerVolumesTerminating
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="VolumesTerminating"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="VolumesTerminating"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           labels: {severity: critical}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: somebody has deleted its claims, and the data goes with its pods"
             description: "Make a backup now: kubectl outrigger backup {{ $labels.name }} -n {{ $labels.namespace }} --wait"
+            runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#deleted-pvcs
         - alert: OutriggerNoReadyApplication
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="ApplicationUnavailable"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="ApplicationUnavailable"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           for: 5m
           labels: {severity: critical}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the application works in none of its pods"
             description: "Check the application's logs, and run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#pods-and-rolling-updates
         - alert: OutriggerNoOperator
           expr: absent(outrigger_operator_leading == 1)
           for: 5m
@@ -512,88 +863,208 @@ spec:
           annotations:
             summary: "No Outrigger operator works: clusters serve, and nobody repairs or scales them"
             description: "Look at the operators' pods and logs, and at their Lease."
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#operator
         - alert: OutriggerStalled
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="Stalled"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="Stalled"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} waits for a person"
             description: "What for: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#reasons
+        - alert: OutriggerSidecarTooOld
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition_reason{reason="SidecarTooOld"})
+            unless on (namespace, name) outrigger:hibernated
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: a sidecar is too old to read its data"
+            description: "Keep the volume and deploy the newer image. For the member, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/operating/upgrades.md#roll-back
         - alert: OutriggerDegraded
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="Degraded"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="Degraded"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
             description: "The member that is not in step: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#member-status
         - alert: OutriggerRolloutStuck
           # The condition turns true after ten minutes without progress.
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="RolloutStuck"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="RolloutStuck"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its rolling update makes no progress"
             description: "Fix or revert the spec. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/operating/upgrades.md#rolling-updates
         - alert: OutriggerQuorumOnOneNode
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="QuorumOnOneNode"}) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="QuorumOnOneNode"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           for: 30m
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node"
             description: "Move a member to another node. For the node, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/operating/scaling.md#spread-members-across-nodes
         - alert: OutriggerNotBackedUp
-          expr: max by (namespace, name) (outrigger_operator_condition{condition="BackedUp"}) == 0
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="BackedUp"}) == 0
+            unless on (namespace, name) outrigger:hibernated
           # For a daily schedule, whose first backup may be a day away.
           for: 25h
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has no new backup"
             description: "Why: kubectl get raftbackups -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#backups
+        - alert: OutriggerBackupOverdue
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason=~"BackupOverdue|BackupFailed"})
+            unless on (namespace, name) outrigger:hibernated
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the latest backup failed, or two scheduled backups were missed"
+            description: "For the cause, run: kubectl get raftbackups -o wide -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#backups
+        - alert: OutriggerClientCertificate
+          # The operator compares the time left with the certificate's lifetime, so short-lived certificates do not fire this.
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition_reason{
+              condition="TLSReady", reason=~"CertificateExpiring|CertificateUnusable|CertificateMissing|CertificateNotLoaded|WrongNames"
+            })
+            unless on (namespace, name) outrigger:hibernated
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the certificate of its client port expires soon or cannot be used"
+            description: "Read the condition TLSReady: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#security
         - alert: OutriggerNearLimit
-          expr: max by (namespace, name, condition) (outrigger_operator_condition{condition=~"SpaceLow|Undersized"}) == 1
+          expr: |
+            max by (namespace, name, condition) (outrigger_operator_condition{condition=~"SpaceLow|Undersized"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} soon needs more room ({{ $labels.condition }})"
             description: "Which, and where: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/operating/scaling.md#quota-and-memory
         - alert: OutriggerPodsFailing
-          expr: max by (namespace, name, condition) (outrigger_operator_condition{condition=~"ContainersFailing|StateMachineNotReady"}) == 1
+          expr: |
+            max by (namespace, name, condition) (outrigger_operator_condition{condition=~"ContainersFailing|StateMachineNotReady"}) == 1
+            unless on (namespace, name) outrigger:hibernated
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: containers or applications in its pods do not work ({{ $labels.condition }})"
             description: "Which: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#pods-and-rolling-updates
+  
+        # These use the members' metrics, with the target labels of the chart's PodMonitors.
         - alert: OutriggerMemberWithoutLeader
-          expr: outrigger_raft_has_leader == 0
+          # Voters only. A learner that has not joined has no role yet, and targets of your own scrape configuration may have no pool.
+          expr: |
+            outrigger_raft_has_leader{pool!="learners"} == 0 unless ignoring (role) outrigger_raft_role{role="learner"} == 1
+            unless on (namespace, raftcluster) outrigger:hibernated
           for: 1m
           labels: {severity: critical}
           annotations:
             summary: "Member {{ $labels.instance }} knows no leader"
             description: "Seen by the member itself, so it needs no operator."
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#quorum-and-membership
+        - alert: OutriggerFrequentLeaderChanges
+          # Not `> 3`: increase() extrapolates three changes to slightly more.
+          expr: |
+            max by (namespace, raftcluster, job) (
+              increase(outrigger_raft_leader_changes_total{pool!="learners"}[15m])
+              unless ignoring (role) outrigger_raft_role{role="learner"} == 1
+            ) >= 4
+            unless on (namespace, raftcluster) outrigger:hibernated
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} changed its leader more than 3 times in 15 minutes"
+            description: "Check the voters' restarts, CPU throttling, WAL fsync latency and network."
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#frequent-leader-changes
+        - alert: OutriggerLearnerBehind
+          # The leader reports the learners that have joined, even if they are down. The others report that they have no leader.
+          expr: |
+            max by (namespace, raftcluster, peer) (
+              (outrigger_peer_lag_entries > 4096 or outrigger_peer_active == 0) and outrigger_peer_is_learner == 1
+              or label_replace(outrigger_raft_has_leader{pool="learners"} == 0, "peer", "$1", "pod", "(.+)")
+                and on (namespace, raftcluster) outrigger_raft_is_leader == 1
+            )
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "Learner {{ $labels.namespace }}/{{ $labels.peer }} is behind the leader or unreachable"
+            description: "Its application reads stale data or gets errors. The quorum is not affected. Check the learner's pod, volume and network."
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#a-learner-is-behind
         - alert: OutriggerMemberStalled
-          expr: outrigger_stalled == 1
+          expr: |
+            outrigger_stalled == 1
+            unless on (namespace, raftcluster) outrigger:hibernated
           for: 1m
           labels: {severity: warning}
           annotations:
             summary: "The {{ $labels.component }} of member {{ $labels.instance }} makes no progress"
             description: "Check the member's volume and node. The other members serve while they have a quorum."
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#stalled-member
+        - alert: OutriggerSlowFsync
+          expr: |
+            histogram_quantile(0.99, rate(outrigger_wal_fsync_seconds_bucket[5m])) > 0.1
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "The 99th percentile of WAL fsync on member {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+            description: "Check the member's volume, and what else writes to its disk."
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#stalled-member
         - alert: OutriggerWritesStoppedByAlarm
-          expr: outrigger_alarms_raised > 0
+          expr: |
+            outrigger_alarms_raised > 0
+            unless on (namespace, raftcluster) outrigger:hibernated
           labels: {severity: critical}
           annotations:
             summary: "Member {{ $labels.instance }}: a client has raised an alarm, which stops writes"
             description: "etcdctl alarm list names it, and etcdctl alarm disarm ends it."
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#out-of-space
         - alert: OutriggerOutOfSpace
-          expr: outrigger_nospace == 1
+          expr: |
+            outrigger_nospace == 1
+            unless on (namespace, raftcluster) outrigger:hibernated
           labels: {severity: warning}
           annotations:
             summary: "Member {{ $labels.instance }} has no space left for writes"
             description: "Delete keys, or raise spec.consensus.quota."
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#out-of-space
         - alert: OutriggerCertificateExpires
-          expr: outrigger_peer_tls_certificate_expiry_seconds - time() < 10 * 86400
+          # The series is 0 on a peer port without TLS.
+          expr: |
+            (outrigger_peer_tls_certificate_expiry_seconds > 0) - time() < 10 * 86400
+            unless on (namespace, raftcluster) outrigger:hibernated
           for: 1h
           labels: {severity: warning}
           annotations:
             summary: "The certificate of member {{ $labels.instance }} ends in less than ten days"
             description: "It is renewed after two thirds of its time: is the operator running, and may it write Secrets?"
-  
+            runbook_url: https://wiki.example/outrigger/operating/certificates.md#tls-errors
+        - alert: OutriggerMemberNotScraped
+          expr: |
+            up{container="outrigger-sidecar"} == 0
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "Prometheus cannot scrape member {{ $labels.namespace }}/{{ $labels.pod }}, so its other alerts cannot fire"
+            description: "If the sidecar is running, check that your NetworkPolicies admit Prometheus to port 2381."
+            runbook_url: https://wiki.example/outrigger/operating/monitoring.md#network-policies
 
 ---
 # Source: outrigger/templates/metrics.yaml

@@ -63,6 +63,10 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get]
+  - apiGroups: [storage.k8s.io]
+    # Checked before volumes are moved to another class.
+    resources: [storageclasses]
+    verbs: [get]
   - apiGroups: [coordination.k8s.io]
     # Whether another release that looks after a RaftCluster is alive.
     resources: [leases]
@@ -89,17 +93,21 @@ rules:
     resources: [jobs]
     verbs: [get, list, watch, create, delete]
   - apiGroups: [apps]
-    # Deleted, without its pods, only to be made again with a larger claim template.
+    # Deleted, without its pods, only to be recreated with other claim templates.
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [apps]
+    # Compared to find out whether a pod can be updated in place.
+    resources: [controllerrevisions]
+    verbs: [get]
   - apiGroups: [""]
     # Deleted by nobody. But some clusters ask for that right when an object whose owner was deleted gets the next one.
     resources: [services, configmaps]
     verbs: [get, create, patch, delete]
   - apiGroups: [""]
-    # Restarted by deletion: the StatefulSet makes them anew.
+    # Deleted in a rolling update. Patched to set labels and the sidecar's image.
     resources: [pods]
-    verbs: [get, list, watch, delete]
+    verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
     # Marked with the cluster's id, and grown; deleted to give a member whose disk is lost an empty one, and by spec.deletionPolicy.
     resources: [persistentvolumeclaims]
@@ -109,8 +117,9 @@ rules:
     resources: [secrets]
     verbs: [get, create, update, delete]
   - apiGroups: [policy]
+    # Listed to report a second budget that blocks evictions.
     resources: [poddisruptionbudgets]
-    verbs: [get, create, patch, delete]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [networking.k8s.io]
     # Listed so that a generated policy does not open what other policies close.
     resources: [networkpolicies]
