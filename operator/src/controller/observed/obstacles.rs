@@ -54,6 +54,9 @@ fn newest(events: &[Event], made: Option<Timestamp>, now: Timestamp) -> Option<S
     let counts =
         |time: &Timestamp| now.duration_since(*time) < FRESH && made.is_none_or(|made| *time >= made);
     let fresh = events.iter().filter(|event| at(event).as_ref().is_some_and(counts));
+    // The StatefulSet controller reports this while a volume is being replaced, and the Event outlasts the PVC.
+    let fresh =
+        fresh.filter(|event| !event.message.as_ref().is_some_and(|text| text.ends_with("is being deleted")));
     fresh.max_by_key(|event| at(event)).and_then(|event| event.message.clone())
 }
 
@@ -89,5 +92,8 @@ mod tests {
         assert_eq!(newest(&events, Some(at(201)), at(250)), None, "a pod could be made since");
         assert_eq!(newest(&events, None, at(1_400)), None, "nobody has refused anything for twenty minutes");
         assert_eq!(newest(&[], None, at(0)), None);
+        let replaced =
+            [event(100, "create Pod db-1 in StatefulSet db failed error: pvc data-db-1 is being deleted")];
+        assert_eq!(newest(&replaced, None, at(101)), None);
     }
 }
