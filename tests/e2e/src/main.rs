@@ -115,7 +115,7 @@ async fn main() -> ExitCode {
 /// Runs the chosen scenarios up to the first that fails; returns whether all went well.
 async fn run() -> Result<bool> {
     let args = Args::parse();
-    let all = scenarios::all();
+    let all = scenarios::ALL;
     if let Some(unknown) = args.scenarios.iter().find(|name| all.iter().all(|found| found.name != **name)) {
         bail!("there is no scenario {unknown}: --list names them");
     }
@@ -126,7 +126,7 @@ async fn run() -> Result<bool> {
         .filter(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));
     if args.list {
         for scenario in chosen {
-            println!("{:<13} {}", scenario.name, scenario.about);
+            println!("{:<17} {}", scenario.name, scenario.about);
         }
         return Ok(true);
     }
@@ -143,7 +143,7 @@ async fn run() -> Result<bool> {
             Err(error) => failed = Some(format!("FAILED {}: {error:#}", scenario.name)),
         }
     }
-    println!("\n{:<13} {:>8} {:>10} {:>20}", "scenario", "seconds", "writes", "longest without one");
+    println!("\n{:<17} {:>8} {:>10} {:>20}", "scenario", "seconds", "writes", "longest without one");
     for row in rows {
         println!("{row}");
     }
@@ -159,8 +159,8 @@ async fn run() -> Result<bool> {
 
 fn row(name: &str, took: Duration, outcome: &Outcome) -> String {
     let outage = outcome.outage.map_or("-".to_owned(), |outage| format!("{} ms", outage.as_millis()));
-    let row = format!("{name:<13} {:>8.1} {:>10} {outage:>20}", took.as_secs_f64(), outcome.acknowledged);
-    outcome.notes.iter().fold(row, |row, note| format!("{row}\n              {note}"))
+    let row = format!("{name:<17} {:>8.1} {:>10} {outage:>20}", took.as_secs_f64(), outcome.acknowledged);
+    outcome.notes.iter().fold(row, |row, note| format!("{row}\n                  {note}"))
 }
 
 /// Runs a scenario in its own namespace, which is deleted on success and kept for inspection on failure.

@@ -65,143 +65,137 @@ macro_rules! scenario {
     };
 }
 
-pub(crate) fn all() -> Vec<Scenario> {
-    vec![
-        scenario!(
-            story,
-            "story",
-            "the example is founded, serves stock etcdctl, and survives its leader's death twice"
-        ),
-        scenario!(
-            election,
-            "election",
-            "the example of a leader election: its leading pod is deleted, and another one leads"
-        ),
-        scenario!(
-            leader_service,
-            "leader-service",
-            "a Service follows the raft leader, a key and an election within 2 s"
-        ),
-        scenario!(
-            application,
-            "application",
-            "the example of a state machine: nothing is lost or done twice while pods, a volume and its version change"
-        ),
-        scenario!(
-            scale,
-            "scale",
-            "3 → 5 → 3, with the operator killed on the way; 5 without room, taken back; 3 → 0 → 3"
-        ),
-        scenario!(
-            learners,
-            "learners",
-            "0 → 2 → 0 learners; no write waits for them; a learner loses its volume"
-        ),
-        scenario!(learners_update, "learners-update", "learners get updates first, and hibernate"),
-        scenario!(
-            learners_volumes,
-            "learners-volumes",
-            "learners have volumes that grow and change class, and are updated in place"
-        ),
-        scenario!(
-            replace,
-            "replace",
-            "a lost volume is replaced under a new id; no second cluster, whatever is lost"
-        ),
-        scenario!(
-            volumes,
-            "volumes",
-            "application volumes grow, refuse bad edits, and follow their retention policy"
-        ),
-        scenario!(
-            takeover,
-            "takeover",
-            "the guide's commands move a StatefulSet with its data into a RaftCluster"
-        ),
-        scenario!(
-            storage_class,
-            "storage-class",
-            "the sidecars' volumes move to another class; a bad class is reverted"
-        ),
-        scenario!(
-            backup,
-            "backup",
-            "backups go to an S3 server, by hand and by a schedule, whoever is killed; a new cluster begins with one"
-        ),
-        scenario!(
-            recreate,
-            "recreate",
-            "one manifest starts empty and later restores; recreated RaftBackups do not run; Jobs have their own settings"
-        ),
-        scenario!(
-            quorum_lost,
-            "quorum-lost",
-            "two of three volumes are lost for good: export and upload move the data to another RaftCluster"
-        ),
-        scenario!(recover, "recover", "two of three volumes are lost: recover survives every interruption"),
-        scenario!(rollback, "rollback", "recover --from-backup is canceled once, and then rolls back"),
-        scenario!(
-            monitoring,
-            "monitoring",
-            "Prometheus finds every series of the alerts and the dashboard; a lost quorum fires its alert"
-        ),
-        scenario!(
-            report,
-            "report",
-            "kubectl outrigger report leaks no planted secret, and lists what it cannot collect"
-        ),
-        scenario!(roll, "roll", "a changed template rolls leader last; a node is drained"),
-        scenario!(in_place, "in-place", "a new sidecar image restarts no application"),
-        scenario!(postgres, "postgres", "the Patroni example loses no row in four faults"),
-        scenario!(
-            bad_rollout,
-            "bad-rollout",
-            "an update to a template that is never ready stops, and is reverted"
-        ),
-        scenario!(
-            nats,
-            "nats",
-            "NATS as its Helm chart runs it: own headless Service and budget, minReadySeconds"
-        ),
-        scenario!(
-            service_name,
-            "service-name",
-            "spec.serviceName with TLS, backups and a rename; metadata of Services and PVCs"
-        ),
-        scenario!(stay_ready, "stay-ready", "the application stays in its Service during a quorum loss"),
-        scenario!(bad_input, "bad-input", "what is wrong is said, with the fix, and hurts nobody else"),
-        scenario!(
-            certificates,
-            "certificates",
-            "who may ask a member what; an authority is replaced without a restart"
-        ),
-        scenario!(secure, "secure", "a running cluster gets TLS, auth and RaftUsers under load"),
-        scenario!(
-            crashes,
-            "crashes",
-            "the operator dies at every boundary of every step, and the next one goes on"
-        ),
-        scenario!(upgrade, "upgrade", "the chart is upgraded, rolled back, uninstalled and installed again"),
-        scenario!(from_release, "from-release", "helm upgrade from the last release's chart and images"),
-        scenario!(lost_node, "lost-node", "a node is cut off for good, and its member replaced elsewhere"),
-        scenario!(
-            pinned_volume,
-            "pinned-volume",
-            "a lost node has an application's volume: a person decides"
-        ),
-        scenario!(
-            recover_lost_node,
-            "recover-lost-node",
-            "recover goes on without a node, and its member returns"
-        ),
-        scenario!(rest, "rest", "at rest nothing is written, and the operator was never denied anything"),
-        scenario!(
-            many,
-            "many",
-            "500 RaftClusters (--many) whose pods never run: what they cost the operator and the API server"
-        ),
-    ]
-}
+pub(crate) const ALL: &[Scenario] = &[
+    scenario!(
+        story,
+        "story",
+        "the example is founded, serves stock etcdctl, and survives its leader's death twice"
+    ),
+    scenario!(
+        election,
+        "election",
+        "the example of a leader election: its leading pod is deleted, and another one leads"
+    ),
+    scenario!(
+        leader_service,
+        "leader-service",
+        "a Service follows the raft leader, a key and an election within 2 s"
+    ),
+    scenario!(
+        application,
+        "application",
+        "the example of a state machine: nothing is lost or done twice while pods, a volume and its version change"
+    ),
+    scenario!(
+        scale,
+        "scale",
+        "3 → 5 → 3, with the operator killed on the way; 5 without room, taken back; 3 → 0 → 3"
+    ),
+    scenario!(
+        learners,
+        "learners",
+        "0 → 2 → 0 learners; no write waits for them; a learner loses its volume"
+    ),
+    scenario!(learners_update, "learners-update", "learners get updates first, and hibernate"),
+    scenario!(
+        learners_volumes,
+        "learners-volumes",
+        "learners have volumes that grow and change class, and are updated in place"
+    ),
+    scenario!(
+        replace,
+        "replace",
+        "a lost volume is replaced under a new id; no second cluster, whatever is lost"
+    ),
+    scenario!(
+        volumes,
+        "volumes",
+        "application volumes grow, refuse bad edits, and follow their retention policy"
+    ),
+    scenario!(
+        takeover,
+        "takeover",
+        "the guide's commands move a StatefulSet with its data into a RaftCluster"
+    ),
+    scenario!(
+        storage_class,
+        "storage-class",
+        "the sidecars' volumes move to another class; a bad class is reverted"
+    ),
+    scenario!(
+        backup,
+        "backup",
+        "backups go to an S3 server, by hand and by a schedule, whoever is killed; a new cluster begins with one"
+    ),
+    scenario!(
+        recreate,
+        "recreate",
+        "one manifest starts empty and later restores; recreated RaftBackups do not run; Jobs have their own settings"
+    ),
+    scenario!(
+        quorum_lost,
+        "quorum-lost",
+        "two of three volumes are lost for good: export and upload move the data to another RaftCluster"
+    ),
+    scenario!(recover, "recover", "two of three volumes are lost: recover survives every interruption"),
+    scenario!(rollback, "rollback", "recover --from-backup is canceled once, and then rolls back"),
+    scenario!(
+        monitoring,
+        "monitoring",
+        "Prometheus finds every series of the alerts and the dashboard; a lost quorum fires its alert"
+    ),
+    scenario!(
+        report,
+        "report",
+        "kubectl outrigger report leaks no planted secret, and lists what it cannot collect"
+    ),
+    scenario!(roll, "roll", "a changed template rolls leader last; a node is drained"),
+    scenario!(in_place, "in-place", "a new sidecar image restarts no application"),
+    scenario!(postgres, "postgres", "the Patroni example loses no row in four faults"),
+    scenario!(
+        bad_rollout,
+        "bad-rollout",
+        "an update to a template that is never ready stops, and is reverted"
+    ),
+    scenario!(
+        nats,
+        "nats",
+        "NATS as its Helm chart runs it: own headless Service and budget, minReadySeconds"
+    ),
+    scenario!(
+        service_name,
+        "service-name",
+        "spec.serviceName with TLS, backups and a rename; metadata of Services and PVCs"
+    ),
+    scenario!(stay_ready, "stay-ready", "the application stays in its Service during a quorum loss"),
+    scenario!(bad_input, "bad-input", "what is wrong is said, with the fix, and hurts nobody else"),
+    scenario!(
+        certificates,
+        "certificates",
+        "who may ask a member what; an authority is replaced without a restart"
+    ),
+    scenario!(secure, "secure", "a running cluster gets TLS, auth and RaftUsers under load"),
+    scenario!(
+        crashes,
+        "crashes",
+        "the operator dies at every boundary of every step, and the next one goes on"
+    ),
+    scenario!(upgrade, "upgrade", "the chart is upgraded, rolled back, uninstalled and installed again"),
+    scenario!(from_release, "from-release", "helm upgrade from the last release's chart and images"),
+    scenario!(lost_node, "lost-node", "a node is cut off for good, and its member replaced elsewhere"),
+    scenario!(pinned_volume, "pinned-volume", "a lost node has an application's volume: a person decides"),
+    scenario!(
+        recover_lost_node,
+        "recover-lost-node",
+        "recover goes on without a node, and its member returns"
+    ),
+    scenario!(rest, "rest", "at rest nothing is written, and the operator was never denied anything"),
+    scenario!(
+        many,
+        "many",
+        "500 RaftClusters (--many) whose pods never run: what they cost the operator and the API server"
+    ),
+];
 
 /// Scales the operator to none, and waits until its pods have ended.
 ///
