@@ -373,16 +373,19 @@ impl World {
                 }
             }
             Step::Learners(step) => self.act_on_learners(*step, version, seen),
-            Step::RestartPod { pod } => {
-                let running = self.process(pod.0).map_or(0, |process| process.at.incarnation);
-                if seen.get(&pod.0).is_some_and(|seen| seen.1 == running) {
-                    if let Some(there) = self.pod_mut(pod.0) {
-                        there.outdated = false;
-                    }
-                    self.coverage.note("pod restarted in order");
-                    self.stop_softly(pod.0);
-                }
+            Step::RestartPod { pod } => self.restart_pod(pod.0, seen),
+        }
+    }
+
+    /// Restarts a pod with the current template, unless its process is not the one that the operator saw.
+    fn restart_pod(&mut self, pod: u8, seen: &Seen) {
+        let running = self.process(pod).map_or(0, |process| process.at.incarnation);
+        if seen.get(&pod).is_some_and(|seen| seen.1 == running) {
+            if let Some(there) = self.pod_mut(pod) {
+                there.outdated = false;
             }
+            self.coverage.note("pod restarted in order");
+            self.stop_softly(pod);
         }
     }
 
