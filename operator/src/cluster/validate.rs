@@ -292,7 +292,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         storage_size: spec.storage.size.clone(),
         volumes: volumes::read(cluster, &mut wrong),
         storage_metadata: spec.storage.metadata.clone().unwrap_or_default(),
-        service_name: spec.service_name.clone(),
+        service_name: service_name(cluster),
         gates_readiness: spec.sidecar.gates_readiness.unwrap_or(true),
         access: spec.access.clone(),
         tls: spec.tls.clone(),
@@ -326,6 +326,12 @@ fn history(consensus: &ConsensusSpec, wrong: &mut Vec<Invalid>) -> History {
         ),
         CompactionMode::None => History::All,
     }
+}
+
+/// `spec.serviceName`, unless it only spells out the default. That can be added to a running cluster, and must change nothing.
+fn service_name(cluster: &RaftCluster) -> Option<String> {
+    let given = cluster.spec.service_name.clone();
+    given.filter(|given| given.strip_suffix("-peers") != cluster.metadata.name.as_deref())
 }
 
 /// The number of voters; a wrong one is noted, and the present one taken.
@@ -453,6 +459,13 @@ mod tests {
         assert_eq!(wanted.heartbeat_interval, Duration::from_millis(100));
         assert_eq!(wanted.repair, Repair::After(Duration::from_secs(300)));
         assert_eq!(wanted.namespace, "default");
+    }
+
+    #[test]
+    fn the_default_service_name_changes_nothing() {
+        let named = |name: &str| validate(&cluster(json!({"serviceName": name}))).unwrap();
+        assert_eq!(named("orders-peers"), validate(&cluster(json!({}))).unwrap());
+        assert_eq!(named("other-peers").service_name.as_deref(), Some("other-peers"));
     }
 
     #[test]

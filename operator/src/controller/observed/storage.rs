@@ -9,8 +9,8 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::observe::{ApplicationClaim, Observed};
 use super::pinned;
-use crate::cluster::build::CLUSTER_LABEL;
-use crate::cluster::claim_templates::{Drift, drift, has_other_class, requests_class};
+use crate::cluster::build::{CLUSTER_LABEL, DATA_VOLUME};
+use crate::cluster::claim_templates::{Drift, drift, has_other_class, is_generated, requests_class};
 use crate::cluster::facts::{Pod, Volumes};
 use crate::cluster::ids::Ordinal;
 use crate::cluster::validate::Wanted;
@@ -25,14 +25,15 @@ pub(crate) async fn complete(
     observed: &mut Observed,
 ) -> Result<(), PassError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &wanted.namespace);
-    for template in wanted.volumes.templates.iter().map(|template| &template.metadata.name) {
+    let mut names: Vec<&str> =
+        wanted.volumes.templates.iter().map(|template| template.metadata.name.as_str()).collect();
+    // The learners of a cluster db have the same pod names as a cluster db-learners, whose PVCs may be retained.
+    names.extend(wanted.name.0.ends_with("-learners").then_some(DATA_VOLUME));
+    for template in names {
         for pod in (0..wanted.replicas).map(Ordinal) {
-            if observed
-                .storage
-                .application
-                .iter()
-                .any(|found| found.pod == pod && found.template == *template)
-            {
+            let mut application = observed.storage.application.iter();
+            let is_listed = application.any(|found| found.pod == pod && found.template == template);
+            if is_listed || (template == DATA_VOLUME && observed.claims.contains_key(&pod)) {
                 continue;
             }
             let name = format!("{template}-{}", wanted.name.pod(pod));
@@ -43,10 +44,10 @@ pub(crate) async fn complete(
             // The template a-b of the cluster c and the template a of the cluster b-c yield the same name.
             if claim.labels().get(CLUSTER_LABEL).is_some_and(|cluster| *cluster != wanted.volumes.cluster) {
                 observed.storage.conflicts.push(named());
-            } else if observed.pods.contains_key(&pod) {
+            } else if template != DATA_VOLUME && observed.pods.contains_key(&pod) {
                 // Before that, the PVC may still belong to the StatefulSet that is being replaced.
                 observed.storage.application.push(ApplicationClaim {
-                    template: template.clone(),
+                    template: template.to_owned(),
                     pod,
                     claim,
                 });
@@ -97,13 +98,28 @@ pub(crate) async fn facts(
 }
 
 impl Observed {
+    /// Whether there is a StatefulSet that belongs to somebody else. It may use PVCs that still have this cluster's labels.
+    pub(crate) fn is_set_foreign(&self, wanted: &Wanted) -> bool {
+        self.set.as_ref().is_some_and(|set| {
+            !set.owner_references()
+                .iter()
+                .any(|owner| owner.kind == KIND && owner.name == wanted.volumes.cluster)
+        })
+    }
+
     /// The StatefulSet, unless it is being deleted or belongs to somebody else.
     pub(crate) fn own_set(&self, wanted: &Wanted) -> Option<&StatefulSet> {
-        self.set.as_ref().filter(|set| {
-            let mut owners = set.owner_references().iter();
-            owners.any(|owner| owner.kind == KIND && owner.name == wanted.volumes.cluster)
-                && !self.is_set_going()
-        })
+        self.set.as_ref().filter(|_| !self.is_set_foreign(wanted) && !self.is_set_going())
+    }
+
+    /// Whether a sidecar's PVC must be replaced to get the spec's storage class.
+    ///
+    /// None is while the StatefulSet is that of an earlier operator and the class is unchanged: an upgrade must not restart applications.
+    pub(crate) fn has_other_class(&self, wanted: &Wanted, claim: &PersistentVolumeClaim) -> bool {
+        let template = self.own_set(wanted).and_then(|set| templates(set)?.first());
+        let is_unchanged =
+            template.is_some_and(|found| !is_generated(found) && requests_class(&wanted.volumes, found));
+        !is_unchanged && has_other_class(&wanted.volumes, claim)
     }
 
     /// How the StatefulSet's claim templates differ from the spec.
@@ -126,7 +142,7 @@ impl Observed {
 
     /// The wanted pods whose sidecar volume has another storage class than the spec names.
     pub(crate) fn other_class<'a>(&'a self, wanted: &'a Wanted) -> impl Iterator<Item = Ordinal> + 'a {
-        let other = self.claims.iter().filter(|(_, claim)| has_other_class(&wanted.volumes, claim));
+        let other = self.claims.iter().filter(|(_, claim)| self.has_other_class(wanted, claim));
         other.map(|(pod, _)| *pod).filter(|pod| pod.0 < wanted.replicas)
     }
 

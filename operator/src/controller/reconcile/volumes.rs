@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::execute::Executor;
 use crate::cluster::build::{DATA_VOLUME, INSTANCE_LABEL};
 use crate::cluster::claim_metadata;
-use crate::cluster::claim_templates::{Drift, has_other_class};
+use crate::cluster::claim_templates::Drift;
 use crate::cluster::ids::Ordinal;
 use crate::cluster::validate::Wanted;
 use crate::cluster::volumes::{
@@ -109,6 +109,7 @@ impl<'a> Executor<'a> {
         owner: &OwnerReference,
         acts: bool,
     ) -> Result<(), PassError> {
+        let acts = acts && !self.observed.is_set_foreign(wanted);
         let sidecars = self.observed.claims.values().map(|claim| (claim, wanted.deletion_policy));
         let application = self.observed.storage.application.iter().map(|found| {
             // The PVCs of a removed template are no longer the cluster's to delete.
@@ -134,6 +135,9 @@ impl<'a> Executor<'a> {
     ///
     /// `settled`: nothing else is under way.
     pub(crate) async fn tend_claims(&self, wanted: &'a Wanted, settled: bool) -> Result<Tended, PassError> {
+        if self.observed.is_set_foreign(wanted) {
+            return Ok(Tended::default());
+        }
         for claim in self.observed.claims.values() {
             if is_prunable(claim, wanted) {
                 let patch = json!({"metadata": {"labels": {INSTANCE_LABEL: null}}});
@@ -142,6 +146,7 @@ impl<'a> Executor<'a> {
         }
         let mut tended = Tended::default();
         self.adopt(wanted, &mut tended).await?;
+        self.mark_scaled_down(wanted, &mut tended).await?;
         let mut families = vec![self.sidecars(wanted)];
         families.extend(wanted.volumes.templates.iter().map(|template| self.application(wanted, template)));
         for family in &families {
@@ -154,6 +159,7 @@ impl<'a> Executor<'a> {
                 if settled
                     && family.when_scaled == DeletionPolicy::Delete
                     && self.is_surplus(wanted, *pod, claim)
+                    && (family.template == DATA_VOLUME || application::is_scaled_down(claim))
                 {
                     tended.due.surplus.push((*claim).clone());
                 }
@@ -178,7 +184,7 @@ impl<'a> Executor<'a> {
 
     fn sidecars(&self, wanted: &'a Wanted) -> Family<'a> {
         let claims = self.observed.claims.iter().map(|(pod, claim)| (*pod, claim));
-        let (outdated, current) = claims.partition(|(_, claim)| has_other_class(&wanted.volumes, claim));
+        let (outdated, current) = claims.partition(|(_, claim)| self.observed.has_other_class(wanted, claim));
         Family {
             template: DATA_VOLUME,
             size: &wanted.storage_size,

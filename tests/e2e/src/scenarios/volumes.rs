@@ -104,7 +104,11 @@ async fn retention(db: &Subject) -> Result<()> {
     db.ready().await?;
     let left = field(kubectl, "data-", "/metadata/deletionTimestamp").await?;
     ensure!(left.len() == 3 && left.values().all(String::is_empty), "{left:?}");
-    db.patch(&json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}})).await?;
+    db.patch(&json!({"replicas": 3, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}))
+        .await?;
+    db.ready().await?;
+    ensure_names(kubectl, &PODS).await?;
+    db.patch(&json!({"replicas": 1})).await?;
     until_all(kubectl, "data-", 1, "/status/phase", "Bound").await?;
     ensure_names(kubectl, &["db-0"]).await?;
     seen("a scale-down deletes the application's PVCs only with whenScaled: Delete");

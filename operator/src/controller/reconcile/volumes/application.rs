@@ -13,7 +13,16 @@ use crate::cluster::validate::Wanted;
 use crate::cluster::volumes::is_unbound;
 use crate::controller::objects::errors::PassError;
 use crate::controller::reconcile::execute::Executor;
+use crate::crd::DeletionPolicy;
 use crate::crd::volume_claims::ClaimTemplate;
+
+/// On a PVC whose pod a scale-down removes under `whenScaled: Delete`.
+const SCALED_DOWN_ANNOTATION: &str = "outrigger.dev/scaled-down";
+
+/// Whether the policy was `Delete` when the PVC's pod was removed. Setting it later must not delete what was retained.
+pub(super) fn is_scaled_down(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().contains_key(SCALED_DOWN_ANNOTATION)
+}
 
 impl<'a> Executor<'a> {
     /// The PVCs of one template.
@@ -32,6 +41,25 @@ impl<'a> Executor<'a> {
             current,
             outdated,
         }
+    }
+
+    /// Marks the PVCs of the pods that a scale-down is about to remove, and removes the mark if that or the policy is reverted.
+    pub(super) async fn mark_scaled_down(
+        &self,
+        wanted: &Wanted,
+        tended: &mut Tended,
+    ) -> Result<(), PassError> {
+        for found in &self.observed.storage.application {
+            let is_marked = is_scaled_down(&found.claim);
+            let needs_mark = wanted.volumes.when_scaled == DeletionPolicy::Delete
+                && found.pod.0 >= wanted.replicas
+                && (is_marked || self.observed.pods.contains_key(&found.pod));
+            if needs_mark != is_marked {
+                let patch = json!({"metadata": {"annotations": {SCALED_DOWN_ANNOTATION: needs_mark.then_some("true")}}});
+                self.try_patch(&found.claim, patch, "marking", tended).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Labels the PVCs that existed before their pods, such as those of a StatefulSet that the cluster replaces.

@@ -136,7 +136,15 @@ async fn a_scale_down_deletes_an_applications_pvc_only_by_its_own_policy() {
     reconcile(&api, &json!({"deletionPolicy": "Delete"})).await;
     reconcile(&api, &json!({"deletionPolicy": "Delete"})).await;
     assert!(claim(&api, "outrigger-data-db-1").is_null() && !claim(&api, "data-db-1").is_null());
-    reconcile(&api, &json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}})).await;
+    let delete = json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
+    reconcile(&api, &delete).await;
+    reconcile(&api, &delete).await;
+    assert!(!claim(&api, "data-db-1").is_null(), "it was retained before the policy changed");
+    let pod = |name: &str| json!({"metadata": {"name": name, "ownerReferences": [owner()]}});
+    for pods in [vec![pod("db-0"), pod("db-1")], vec![pod("db-0")]] {
+        api.put(PODS, json!({"metadata": {}, "items": pods}));
+        reconcile(&api, &delete).await;
+    }
     assert!(claim(&api, "data-db-1").is_null() && !claim(&api, "data-db-0").is_null());
 }
 
@@ -186,6 +194,42 @@ async fn an_existing_pvc_is_adopted_once_a_pod_uses_it_and_a_foreign_stateful_se
     reconcile(&api, &json!({})).await;
     let labels = json!({"app": "db", build::CLUSTER_LABEL: "db", TEMPLATE_LABEL: "data"});
     assert_eq!(claim(&api, "data-db-0")["metadata"]["labels"], labels);
+}
+
+#[tokio::test]
+async fn labelled_pvcs_under_a_foreign_stateful_set_are_neither_owned_nor_resized() {
+    let api = running();
+    api.put(SET, json!({"metadata": {"name": "db", "uid": "2"}}));
+    reconcile(&api, &json!({"deletionPolicy": "Delete", "volumeClaimTemplates": [template("data", "8Gi")]}))
+        .await;
+    assert_eq!(api.writes(), 0);
+}
+
+#[tokio::test]
+async fn an_operator_upgrade_replaces_no_volume() {
+    let wanted = validate(&cluster(&json!({"storage": {"storageClassName": "fast"}}))).unwrap();
+    for (class, expected) in [("fast", 0), ("slow", 1)] {
+        let api = running();
+        let mut set = api.get(SET).unwrap();
+        let template = &mut set["spec"]["volumeClaimTemplates"][0];
+        template["metadata"]["labels"].take();
+        template["spec"]["storageClassName"] = json!(class);
+        api.put(SET, set);
+        assert_eq!(observed(&api, &wanted).await.other_class(&wanted).count(), expected, "{class}");
+    }
+}
+
+#[tokio::test]
+async fn learners_do_not_mount_the_sidecar_pvcs_of_a_cluster_with_their_name() {
+    let (api, name) = (running(), "outrigger-data-db-learners-0");
+    api.put(
+        &format!("{CLAIMS}/{name}"),
+        json!({"metadata": {"name": name, "labels": {build::CLUSTER_LABEL: "db-learners"}}}),
+    );
+    let wanted = validate(&cluster(&json!({"learners": 1}))).unwrap().of_learners();
+    let mut observed = Observed::default();
+    storage::complete(&api.client(), &wanted, &mut observed).await.unwrap();
+    assert!(observed.blocks_set(&wanted));
 }
 
 #[tokio::test]
