@@ -134,12 +134,16 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
     })
 }
 
-async fn volumes(reader: &ClusterReader<'_>) -> Result<Volumes, PluginError> {
+/// The PVCs of sidecars and applications.
+pub(super) async fn claims(reader: &ClusterReader<'_>) -> Result<Vec<PersistentVolumeClaim>, PluginError> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(reader.client.clone(), reader.namespace);
     let selected = ListParams::default().labels(&format!("{CLUSTER_LABEL}={}", reader.name));
     let what = || format!("listing the claims of {}/{}", reader.namespace, reader.name);
-    let claims = claims.list(&selected).await.map_err(api_error(what))?;
-    let with_data = claims.items.into_iter().filter_map(|claim| {
+    Ok(claims.list(&selected).await.map_err(api_error(what))?.items)
+}
+
+async fn volumes(reader: &ClusterReader<'_>) -> Result<Volumes, PluginError> {
+    let with_data = claims(reader).await?.into_iter().filter_map(|claim| {
         let cluster = claim.annotations().get(CLUSTER_ANNOTATION)?.clone();
         let pod = claim.name_any().strip_prefix(&claim_name(""))?.to_owned();
         Some((pod, Volume { cluster, name: claim.spec?.volume_name }))

@@ -9,6 +9,7 @@ mod refusal;
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
@@ -50,6 +51,16 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
             "The recovery goes on without: {}. Those on a node that is not ready are force-deleted. Power such a node off first, or the \
              application may run twice.",
             lost.join(", ")
+        ));
+    }
+    let terminating = terminating(&quorum::claims(reader).await?, &lost);
+    if !terminating.is_empty() {
+        if how.yes {
+            return Err(Refusal::Terminating(terminating).into());
+        }
+        say(&format!(
+            "These PVCs are terminating, so their data is DELETED when the pods stop: {}.",
+            terminating.join(", ")
         ));
     }
     if !how.yes {
@@ -128,6 +139,13 @@ async fn backup(reader: &ClusterReader<'_>, name: &str) -> Result<BackupSummary,
     let status = status.ok_or_else(|| unusable("it is not complete".to_owned()))?;
     let (name, revision, last_success) = (Some(name.to_owned()), status.revision, status.completed_at);
     Ok(BackupSummary { name, revision, last_success, ..BackupSummary::default() })
+}
+
+/// The deleted PVCs of sidecars and applications, except those of pods that were given up.
+fn terminating(claims: &[PersistentVolumeClaim], lost: &[String]) -> Vec<String> {
+    let deleted = claims.iter().filter(|claim| claim.metadata.deletion_timestamp.is_some());
+    let names = deleted.map(kube::ResourceExt::name_any);
+    names.filter(|claim| !lost.iter().any(|pod| claim.ends_with(&format!("-{pod}")))).collect()
 }
 
 async fn confirm(name: &str) -> Result<(), Refusal> {
@@ -237,6 +255,16 @@ mod tests {
             "metadata": {"name": "orders", "annotations": annotations}, "status": {"recovery": recovery},
         }))
         .unwrap()
+    }
+
+    #[test]
+    fn deleted_pvcs_of_pods_that_were_not_given_up_are_named() {
+        let claim = |name: &str, deleted: Option<&str>| -> PersistentVolumeClaim {
+            serde_json::from_value(json!({"metadata": {"name": name, "deletionTimestamp": deleted}})).unwrap()
+        };
+        let at = Some("2026-12-01T00:00:00Z");
+        let claims = [claim("data-orders-0", at), claim("data-orders-1", at), claim("data-orders-2", None)];
+        assert_eq!(terminating(&claims, &["orders-0".to_owned()]), ["data-orders-1"]);
     }
 
     #[test]

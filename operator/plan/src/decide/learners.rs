@@ -12,6 +12,7 @@ use super::{found, repair, storage_class, update};
 use crate::facts::{Facts, RosterRole};
 use crate::ids::{ClusterId, Ordinal};
 use crate::readiness;
+use crate::recovery::Stage;
 use crate::standing::Standing;
 
 /// Combines the voters' decision with the learners'. A step comes before a wait, and the voters come before the learners.
@@ -54,6 +55,13 @@ pub(super) fn before_voters(voters: &Live<'_>) -> Option<Decision> {
 
 fn next(facts: &Facts, cluster: ClusterId) -> Option<Decision> {
     let set = facts.learners.as_deref();
+    // A canceled recovery starts what it has stopped, even if the old cluster has no leader.
+    let is_canceled = facts.recovery.record.as_ref().is_some_and(|record| record.stage == Stage::Canceled);
+    if let Some(set) = set.filter(|set| is_canceled && set.pods_wanted == 0 && set.replicas > 0)
+        && facts.leader_of(cluster).is_none()
+    {
+        return Some(for_learners(Decision::Act(Step::SetPods { from: 0, to: set.replicas })));
+    }
     let dead =
         set.and_then(|set| update::halted_and_outdated(set).or_else(|| update::dead_and_outdated(set)));
     if let Some(restart) = dead {

@@ -32,7 +32,7 @@ pub enum Wait {
         phase: MemberPhase,
     },
     /// The volumes carry the mark of a cluster, but no member reports it.
-    #[error("the volumes of {} carry cluster {cluster}, but no member reports it: no second cluster is founded over it; restore the data, or delete the volumes", pods.join(", "))]
+    #[error("the volumes of {} carry cluster {cluster}, but no member reports it: no second cluster is founded over it; restore the data, or delete the volumes. After an interrupted recovery the data is still on them: see docs/operating/disaster-recovery.md", pods.join(", "))]
     VolumesCarryCluster {
         /// The cluster.
         cluster: ClusterId,

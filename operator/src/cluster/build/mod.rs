@@ -39,7 +39,7 @@ pub(super) use self::pod::upgrade_default_spread;
 pub use self::pod::{DATA as DATA_VOLUME, SIDECAR};
 pub use self::secrets::secret;
 use super::budget::Needed;
-use super::ids::ClusterName;
+use super::ids::{ClusterId, ClusterName};
 use super::validate::Wanted;
 use crate::crd::{AccessScope, RaftClusterSpec};
 
@@ -90,6 +90,8 @@ pub struct Blueprint<'a> {
     pub ready_voters: Option<u8>,
     /// Whether a sidecar without `spec.sidecar.resources` gets the default requests.
     pub default_requests: bool,
+    /// A replaced cluster that a kept PVC names. It stays retired even if `status.recovery` is lost.
+    pub kept_cluster: Option<ClusterId>,
     /// What the client port's configuration depends on besides the spec.
     pub exposure: Exposure,
     /// The CA certificates that clients trust; `None` without `spec.tls`.

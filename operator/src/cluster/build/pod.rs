@@ -13,6 +13,7 @@ use super::{
 };
 use crate::cluster::ids::ClusterName;
 use crate::cluster::memory::{CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes};
+use crate::cluster::recovery::RETIRED_VARIABLE;
 use crate::crd::quantity;
 
 /// The sidecar's container.
@@ -211,7 +212,9 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
     if let Some(Value::Array(variables)) = container.get_mut("env") {
         variables.extend(client_limits(blueprint));
         variables.extend(sidecar.env.iter().map(|variable| json!(variable)));
-        let of_recovery = blueprint.wanted.recovery_variables.iter();
+        let recorded = &blueprint.wanted.recovery_variables;
+        let kept = blueprint.kept_cluster.filter(|_| recorded.is_empty());
+        let of_recovery = recorded.iter().cloned().chain(kept.map(|id| (RETIRED_VARIABLE, id.to_string())));
         variables.extend(of_recovery.map(|(name, value)| json!({"name": name, "value": value})));
     }
     container

@@ -61,6 +61,7 @@ fn changed(
     let mut blueprint = Blueprint {
         ready_voters: None,
         default_requests: false,
+        kept_cluster: None,
         claim_templates: None,
         wanted: &wanted,
         spec: &cluster.spec,

@@ -85,6 +85,7 @@ impl World {
         let children = children(Blueprint {
             ready_voters: None,
             default_requests: false,
+            kept_cluster: None,
             wanted: &self.wanted(),
             spec: &self.cluster.spec,
             owner: &OwnerReference::default(),

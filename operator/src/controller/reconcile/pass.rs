@@ -407,6 +407,7 @@ impl Turn<'_> {
             needed: budget::needed(facts),
             ready_voters: sidecar_readiness::ready_voters(self.wanted, observed),
             default_requests: observed.has_default_requests(),
+            kept_cluster: recovery::kept_cluster(observed.claims.values(), facts.founding.cluster()),
             exposure: self.security.posture.exposure,
             server_ca: self.security.tls.server_ca.as_deref(),
             settings: &self.tools.settings,

@@ -35,6 +35,12 @@ pub(in crate::plugin) fn propose(
             from_survivor(found)?
         }
     };
+    // Only the person can allow a force deletion.
+    let silent = all().filter(|pod| pod.said.is_err() && pod.node.is_some() && !lost.contains(&pod.name));
+    let silent: Vec<String> = silent.map(|pod| pod.name.clone()).collect();
+    if !silent.is_empty() {
+        return Err(Refusal::MayRun(silent));
+    }
     let lost = all().filter(|pod| pod.member().is_none()).map(|pod| pod.name.clone()).collect();
     Ok(Proposal { lost, losses })
 }
@@ -146,6 +152,15 @@ mod tests {
         let text = rollback.losses.join("\n");
         assert!(text.contains("nightly (revision 3)") && text.contains("at revision 5"), "{text}");
         assert_eq!(rollback.lost, names(&[2]).into_iter().collect());
+    }
+
+    #[test]
+    fn a_silent_pod_on_a_node_must_be_named_even_in_a_rollback() {
+        let cut_off = Voter { node: Some("node-1".to_owned()), ..silent("orders-1", false) };
+        let found = found(vec![survivor(), cut_off, answers("orders-2", (2, 9), 5)], Some(3));
+        let rollback = |lost| propose(&found, &names(lost).into_iter().collect(), found.backup.as_ref());
+        assert_eq!(rollback(&[]), Err(Refusal::MayRun(names(&[1]))));
+        assert!(rollback(&[1]).is_ok());
     }
 
     #[test]

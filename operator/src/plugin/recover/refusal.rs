@@ -35,6 +35,12 @@ pub enum Refusal {
     /// A volume that cannot be read now may be the most up to date.
     #[error("{} may have newer data than the members that respond; bring that back first, or add --lost {}", .0.join(", "), .0.join(","))]
     MayBeNewer(Vec<String>),
+    /// A pod may have to be force-deleted.
+    #[error("{} may still run without responding; try again, or power the node off and add --lost {}", .0.join(", "), .0.join(","))]
+    MayRun(Vec<String>),
+    /// Stopping the pods deletes volumes, which `--yes` does not cover.
+    #[error("the PVCs {} are terminating, and their data is deleted when the pods stop; save it, and confirm without --yes", .0.join(", "))]
+    Terminating(Vec<String>),
     /// Only a backup is left.
     #[error("no voter has readable data; use --from-backup {}", .0.as_deref().unwrap_or("with a RaftBackup of this cluster"))]
     NoData(Option<String>),

@@ -1,9 +1,8 @@
 //! A recovery while an old member keeps running on a node that is cut off, and that returns afterwards.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::RaftClusterStatus;
 use outrigger_tests::wait;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::lost_node::{link, victim};
 use super::recover::{contents, ensure_replaced, ensure_retired, etcdctl, lose_volume, refused};
@@ -29,13 +28,14 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     link("heal", &node).await?;
     recovered?;
 
-    wait::until_ok("the return of the old member's pod", CHANGE, async || {
-        let status: Value =
-            serde_json::from_str(&orders.outrigger(&absent, &["status", "-o", "json"]).await?)?;
-        anyhow::Ok(status)
-    })
-    .await
-    .and_then(|status| ensure_not_old(&status, &old))?;
+    // The new sidecar cannot start until the kubelet has stopped the old one, which locks the data directory.
+    orders
+        .until("the returned pod's new member", |status| {
+            let id = ids(status).remove(&absent).context("it does not respond")?;
+            ensure!(members.get(&absent) != Some(&id), "the old member runs in the new pod");
+            Ok(())
+        })
+        .await?;
     let new = orders.ready().await?;
     ensure_replaced(&old, &new)?;
     ensure!(new.voters == 3 && contents(kubectl, &absent, &[]).await?.keys == before.keys, "{new:?}");
@@ -61,7 +61,10 @@ async fn without(world: &World, orders: &Subject, absent: &str, wiped: &str) -> 
     ensure!(output.contains("Recovered") && output.contains("outrigger.dev/keep"), "{output}");
     ensure!(!endpoints(kubectl).await?.contains(&uid), "the old pod is still in a Service");
     wait::until_ok("a read through the Service", CHANGE, async || {
-        etcdctl(kubectl, wiped, &["--endpoints=orders-client:2379", "get", "order"]).await
+        let get = ["/busybox", "env", "ETCDCTL_ENDPOINTS=orders-client:2379", "/etcdctl", "get", "order"];
+        let value = kubectl.run(&[&["exec", wiped, "-c", "app", "--"][..], &get].concat()).await?;
+        ensure!(value == "order\n1\n", "{value:?}");
+        anyhow::Ok(())
     })
     .await?;
     seen("with --lost it recovers: the old pod is in no EndpointSlice, and its PVC is kept");
@@ -71,10 +74,4 @@ async fn without(world: &World, orders: &Subject, absent: &str, wiped: &str) -> 
 /// The UIDs of the pods behind all Services, ready or not.
 async fn endpoints(kubectl: &Kubectl) -> Result<String> {
     kubectl.run(&["get", "endpointslices", "-o", "jsonpath={.items[*].endpoints[*].targetRef.uid}"]).await
-}
-
-fn ensure_not_old(status: &Value, old: &RaftClusterStatus) -> Result<()> {
-    let id = old.cluster_id.as_deref().context("no cluster ID")?;
-    ensure!(!status.to_string().contains(id), "a member of the old cluster runs: {status}");
-    Ok(())
 }

@@ -50,6 +50,12 @@ pub(super) fn check(facts: &Facts, record: &Record) -> Decision {
             Finding::Found(survivor) => survivors.push((pod, survivor)),
         }
     }
+    if !pending.is_empty() && facts.recovery.elapsed >= PATIENCE {
+        let pods = pending.join(", ");
+        return blocked(format!(
+            "{pods} has not reported the volume's data. Unless it is still reading, set spec.sidecar.image to a version that supports recovery"
+        ));
+    }
     if !pending.is_empty() {
         return waiting(format!("waiting for {} to start and read the volume", pending.join(", ")));
     }

@@ -263,6 +263,20 @@ fn a_sidecar_that_ignores_the_recovery_blocks_it() {
     world.run(4);
     edit(&mut world.facts, 0, |report| *report = serving(0, 3));
     assert!(world.blocked().contains("spec.sidecar.image"));
+    edit(&mut world.facts, 0, |report| *report = empty(0));
+    world.facts.recovery.elapsed = PATIENCE;
+    assert!(world.blocked().contains("spec.sidecar.image"));
+}
+
+#[test]
+fn the_learners_start_again_after_a_cancellation_without_a_leader() {
+    let mut world = World::new(&[None, Some((4, 80)), Some((4, 90))]);
+    assert_eq!(world.finish(), Stage::Canceled);
+    world.facts.pods_wanted = 3;
+    world.facts.learners = with_learners(healthy(3), 2).learners;
+    let set = learners(&mut world.facts);
+    (set.pods_wanted, set.pods) = (0, Default::default());
+    assert_eq!(plan(&world.facts), Decision::Act(Step::Learners(Box::new(Step::SetPods { from: 0, to: 2 }))));
 }
 
 #[test]

@@ -50,6 +50,7 @@ fn running() -> FakeApi {
         needed: Needed::None,
         ready_voters: None,
         default_requests: true,
+        kept_cluster: None,
         exposure: Exposure::default(),
         server_ca: None,
         settings: &settings,
