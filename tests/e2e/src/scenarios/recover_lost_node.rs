@@ -56,6 +56,7 @@ async fn without(world: &World, orders: &Subject, absent: &str, wiped: &str) -> 
     let advice = format!("bring back 1 of {absent}.");
     refused(world, kubectl, &["recover", "orders"], &advice).await?;
     seen("recover refuses while the silent voter's volume could restore the quorum");
+    wait::until_ok("the wiped pod", CHANGE, async || orders.outrigger(wiped, &["status"]).await).await?;
 
     let output = world.plugin(kubectl, &["recover", "orders", "--lost", absent, "--yes"]).await?;
     ensure!(output.contains("Recovered") && output.contains("outrigger.dev/keep"), "{output}");
