@@ -99,6 +99,9 @@ async fn learners_work_with_696bd0b_and_during_an_upgrade_from_it() -> Result<()
     let mut upgrade = Upgrade::start(&old).await?;
     let learners = upgrade.cluster.add_learners(2).await?;
     upgrade.cluster.all_ready().await?;
+    // The contents include the members.
+    let (first, revision) = (upgrade.cluster.member(0)?, upgrade.before.revision);
+    upgrade.before = Contents::of_member(first, old.features, Some(revision)).await?;
     upgrade.restart(&[3], &new).await?;
     upgrade.restart(&[2], &new).await?;
     upgrade.check_mixed(SECOND).await?;
