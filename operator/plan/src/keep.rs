@@ -10,10 +10,23 @@ use crate::ids::Ordinal;
 use crate::standing::Standing;
 
 /// The marks to change: `KIND/MEMBER` is set, `None` removes the mark.
+pub type Changes = BTreeMap<Ordinal, Option<String>>;
+
+/// The changes for the voters' volumes.
 #[must_use]
-pub fn changes(facts: &Facts) -> BTreeMap<Ordinal, Option<String>> {
+pub fn changes(facts: &Facts) -> Changes {
+    changes_in(facts, facts)
+}
+
+/// The changes for the learners' volumes.
+#[must_use]
+pub fn learner_changes(facts: &Facts) -> Changes {
+    facts.learners.as_deref().map(|set| changes_in(set, facts)).unwrap_or_default()
+}
+
+fn changes_in(facts: &Facts, voting: &Facts) -> Changes {
     let leader =
-        facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster)).map(|(_, report)| report);
+        voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).map(|(_, report)| report);
     let change = |(pod, report): (Ordinal, &Report)| {
         let is_kept = facts.kept.contains(&pod);
         if report.phase == MemberPhase::Faulted && report.fault_kind != FaultKind::Damaged {
@@ -57,5 +70,14 @@ mod tests {
         let mut facts = healthy(3);
         facts.kept.insert(Ordinal(2));
         assert_eq!(changes(&facts), [(Ordinal(2), None)].into());
+    }
+
+    #[test]
+    fn a_learner_that_is_back_in_sync_loses_its_mark() {
+        let mut facts = with_learners(healthy(3), 2);
+        learners(&mut facts).kept.extend([Ordinal(0), Ordinal(1)]);
+        silence(learners(&mut facts), 0);
+        assert_eq!(learner_changes(&facts), [(Ordinal(1), None)].into());
+        assert_eq!(changes(&facts), BTreeMap::new());
     }
 }

@@ -121,11 +121,12 @@ impl Executor<'_> {
 pub(crate) async fn keep_claims(
     client: &Client,
     namespace: &str,
+    changes: keep::Changes,
     facts: &mut Facts,
     claims: &mut BTreeMap<Ordinal, PersistentVolumeClaim>,
 ) -> Result<(), PassError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
-    for (pod, mark) in keep::changes(facts) {
+    for (pod, mark) in changes {
         let Some(claim) = claims.get_mut(&pod) else { continue };
         let name = claim.name_any();
         tracing::warn!(claim = name, mark, "whether this claim is kept has changed");

@@ -29,6 +29,7 @@ use crate::cluster::build::{self, Blueprint, Settings};
 use crate::cluster::facts::Facts;
 use crate::cluster::founding::Founding;
 use crate::cluster::ids::ClusterId;
+use crate::cluster::keep;
 use crate::cluster::plan::{Decision, Wait, are_voters_settled};
 use crate::cluster::readiness::OneReady;
 use crate::cluster::recovery;
@@ -285,9 +286,10 @@ impl Turn<'_> {
         self.follow_leader(live, &observed, &kept);
         let mut facts = self.facts(live, &observed, kept.clients.as_deref()).await?;
         // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
-        execute::keep_claims(client, &wanted.namespace, &mut facts, &mut observed.claims).await?;
+        let (of_voters, of_learners) = (keep::changes(&facts), keep::learner_changes(&facts));
+        execute::keep_claims(client, &wanted.namespace, of_voters, &mut facts, &mut observed.claims).await?;
         if let (Some(facts), Some(observed)) = (&mut facts.learners, &mut observed.learners) {
-            execute::keep_claims(client, &wanted.namespace, facts, &mut observed.claims).await?;
+            execute::keep_claims(client, &wanted.namespace, of_learners, facts, &mut observed.claims).await?;
         }
         Ok((observed, kept, facts))
     }

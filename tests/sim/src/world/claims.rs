@@ -24,8 +24,8 @@ impl World {
     }
 
     /// Updates the marks on volumes that may be the only copy of the data. The StatefulSet of `facts` begins at the pod `first`.
-    pub(super) fn keep_claims(&mut self, first: u8, facts: &mut Facts) {
-        for (pod, mark) in keep::changes(facts) {
+    pub(super) fn keep_claims(&mut self, first: u8, changes: keep::Changes, facts: &mut Facts) {
+        for (pod, mark) in changes {
             if let Some(there) = self.pod_mut(first + pod.0) {
                 there.volume.is_kept = mark.is_some();
             }

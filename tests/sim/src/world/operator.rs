@@ -15,6 +15,7 @@ use outrigger_plan::facts::{
 };
 use outrigger_plan::founding::Founding;
 use outrigger_plan::ids::{ClusterId, ClusterName, Ordinal};
+use outrigger_plan::keep;
 use outrigger_plan::trackers::{Stuck, Unwell};
 use outrigger_shell::founding::Founding as FoundingRequest;
 
@@ -275,9 +276,10 @@ impl World {
         let Some(this) = self.operator.operators.get_mut(operator) else { return };
         let Some(mut pass) = this.pass.take() else { return };
         this.stuck.note(&mut pass.facts, now);
-        self.keep_claims(0, &mut pass.facts);
+        let (of_voters, of_learners) = (keep::changes(&pass.facts), keep::learner_changes(&pass.facts));
+        self.keep_claims(0, of_voters, &mut pass.facts);
         if let Some(set) = &mut pass.facts.learners {
-            self.keep_claims(FIRST_LEARNER, set);
+            self.keep_claims(FIRST_LEARNER, of_learners, set);
         }
         let planned = plan(&pass.facts);
         self.see_replaced(&pass.facts, &planned);
