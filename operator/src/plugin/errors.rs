@@ -51,7 +51,7 @@ pub enum PluginError {
     },
     /// A recovery did not replace the cluster.
     #[error(transparent)]
-    Recovery(#[from] super::recover::Refusal),
+    Recovery(#[from] super::recover_refusal::Refusal),
     /// A running member's volume is in use.
     #[error(
         "{pod} has a pod, and its volume is in use: stop the members first, with `kubectl patch rcl {cluster} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":true}}}}'`"

@@ -14,6 +14,7 @@ mod export;
 mod kubeconfig;
 mod quorum;
 mod recover;
+mod recover_refusal;
 mod render;
 mod report;
 mod run;
@@ -22,5 +23,5 @@ mod view;
 
 pub use self::args::Args;
 pub use self::errors::PluginError;
-pub use self::recover::Refusal;
+pub use self::recover_refusal::Refusal;
 pub use self::run::execute;

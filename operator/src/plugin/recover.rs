@@ -4,7 +4,6 @@
 //! interrupted and repeated at any time.
 
 mod follow;
-mod refusal;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -14,11 +13,11 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-pub use self::refusal::Refusal;
 use super::args::Recover;
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
 use super::quorum::{self, Proposal};
+use super::recover_refusal::Refusal;
 use crate::cluster::ids::ClusterName;
 use crate::cluster::recovery;
 use crate::crd::backup::{BackupPhase, BackupSummary, RaftBackup};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Found, Voter};
 use crate::crd::backup::BackupSummary;
-use crate::plugin::recover::Refusal;
+use crate::plugin::recover_refusal::Refusal;
 
 /// What a person is asked to confirm.
 #[derive(Debug, PartialEq, Eq)]
