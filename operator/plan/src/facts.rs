@@ -2,13 +2,16 @@
 //!
 //! This is plain data. The caller gathers it, from an API server's objects or from processes on this machine, and measures the ages.
 
+mod previous;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use self::previous::{Previous, Survivor, backup_founder};
 pub use crate::application::Application;
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Sha256, Term};
-use crate::recovery::{Previous, Recovery};
+use crate::recovery::Recovery;
 use crate::rollout::Rollout;
 pub use crate::volumes::Volumes;
 

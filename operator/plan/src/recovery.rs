@@ -4,12 +4,11 @@
 //! founding register and changes by compare-and-set. `Complete` is written together with `Latched(new)`, and the new cluster serves only
 //! after that. Until then, the old data can be put back unchanged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::facts::{Configuration, MemberPhase, Pod, Report};
 use crate::founding::{Founding, Permit};
-use crate::ids::{ClusterId, Index, MemberId, Ordinal, Term};
+use crate::ids::ClusterId;
 
 /// The facts about recoveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,37 +114,4 @@ impl Record {
         let permit = self.permit.as_ref().filter(|_| self.stage == Stage::Complete)?;
         Some(Founding::Latched(permit.cluster))
     }
-}
-
-/// What a volume holds of the cluster that was retired last.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Previous {
-    /// That cluster.
-    pub cluster: ClusterId,
-    /// Its member, or why there is no usable data.
-    pub data: Result<Survivor, String>,
-}
-
-/// A stopped member whose data can be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Survivor {
-    /// Its ID.
-    pub member: MemberId,
-    /// Its last entry. Raft compares logs in this order.
-    pub last: (Term, Index),
-    /// The last entry that it knows to be committed.
-    pub commit: Index,
-    /// The revision at `commit`.
-    pub revision: i64,
-    /// The configuration at `commit`.
-    pub configuration: Configuration,
-    /// It has halted permanently, so it would not vote.
-    pub has_halted: bool,
-}
-
-/// The pod that a backup is staged on: the first with an empty data directory.
-#[must_use]
-pub fn backup_founder(pods: &BTreeMap<Ordinal, Pod>) -> Option<(Ordinal, &Report)> {
-    let mut reports = pods.iter().filter_map(|(ordinal, pod)| Some((*ordinal, pod.report()?)));
-    reports.find(|(_, report)| report.phase == MemberPhase::Empty && report.previous.is_some())
 }

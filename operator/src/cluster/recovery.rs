@@ -2,29 +2,18 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
-pub use outrigger_plan::recovery::{Previous, Record, Recovery, Request, Stage, Survivor, backup_founder};
+pub use outrigger_plan::facts::{Previous, Survivor, backup_founder};
+pub use outrigger_plan::recovery::{Record, Recovery, Request, Stage};
 
-use super::build::KEEP_ANNOTATION;
 use super::founding::Founding;
-use super::ids::ClusterId;
 use super::register::{self, RegisterError};
 use crate::crd::RaftCluster;
 use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, RecoveryStatus};
 
 /// The sidecar's variable that lists the retired clusters.
 pub const RETIRED_VARIABLE: &str = "OUTRIGGER_RETIRED_CLUSTERS";
-
-/// A replaced cluster whose data a kept PVC still has under its original name. It is never the `current` one.
-pub fn kept_cluster<'a>(
-    claims: impl Iterator<Item = &'a PersistentVolumeClaim>,
-    current: Option<ClusterId>,
-) -> Option<ClusterId> {
-    let marks = claims.filter_map(|claim| claim.annotations().get(KEEP_ANNOTATION)?.strip_prefix("RETIRED/"));
-    marks.filter_map(|id| id.parse().ok()).find(|id| Some(*id) != current)
-}
 
 /// The recovery facts of a RaftCluster.
 ///
@@ -209,17 +198,6 @@ mod tests {
         edited["retiredClusters"] = json!(["x"]);
         let error = read(&cluster(&Value::Null, &edited), now).unwrap_err();
         assert_eq!(error, RegisterError::Recovery { field: "retiredClusters" });
-    }
-
-    #[test]
-    fn a_kept_pvc_remembers_its_retired_cluster() {
-        let claim = |mark: String| -> PersistentVolumeClaim {
-            serde_json::from_value(json!({"metadata": {"annotations": {KEEP_ANNOTATION: mark}}})).unwrap()
-        };
-        let claims = [claim("DIVERGED/0000000000000007".to_owned()), claim(format!("RETIRED/{OLD}"))];
-        let old = OLD.parse().ok();
-        assert!(old.is_some() && kept_cluster(claims.iter(), None) == old);
-        assert_eq!(kept_cluster(claims.iter(), old), None);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 
 use super::build::{CLUSTER_ANNOTATION, INSTANCE_LABEL, KEEP_ANNOTATION};
+use super::ids::ClusterId;
 use super::validate::Wanted;
 use crate::crd::DeletionPolicy;
 use crate::crd::quantity::bytes;
@@ -133,6 +134,15 @@ pub fn is_kept(claim: &PersistentVolumeClaim) -> bool {
     claim.annotations().contains_key(KEEP_ANNOTATION)
 }
 
+/// A replaced cluster whose data a kept PVC still has under its original name. It is never the `current` one.
+pub fn kept_cluster<'a>(
+    claims: impl Iterator<Item = &'a PersistentVolumeClaim>,
+    current: Option<ClusterId>,
+) -> Option<ClusterId> {
+    let marks = claims.filter_map(|claim| claim.annotations().get(KEEP_ANNOTATION)?.strip_prefix("RETIRED/"));
+    marks.filter_map(|id| id.parse().ok()).find(|id| Some(*id) != current)
+}
+
 /// The owner references that a claim should have; `None` if it has them already.
 ///
 /// With `Delete` the resource owns the claim, so that Kubernetes deletes both. With `Retain`, or if the claim is marked to be kept, it does
@@ -182,6 +192,18 @@ mod tests {
             }
             (of, more) => *of = more.clone(),
         }
+    }
+
+    #[test]
+    fn a_kept_pvc_remembers_its_retired_cluster() {
+        let claim = |mark: String| -> PersistentVolumeClaim {
+            serde_json::from_value(json!({"metadata": {"annotations": {KEEP_ANNOTATION: mark}}})).unwrap()
+        };
+        let claims =
+            [claim("DIVERGED/0000000000000007".to_owned()), claim("RETIRED/00000000000000ab".to_owned())];
+        let old = "00000000000000ab".parse().ok();
+        assert!(old.is_some() && kept_cluster(claims.iter(), None) == old);
+        assert_eq!(kept_cluster(claims.iter(), old), None);
     }
 
     #[test]

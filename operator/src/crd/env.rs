@@ -14,6 +14,6 @@ pub struct SidecarEnvVar {
     pub value: Option<String>,
     /// The source of its value, such as `secretKeyRef`, `configMapKeyRef`, `fieldRef` or `resourceFieldRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "super::spec::schemaless_object")]
+    #[schemars(schema_with = "super::meta_schema::schemaless_object")]
     pub value_from: Option<serde_json::Value>,
 }

@@ -1,4 +1,4 @@
-//! Schemas of the two `meta/v1` types that the CRDs use, for `#[schemars(with = …)]`.
+//! Schemas of the Kubernetes types that the CRDs use, for `#[schemars(with = …)]`.
 //!
 //! k8s-openapi's `schemars` feature has them too, but it compiles a schema for every Kubernetes type, which slows down every build.
 
@@ -41,4 +41,10 @@ impl JsonSchema for ConditionSchema {
             "required": ["lastTransitionTime", "message", "reason", "status", "type"],
         })
     }
+}
+
+/// A pod template's own schema would be larger than what `kubectl apply` can annotate, and it would go stale with every
+/// Kubernetes release; the operator applies it with strict field validation instead.
+pub(super) fn schemaless_object(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

@@ -11,7 +11,7 @@
 use std::fmt;
 
 use kube::{CustomResource, KubeSchema};
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::access::AccessSpec;
@@ -184,7 +184,7 @@ pub struct RaftClusterSpec {
     /// The pod that the sidecar runs beside: a pod template as in a Deployment. Names that begin with `outrigger-` and the
     /// ports 2379 to 2382 are the sidecar's.
     #[serde(default = "empty_object")]
-    #[schemars(schema_with = "schemaless_object")]
+    #[schemars(schema_with = "super::meta_schema::schemaless_object")]
     pub template: serde_json::Value,
 
     /// The headless Service that gives the pods their DNS names. Defaults to `NAME-peers`. If you own a Service of this name it is used
@@ -459,10 +459,4 @@ fn default_unhealthy_after() -> String {
 }
 fn empty_object() -> serde_json::Value {
     serde_json::Value::Object(serde_json::Map::new())
-}
-
-/// A pod template's own schema would be larger than what `kubectl apply` can annotate, and it would go stale with every
-/// Kubernetes release; the operator applies it with strict field validation instead.
-pub(super) fn schemaless_object(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

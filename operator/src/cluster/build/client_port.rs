@@ -4,7 +4,10 @@
 
 use serde_json::{Value, json};
 
-use super::{Blueprint, CLIENT_PORT, Settings, client_certs_name, client_name, headless_name, learners};
+use super::{
+    Blueprint, CLIENT_PORT, Settings, client_certs_name, client_name, headless_name, learner_headless_name,
+    read_name,
+};
 use crate::cluster::validate::{MAX_LEARNERS, Wanted};
 use crate::crd::{AccessScope, AccessSpec, ClientCertificates, TlsMode, TlsSpec};
 
@@ -209,7 +212,7 @@ pub fn server_names(wanted: &Wanted, settings: &Settings) -> Vec<String> {
     names.retain(|name| *name != format!("*.{peers}"));
     names.extend((0..9).map(|ordinal| format!("{}-{ordinal}.{peers}", wanted.name)));
     if wanted.learners > 0 {
-        let (read, headless) = (learners::read_name(&wanted.name), learners::learner_headless_name(wanted));
+        let (read, headless) = (read_name(&wanted.name), learner_headless_name(wanted));
         let own = [headless.clone(), format!("*.{headless}")].into_iter().filter(|_| headless != peers);
         for service in own.chain([read]) {
             names.extend(suffixes.iter().map(|suffix| format!("{service}{suffix}")));

@@ -13,9 +13,11 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
 use super::labels::{self, CLUSTER_LABEL, LEARNER_LABEL};
-use super::{Blueprint, SIDECAR, headless_name, network_policy, services, stateful_set};
+use super::{
+    Blueprint, SIDECAR, headless_name, learner_headless_name, network_policy, read_name, services,
+    stateful_set,
+};
 use crate::cluster::ids::ClusterName;
-use crate::cluster::validate::Wanted;
 
 /// The learners' objects. The StatefulSet, the budget and the policy are named [`ClusterName::learners`].
 #[derive(Clone, Debug, PartialEq)]
@@ -51,16 +53,6 @@ pub fn learner_children(blueprint: Blueprint<'_>) -> LearnerChildren {
         budget: budget(blueprint),
         policy,
     }
-}
-
-/// The name of the Service that selects the ready learners.
-pub(super) fn read_name(name: &ClusterName) -> String {
-    format!("{name}-read")
-}
-
-/// The name of the headless Service that gives the learners their DNS names.
-pub(super) fn learner_headless_name(wanted: &Wanted) -> String {
-    wanted.service_name.clone().unwrap_or_else(|| wanted.name.learners().0)
 }
 
 fn selector(name: &ClusterName) -> LabelSelector {

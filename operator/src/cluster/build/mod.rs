@@ -208,6 +208,16 @@ pub fn client_name(name: &ClusterName) -> String {
     format!("{name}-client")
 }
 
+/// The name of the Service that selects the ready learners.
+fn read_name(name: &ClusterName) -> String {
+    format!("{name}-read")
+}
+
+/// The name of the headless Service that gives the learners their DNS names.
+fn learner_headless_name(wanted: &Wanted) -> String {
+    wanted.service_name.clone().unwrap_or_else(|| wanted.name.learners().0)
+}
+
 /// The budget's name.
 #[must_use]
 pub fn budget_name(name: &ClusterName) -> String {

@@ -37,7 +37,7 @@ use crate::cluster::register::{self, RegisterError};
 use crate::cluster::security::Posture;
 use crate::cluster::status::{Context, decide, text};
 use crate::cluster::validate::{self, Invalid, Part, Wanted, disables};
-use crate::cluster::volumes::templates;
+use crate::cluster::volumes::{kept_cluster, templates};
 use crate::controller::backup::backup_schedule;
 use crate::controller::leader::owners::{Owners, Rivals};
 use crate::controller::objects::apply::{self, Applied, Obstacle, Reach, Written};
@@ -409,7 +409,7 @@ impl Turn<'_> {
             needed: budget::needed(facts),
             ready_voters: sidecar_readiness::ready_voters(self.wanted, observed),
             default_requests: observed.has_default_requests(),
-            kept_cluster: recovery::kept_cluster(observed.claims.values(), facts.founding.cluster()),
+            kept_cluster: kept_cluster(observed.claims.values(), facts.founding.cluster()),
             exposure: self.security.posture.exposure,
             server_ca: self.security.tls.server_ca.as_deref(),
             settings: &self.tools.settings,

@@ -9,9 +9,9 @@ use outrigger_core::mvcc::{Content, KeyRange, Range, Version, View};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types as core;
 use outrigger_plan::decide::RecoveryStep;
-use outrigger_plan::facts::{Answer, Configuration, Facts, Pod};
+use outrigger_plan::facts::{Answer, Configuration, Facts, Pod, Previous, Survivor};
 use outrigger_plan::ids::{ClusterId, Index, MemberId, Ordinal, Term};
-use outrigger_plan::recovery::{Previous, Record, Recovery, Request, Survivor};
+use outrigger_plan::recovery::{Record, Recovery, Request};
 use outrigger_shell::retired::{self, Retired};
 use outrigger_storage::identity::{DataDir, IdentityError, Retirement, Sha256, Staged};
 

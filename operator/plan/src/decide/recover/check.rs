@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use super::{PATIENCE, blocked, canceled, is_quorum, needs_consent, waiting, write};
 use crate::decide::step::{Decision, RecoveryStep, Step};
-use crate::facts::{Answer, Facts, MemberPhase, Report, Staged, Staging};
+use crate::facts::{Answer, Facts, MemberPhase, Report, Staged, Staging, Survivor, backup_founder};
 use crate::founding::Permit;
 use crate::ids::Ordinal;
-use crate::recovery::{Record, Stage, Survivor, backup_founder};
+use crate::recovery::{Record, Stage};
 
 /// How long a pod that was given up may take to start. If it does, its data counts.
 const GRACE: Duration = Duration::from_secs(30);

@@ -2,10 +2,10 @@ use super::check::REVISION_STEP;
 use super::*;
 use crate::decide::fixture::*;
 use crate::decide::plan;
+use crate::facts::{Previous, Survivor};
 use crate::facts::{Report, Restore, Staged, Staging};
 use crate::ids::{Index, Ordinal, Sha256, Term};
 use crate::keep;
-use crate::recovery::{Previous, Survivor};
 
 const NEW: u64 = 0xf;
 
