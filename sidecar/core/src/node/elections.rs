@@ -31,6 +31,12 @@ pub(super) fn election_timeout(election_ticks: u32, seed: u64, term: Term) -> us
     (election_ticks + mixed % election_ticks.max(1)) as usize
 }
 
+/// A voter's place in the order of candidates, from 0. The leader is left out, and a member that does not vote comes last.
+pub(super) fn rank(own: MemberId, leader: Option<MemberId>, voters: &[MemberId]) -> usize {
+    let others = || voters.iter().filter(|id| Some(**id) != leader);
+    if voters.contains(&own) { others().filter(|id| **id < own).count() } else { others().count() }
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Elections {
@@ -49,6 +55,8 @@ pub(super) struct Elections {
     /// The term whose leader is known to be gone, and how often this member has campaigned since.
     gone: Option<Term>,
     tries: u32,
+    /// Whether this member has withdrawn for a rival since it last knew a leader.
+    has_withdrawn: bool,
     draining: bool,
     /// The voters to which this draining leader has offered the leadership, and the tick until which it makes no other offer.
     offered: BTreeSet<MemberId>,
@@ -75,6 +83,7 @@ impl Elections {
             campaigns: 0,
             gone: None,
             tries: 0,
+            has_withdrawn: false,
             draining: false,
             offered: BTreeSet::new(),
             offers_rest_until: 0,
@@ -109,6 +118,7 @@ impl Elections {
             }
             Some(_) => {
                 self.leaderless_since = None;
+                self.has_withdrawn = false;
                 self.leader_changes += u64::from(leader != self.leader);
             }
         }
@@ -173,11 +183,8 @@ impl Elections {
         leader: Option<MemberId>,
         voters: &[MemberId],
     ) -> CampaignDelay {
-        let others = || voters.iter().filter(|id| Some(**id) != leader);
-        let place =
-            if voters.contains(&own) { others().filter(|id| **id < own).count() } else { others().count() };
         (self.gone, self.tries) = (Some(self.term), 0);
-        CampaignDelay { term: self.term, rank: u32::try_from(place).unwrap_or(u32::MAX) }
+        CampaignDelay { term: self.term, rank: u32::try_from(rank(own, leader, voters)).unwrap_or(u32::MAX) }
     }
 
     /// Counts a campaign that raft-rs began at its election timeout.
@@ -200,6 +207,11 @@ impl Elections {
     pub(super) fn next_try(&self, term: Term, voters: usize) -> Option<CampaignDelay> {
         let rank = 1 + u32::try_from(voters).unwrap_or(1);
         (self.tries < MAX_TRIES).then_some(CampaignDelay { term, rank })
+    }
+
+    /// Whether to withdraw for a rival. It is true once per election: a rival that can send but not receive never wins.
+    pub(super) fn may_withdraw(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_withdrawn, true)
     }
 
     /// From now on this member never campaigns.

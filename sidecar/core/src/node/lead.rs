@@ -7,7 +7,6 @@ use raft::eraftpb::{self, ConfChangeV2};
 
 use super::Node;
 use super::admin::{Answer, Stage};
-use super::elections::election_timeout;
 use super::peers::{Audience, Report};
 use crate::admin::AdminRequest;
 use crate::configuration;
@@ -55,10 +54,7 @@ impl Node {
     fn tick_raft(&mut self) {
         let election_ticks = self.config.election_ticks;
         if self.is_leader() || (self.may_campaign() && !self.abstains()) {
-            // raft-rs draws its timeout from the thread's randomness, which core must not use. The nonce of this boot and the
-            // term give a timeout that differs between members, and is the same in every replay.
-            let seed = self.config.nonce ^ self.config.own.id.0;
-            let timeout = election_timeout(election_ticks, seed, self.term());
+            let timeout = self.campaign_timeout();
             if self.raw.raft.randomized_election_timeout() != timeout {
                 self.raw.raft.set_randomized_election_timeout(timeout);
             }
@@ -179,7 +175,7 @@ impl Node {
     }
 
     /// Whether this member may ask for votes now.
-    fn is_candidate(&self) -> bool {
+    pub(super) fn is_candidate(&self) -> bool {
         let may = self.raw.raft.promotable() && !self.abstains() && self.may_campaign();
         may && !self.is_leader() && !self.members.is_removed()
     }

@@ -12,6 +12,7 @@
 
 mod admin;
 mod applying;
+mod candidates;
 pub(crate) mod committed;
 mod config;
 mod divergence;

@@ -147,6 +147,9 @@ impl Node {
         if kind == MessageType::MsgAppend && !self.takes_in(from, &message) {
             return;
         }
+        if kind == MessageType::MsgRequestPreVote && !mutant!(VoteUnchecked) {
+            self.meet_rival(from, &message);
+        }
         if matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
             && mutant!(VoteUnchecked)
         {

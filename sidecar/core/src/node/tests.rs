@@ -3,6 +3,7 @@
 //!
 //! The large simulator is elsewhere; these tests check single rules.
 
+mod candidates;
 mod divergence;
 mod hostile;
 mod leaderless;
