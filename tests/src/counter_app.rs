@@ -103,7 +103,13 @@ async fn apply(member: SocketAddr, state: &Mutex<Counted>) -> Result<()> {
     let hello = {
         let state = state.lock().unwrap_or_else(PoisonError::into_inner);
         let (position, position_term) = state.position;
-        v1::AppHello { instance: "counter".to_owned(), cluster_id: state.cluster, position, position_term }
+        v1::AppHello {
+            instance: "counter".to_owned(),
+            cluster_id: state.cluster,
+            position,
+            position_term,
+            ..v1::AppHello::default()
+        }
     };
     let request = |kind| v1::ApplyRequest { kind: Some(kind) };
     asked.send(request(v1::apply_request::Kind::Hello(hello))).await?;
@@ -135,9 +141,14 @@ async fn apply(member: SocketAddr, state: &Mutex<Counted>) -> Result<()> {
                 tokio::spawn(save_snapshot(client.clone(), save, saved));
                 continue;
             }
-            None => bail!("an unknown message"),
+            Some(Kind::TakeDigest(_)) | None => bail!("an unknown message"),
         };
-        asked.send(request(v1::apply_request::Kind::Answers(v1::Answers { answers }))).await?;
+        asked
+            .send(request(v1::apply_request::Kind::Answers(v1::Answers {
+                answers,
+                ..v1::Answers::default()
+            })))
+            .await?;
     }
     Ok(())
 }
@@ -170,12 +181,12 @@ impl Counted {
     }
 
     fn apply(&mut self, command: &v1::Command) -> Result<v1::Answer> {
-        let v1::Command { number, term, data } = command;
+        let v1::Command { number, term, data, .. } = command;
         ensure!(*number == self.position.0 + 1, "command {number} follows {}", self.position.0);
         let added = u64::from_le_bytes(data.as_ref().try_into().context("a command of another length")?);
         self.position = (*number, *term);
         self.sum += added;
         self.commands.push(added);
-        Ok(v1::Answer { number: *number, result: self.sum.to_le_bytes().to_vec().into() })
+        Ok(v1::Answer { number: *number, result: self.sum.to_le_bytes().to_vec().into(), key_reused: false })
     }
 }

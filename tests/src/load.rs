@@ -308,7 +308,7 @@ impl Caller {
         self.sequence += 1;
         let (session, sequence, data) = (self.session.clone(), self.sequence, data.clone());
         let command = SessionCommand { session, sequence, data, begun: 0 }.encode_to_vec().into();
-        let mut request = Request::new(ProposeRequest { command });
+        let mut request = Request::new(ProposeRequest { command, shrinks: false });
         request.set_timeout(REQUEST_DEADLINE);
         let answer = self.application.propose(request).await?.into_inner();
         let result = SessionResult::decode(answer.result);

@@ -1,17 +1,21 @@
 //! How the application beside this member does: for its probe, metrics, and the member's status.
 
+mod problems;
+
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use outrigger_core::app_log::AppLog;
-use outrigger_proto::v1::ApplicationStatus;
 use outrigger_proto::v1::application_status::State;
+use outrigger_proto::v1::report_failure_request::Operation;
+use outrigger_proto::v1::{AppHello, ApplicationStatus, ReportFailureRequest};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+use self::problems::Problems;
 use super::{One, clamp};
 
 /// Commands that an application may lack, in bytes, and still count as up to date.
@@ -20,6 +24,11 @@ const BEHIND_BYTES: u64 = 4 << 20;
 const HANGS_AFTER: Duration = Duration::from_secs(30);
 /// An application whose connection ends so often before it answers the same command crashes over it.
 const CRASHES: u32 = 3;
+/// How much of `AppHello.machine` is kept.
+const MAX_MACHINE_BYTES: usize = 256;
+/// The remedy for a second state machine.
+const ONE_MACHINE: &str =
+    "run one state machine per member, and use the client that only proposes in other processes";
 
 /// What the application's port has seen.
 #[derive(Clone, Debug)]
@@ -38,6 +47,9 @@ struct Seen {
     ended_at: (u64, u32),
     /// The last command that it had been given then.
     suspects: Range<u64>,
+    /// `AppHello.machine` of the last replica that connected.
+    machine: String,
+    problems: Problems,
 }
 
 /// What is known of the application; of nothing while the member feeds none.
@@ -73,18 +85,21 @@ impl ApplicationMetrics {
             waits_since: None,
             ended_at: (0, 0),
             suspects: 0..0,
+            machine: String::new(),
+            problems: Problems::default(),
         });
     }
 
     /// An application has connected with this position. Returns the commands over one of which it may have ended before.
-    pub fn connected(&self, instance: &str, position: u64) -> Range<u64> {
+    pub fn connected(&self, hello: &AppHello) -> Range<u64> {
+        let AppHello { instance, position, machine, .. } = hello;
         self.connections.inc();
         let mut seen = self.seen();
         if let Some(seen) = seen.as_mut() {
-            // It is for people: a few words.
-            let instance = instance.chars().take(100).collect();
-            (seen.instance, seen.since) = (Some(instance), Instant::now());
-            (seen.answered, seen.sent, seen.waits_since) = (position, position, None);
+            (seen.instance, seen.since) = (Some(problems::instance_name(instance)), Instant::now());
+            (seen.answered, seen.sent, seen.waits_since) = (*position, *position, None);
+            let kept = machine.get(..machine.floor_char_boundary(MAX_MACHINE_BYTES));
+            kept.unwrap_or_default().clone_into(&mut seen.machine);
         }
         seen.as_ref().map_or(0..0, |seen| seen.suspects.clone())
     }
@@ -98,13 +113,37 @@ impl ApplicationMetrics {
                 seen.waits_since = Some(Instant::now());
             }
             (seen.answered, seen.sent) = (answered, sent);
+            seen.problems.reached(answered);
         }
     }
 
-    /// What the application calls itself that is connected.
+    /// Notes and logs that a second state machine is refused. Returns the instance and the machine of the connected one.
     #[must_use]
-    pub fn instance(&self) -> Option<String> {
-        self.seen().as_ref()?.instance.clone()
+    pub fn refuse(&self, hello: &AppHello) -> (String, String) {
+        let mut guard = self.seen();
+        let Some(seen) = guard.as_mut() else { return Default::default() };
+        let (connected, machine) = (seen.instance.clone().unwrap_or_default(), seen.machine.clone());
+        let to_log = seen.problems.refuse(&hello.instance, Instant::now());
+        drop(guard);
+        if let Some(refused) = to_log {
+            tracing::warn!(connected, refused, "a second state machine is refused: {ONE_MACHINE}");
+        }
+        (connected, machine)
+    }
+
+    /// Keeps and logs an error of the state machine.
+    pub fn failed(&self, failure: ReportFailureRequest) {
+        let to_log = self.seen().as_mut().and_then(|seen| seen.problems.failed(failure, Instant::now()));
+        if let Some(description) = to_log {
+            tracing::error!("the application's {description}");
+        }
+    }
+
+    /// Clears the reported failure of a save or a digest, because one has worked.
+    pub fn succeeded(&self, operation: Operation) {
+        if let Some(seen) = self.seen().as_mut() {
+            seen.problems.succeeded(operation);
+        }
     }
 
     /// Its connection has ended.
@@ -123,6 +162,7 @@ impl ApplicationMetrics {
     /// Its state was saved.
     pub fn saved(&self) {
         self.saved.inc();
+        self.succeeded(Operation::Save);
     }
 
     /// It was asked to save its state, and that failed.
@@ -140,6 +180,7 @@ impl ApplicationMetrics {
     pub fn status(&self, log: &AppLog) -> Option<ApplicationStatus> {
         let seen = self.seen().clone()?;
         let (state, message) = judge(&seen, Instant::now(), log);
+        let message = with_problems(message, &seen, Instant::now());
         Some(ApplicationStatus {
             state: state.into(),
             message,
@@ -211,6 +252,15 @@ fn gets_state(answered: u64, log: &AppLog) -> bool {
     answered < log.before().number || (answered == 0 && log.snapshot().is_some())
 }
 
+/// Adds the reported failure and a refused second state machine to a status message.
+fn with_problems(message: String, seen: &Seen, now: Instant) -> String {
+    let refused = seen.instance.as_ref().and_then(|connected| seen.problems.refused(connected, now));
+    let refused =
+        refused.map(|refused| format!("a second state machine ({refused}) is refused: {ONE_MACHINE}"));
+    let parts = [Some(message), refused, seen.problems.worst().map(problems::describe)];
+    parts.into_iter().flatten().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
 /// What the application's state is, and what to say of it.
 fn judge(seen: &Seen, now: Instant, log: &AppLog) -> (State, String) {
     let for_seconds = |since: Instant| now.saturating_duration_since(since).as_secs();
@@ -255,6 +305,10 @@ mod tests {
         AppLog::restored(None, std::iter::repeat_n(Bytes::from(vec![7; length]), commands))
     }
 
+    fn hello(instance: &str) -> AppHello {
+        AppHello { instance: instance.to_owned(), ..AppHello::default() }
+    }
+
     fn state(of: &ApplicationMetrics, later: Duration, log: &AppLog) -> State {
         judge(of.seen().as_ref().unwrap(), Instant::now() + later, log).0
     }
@@ -265,7 +319,7 @@ mod tests {
         assert_eq!(metrics.status(&log), None, "the member feeds none");
         metrics.expected();
         assert_eq!(state(&metrics, Duration::ZERO, &log), State::Absent);
-        metrics.connected("counter", 0);
+        metrics.connected(&hello("counter"));
         metrics.answered(0, 3);
         assert_eq!(state(&metrics, Duration::ZERO, &log), State::CatchingUp);
         metrics.answered(2, 3);
@@ -285,14 +339,14 @@ mod tests {
         metrics.expected();
         for times in 1..=CRASHES {
             assert_ne!(state(&metrics, Duration::ZERO, &log), State::Crashing, "{times}");
-            let suspect = metrics.connected("counter", 0);
+            let suspect = metrics.connected(&hello("counter"));
             assert_eq!(suspect, if times == 1 { 0..0 } else { 2..4 });
             metrics.answered(1, 3);
             metrics.ended();
         }
         assert_eq!(state(&metrics, Duration::ZERO, &log), State::Crashing);
         assert!(metrics.status(&log).unwrap().message.contains("before it answered command 2"));
-        metrics.connected("fixed", 0);
+        metrics.connected(&hello("fixed"));
         metrics.answered(2, 3);
         assert_eq!(state(&metrics, Duration::ZERO, &log), State::Live);
     }

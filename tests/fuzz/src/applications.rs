@@ -50,6 +50,7 @@ fn heard(stream: Option<(AppFeed, u64)>, said: Option<Kind>, state: &KeySpace) -
             answers.answers.iter().try_for_each(|answer| feed.answered(answer.number).map(drop)).ok()?;
             Some((feed, last))
         }
+        (stream, Kind::Digest(_)) => stream,
         (Some(_), Kind::Hello(_)) | (None, Kind::Answers(_)) => None,
     }
 }
@@ -77,8 +78,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let said = |kind| [&[SAID][..], &ApplyRequest { kind: Some(kind) }.encode_to_vec()].concat();
     let command = |op| [&[1][..], &Command::new(op).encode_to_bytes()].concat();
     let answers = |numbers: &[u64]| {
-        let answers = numbers.iter().map(|number| Answer { number: *number, result: Bytes::new() }).collect();
-        said(Kind::Answers(Answers { answers }))
+        let answers = numbers.iter().map(|number| Answer { number: *number, ..Answer::default() }).collect();
+        said(Kind::Answers(Answers { answers, ..Answers::default() }))
     };
     let add = || {
         let (command_bytes, member) = (Bytes::from_static(b"add 1"), 5);
@@ -87,7 +88,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let save = |step| command(KvOp::SaveApp(SaveApp { save: 7, step: Some(step) }));
     let limit = || command(KvOp::SetAppLimit(SetAppLimit { bytes: 4096 }));
     let hello = |cluster_id, position, position_term| {
-        said(Kind::Hello(AppHello { instance: String::new(), cluster_id, position, position_term }))
+        said(Kind::Hello(AppHello { cluster_id, position, position_term, ..AppHello::default() }))
     };
     let from_the_first = [limit(), hello(0, 0, 0), add(), add(), answers(&[1, 2]), add(), answers(&[3])];
     let from_a_state = [

@@ -46,10 +46,14 @@ async fn send_first_piece(member: &ClusterMember) -> Result<()> {
                     batch.commands.iter().map(|one| one.number).collect()
                 }
                 apply_response::Kind::LoadSnapshot(load) if load.last => vec![load.number],
-                apply_response::Kind::LoadSnapshot(_) | apply_response::Kind::Welcome(_) => continue,
+                apply_response::Kind::LoadSnapshot(_)
+                | apply_response::Kind::Welcome(_)
+                | apply_response::Kind::TakeDigest(_) => continue,
             };
         let answers = numbers.into_iter().map(|number| v1::Answer { number, ..Default::default() }).collect();
-        sender.send(request(apply_request::Kind::Answers(v1::Answers { answers }))).await?;
+        sender
+            .send(request(apply_request::Kind::Answers(v1::Answers { answers, ..v1::Answers::default() })))
+            .await?;
     };
     // The member appends a piece once it has `--max-request-bytes` of the state.
     let piece =

@@ -95,11 +95,13 @@ async fn an_application_that_hangs_holds_up_its_own_callers_only() -> Result<()>
     while (answers.len() as u64) < last {
         let Kind::Commands(v1::Commands { commands }) = kind(&mut given).await? else { continue };
         answers.extend(
-            commands.iter().map(|command| v1::Answer { number: command.number, result: Bytes::new() }),
+            commands.iter().map(|command| v1::Answer { number: command.number, ..v1::Answer::default() }),
         );
     }
     asked
-        .send(v1::ApplyRequest { kind: Some(v1::apply_request::Kind::Answers(v1::Answers { answers })) })
+        .send(v1::ApplyRequest {
+            kind: Some(v1::apply_request::Kind::Answers(v1::Answers { answers, ..v1::Answers::default() })),
+        })
         .await?;
     ensure!(tokio::time::timeout(STEP, read).await???.into_inner().number >= 1);
     Ok(())
@@ -115,8 +117,8 @@ async fn a_state_comes_back_as_it_was_saved_and_only_if_it_was_whole() -> Result
     let answer = async {
         let Kind::Commands(commands) = kind(&mut given).await? else { bail!("no command came") };
         ensure!(commands.commands.len() == 1);
-        let answers = vec![v1::Answer { number: 1, result: Bytes::new() }];
-        let answers = v1::apply_request::Kind::Answers(v1::Answers { answers });
+        let answers = vec![v1::Answer { number: 1, ..v1::Answer::default() }];
+        let answers = v1::apply_request::Kind::Answers(v1::Answers { answers, ..v1::Answers::default() });
         Ok(asked.send(v1::ApplyRequest { kind: Some(answers) }).await?)
     };
     tokio::try_join!(taken(&caller, Bytes::from(vec![7; 100_000])), answer)?;

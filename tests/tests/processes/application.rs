@@ -39,7 +39,7 @@ async fn propose(
     while !is_over.load(Ordering::Relaxed) {
         let number = next.fetch_add(1, Ordering::Relaxed);
         let command = number.to_le_bytes().to_vec().into();
-        let mut request = tonic::Request::new(v1::ProposeRequest { command });
+        let mut request = tonic::Request::new(v1::ProposeRequest { command, shrinks: false });
         request.set_timeout(Duration::from_secs(5));
         match client.propose(request).await {
             Ok(answer) => {
@@ -145,7 +145,7 @@ async fn an_application_is_told_what_it_does_wrong() -> Result<()> {
     let mut caller = client(member)?;
     let mut propose = async |bytes: usize| {
         let command = vec![0; bytes].into();
-        let refused = caller.propose(v1::ProposeRequest { command }).await.err();
+        let refused = caller.propose(v1::ProposeRequest { command, shrinks: false }).await.err();
         refused.context("the command was taken").map(|status| (status.code(), status.message().to_owned()))
     };
     let (code, text) = propose(8).await?;
@@ -226,7 +226,9 @@ async fn a_member_that_has_just_started_knows_which_commands_are_old() -> Result
 
 /// Proposes once the leader has set the limit of the commands, and none is just being elected.
 pub(super) async fn taken(caller: &ConsensusClient<Channel>, command: Bytes) -> Result<v1::ProposeResponse> {
-    let once = async || caller.clone().propose(v1::ProposeRequest { command: command.clone() }).await;
+    let once = async || {
+        caller.clone().propose(v1::ProposeRequest { command: command.clone(), shrinks: false }).await
+    };
     Ok(wait::until_ok("a command that is taken", STEP, once).await?.into_inner())
 }
 
@@ -284,8 +286,13 @@ async fn echo(member: std::net::SocketAddr, count: usize) -> Result<()> {
         let message = given.message().await?.context("the stream ended")?;
         let Some(v1::apply_response::Kind::Commands(commands)) = message.kind else { continue };
         for v1::Command { number, data: result, .. } in commands.commands {
-            let answers = vec![v1::Answer { number, result }];
-            asked.send(request(v1::apply_request::Kind::Answers(v1::Answers { answers }))).await?;
+            let answers = vec![v1::Answer { number, result, key_reused: false }];
+            asked
+                .send(request(v1::apply_request::Kind::Answers(v1::Answers {
+                    answers,
+                    ..v1::Answers::default()
+                })))
+                .await?;
             answered += 1;
         }
     }

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
-use outrigger_core::app_log::{Caller, Position};
+use outrigger_core::app_log::Caller;
 use outrigger_core::types::MemberId;
+use outrigger_proto::v1::ProposeResponse;
 use tokio::sync::oneshot;
 
 /// Calls that may wait at once (docs/reference/limits.md).
@@ -15,9 +15,7 @@ const MAX_CALLS: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The application's result.
-    Answered(Position, Bytes),
-    /// The application has answered with more than a result may have.
-    TooLarge(Position),
+    Answered(ProposeResponse),
     /// The application has applied it, and its result is gone.
     Lost,
 }
@@ -131,8 +129,8 @@ mod tests {
         Caller { member: OWN, call }
     }
 
-    fn at(number: u64) -> Position {
-        Position { number, ..Position::default() }
+    fn answered(number: u64) -> Outcome {
+        Outcome::Answered(ProposeResponse { number, ..ProposeResponse::default() })
     }
 
     #[tokio::test]
@@ -140,13 +138,12 @@ mod tests {
         let calls = Calls::new(u64::MAX);
         let (early, late) = (calls.begin(OWN).unwrap(), calls.begin(OWN).unwrap());
         calls.answer(Caller { member: MemberId(6), ..caller(early.number) }, Outcome::Lost);
-        calls.answer(caller(early.number), Outcome::Answered(at(1), Bytes::from_static(b"one")));
-        assert_eq!(early.outcome(1).await, Outcome::Answered(at(1), Bytes::from_static(b"one")));
+        calls.answer(caller(early.number), answered(1));
+        assert_eq!(early.outcome(1).await, answered(1));
         let number = late.number;
-        let answer =
-            async { calls.answer(caller(number), Outcome::Answered(at(2), Bytes::from_static(b"two"))) };
+        let answer = async { calls.answer(caller(number), answered(2)) };
         let (outcome, ()) = tokio::join!(late.outcome(2), answer);
-        assert_eq!(outcome, Outcome::Answered(at(2), Bytes::from_static(b"two")));
+        assert_eq!(outcome, answered(2));
         assert!(calls.table().waiting.is_empty());
     }
 
@@ -157,10 +154,10 @@ mod tests {
         let number = after.number;
         let resume = async {
             calls.resumed(OWN, 5);
-            calls.answer(caller(number), Outcome::Answered(at(6), Bytes::new()));
+            calls.answer(caller(number), answered(6));
         };
         let (before, after, ()) = tokio::join!(before.outcome(5), after.outcome(6), resume);
-        assert_eq!((before, after), (Outcome::Lost, Outcome::Answered(at(6), Bytes::new())));
+        assert_eq!((before, after), (Outcome::Lost, answered(6)));
         assert_eq!(later.outcome(4).await, Outcome::Lost, "it hears of its number only now");
     }
 

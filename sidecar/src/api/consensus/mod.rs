@@ -8,8 +8,6 @@ mod watch;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use outrigger_core::app_log::Position;
 use outrigger_core::error::Refusal;
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::{AppCommand, Command, KvOp, KvRefusal, OpAnswer};
@@ -160,16 +158,7 @@ impl Consensus for ConsensusContext {
             Ok(other) => return Err(Status::internal(format!("the answer to a command is {other:?}"))),
         };
         match call.outcome(at.number).await {
-            Outcome::Answered(Position { number, term }, result) => {
-                let term = term.0;
-                Ok(Response::new(v1::ProposeResponse { number, term, result, result_too_large: false }))
-            }
-            Outcome::TooLarge(Position { number, term }) => Ok(Response::new(v1::ProposeResponse {
-                number,
-                term: term.0,
-                result: Bytes::new(),
-                result_too_large: true,
-            })),
+            Outcome::Answered(response) => Ok(Response::new(response)),
             Outcome::Lost => {
                 self.metrics.application().result_lost();
                 let said = format!(
@@ -213,6 +202,14 @@ impl Consensus for ConsensusContext {
     ) -> Result<Response<v1::SaveSnapshotResponse>, Status> {
         let total_bytes = save::run(self, request.into_inner()).await?;
         Ok(Response::new(v1::SaveSnapshotResponse { total_bytes }))
+    }
+
+    async fn report_failure(
+        &self,
+        request: Request<v1::ReportFailureRequest>,
+    ) -> Result<Response<v1::ReportFailureResponse>, Status> {
+        self.metrics.application().failed(request.into_inner());
+        Ok(Response::new(v1::ReportFailureResponse {}))
     }
 
     async fn read_index(

@@ -71,5 +71,10 @@ fn piece(state: &AppSnapshot, place: usize) -> (Kind, bool) {
 }
 
 fn command(applied: Applied) -> v1::Command {
-    v1::Command { number: applied.at.number, term: applied.at.term.0, data: applied.command }
+    v1::Command {
+        number: applied.at.number,
+        term: applied.at.term.0,
+        data: applied.command,
+        ..v1::Command::default()
+    }
 }

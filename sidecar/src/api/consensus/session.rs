@@ -12,6 +12,7 @@ use outrigger_shell::app_feed::AppFeed;
 use outrigger_shell::app_saver::{AppSaver, turn};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
+use tonic::metadata::MetadataValue;
 use tonic::{Status, Streaming};
 
 use super::ConsensusContext;
@@ -26,6 +27,8 @@ const HELLO_WITHIN: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_secs(1);
 /// The largest result, in bytes.
 const MAX_RESULT_BYTES: usize = 512 << 10;
+/// The trailer of `ALREADY_EXISTS` that has the connected replica's `AppHello.machine`.
+const MACHINE: &str = "outrigger-machine-bin";
 
 type Answers = Sender<Result<v1::ApplyResponse, Status>>;
 
@@ -52,18 +55,13 @@ pub(super) async fn run(
     let node = context.serving()?;
     // Checked first, so that a second application also learns that its state is of another history.
     let mut feed = begin(context, &node, &hello).await?;
-    let _place = context.place.try_acquire().map_err(|_| {
-        let instance = context.metrics.application().instance().unwrap_or_default();
-        Status::already_exists(format!(
-            "another application is connected here ({instance:?}): a member has one state machine; stop the other one"
-        ))
-    })?;
+    let _place = context.place.try_acquire().map_err(|_| already_connected(context, &hello))?;
     let mut log = node.app_log().clone();
     let status = node.status();
     let _present = Present(context);
     context.calls.resumed(status.member, feed.position());
     context.position.send_replace(Some(feed.position()));
-    feed.one_by_one(context.metrics.application().connected(&hello.instance, feed.position()));
+    feed.one_by_one(context.metrics.application().connected(&hello));
     tracing::info!(instance = hello.instance, position = feed.position(), "an application is connected");
     let welcome = v1::Welcome {
         cluster_id: status.cluster.0,
@@ -71,7 +69,7 @@ pub(super) async fn run(
         name: context.name.to_string(),
         replay_up_to: log.borrow().last().number,
     };
-    let mut outgoing = Outgoing::new(welcome);
+    let (mut outgoing, mut sessions_begun) = (Outgoing::new(welcome), None);
     let (mut saver, started, mut looks) = (AppSaver::default(), Instant::now(), tokio::time::interval(LOOK));
     // This process may run another node afterwards, of another member.
     let mut ended = std::pin::pin!(ended(node.status_changes()));
@@ -101,13 +99,25 @@ pub(super) async fn run(
             }
             message = asked.message() => {
                 let Some(message) = message? else { return Ok(()) };
-                for answer in answers_of(message)? {
-                    answered(context, &mut feed, answer)?;
+                let answers = answers_of(message)?;
+                sessions_begun = answers.sessions_begun.or(sessions_begun);
+                for answer in answers.answers {
+                    answered(context, &mut feed, answer, sessions_begun)?;
                 }
                 context.position.send_replace(Some(feed.position()));
             }
         }
     }
+}
+
+/// Refuses a second state machine.
+fn already_connected(context: &ConsensusContext, hello: &v1::AppHello) -> Status {
+    let (instance, machine) = context.metrics.application().refuse(hello);
+    let mut status = Status::already_exists(format!(
+        "another application is connected here ({instance:?}): a member has one state machine; stop the other one"
+    ));
+    status.metadata_mut().insert_bin(MACHINE, MetadataValue::from_bytes(machine.as_bytes()));
+    status
 }
 
 /// Resolves when the node has ended.
@@ -120,7 +130,7 @@ async fn hello(asked: &mut Streaming<v1::ApplyRequest>) -> Result<v1::AppHello, 
     let first = tokio::time::timeout(HELLO_WITHIN, asked.message()).await.map_err(|_| due())??;
     match first.and_then(|message| message.kind) {
         Some(v1::apply_request::Kind::Hello(hello)) => Ok(hello),
-        Some(v1::apply_request::Kind::Answers(_)) | None => Err(due()),
+        Some(v1::apply_request::Kind::Answers(_) | v1::apply_request::Kind::Digest(_)) | None => Err(due()),
     }
 }
 
@@ -138,9 +148,10 @@ async fn begin(
         .map_err(|refusal| Status::failed_precondition(refusal.to_string()))
 }
 
-fn answers_of(message: v1::ApplyRequest) -> Result<Vec<v1::Answer>, Status> {
+fn answers_of(message: v1::ApplyRequest) -> Result<v1::Answers, Status> {
     match message.kind {
-        Some(v1::apply_request::Kind::Answers(answers)) => Ok(answers.answers),
+        Some(v1::apply_request::Kind::Answers(answers)) => Ok(answers),
+        Some(v1::apply_request::Kind::Digest(_)) => Ok(v1::Answers::default()),
         Some(v1::apply_request::Kind::Hello(_)) => {
             Err(Status::invalid_argument("there is one hello, the first message"))
         }
@@ -148,16 +159,25 @@ fn answers_of(message: v1::ApplyRequest) -> Result<Vec<v1::Answer>, Status> {
     }
 }
 
-fn answered(context: &ConsensusContext, feed: &mut AppFeed, answer: v1::Answer) -> Result<(), Status> {
-    let v1::Answer { number, result } = answer;
+fn answered(
+    context: &ConsensusContext,
+    feed: &mut AppFeed,
+    answer: v1::Answer,
+    sessions_begun: Option<u64>,
+) -> Result<(), Status> {
+    let v1::Answer { number, result, key_reused } = answer;
     let (at, caller) =
         feed.answered(number).map_err(|problem| Status::invalid_argument(problem.to_string()))?;
-    let outcome = if result.len() > MAX_RESULT_BYTES {
-        Outcome::TooLarge(at)
-    } else {
+    let result_too_large = result.len() > MAX_RESULT_BYTES;
+    let outcome = Outcome::Answered(v1::ProposeResponse {
+        number,
+        term: at.term.0,
         // Copied: a part of a message would keep all of it.
-        Outcome::Answered(at, Bytes::copy_from_slice(&result))
-    };
+        result: if result_too_large { Bytes::new() } else { Bytes::copy_from_slice(&result) },
+        result_too_large,
+        key_reused,
+        sessions_begun,
+    });
     context.calls.answer(caller, outcome);
     Ok(())
 }
