@@ -31,7 +31,7 @@ use crate::process::stop_signal::told_to_stop;
 use crate::runtime::disk::RememberOnDisk;
 use crate::runtime::transport::dial::Dialer;
 use crate::runtime::transport::receiver::PeerService;
-use crate::runtime::{app_limit, compactor};
+use crate::runtime::{app_hold, app_limit, compactor};
 
 /// The peer port of a seed that DNS names without one.
 const DEFAULT_PEER_PORT: u16 = 2380;
@@ -139,6 +139,7 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
         ));
     }
     if config.listen_app.is_some() {
+        tokio::spawn(app_hold::run(services.member.clone()));
         tokio::spawn(app_limit::run(services.member.clone(), config.app_limit_bytes));
     }
     let open = services.open().await?;

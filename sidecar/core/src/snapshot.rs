@@ -144,7 +144,8 @@ pub struct SavedState {
 impl SavedState {
     /// The [`founding_header`] of a cluster that begins with this state.
     ///
-    /// Users and roles need feature level 2 from the start, so that members that cannot enforce them do not join.
+    /// Users and roles need feature level 2 from the start, so that members that cannot enforce them do not join. So do stamped or skipped
+    /// application commands.
     #[must_use]
     pub fn founding_header(
         &self,
@@ -153,7 +154,7 @@ impl SavedState {
         roster: &[RosterEntry],
     ) -> SnapshotHeader {
         let mut header = founding_header(cluster, founder, roster, &self.metadata);
-        if !self.view.auth().is_unused()
+        if (!self.view.auth().is_unused() || self.view.app_log().needs_level_two())
             && let Some(membership) = Membership::decode(&header.membership)
         {
             header.membership = Membership { level: Level::SECOND, ..membership }.encode();

@@ -71,6 +71,7 @@ struct Unanswered {
     at: Position,
     caller: Caller,
     bytes: usize,
+    skipped: bool,
 }
 
 /// What an application is given next.
@@ -155,13 +156,18 @@ impl AppFeed {
         self.suspects = suspects;
     }
 
-    /// What goes into the next message: `None` if all was sent, or the application has to answer first.
+    /// What goes into the next message: `None` if all was sent, the next command is held, or the application has to answer first.
     pub fn next(&mut self, log: &AppLog) -> Option<Given> {
         if let Some(saved) =
             log.snapshot().filter(|_| self.sent.is_none_or(|sent| sent < log.before().number))
         {
             self.sent = Some(saved.at.number);
-            self.unanswered.push_back(Unanswered { at: saved.at, caller: Caller::default(), bytes: 0 });
+            self.unanswered.push_back(Unanswered {
+                at: saved.at,
+                caller: Caller::default(),
+                bytes: 0,
+                skipped: false,
+            });
             return Some(Given::State(Arc::clone(saved)));
         }
         let commands = self.commands(log);
@@ -174,7 +180,9 @@ impl AppFeed {
         if self.unanswered.back().is_some_and(|last| self.suspects.contains(&last.at.number)) {
             return commands;
         }
-        for applied in log.after(from).take(MAX_UNANSWERED) {
+        let held = log.hold().map_or(u64::MAX, |hold| hold.number);
+        for applied in log.after(from).take(MAX_UNANSWERED).take_while(|applied| applied.at.number < held) {
+            let applied = Applied { command: applied.delivered(), ..*applied };
             let size = applied.command.len();
             let is_suspect = self.suspects.contains(&applied.at.number);
             let is_full = !self.unanswered.is_empty()
@@ -186,13 +194,24 @@ impl AppFeed {
             bytes += size;
             self.sent = Some(applied.at.number);
             self.unanswered_bytes += size;
-            self.unanswered.push_back(Unanswered { at: applied.at, caller: applied.caller, bytes: size });
-            commands.push(applied.clone());
+            self.unanswered.push_back(Unanswered {
+                at: applied.at,
+                caller: applied.caller,
+                bytes: size,
+                skipped: applied.skipped,
+            });
+            commands.push(applied);
             if is_suspect {
                 break;
             }
         }
         commands
+    }
+
+    /// Whether this command is the next one to be answered and was skipped, so that its result means nothing.
+    #[must_use]
+    pub fn is_skipped(&self, number: u64) -> bool {
+        self.unanswered.front().is_some_and(|next| next.at.number == number && next.skipped)
     }
 
     /// Takes an answer, and says where its command stands and who waits for the result.
@@ -202,7 +221,8 @@ impl AppFeed {
     pub fn answered(&mut self, number: u64) -> Result<(Position, Caller), AnswerOutOfOrder> {
         let due = self.unanswered.front().map(|next| next.at.number);
         let next = self.unanswered.pop_front().filter(|next| next.at.number == number);
-        let Unanswered { at, caller, bytes } = next.ok_or(AnswerOutOfOrder { given: number, due })?;
+        let Unanswered { at, caller, bytes, skipped: _ } =
+            next.ok_or(AnswerOutOfOrder { given: number, due })?;
         self.unanswered_bytes -= bytes;
         self.answered = number;
         let wrong = self.unanswered.front().filter(|_| mutant!(AppWrongCaller));
@@ -225,7 +245,7 @@ impl AppFeed {
 #[cfg(test)]
 mod tests {
     use outrigger_core::mvcc::{
-        AppCommand, Command, KeySpace, KvOp, SaveApp, SaveBegin, SaveStep, SetAppLimit,
+        AppCommand, Command, KeySpace, KvOp, SaveApp, SaveBegin, SaveStep, SetAppLimit, SkipApp,
     };
     use outrigger_core::state_machine::StateMachine as _;
     use outrigger_core::types::{Index, MemberId, Term};
@@ -249,7 +269,15 @@ mod tests {
         apply(1, KvOp::SetAppLimit(SetAppLimit { bytes: 1 << 30 }));
         for (call, length) in (1..).zip(lengths) {
             let term = if (call as usize) <= lengths.len() / 2 { 1 } else { 2 };
-            apply(term, KvOp::AppCommand(AppCommand { command: vec![7; *length].into(), member: 5, call }));
+            apply(
+                term,
+                KvOp::AppCommand(AppCommand {
+                    command: vec![7; *length].into(),
+                    member: 5,
+                    call,
+                    ..AppCommand::default()
+                }),
+            );
         }
         space.view().app_log().clone()
     }
@@ -309,6 +337,34 @@ mod tests {
             }
         }
         assert_eq!(numbers(feed.next(&log)), [5, 6]);
+    }
+
+    #[test]
+    fn a_held_command_is_not_given_and_a_skipped_one_comes_without_its_bytes() {
+        let mut space = KeySpace::default();
+        apply(&mut space, 1, KvOp::SetAppLimit(SetAppLimit { bytes: 1 << 20 }));
+        for command in ["a", "bad", "c"] {
+            apply(
+                &mut space,
+                1,
+                KvOp::AppCommand(AppCommand { command: command.into(), ..AppCommand::default() }),
+            );
+        }
+        let mut after = |command: Command| {
+            space.apply_command(&command).result.unwrap();
+            space.view().app_log().clone()
+        };
+        let held = after(SkipApp::hold(7, 2));
+        let mut feed = AppFeed::begin(&held, OWN, (ClusterId(0), position(0, 0))).unwrap();
+        assert_eq!(numbers(feed.next(&held)), [1]);
+        assert!(feed.next(&held).is_none());
+        let Some(Given::Commands(given)) = feed.next(&after(SkipApp::skip(7, 0))) else { panic!("{feed:?}") };
+        let given: Vec<_> = given.iter().map(|applied| (&applied.command[..], applied.skipped)).collect();
+        assert_eq!(given, [(&b""[..], true), (&b"c"[..], false)]);
+        for number in 1..=3 {
+            assert_eq!(feed.is_skipped(number), number == 2);
+            feed.answered(number).unwrap();
+        }
     }
 
     #[test]

@@ -10,6 +10,8 @@ use outrigger_core::status::{NodeStatus, Role};
 
 /// How long a save may stand still before the next member has its turn.
 const TURN: Duration = Duration::from_secs(10);
+/// How soon the leader's application is asked again once a command from the reserve may have shrunk its state.
+const RETRY_AFTER_SHRINK: Duration = Duration::from_secs(2);
 
 /// What one member knows of the saves, over the life of one stream of its application.
 #[derive(Debug, Default)]
@@ -21,6 +23,8 @@ pub struct AppSaver {
     still_since: Option<Duration>,
     /// Whether this member's application was asked since.
     is_asked: bool,
+    /// The last command in the state that it was asked for.
+    asked_at: u64,
 }
 
 /// This member's turn in saving: 0 for the leader, then the other voters, then the learners. No two members share a turn.
@@ -62,9 +66,11 @@ impl AppSaver {
         }
         let still = now.saturating_sub(*self.still_since.get_or_insert(now));
         let is_begun = self.is_asked || log.progress() != SaveProgress::default();
-        let is_due = still >= TURN * (turn + u32::from(is_begun));
+        let may_have_shrunk = self.is_asked && number > self.asked_at && log.size_bytes() > log.limit_bytes();
+        let is_due = still >= TURN * (turn + u32::from(is_begun))
+            || (turn == 0 && may_have_shrunk && still >= RETRY_AFTER_SHRINK);
         if is_due {
-            (self.still_since, self.is_asked) = (Some(now), true);
+            (self.still_since, self.is_asked, self.asked_at) = (Some(now), true, number);
         }
         is_due
     }
@@ -120,6 +126,18 @@ mod tests {
             assert_eq!(due(&mut second, seconds, &space, 1, 1), is_seconds, "{seconds}");
             assert_eq!(due(&mut third, seconds, &space, 2, 1), is_thirds, "{seconds}");
         }
+    }
+
+    #[test]
+    fn a_failed_save_is_repeated_soon_after_a_command_from_the_reserve() {
+        let mut space = with_commands(16);
+        let mut leader = AppSaver::default();
+        assert!(due(&mut leader, 100, &space, 0, 15));
+        assert!(!due(&mut leader, 102, &space, 0, 16), "this command was within the limit");
+        let reserve = outrigger_core::app_log::ReserveUse::All.into();
+        apply(&mut space, KvOp::AppCommand(AppCommand { reserve, ..AppCommand::default() }));
+        assert!(due(&mut leader, 103, &space, 0, 17));
+        assert!(!due(&mut leader, 112, &space, 0, 17), "the state has not changed since");
     }
 
     #[test]

@@ -4,10 +4,12 @@
 //! The code is synchronous and uses storage's `FileSystem`, so that the simulator runs the same code as production.
 
 pub mod admission;
+pub mod app_admission;
 pub mod app_feed;
 pub mod app_saver;
 pub mod callers;
 pub mod change_queue;
+pub mod cluster_time;
 pub mod fault;
 pub mod founding;
 pub mod joining;

@@ -1,14 +1,16 @@
 //! What a file holds besides keys and leases: cluster metadata, and the application's state and commands.
 
 use bytes::Bytes;
-use outrigger_core::app_log::{AppLog, AppSnapshot, COMMAND_BYTES, MAX_LIMIT_BYTES, Position};
+use outrigger_core::app_log::{
+    AppLog, AppSnapshot, Applied, COMMAND_BYTES, MAX_LIMIT_BYTES, MAX_RESERVE_BYTES, Position,
+};
 use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::SavedState;
 use serde::de::IgnoredAny;
 
 use super::errors::Problem;
 use super::open::Buckets;
-use super::{APP_COMMANDS, APP_STATE, APP_STATE_AT, MEMBERS, METADATA, OWN, TAKEN};
+use super::{APP_COMMANDS, APP_STATE, APP_STATE_AT, MEMBERS, METADATA, OWN, TAKEN, stamps};
 
 const NO_COMMAND: Problem = Problem::Content("the application's state is of no command");
 
@@ -31,7 +33,9 @@ pub(super) struct Extras {
 impl Extras {
     /// Validates the buckets.
     pub(super) fn check(buckets: &Buckets<'_>) -> Result<Self, Problem> {
-        Self::read(buckets, |_| {}, |_| {})
+        let extras = Self::read(buckets, |_| {}, |_| {})?;
+        stamps::read(buckets, extras.state_at.unwrap_or(0), extras.commands as u64, |_, _| {})?;
+        Ok(extras)
     }
 
     /// Validates the buckets, and adds their content to the keyspace.
@@ -39,15 +43,26 @@ impl Extras {
         let (mut commands, mut pieces) = (Vec::new(), Vec::new());
         let extras = Self::read(
             buckets,
-            |command| commands.push(Bytes::copy_from_slice(command)),
+            |command| commands.push(Applied::from(Bytes::copy_from_slice(command))),
             |piece| pieces.push(Bytes::copy_from_slice(piece)),
         )?;
+        let mut unstamped = commands.iter_mut();
+        let time_millis =
+            stamps::read(buckets, extras.state_at.unwrap_or(0), extras.commands as u64, |stamp, skipped| {
+                if let Some(command) = unstamped.next() {
+                    (command.stamp, command.skipped) = (stamp, skipped);
+                }
+            })?;
         let state = extras.state_at.map(|number| {
             let mut state = AppSnapshot::begin(Position { number, ..Position::default() }, 0);
             pieces.into_iter().for_each(|piece| state.push(piece));
             state
         });
-        Ok(SavedState { view: view.with_app_log(AppLog::restored(state, commands)), ..extras.saved })
+        let mut log = AppLog::restored(state, commands);
+        if let Some(time_millis) = time_millis {
+            log = log.with_time(time_millis);
+        }
+        Ok(SavedState { view: view.with_app_log(log), ..extras.saved })
     }
 
     pub(super) fn metadata_keys(&self) -> usize {
@@ -100,7 +115,7 @@ impl Extras {
             return Err(Problem::Content("a command of the application is missing"));
         }
         self.commands_bytes += value.len() as u64 + COMMAND_BYTES;
-        if self.commands_bytes > MAX_LIMIT_BYTES {
+        if self.commands_bytes > MAX_LIMIT_BYTES + MAX_RESERVE_BYTES {
             return Err(Problem::Content("the application's commands are larger than any cluster's may be"));
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! The key space as a snapshot file of etcd: what `etcdctl snapshot save` writes and `etcdutl snapshot restore` reads.
 //!
 //! It is a file of bbolt. The bucket `key` has each version by its revision, `lease` the leases, `auth*` the users and roles, `meta` how far the history is compacted;
-//! etcd leaves the buckets `outrigger`, which has the cluster's metadata and says whose it is, `outrigger_commands` and `outrigger_state` alone. After the file comes its SHA-256. From a file only living keys are taken:
+//! etcd leaves the buckets `outrigger`, which has the cluster's metadata and says whose it is, `outrigger_commands`, `outrigger_stamps` and `outrigger_state` alone. After the file comes its SHA-256. From a file only living keys are taken:
 //! a new cluster begins at a higher revision, so that no client meets one revision with two contents.
 
 mod auth;
@@ -11,6 +11,7 @@ mod extras;
 mod keys;
 mod open;
 mod read;
+mod stamps;
 mod unpack;
 mod write;
 
@@ -18,7 +19,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use outrigger_core::app_log::MAX_LIMIT_BYTES;
+use outrigger_core::app_log::{MAX_LIMIT_BYTES, MAX_RESERVE_BYTES};
 use outrigger_core::snapshot::SavedState;
 use outrigger_proto::Message;
 use outrigger_storage::identity::Sha256;
@@ -38,7 +39,7 @@ const FILE_VERSION: &str = "3.6.0";
 const SECTOR_BYTES: u64 = 512;
 
 /// What a file needs beside its keys: pages for a small state, and an application's state and commands.
-const LEAST_FILE_BYTES: u64 = (16 << 20) + 2 * MAX_LIMIT_BYTES;
+const LEAST_FILE_BYTES: u64 = (16 << 20) + 2 * MAX_LIMIT_BYTES + MAX_RESERVE_BYTES;
 
 /// The smallest quota of a RaftCluster.
 const MIN_QUOTA_BYTES: u64 = 16 << 20;

@@ -1,6 +1,7 @@
 mod auth;
 mod compressed;
 mod sizes;
+mod stamps;
 
 use std::io::{Cursor, Write as _};
 

@@ -165,13 +165,15 @@ pub(super) fn write<W: Write + Seek>(state: &SavedState, origin: Origin, out: W)
     if app_state.is_some() {
         own.push((APP_STATE_AT.to_vec(), after.to_be_bytes().to_vec()));
     }
+    own.extend(super::stamps::own_pairs(view.app_log()));
     own.sort_unstable();
     file.bucket(OWN, own.into_iter().map(Ok::<_, WriteError>))?;
     let commands = view.app_log().after(after);
     file.bucket(
         APP_COMMANDS,
-        commands.map(|applied| Ok::<_, WriteError>((applied.at.number.to_be_bytes(), &applied.command))),
+        commands.map(|applied| Ok::<_, WriteError>((applied.at.number.to_be_bytes(), applied.delivered()))),
     )?;
+    super::stamps::write(view.app_log(), after, &mut file)?;
     let pieces = (0_u64..).zip(app_state.into_iter().flat_map(|state| state.pieces()));
     file.bucket(APP_STATE, pieces.map(|(place, piece)| Ok::<_, WriteError>((place.to_be_bytes(), piece))))?;
     super::auth::write(view.auth(), &mut file)?;

@@ -5,6 +5,7 @@
 
 mod application;
 mod client_tls;
+mod clocks;
 mod etcd;
 mod grpc;
 mod leases;
@@ -18,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use outrigger_core::lease::LeaseChange;
+use outrigger_core::status::NodeStatus;
 use outrigger_core::types::MemberId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -27,6 +29,7 @@ use prometheus_client::registry::Registry;
 
 pub use application::ApplicationMetrics;
 pub use client_tls::ClientTlsMetrics;
+pub use clocks::wall_clock_millis;
 pub use etcd::{EtcdMetrics, Traffic};
 pub use grpc::{GrpcMetrics, MethodMetrics};
 pub use peers::PeerFailures;
@@ -47,6 +50,7 @@ pub struct Metrics {
     registry: Registry,
     started: Instant,
     peers: peers::Peers,
+    clocks: clocks::Clocks,
     log: LogMetrics,
     apply: ApplyMetrics,
     services: PortMetrics,
@@ -213,6 +217,17 @@ impl Metrics {
     /// A stream to the peer is open, so its last error is cleared.
     pub fn peer_reached(&self, peer: MemberId) {
         self.peers.reached(peer);
+    }
+
+    /// A peer reported its wall clock, in milliseconds since the Unix epoch.
+    pub fn peer_clock(&self, peer: MemberId, time_millis: u64) {
+        self.clocks.reported(peer, time_millis);
+    }
+
+    /// The median of the voters' clocks, in milliseconds since the Unix epoch; 0 while only one of several is known.
+    #[must_use]
+    pub fn cluster_time_millis(&self, status: &NodeStatus) -> u64 {
+        self.clocks.median_millis(status.member, &status.conf_state.voters)
     }
 
     /// Send failures to the peer since start, the last one's text and age.

@@ -76,6 +76,7 @@ pub(super) fn build() -> Metrics {
         registry,
         started: Instant::now(),
         peers: Peers::default(),
+        clocks: <_>::default(),
         log,
         apply,
         services,

@@ -1,5 +1,6 @@
 //! The tasks and threads of a running member: the driver, the WAL, the applier, snapshots and the transport to peers.
 
+pub mod app_hold;
 pub mod app_limit;
 pub mod apply_task;
 pub mod compactor;

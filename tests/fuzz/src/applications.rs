@@ -83,7 +83,12 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     };
     let add = || {
         let (command_bytes, member) = (Bytes::from_static(b"add 1"), 5);
-        command(KvOp::AppCommand(AppCommand { command: command_bytes, member, call: 1 }))
+        command(KvOp::AppCommand(AppCommand {
+            command: command_bytes,
+            member,
+            call: 1,
+            ..AppCommand::default()
+        }))
     };
     let save = |step| command(KvOp::SaveApp(SaveApp { save: 7, step: Some(step) }));
     let limit = || command(KvOp::SetAppLimit(SetAppLimit { bytes: 4096 }));

@@ -7,7 +7,9 @@
 //! So that the log does not grow for ever, one of the applications saves its state into it, in pieces. The commands before a saved state are then
 //! dropped, and whoever lacks them begins with that state.
 
+mod admission;
 mod saved;
+mod skip;
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -15,7 +17,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use outrigger_mutants::mutant;
 
+pub use self::admission::{MAX_RESERVE_BYTES, ReserveUse};
+pub(crate) use self::admission::{Proposal, Rejected};
 pub use self::saved::AppSnapshot;
+pub(crate) use self::skip::Blocked;
+pub use self::skip::{Hold, SkipRefusal};
 use crate::tree::Tree;
 use crate::types::{MemberId, Term};
 
@@ -42,8 +48,17 @@ pub struct Caller {
     pub call: u64,
 }
 
+/// The time and the random seed of a command, which are the same on every member. Both are 0 below feature level 2.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// Milliseconds since the Unix epoch.
+    pub time_millis: u64,
+    /// Drawn by the member that proposed the command.
+    pub seed: u64,
+}
+
 /// An applied command. Cloning shares its bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
     /// Its place.
     pub at: Position,
@@ -51,6 +66,24 @@ pub struct Applied {
     pub caller: Caller,
     /// The application's bytes.
     pub command: Bytes,
+    /// Its time is never earlier than that of the command before it.
+    pub stamp: Stamp,
+    /// An administrator skipped it, so applications do not get its bytes.
+    pub skipped: bool,
+}
+
+impl Applied {
+    /// The bytes that applications get: none for a skipped command.
+    #[must_use]
+    pub fn delivered(&self) -> Bytes {
+        if self.skipped { Bytes::new() } else { self.command.clone() }
+    }
+}
+
+impl From<Bytes> for Applied {
+    fn from(command: Bytes) -> Self {
+        Self { command, ..Self::default() }
+    }
 }
 
 /// A command in the log.
@@ -115,13 +148,18 @@ pub struct AppLog {
     limit_bytes: u64,
     snapshot: Option<Arc<AppSnapshot>>,
     saving: Option<Arc<AppSnapshot>>,
+    /// The time of the last command, which may be dropped.
+    time_millis: u64,
+    hold: Option<Hold>,
+    blocked: Vec<Blocked>,
+    needs_level_two: bool,
 }
 
 impl AppLog {
     /// The log of a new cluster that begins with what another one had: the application's state, and the commands after it. All count as its first
-    /// term's.
+    /// term's. The times of the commands must not decrease.
     #[must_use]
-    pub fn restored(snapshot: Option<AppSnapshot>, commands: impl IntoIterator<Item = Bytes>) -> Self {
+    pub fn restored(snapshot: Option<AppSnapshot>, commands: impl IntoIterator<Item: Into<Applied>>) -> Self {
         let term = Term(1);
         let mut log = Self::default();
         if let Some(mut snapshot) = snapshot {
@@ -129,9 +167,28 @@ impl AppLog {
             log.restore(snapshot.at, Some(snapshot), None);
         }
         for (number, command) in (log.last.number + 1..).zip(commands) {
-            log.keep(Applied { at: Position { number, term }, caller: Caller::default(), command });
+            log.keep(Applied { at: Position { number, term }, ..command.into() });
         }
         log
+    }
+
+    /// The restored log, with the time of its last command, which may be in the saved state.
+    #[must_use]
+    pub fn with_time(mut self, time_millis: u64) -> Self {
+        self.restore_time(time_millis);
+        self
+    }
+
+    /// The time of the last command, in milliseconds since the Unix epoch; 0 if no command had one.
+    #[must_use]
+    pub const fn time_millis(&self) -> u64 {
+        self.time_millis
+    }
+
+    /// Whether the log has ever had a stamp, a hold or a skipped command, which the formats of feature level 1 cannot store.
+    #[must_use]
+    pub const fn needs_level_two(&self) -> bool {
+        self.needs_level_two
     }
 
     /// Where the last command stands.
@@ -152,11 +209,12 @@ impl AppLog {
         self.end_bytes - self.dropped_bytes
     }
 
-    /// What the commands cost with the saved state, and with the one that is being saved.
+    /// What the commands cost with the saved state, the one that is being saved, and the blocked commands.
     #[must_use]
     pub fn total_bytes(&self) -> u64 {
         let states = self.snapshot.iter().chain(&self.saving);
-        self.size_bytes() + states.map(|state| state.size_bytes()).sum::<u64>()
+        let blocked = self.blocked.iter().map(|blocked| cost_bytes(&blocked.command));
+        self.size_bytes() + states.map(|state| state.size_bytes()).chain(blocked).sum::<u64>()
     }
 
     /// What the commands after this one cost.
@@ -170,12 +228,6 @@ impl AppLog {
     #[must_use]
     pub const fn limit_bytes(&self) -> u64 {
         self.limit_bytes
-    }
-
-    /// Whether this command may come next.
-    #[must_use]
-    pub const fn has_room(&self, command: &[u8]) -> bool {
-        self.size_bytes() + cost_bytes(command) <= self.limit_bytes
     }
 
     /// The application's newest saved state.
@@ -205,7 +257,8 @@ impl AppLog {
         let known = |log: &Self| {
             let saved = log.snapshot.as_ref().map(|snapshot| snapshot.save);
             let first = log.commands.iter().next().map(|kept| kept.applied.at.number);
-            (log.last, log.before, first, log.limit_bytes, saved, log.progress())
+            let last_skip = log.blocked.last().map(|blocked| blocked.id);
+            (log.last, log.before, first, log.limit_bytes, saved, log.progress(), log.hold, last_skip)
         };
         known(self) != known(other)
     }
@@ -226,7 +279,9 @@ impl AppLog {
         position == self.before || self.command(position.number).is_some_and(|command| command.at == position)
     }
 
-    fn command(&self, number: u64) -> Option<&Applied> {
+    /// The command with this number, unless it is dropped.
+    #[must_use]
+    pub fn command(&self, number: u64) -> Option<&Applied> {
         self.after(number.checked_sub(1)?).next().filter(|command| command.at.number == number)
     }
 
@@ -236,20 +291,14 @@ impl AppLog {
         self.free_half();
     }
 
-    /// Keeps a command; `None` if there is no room for it.
-    pub(crate) fn append(&mut self, term: Term, caller: Caller, command: &[u8]) -> Option<Position> {
-        if !self.has_room(command) && !mutant!(AppLimitUnchecked) {
-            return None;
-        }
-        let at = Position { number: self.last.number + 1, term };
-        // Copied: a part of a large buffer would keep all of it.
-        self.keep(Applied { at, caller, command: Bytes::copy_from_slice(command) }).then_some(at)
-    }
-
-    /// Keeps a command of a snapshot; false if it does not follow the last one.
+    /// Keeps a command; false if it does not follow the last one.
     pub(crate) fn keep(&mut self, applied: Applied) -> bool {
-        let follows = applied.at.number == self.last.number + 1 && applied.at.term >= self.last.term;
+        let follows = applied.at.number == self.last.number + 1
+            && applied.at.term >= self.last.term
+            && applied.stamp.time_millis >= self.time_millis;
         if follows {
+            self.time_millis = applied.stamp.time_millis;
+            self.needs_level_two |= applied.stamp != Stamp::default() || applied.skipped;
             self.last = applied.at;
             self.end_bytes += cost_bytes(&applied.command);
             self.commands.insert(Kept { applied, end_bytes: self.end_bytes });
@@ -266,6 +315,11 @@ impl AppLog {
     ) {
         (self.before, self.last) = (before, before);
         (self.snapshot, self.saving) = (snapshot.map(Arc::new), saving.map(Arc::new));
+    }
+
+    /// Takes the time of the last command from a format of feature level 2.
+    pub(crate) fn restore_time(&mut self, time_millis: u64) {
+        (self.time_millis, self.needs_level_two) = (self.time_millis.max(time_millis), true);
     }
 
     /// Adds bytes of a snapshot to the state that is saved, or to the one that is being saved; false if there is none.
@@ -287,7 +341,9 @@ impl AppLog {
         }
         let is_newer = self.snapshot.as_ref().is_none_or(|saved| saved.at.number < number);
         let stands_still = self.progress() == seen || mutant!(AppTakeoverUnchecked);
-        let at = self.command(number).filter(|_| is_newer && stands_still).map(|command| command.at);
+        let is_held = self.hold.is_some_and(|hold| hold.number <= number);
+        let at =
+            self.command(number).filter(|_| is_newer && stands_still && !is_held).map(|command| command.at);
         self.saving = Some(Arc::new(AppSnapshot::begin(at.ok_or(SaveRefusal::Replaced)?, save)));
         Ok(())
     }

@@ -2,6 +2,13 @@ use bytes::Bytes;
 
 use super::*;
 
+impl AppLog {
+    /// Appends a command as at feature level 1.
+    fn append(&mut self, term: Term, caller: Caller, command: &[u8]) -> Option<Position> {
+        self.accept(term, Proposal { command, caller, ..Proposal::default() }).ok()
+    }
+}
+
 fn log(commands: &[(u64, &str)]) -> AppLog {
     let mut log = AppLog::default();
     log.set_limit(1 << 20);

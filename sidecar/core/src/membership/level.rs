@@ -107,7 +107,7 @@ mod tests {
         };
         assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 2");
         assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 2");
-        assert_eq!(tags_of(Level::SECOND), [11, 12]);
+        assert_eq!(tags_of(Level::SECOND), [11, 12, 13]);
     }
 
     #[test]

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::response::KvRefusal;
-use crate::app_log::{AppLog, SaveProgress};
+use crate::app_log::{AppLog, Caller, Hold, Position, Proposal, Rejected, ReserveUse, SaveProgress, Stamp};
+use crate::level::Level;
+use crate::types::{MemberId, Term};
 
 /// A command of an application's own state machine.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
@@ -17,6 +19,40 @@ pub struct AppCommand {
     /// The call's number there.
     #[prost(fixed64, tag = "3")]
     pub call: u64,
+    /// When it was proposed, in milliseconds since the Unix epoch. This and the following fields need feature level 2.
+    #[prost(uint64, tag = "4")]
+    pub time_millis: u64,
+    /// A random number for the application.
+    #[prost(fixed64, tag = "5")]
+    pub seed: u64,
+    /// How far it may go beyond the limit.
+    #[prost(enumeration = "ReserveUse", tag = "6")]
+    pub reserve: i32,
+}
+
+/// A step of skipping a command. It needs feature level 2.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct SkipApp {
+    /// The id of the hold.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// What is done; `None` only if a newer version wrote a step that this version does not know.
+    #[prost(oneof = "SkipStep", tags = "2, 3, 4")]
+    pub step: Option<SkipStep>,
+}
+
+/// What one step of a skip does.
+#[derive(Clone, PartialEq, Eq, ::prost::Oneof)]
+pub enum SkipStep {
+    /// Holds the command with this number.
+    #[prost(uint64, tag = "2")]
+    Hold(u64),
+    /// Skips the held command at this time, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "3")]
+    Skip(u64),
+    /// Ends the hold without a skip. The value is unused.
+    #[prost(bool, tag = "4")]
+    Release(bool),
 }
 
 /// Sets what the commands of the application may cost; the leader proposes it.
@@ -75,6 +111,38 @@ pub struct SavePiece {
     /// The bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub data: Bytes,
+}
+
+impl AppCommand {
+    pub(super) fn apply(&self, term: Term, log: &mut AppLog) -> Result<Position, KvRefusal> {
+        let proposal = Proposal {
+            command: &self.command,
+            caller: Caller { member: MemberId(self.member), call: self.call },
+            stamp: Stamp { time_millis: self.time_millis, seed: self.seed },
+            reserve: self.reserve(),
+        };
+        log.accept(term, proposal).map_err(|rejected| match rejected {
+            Rejected::Full => KvRefusal::AppLogFull,
+            Rejected::Blocked => KvRefusal::AppCommandSkipped,
+        })
+    }
+
+    pub(super) const fn needs(&self) -> Level {
+        let Self { command: _, member: _, call: _, time_millis, seed, reserve } = self;
+        if *time_millis == 0 && *seed == 0 && *reserve == 0 { Level::FIRST } else { Level::SECOND }
+    }
+}
+
+impl SkipApp {
+    pub(super) fn apply(&self, log: &mut AppLog) -> Result<(), KvRefusal> {
+        match self.step {
+            Some(SkipStep::Hold(number)) => log.begin_hold(Hold { id: self.id, number })?,
+            Some(SkipStep::Skip(time_millis)) => log.skip(self.id, time_millis)?,
+            Some(SkipStep::Release(_)) => log.release(self.id),
+            None => return Err(KvRefusal::UnknownCommand),
+        }
+        Ok(())
+    }
 }
 
 impl SaveApp {

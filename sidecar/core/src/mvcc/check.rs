@@ -63,6 +63,7 @@ pub fn validate_within(command: &Command, max_txn_ops: usize) -> Result<(), KvRe
             | KvOp::SetAlarm(_)
             | KvOp::AppCommand(_)
             | KvOp::SetAppLimit(_)
+            | KvOp::SkipApp(_)
             | KvOp::SaveApp(_),
         ) => Ok(()),
     }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::alarm_command::SetAlarm;
-use super::app_command::{AppCommand, SaveApp, SetAppLimit};
+use super::app_command::{AppCommand, SaveApp, SetAppLimit, SkipApp, SkipStep};
 use super::auto_compact_command::AutoCompact;
 use crate::auth::{AuthCommand, AuthOp, Principal};
 use crate::level::Level;
@@ -283,6 +283,33 @@ pub enum KvOp {
     /// A change of users, roles or tokens.
     #[prost(message, tag = "12")]
     Auth(AuthCommand),
+    /// A step of skipping a command of the application.
+    #[prost(message, tag = "13")]
+    SkipApp(SkipApp),
+}
+
+impl SkipApp {
+    /// Stops the delivery of a command. Each hold that is proposed needs a new random `id`.
+    #[must_use]
+    pub const fn hold(id: u64, number: u64) -> Command {
+        Self::command(id, SkipStep::Hold(number))
+    }
+
+    /// Skips the held command. Propose it only after every member has confirmed, under this hold, that its replica has not applied the command.
+    #[must_use]
+    pub const fn skip(id: u64, time_millis: u64) -> Command {
+        Self::command(id, SkipStep::Skip(time_millis))
+    }
+
+    /// Resumes the delivery.
+    #[must_use]
+    pub const fn release(id: u64) -> Command {
+        Self::command(id, SkipStep::Release(true))
+    }
+
+    const fn command(id: u64, step: SkipStep) -> Command {
+        Command::new(KvOp::SkipApp(Self { id, step: Some(step) }))
+    }
 }
 
 impl From<AuthOp> for KvOp {
@@ -305,6 +332,7 @@ impl KvOp {
             | Self::LeaseRevoke(_)
             | Self::SetAlarm(_)
             | Self::Auth(_)
+            | Self::SkipApp(_)
             | Self::SetAppLimit(_) => false,
         }
     }
@@ -314,7 +342,7 @@ impl KvOp {
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct Command {
     /// The operation; `None` only if a newer version wrote one that this version does not know.
-    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub op: Option<KvOp>,
     /// The sender. A client's command without one is anonymous, and is refused if auth is enabled when it is applied.
     #[prost(message, optional, tag = "15")]
@@ -362,12 +390,12 @@ impl Command {
                 KvOp::LeaseGrant(_)
                 | KvOp::LeaseRevoke(_)
                 | KvOp::SetAlarm(_)
-                | KvOp::AppCommand(_)
                 | KvOp::SetAppLimit(_)
                 | KvOp::SaveApp(_),
             )
             | None => Level::FIRST,
-            Some(KvOp::AutoCompact(_) | KvOp::Auth(_)) => Level::SECOND,
+            Some(KvOp::AppCommand(command)) => command.needs(),
+            Some(KvOp::AutoCompact(_) | KvOp::Auth(_) | KvOp::SkipApp(_)) => Level::SECOND,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::snapshot::rows_since;
 use super::view::View;
-use crate::app_log::Position;
+use crate::app_log::{AppLog, Position};
 
 /// A digest of everything that can be read from the view: equal states give equal digests, whatever their history.
 ///
@@ -41,6 +41,9 @@ pub(super) fn digest(view: &View) -> u64 {
         digest.word(applied.caller.call);
         digest.bytes(&applied.command);
     }
+    if view.app_log.needs_level_two() {
+        digest.stamps_and_skips(&view.app_log);
+    }
     for current in view.current.iter() {
         digest.bytes(current.row.as_ref());
     }
@@ -72,6 +75,24 @@ impl Digest {
     fn position(&mut self, at: Position) {
         self.word(at.number);
         self.word(at.term.0);
+    }
+
+    fn stamps_and_skips(&mut self, log: &AppLog) {
+        self.word(log.time_millis());
+        if let Some(hold) = log.hold() {
+            self.word(hold.id);
+            self.word(hold.number);
+        }
+        for blocked in log.blocked() {
+            self.word(blocked.id);
+            self.word(blocked.until_millis);
+            self.bytes(&blocked.command);
+        }
+        for applied in log.after(0) {
+            self.word(applied.stamp.time_millis);
+            self.word(applied.stamp.seed);
+            self.word(applied.skipped.into());
+        }
     }
 
     fn number(&mut self, number: i64) {

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use outrigger_mutants::mutant;
 
 use super::answer::{Answer, OpAnswer};
-use super::app_command::AppCommand;
 use super::check::validate_within;
 use super::command::{Command, KvOp, LeaseRevoke};
 use super::compaction::Sweeper;
@@ -18,12 +17,11 @@ use super::snapshot;
 use super::txn::{Path, check_put, check_txn, do_delete, do_put, do_txn};
 use super::view::View;
 use super::write::Writer;
-use crate::app_log::Caller;
 use crate::auth::Principal;
 use crate::lease::{Grant, Lease, LeaseChange};
 use crate::level::Level;
 use crate::state_machine::{ChunkSource, RestoreError, StateMachine};
-use crate::types::{Index, LeaseId, MemberId, Term};
+use crate::types::{Index, LeaseId, Term};
 
 /// Writes that each command sweeps besides its own work, in less than 0.1 ms.
 ///
@@ -133,11 +131,8 @@ impl KeySpace {
                 }
             }
             KvOp::SetAlarm(change) => state.alarms.set(change).map(|()| OpAnswer::Done),
-            KvOp::AppCommand(AppCommand { command, member, call }) => {
-                let caller = Caller { member: MemberId(*member), call: *call };
-                let at = state.app_log.append(self.term, caller, command);
-                at.map(OpAnswer::Accepted).ok_or(KvRefusal::AppLogFull)
-            }
+            KvOp::AppCommand(command) => command.apply(self.term, &mut state.app_log).map(OpAnswer::Accepted),
+            KvOp::SkipApp(step) => step.apply(&mut state.app_log).map(|()| OpAnswer::Done),
             KvOp::SetAppLimit(limit) => {
                 state.app_log.set_limit(limit.bytes);
                 Ok(OpAnswer::Done)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::app_log::{Position, SaveRefusal};
+use crate::app_log::{Position, SaveRefusal, SkipRefusal};
 use crate::auth::AuthRefusal;
 use crate::types::Revision;
 
@@ -133,6 +133,12 @@ pub enum KvRefusal {
     /// The application's state is not saved.
     #[error(transparent)]
     AppSave(#[from] SaveRefusal),
+    /// A command of the application is not held or skipped.
+    #[error(transparent)]
+    AppSkip(#[from] SkipRefusal),
+    /// The command has the same bytes as a recently skipped one.
+    #[error("the command was skipped by an administrator")]
+    AppCommandSkipped,
     /// The sender is not authorized, or an auth change is invalid.
     #[error(transparent)]
     Auth(#[from] AuthRefusal),

@@ -74,6 +74,7 @@ impl Rights<'_> {
             | KvOp::AutoCompact(_)
             | KvOp::AppCommand(_)
             | KvOp::SetAppLimit(_)
+            | KvOp::SkipApp(_)
             | KvOp::SaveApp(_) => Ok(()),
             KvOp::Compact(_) | KvOp::SetAlarm(_) | KvOp::Auth(_) => self.auth.check_admin(self.who),
         }

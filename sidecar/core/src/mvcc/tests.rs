@@ -2,6 +2,7 @@
 
 mod alarms;
 mod app_log;
+mod app_stamps;
 mod auth;
 mod auto_compact;
 mod build;

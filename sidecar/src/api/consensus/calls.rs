@@ -18,6 +18,8 @@ pub(super) enum Outcome {
     Answered(ProposeResponse),
     /// The application has applied it, and its result is gone.
     Lost,
+    /// An administrator skipped it.
+    Skipped,
 }
 
 #[derive(Debug)]

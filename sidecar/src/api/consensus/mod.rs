@@ -1,5 +1,6 @@
 //! `outrigger.v1.Consensus` on a loopback port: an application in this pod proposes commands, and its own state machine applies them.
 
+mod admission;
 mod calls;
 mod outgoing;
 mod save;
@@ -9,7 +10,6 @@ mod watch;
 use std::sync::Arc;
 
 use outrigger_core::error::Refusal;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::{AppCommand, Command, KvOp, KvRefusal, OpAnswer};
 use outrigger_proto::v1;
 use outrigger_proto::v1::consensus_server::{Consensus, ConsensusServer};
@@ -19,6 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use self::admission::Admission;
 use self::calls::{Calls, Outcome};
 use self::save::Asked;
 use super::{NO_STATE, refusals};
@@ -45,6 +46,7 @@ pub struct ConsensusContext {
     /// The last command that the application has answered; `None` while none is there.
     position: Arc<tokio::sync::watch::Sender<Option<u64>>>,
     asked: Arc<Asked>,
+    admission: Arc<Admission>,
     /// A saved state goes into the log in pieces of this size.
     piece_bytes: usize,
 }
@@ -67,6 +69,7 @@ impl ConsensusContext {
             place,
             position: Arc::default(),
             asked: Arc::default(),
+            admission: Arc::default(),
             piece_bytes: save::PIECE_BYTES.min(request_bytes),
         }
     }
@@ -125,25 +128,18 @@ impl Consensus for ConsensusContext {
         &self,
         request: Request<v1::ProposeRequest>,
     ) -> Result<Response<v1::ProposeResponse>, Status> {
-        let command = request.into_inner().command;
-        let size = command.len();
+        let request = request.into_inner();
+        let size = request.command.len();
         if size == 0 || size > MAX_COMMAND_BYTES {
             let said = format!("the command has {size} bytes: 1 to {MAX_COMMAND_BYTES} are allowed");
             return Err(not_proposed(Status::invalid_argument(said)));
         }
         let node = self.serving().map_err(not_proposed)?;
-        if self.position.borrow().is_none() {
-            return Err(not_proposed(no_application()));
-        }
-        // Refused before it is proposed: callers repeat it, and each try would be written to every member's log.
-        // Level 0 never has room, and the node's refusal names the real cause.
-        if !node.app_log().borrow().has_room(&command) && node.status().level > Level::ZERO {
-            return Err(not_proposed(log_full(&node)));
-        }
+        let command = admission::admit(self, &node, request).map_err(not_proposed)?;
         let too_many = || not_proposed(self.refused(&Refusal::TooManyRequests));
         let member = node.status().member;
         let call = self.calls.begin(member).ok_or_else(too_many)?;
-        let command = AppCommand { command, member: member.0, call: call.number };
+        let command = AppCommand { member: member.0, call: call.number, ..command };
         let answer = node.propose(Command::new(KvOp::AppCommand(command))).await;
         let answer = answer.map_err(|refusal| {
             let outcome = if is_open(&refusal) { "unknown" } else { "not-proposed" };
@@ -151,7 +147,11 @@ impl Consensus for ConsensusContext {
         })?;
         let at = match answer.result {
             Ok(OpAnswer::Accepted(at)) => at,
-            Err(KvRefusal::AppLogFull) => return Err(not_proposed(log_full(&node))),
+            Err(KvRefusal::AppLogFull) => {
+                let level = node.status().level;
+                return Err(not_proposed(admission::log_full(&node.app_log().borrow(), level)));
+            }
+            Err(KvRefusal::AppCommandSkipped) => return Err(not_proposed(admission::blocked())),
             Err(refusal) => {
                 return Err(not_proposed(Status::failed_precondition(refusal.to_string())));
             }
@@ -159,7 +159,11 @@ impl Consensus for ConsensusContext {
         };
         match call.outcome(at.number).await {
             Outcome::Answered(response) => Ok(Response::new(response)),
+            Outcome::Skipped => Err(not_proposed(admission::skipped(at.number))),
             Outcome::Lost => {
+                if node.app_log().borrow().command(at.number).is_some_and(|command| command.skipped) {
+                    return Err(not_proposed(admission::skipped(at.number)));
+                }
                 self.metrics.application().result_lost();
                 let said = format!(
                     "command {} was applied, and its result was lost when the application connected anew",
@@ -227,20 +231,4 @@ impl Consensus for ConsensusContext {
             Ok(None) | Err(_) => Err(no_application()),
         }
     }
-}
-
-fn log_full(node: &NodeHandle) -> Status {
-    let (used, limit) = {
-        let app_log = node.app_log().borrow();
-        (app_log.size_bytes(), app_log.limit_bytes())
-    };
-    if limit == 0 {
-        return Status::unavailable(
-            "the leader has not said yet what the application's commands may take: try again; every member needs --listen-app",
-        );
-    }
-    Status::resource_exhausted(format!(
-        "the application's commands take {used} of {limit} bytes: they are dropped once an application has saved its state (TakeSnapshot); if none does, \
-         or not in time, raise --app-limit-bytes (spec.application.limit)"
-    ))
 }

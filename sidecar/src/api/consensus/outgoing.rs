@@ -75,6 +75,8 @@ fn command(applied: Applied) -> v1::Command {
         number: applied.at.number,
         term: applied.at.term.0,
         data: applied.command,
-        ..v1::Command::default()
+        time_millis: applied.stamp.time_millis,
+        seed: applied.stamp.seed,
+        skipped: applied.skipped,
     }
 }

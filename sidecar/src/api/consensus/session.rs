@@ -166,6 +166,7 @@ fn answered(
     sessions_begun: Option<u64>,
 ) -> Result<(), Status> {
     let v1::Answer { number, result, key_reused } = answer;
+    let is_skipped = feed.is_skipped(number);
     let (at, caller) =
         feed.answered(number).map_err(|problem| Status::invalid_argument(problem.to_string()))?;
     let result_too_large = result.len() > MAX_RESULT_BYTES;
@@ -178,6 +179,6 @@ fn answered(
         key_reused,
         sessions_begun,
     });
-    context.calls.answer(caller, outcome);
+    context.calls.answer(caller, if is_skipped { Outcome::Skipped } else { outcome });
     Ok(())
 }

@@ -121,6 +121,10 @@ fn kv(refusal: KvRefusal) -> (Code, &'static str) {
         // `From` gives the text, which some of these compute.
         KvRefusal::Auth(refusal) => (auth_code(refusal), "the request is not allowed"),
         KvRefusal::AppSave(_) => (Code::Aborted, "the application's state is not saved"),
+        KvRefusal::AppSkip(_) => (Code::FailedPrecondition, "the application's command is not skipped"),
+        KvRefusal::AppCommandSkipped => {
+            (Code::InvalidArgument, "the command was skipped by an administrator")
+        }
         KvRefusal::UnknownCommand => (
             Code::Unimplemented,
             "the command was written by a newer version: upgrade every member before using what is new",

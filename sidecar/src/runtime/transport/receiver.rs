@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::claim::{Claim, stopped, verify, vouch};
 use super::snapshot::SnapshotReceiver;
 use super::{Local, handshake_of};
+use crate::metrics::wall_clock_millis;
 use crate::net::tls::Caller;
 
 /// A stream that sends no hello within this time is closed, so that it does not occupy a place.
@@ -113,7 +114,7 @@ impl Peer for PeerService {
     }
 
     async fn ping(&self, _request: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {
-        Ok(Response::new(PingResponse {}))
+        Ok(Response::new(PingResponse { time_millis: wall_clock_millis() }))
     }
 }
 

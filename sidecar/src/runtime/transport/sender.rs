@@ -180,13 +180,12 @@ impl Sender {
         let round_trips = self.local.metrics.etcd().round_trips_to(self.route.id);
         loop {
             let sent = Instant::now();
+            let response = client.ping(PingRequest {}).await;
+            if let Ok(response) = &response {
+                self.local.metrics.peer_clock(self.route.id, response.get_ref().time_millis);
+            }
             // An older version responds with UNIMPLEMENTED, which takes a round trip too.
-            if client
-                .ping(PingRequest {})
-                .await
-                .err()
-                .is_none_or(|status| status.code() == Code::Unimplemented)
-            {
+            if response.err().is_none_or(|status| status.code() == Code::Unimplemented) {
                 round_trips.observe(sent.elapsed().as_secs_f64());
             }
             tokio::time::sleep(PING_INTERVAL).await;

@@ -138,7 +138,11 @@ impl Permitted {
             who.and_then(|who| self.users.get(&who.name)).is_some_and(|user| user.roles.contains(ROOT));
         let mut needs = Needs { leased, all: Vec::new() };
         match op {
-            KvOp::AutoCompact(_) | KvOp::AppCommand(_) | KvOp::SetAppLimit(_) | KvOp::SaveApp(_) => {
+            KvOp::AutoCompact(_)
+            | KvOp::AppCommand(_)
+            | KvOp::SetAppLimit(_)
+            | KvOp::SaveApp(_)
+            | KvOp::SkipApp(_) => {
                 return true;
             }
             KvOp::Compact(_) | KvOp::SetAlarm(_) | KvOp::Auth(_) => return is_admin,

@@ -39,6 +39,16 @@
 //! | 12 auth | repeated: length `u32`, an `AuthRecord` in protobuf encoding; these chunks come before the end |
 //! | 11 end | as in the second layout, then the bytes of the summary `u64`, and the number of auth records `u64` unless it is 0 |
 //!
+//! The fourth layout has format number 3. It is written only once the application's log has had a stamp or a hold, which need feature level 2.
+//! It is the third layout with these changes:
+//!
+//! | kind | content |
+//! | --- | --- |
+//! | 7 commands of the application | repeated: term, the caller's member and call, time and seed `u64`, skipped `u8`, length `u32`, command |
+//! | 13 time and hold | the time of the last command, the id of the hold and its command: `u64` each, zeros for no hold; follows the auth chunks |
+//! | 14 blocked commands | repeated: the id of its hold `u64`, the end of the block `u64`, length `u32`, command |
+//! | 11 end | as in the third layout, but always with the number of auth records, then the number of records of kinds 13 and 14 `u64` |
+//!
 //! A released layout must not change. Another layout needs a new format number and a new feature level.
 
 mod read;
@@ -60,6 +70,8 @@ enum Kind {
     AppSaving,
     Summary,
     Auth,
+    AppTimeAndHold,
+    AppBlocked,
     End,
 }
 
@@ -70,6 +82,7 @@ enum Layout {
     #[default]
     Second,
     Third,
+    Fourth,
 }
 
 impl Layout {
@@ -78,6 +91,7 @@ impl Layout {
         match self {
             Self::First | Self::Second => 1,
             Self::Third => 2,
+            Self::Fourth => 3,
         }
     }
 
@@ -113,6 +127,22 @@ impl Layout {
                 (12, Kind::Auth),
                 (11, Kind::End),
             ],
+            Self::Fourth => &[
+                (1, Kind::Header),
+                (2, Kind::Leases),
+                (3, Kind::Alarms),
+                (4, Kind::Before),
+                (5, Kind::Since),
+                (6, Kind::AppLog),
+                (7, Kind::AppCommands),
+                (8, Kind::AppSaved),
+                (9, Kind::AppSaving),
+                (10, Kind::Summary),
+                (12, Kind::Auth),
+                (13, Kind::AppTimeAndHold),
+                (14, Kind::AppBlocked),
+                (11, Kind::End),
+            ],
         }
     }
 
@@ -137,18 +167,38 @@ struct Counts {
     app_state_bytes: u64,
     summary_bytes: u64,
     auth: u64,
+    /// Records of the kinds [`Kind::AppTimeAndHold`] and [`Kind::AppBlocked`].
+    app_records: u64,
 }
 
 impl Counts {
     /// The content of the end chunk.
     fn encode(self, layout: Layout) -> Vec<u8> {
-        let Self { leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes, auth } = self;
+        let Self {
+            leases,
+            alarms,
+            before,
+            since,
+            app_commands,
+            app_state_bytes,
+            summary_bytes,
+            auth,
+            app_records,
+        } = self;
         let counts: &[u64] = match layout {
             Layout::First => &[leases, before, since],
             Layout::Second => &[leases, alarms, before, since, app_commands, app_state_bytes],
-            Layout::Third => &[leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes],
+            Layout::Third | Layout::Fourth => {
+                &[leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes]
+            }
         };
-        let auth = (auth > 0).then_some(&auth);
-        counts.iter().chain(auth).flat_map(|count| count.to_le_bytes()).collect()
+        let is_fourth = layout == Layout::Fourth;
+        let auth = (auth > 0 || is_fourth).then_some(&auth);
+        counts
+            .iter()
+            .chain(auth)
+            .chain(is_fourth.then_some(&app_records))
+            .flat_map(|count| count.to_le_bytes())
+            .collect()
     }
 }

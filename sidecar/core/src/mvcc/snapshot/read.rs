@@ -8,7 +8,7 @@ use super::super::alarm_command::SetAlarm;
 use super::super::row::{Mark, Row};
 use super::super::view::View;
 use super::{Counts, Kind, Layout};
-use crate::app_log::{AppSnapshot, Applied, Caller, Position};
+use crate::app_log::{AppSnapshot, Applied, Blocked, Caller, Hold, Position, Stamp};
 use crate::auth::{AuthLoader, AuthRecord};
 use crate::lease::Lease;
 use crate::state_machine::{ChunkSource, RestoreError};
@@ -21,7 +21,7 @@ const INVALID_AUTH: &str = "the users and roles are invalid";
 /// The header does not tell the first two layouts apart, so each chunk goes to every layout that has accepted the chunks before it. Their end
 /// chunks differ, so at most one accepts the whole snapshot. No row is valid in both, so none is held twice.
 pub(in crate::mvcc) fn restore(chunks: ChunkSource<'_>) -> Result<View, RestoreError> {
-    let layouts = [Layout::Third, Layout::First, Layout::Second];
+    let layouts = [Layout::Fourth, Layout::Third, Layout::First, Layout::Second];
     let mut candidates = Vec::from(layouts.map(|layout| Restoring { layout, ..Restoring::default() }));
     let mut count = 0;
     for (number, chunk) in chunks.enumerate() {
@@ -90,6 +90,13 @@ impl Restoring {
                 Ok(())
             }
             Kind::AppLog => self.app_log(rest),
+            Kind::AppTimeAndHold => self.time_and_hold(rest),
+            Kind::AppBlocked => {
+                while !rest.is_empty() {
+                    self.blocked(&mut rest)?;
+                }
+                Ok(())
+            }
             Kind::AppSaved | Kind::AppSaving => {
                 while !rest.is_empty() {
                     let piece = Bytes::copy_from_slice(take_bytes(&mut rest)?);
@@ -140,7 +147,7 @@ impl Restoring {
         let (id, ttl_seconds) = (LeaseId(next()?), next()?);
         let granted_at = match self.layout {
             Layout::First => Index(0),
-            Layout::Second | Layout::Third => Index(next()?.cast_unsigned()),
+            Layout::Second | Layout::Third | Layout::Fourth => Index(next()?.cast_unsigned()),
         };
         let lease = Lease { id, ttl_seconds, granted_at };
         self.counts.leases += 1;
@@ -201,20 +208,53 @@ impl Restoring {
     }
 
     fn app_command(&mut self, rest: &mut &[u8]) -> Result<(), &'static str> {
-        if rest.len() < 24 {
+        let has_stamp = self.layout == Layout::Fourth;
+        if rest.len() < if has_stamp { 41 } else { 24 } {
             return Err("a command of the application is cut off");
         }
         let term = Term(rest.get_u64_le());
         let caller = Caller { member: MemberId(rest.get_u64_le()), call: rest.get_u64_le() };
+        let (stamp, skipped) = if has_stamp {
+            (Stamp { time_millis: rest.get_u64_le(), seed: rest.get_u64_le() }, rest.get_u8())
+        } else {
+            (Stamp::default(), 0)
+        };
+        if skipped > 1 {
+            return Err("a command of the application has an unknown flag");
+        }
         let command = Bytes::copy_from_slice(take_bytes(rest)?);
         self.counts.app_commands += 1;
         let at = Position { number: self.view.app_log.last().number + 1, term };
-        let follows = self.view.app_log.keep(Applied { at, caller, command });
+        let follows = self.view.app_log.keep(Applied { at, caller, command, stamp, skipped: skipped == 1 });
         if follows {
             Ok(())
         } else {
-            Err("a command of the application is of an earlier term than the one before it")
+            Err("a command of the application has an earlier term or time than the one before it")
         }
+    }
+
+    fn time_and_hold(&mut self, mut rest: &[u8]) -> Result<(), &'static str> {
+        if rest.len() != 24 || self.counts.app_records > 0 {
+            return Err("the application's time has the wrong length, or is there twice");
+        }
+        self.counts.app_records += 1;
+        self.view.app_log.restore_time(rest.get_u64_le());
+        let hold = Hold { id: rest.get_u64_le(), number: rest.get_u64_le() };
+        if hold.number == 0 {
+            return Ok(());
+        }
+        self.view.app_log.begin_hold(hold).map_err(|_| "the held command cannot be skipped")
+    }
+
+    fn blocked(&mut self, rest: &mut &[u8]) -> Result<(), &'static str> {
+        if rest.len() < 16 || self.counts.app_records == 0 {
+            return Err("a blocked command is cut off, or the application's time is missing");
+        }
+        self.counts.app_records += 1;
+        let (id, until_millis) = (rest.get_u64_le(), rest.get_u64_le());
+        let command = Bytes::copy_from_slice(take_bytes(rest)?);
+        self.view.app_log.block(Blocked { id, until_millis, command });
+        Ok(())
     }
 
     fn summary(&mut self, rest: &[u8]) -> Result<(), &'static str> {
@@ -241,6 +281,9 @@ impl Restoring {
         self.view.auth = Arc::new(std::mem::take(&mut self.auth).finish().map_err(|_| INVALID_AUTH)?);
         if self.layout == Layout::Third && self.view.summary.is_none() && self.view.auth.is_unused() {
             return Err("the summary or the auth state is missing");
+        }
+        if self.layout == Layout::Fourth && self.counts.app_records == 0 {
+            return Err("the application's time is missing");
         }
         let expected = self.counts.encode(self.layout);
         if rest.len() != expected.len() {

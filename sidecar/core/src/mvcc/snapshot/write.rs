@@ -10,13 +10,15 @@ use super::super::auto_compact_command::HistorySummary;
 use super::super::row::{Mark, Row};
 use super::super::view::View;
 use super::{Counts, Kind, Layout};
-use crate::app_log::{AppLog, AppSnapshot, Applied};
+use crate::app_log::{AppLog, AppSnapshot, Applied, Blocked};
 use crate::auth::AuthRecord;
 use crate::lease::Lease;
 use crate::level::Level;
 use crate::types::MemberId;
 
 const CHUNK_BYTES: usize = 256 * 1024;
+/// The most that a command's record takes besides the command.
+const APP_COMMAND_FIELDS_BYTES: usize = 5 * 8 + 1 + 4;
 
 /// One record of a chunk.
 enum Record<'a> {
@@ -31,6 +33,8 @@ enum Record<'a> {
     AppState(Kind, &'a Bytes),
     Summary(&'a HistorySummary),
     Auth(AuthRecord),
+    AppTimeAndHold,
+    AppBlocked(&'a Blocked),
     End,
 }
 
@@ -56,10 +60,13 @@ fn pieces(state: Option<&Arc<AppSnapshot>>) -> impl Iterator<Item = &Bytes> + Se
     state.into_iter().flat_map(|state| state.pieces())
 }
 
-/// A layout that every member can read: the first at level 0, and the third only once there is a summary or auth state.
+/// A layout that every member can read: the first at level 0, and the third and fourth only once there is something that needs them.
 ///
 /// Level 0 refuses the commands that need the second layout. The view is checked anyway, so that no data is ever left out.
 fn layout_of(view: &View) -> Layout {
+    if view.app_log.needs_level_two() {
+        return Layout::Fourth;
+    }
     if view.summary.is_some() || !view.auth.is_unused() {
         return Layout::Third;
     }
@@ -88,6 +95,8 @@ pub(in crate::mvcc) fn chunks(view: &View) -> impl Iterator<Item = Bytes> + Send
         )
         .chain(view.summary.as_deref().map(Record::Summary))
         .chain(view.auth.records().map(Record::Auth))
+        .chain((layout == Layout::Fourth).then_some(Record::AppTimeAndHold))
+        .chain(view.app_log.blocked().iter().map(Record::AppBlocked))
         .chain(std::iter::once(Record::End));
     Chunks { view, layout, records, pending: None, counts: Counts::default() }
 }
@@ -106,16 +115,12 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
         let mut out = Vec::new();
         let kind = match record {
             Record::Header => {
-                out.put_u8(self.layout.format());
-                out.put_i64_le(self.view.revision);
-                out.put_i64_le(self.view.compacted);
+                put_header(&mut out, self.view, self.layout);
                 Kind::Header
             }
             Record::Lease(lease) => {
                 self.counts.leases += 1;
-                out.put_i64_le(lease.id.0);
-                out.put_i64_le(lease.ttl_seconds);
-                out.put_u64_le(lease.granted_at.0);
+                put_lease(&mut out, lease);
                 Kind::Leases
             }
             Record::Alarm(kind, member) => {
@@ -145,10 +150,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
             }
             Record::AppCommand(applied) => {
                 self.counts.app_commands += 1;
-                out.put_u64_le(applied.at.term.0);
-                out.put_u64_le(applied.caller.member.0);
-                out.put_u64_le(applied.caller.call);
-                put_bytes(&mut out, &applied.command);
+                put_app_command(&mut out, applied, self.layout);
                 Kind::AppCommands
             }
             Record::Summary(summary) => {
@@ -161,6 +163,16 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 put_bytes(&mut out, &record.to_bytes());
                 Kind::Auth
             }
+            Record::AppTimeAndHold => {
+                self.counts.app_records += 1;
+                put_time_and_hold(&mut out, &self.view.app_log);
+                Kind::AppTimeAndHold
+            }
+            Record::AppBlocked(blocked) => {
+                self.counts.app_records += 1;
+                put_blocked(&mut out, blocked);
+                Kind::AppBlocked
+            }
             Record::End => {
                 out = self.counts.encode(self.layout);
                 Kind::End
@@ -168,6 +180,43 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
         };
         (kind, out)
     }
+}
+
+fn put_header(out: &mut Vec<u8>, view: &View, layout: Layout) {
+    out.put_u8(layout.format());
+    out.put_i64_le(view.revision);
+    out.put_i64_le(view.compacted);
+}
+
+fn put_lease(out: &mut Vec<u8>, lease: &Lease) {
+    out.put_i64_le(lease.id.0);
+    out.put_i64_le(lease.ttl_seconds);
+    out.put_u64_le(lease.granted_at.0);
+}
+
+fn put_app_command(out: &mut Vec<u8>, applied: &Applied, layout: Layout) {
+    out.reserve_exact(APP_COMMAND_FIELDS_BYTES + applied.command.len());
+    out.put_u64_le(applied.at.term.0);
+    out.put_u64_le(applied.caller.member.0);
+    out.put_u64_le(applied.caller.call);
+    if layout == Layout::Fourth {
+        out.put_u64_le(applied.stamp.time_millis);
+        out.put_u64_le(applied.stamp.seed);
+        out.put_u8(applied.skipped.into());
+    }
+    put_bytes(out, &applied.command);
+}
+
+fn put_time_and_hold(out: &mut Vec<u8>, log: &AppLog) {
+    out.put_u64_le(log.time_millis());
+    out.put_u64_le(log.hold().map_or(0, |hold| hold.id));
+    out.put_u64_le(log.hold().map_or(0, |hold| hold.number));
+}
+
+fn put_blocked(out: &mut Vec<u8>, blocked: &Blocked) {
+    out.put_u64_le(blocked.id);
+    out.put_u64_le(blocked.until_millis);
+    put_bytes(out, &blocked.command);
 }
 
 fn put_app_log(out: &mut Vec<u8>, log: &AppLog) {

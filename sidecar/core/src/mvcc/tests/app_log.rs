@@ -9,7 +9,12 @@ use crate::state_machine::StateMachine;
 use crate::types::{Index, Term};
 
 fn propose(space: &mut KeySpace, term: u64, command: Vec<u8>) -> Result<Position, KvRefusal> {
-    let op = KvOp::AppCommand(AppCommand { command: command.into(), member: 5, call: term });
+    let op = KvOp::AppCommand(AppCommand {
+        command: command.into(),
+        member: 5,
+        call: term,
+        ..AppCommand::default()
+    });
     let answer = space.apply((Index(9), Term(term)), &Command::new(op).encode_to_bytes()).result?;
     let OpAnswer::Accepted(at) = answer else { panic!("{answer:?}") };
     Ok(at)

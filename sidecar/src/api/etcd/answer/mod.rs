@@ -237,6 +237,7 @@ fn may_be_large(op: &KvOp) -> bool {
         | KvOp::AppCommand(_)
         | KvOp::SetAppLimit(_)
         | KvOp::Auth(_)
+        | KvOp::SkipApp(_)
         | KvOp::SaveApp(_) => false,
     }
 }

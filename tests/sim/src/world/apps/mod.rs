@@ -239,7 +239,10 @@ impl World {
         }
         let call = self.apps.last + 1;
         let command = call.to_le_bytes().to_vec().into();
-        self.propose_op(pod, KvOp::AppCommand(AppCommand { command, member: 1, call }));
+        self.propose_op(
+            pod,
+            KvOp::AppCommand(AppCommand { command, member: 1, call, ..AppCommand::default() }),
+        );
     }
 
     fn propose_op(&mut self, pod: u8, op: KvOp) {

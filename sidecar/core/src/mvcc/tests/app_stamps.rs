@@ -1,0 +1,130 @@
+//! What feature level 2 adds to the application's log, as it is stored.
+
+use bytes::Bytes;
+
+use super::build::hex_records;
+use crate::app_log::{Hold, ReserveUse, Stamp};
+use crate::level::Level;
+use crate::mvcc::{
+    AlarmKind, AppCommand, Command, KeySpace, KvOp, KvRefusal, SetAlarm, SetAppLimit, SkipApp,
+};
+use crate::roster::Route;
+use crate::snapshot::SavedState;
+use crate::state_machine::StateMachine;
+use crate::types::{ClusterId, Index, Term};
+
+fn plain(command: &'static str) -> AppCommand {
+    AppCommand { command: command.into(), member: 5, call: 6, ..AppCommand::default() }
+}
+
+fn entry(command: AppCommand) -> Command {
+    Command::new(KvOp::AppCommand(command))
+}
+
+/// The entries of `app_stamps.hex`.
+fn entries() -> [Command; 7] {
+    [
+        Command::new(KvOp::SetAppLimit(SetAppLimit { bytes: 258 })),
+        entry(plain("a")),
+        entry(AppCommand { time_millis: 100, seed: 7, ..plain("b") }),
+        entry(AppCommand { time_millis: 90, seed: 8, reserve: ReserveUse::All.into(), ..plain("c") }),
+        SkipApp::hold(9, 2),
+        SkipApp::skip(9, 110),
+        SkipApp::hold(10, 3),
+    ]
+}
+
+fn fixture() -> (Vec<Bytes>, Vec<Bytes>) {
+    let mut entries = hex_records(include_str!("app_stamps.hex"));
+    let chunks = entries.split_off(7);
+    (entries, chunks)
+}
+
+fn replay(entries: &[Bytes]) -> KeySpace {
+    let mut space = KeySpace::default();
+    for (index, entry) in (1..).zip(entries) {
+        space.apply((Index(index), Term(1)), entry).result.unwrap();
+    }
+    space
+}
+
+fn chunks(space: &KeySpace) -> Vec<Bytes> {
+    KeySpace::snapshot_chunks(&space.view()).collect()
+}
+
+fn restore(chunks: &[Bytes]) -> Option<KeySpace> {
+    KeySpace::restore(&mut chunks.iter().cloned().map(Ok)).ok()
+}
+
+#[test]
+fn the_stored_entries_and_snapshot_of_format_three_open() {
+    let (stored, snapshot) = fixture();
+    assert_eq!(stored, entries().map(|entry| entry.encode_to_bytes()));
+    let (replayed, restored) = (replay(&stored), restore(&snapshot).unwrap());
+    assert_eq!(KeySpace::digest(&replayed.view()), KeySpace::digest(&restored.view()));
+    for mut space in [replayed, restored] {
+        assert_eq!(chunks(&space), snapshot);
+        let log = space.view().app_log().clone();
+        let commands: Vec<_> = log.after(0).map(|applied| (applied.stamp, applied.skipped)).collect();
+        let stamp = |time_millis, seed| Stamp { time_millis, seed };
+        assert_eq!(commands, [(stamp(0, 0), false), (stamp(100, 7), true), (stamp(100, 8), false)]);
+        assert_eq!((log.time_millis(), log.hold()), (100, Some(Hold { id: 10, number: 3 })));
+        assert_eq!(space.apply_command(&entry(plain("b"))).result.err(), Some(KvRefusal::AppCommandSkipped));
+    }
+}
+
+#[test]
+fn a_format_three_snapshot_with_a_lost_repeated_or_truncated_chunk_is_refused() {
+    let (_, whole) = fixture();
+    for (at, chunk) in whole.iter().enumerate() {
+        let with = |instead: &[Bytes]| restore(&[&whole[..at], instead, &whole[at + 1..]].concat());
+        assert!(with(&[]).is_none(), "without chunk {at}");
+        assert!(with(&[chunk.clone(), chunk.clone()]).is_none(), "chunk {at} twice");
+        for len in 0..chunk.len() {
+            assert!(with(&[chunk.slice(..len)]).is_none(), "chunk {at} cut to {len} bytes");
+        }
+    }
+}
+
+#[test]
+fn each_entry_changes_the_digest() {
+    let (stored, _) = fixture();
+    let digests = (0..=stored.len()).map(|count| KeySpace::digest(&replay(&stored[..count]).view()));
+    assert_eq!(digests.collect::<std::collections::BTreeSet<_>>().len(), stored.len() + 1);
+}
+
+#[test]
+fn level_one_has_neither_the_new_fields_nor_the_new_layout() {
+    let needs = entries().map(|entry| entry.needs().0);
+    assert_eq!(needs, [1, 1, 2, 2, 2, 2, 2]);
+    for command in [
+        AppCommand { time_millis: 1, ..plain("a") },
+        AppCommand { seed: 1, ..plain("a") },
+        AppCommand { reserve: ReserveUse::FirstHalf.into(), ..plain("a") },
+    ] {
+        assert_eq!(entry(command).needs(), Level::SECOND);
+    }
+    let (stored, _) = fixture();
+    assert_eq!(chunks(&replay(&stored[..2]))[0][..2], [1, 1], "a header with format 1");
+}
+
+#[test]
+fn a_cluster_restored_with_timestamps_starts_at_level_two() {
+    let (stored, _) = fixture();
+    let levels = [2, 3].map(|count| {
+        let state = SavedState { view: replay(&stored[..count]).view(), ..SavedState::default() };
+        let header = state.founding_header(ClusterId(1), &Route::default(), &[]);
+        crate::membership::Membership::decode(&header.membership).unwrap().level
+    });
+    assert_eq!(levels, [Level::FIRST, Level::SECOND]);
+}
+
+#[test]
+fn no_alarm_keeps_a_hold_from_ending() {
+    for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt] {
+        let mut space = replay(&fixture().0);
+        space.run_op(KvOp::SetAlarm(SetAlarm { kind: kind.into(), member: 1, is_raised: true }));
+        space.apply_command(&SkipApp::release(10)).result.unwrap();
+        assert_eq!(space.view().app_log().hold(), None);
+    }
+}

@@ -1,0 +1,104 @@
+//! Turns a proposal into a log entry, or refuses it before it is proposed: callers retry, and each attempt would be written to every member's WAL.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
+
+use outrigger_core::app_log::{AppLog, ReserveUse};
+use outrigger_core::level::Level;
+use outrigger_core::mvcc::AppCommand;
+use outrigger_proto::v1;
+use outrigger_shell::app_admission::{ReserveGate, SMALL_COMMAND_BYTES, SMALL_COMMAND_INTERVAL};
+use tonic::Status;
+
+use super::{ConsensusContext, no_application};
+use crate::handle::inbox::NodeHandle;
+
+/// This member's use of the reserve.
+#[derive(Debug)]
+pub(super) struct Admission {
+    started: Instant,
+    gate: Mutex<ReserveGate>,
+}
+
+impl Default for Admission {
+    fn default() -> Self {
+        Self { started: Instant::now(), gate: Mutex::default() }
+    }
+}
+
+/// The entry for a proposal, without its caller. Below feature level 2 it has none of the fields that older members would ignore.
+pub(super) fn admit(
+    context: &ConsensusContext,
+    node: &NodeHandle,
+    request: v1::ProposeRequest,
+) -> Result<AppCommand, Status> {
+    let v1::ProposeRequest { command, shrinks } = request;
+    let status = node.status();
+    let is_stamped = status.level >= Level::SECOND;
+    let time_millis = if is_stamped { context.metrics.cluster_time_millis(&status) } else { 0 };
+    let is_connected = context.position.borrow().is_some();
+    let log = node.app_log().borrow();
+    if log.is_blocked(&command, time_millis.max(log.time_millis())) {
+        return Err(blocked());
+    }
+    if !is_connected {
+        return Err(no_application());
+    }
+    if !is_stamped {
+        // Level 0 never has room, and the node's refusal names the real cause.
+        if !log.has_room(&command, ReserveUse::Nothing) && status.level > Level::ZERO {
+            return Err(log_full(&log, status.level));
+        }
+        return Ok(AppCommand { command, ..AppCommand::default() });
+    }
+    let Admission { started, gate } = &*context.admission;
+    let reserve =
+        gate.lock().unwrap_or_else(PoisonError::into_inner).admit(started.elapsed(), &log, &command, shrinks);
+    let reserve = reserve.ok_or_else(|| log_full(&log, status.level))?.into();
+    // 0 stands for no seed.
+    let seed = rand::random::<u64>().max(1);
+    Ok(AppCommand { command, time_millis, seed, reserve, ..AppCommand::default() })
+}
+
+/// The refusal of a command that the log has no room for, with the ways out.
+pub(super) fn log_full(log: &AppLog, level: Level) -> Status {
+    let (used, limit) = (log.size_bytes(), log.limit_bytes());
+    if limit == 0 {
+        return Status::unavailable(
+            "the leader has not said yet what the application's commands may take: try again; every member needs --listen-app",
+        );
+    }
+    let left = limit.saturating_add(log.reserve_bytes()).saturating_sub(used).min(log.reserve_bytes());
+    let shrinking = if level < Level::SECOND {
+        "upgrade every member: from feature level 2 on, a command that shrinks the state is still accepted"
+            .to_owned()
+    } else if log.has_room(&[], ReserveUse::FirstHalf) {
+        format!(
+            "shrink the state with a command that is proposed with `shrinks` ({left} bytes are reserved for those); without that option, one command of up \
+             to {SMALL_COMMAND_BYTES} bytes is accepted every {} s",
+            SMALL_COMMAND_INTERVAL.as_secs()
+        )
+    } else {
+        format!(
+            "shrink the state with a command that is proposed with `shrinks` ({left} bytes are reserved for those)"
+        )
+    };
+    Status::resource_exhausted(format!(
+        "the application's commands take {used} of {limit} bytes, and are dropped only after a save (TakeSnapshot). If saves are too slow or the state is \
+         over the limit, raise --app-limit-bytes (spec.application.limit), or {shrinking}"
+    ))
+}
+
+/// The failure of a proposal whose command was committed and then skipped.
+pub(super) fn skipped(number: u64) -> Status {
+    Status::invalid_argument(format!(
+        "command {number} was skipped by an administrator: no replica applied it"
+    ))
+}
+
+/// The refusal of a copy of a skipped command.
+pub(super) fn blocked() -> Status {
+    Status::invalid_argument(
+        "an identical command was skipped by an administrator: its copies are refused for 10 minutes, so do not retry it",
+    )
+}

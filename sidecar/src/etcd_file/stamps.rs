@@ -1,0 +1,90 @@
+//! The times, seeds and skip flags of the application's commands, which format 2 of a file adds.
+//!
+//! The bucket `outrigger` has the keys `format` and `time` (of the last command), `u64` each. The bucket `outrigger_stamps` has, by the number of each
+//! command, its time and seed (`u64` each) and 1 if it is skipped, otherwise 0. Numbers are big-endian. A file without `format` has none of this.
+//!
+//! Release 696bd0b ignores all of it. A skipped command is stored without its bytes, so that release does not bring it back either.
+
+use std::io::{Seek, Write};
+
+use outrigger_bolt::{WriteError, Writer};
+use outrigger_core::app_log::{AppLog, Applied, Stamp};
+
+use super::OWN;
+use super::errors::Problem;
+use super::open::Buckets;
+
+const BUCKET: &str = "outrigger_stamps";
+const FORMAT_KEY: &[u8] = b"format";
+const TIME_KEY: &[u8] = b"time";
+const FORMAT: [u8; 8] = 2_u64.to_be_bytes();
+
+const INVALID: Problem =
+    Problem::Content("the timestamps of the application's commands are missing or invalid");
+
+/// The pairs for the bucket `outrigger`.
+pub(super) fn own_pairs(log: &AppLog) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let pairs = [(FORMAT_KEY, FORMAT), (TIME_KEY, log.time_millis().to_be_bytes())];
+    let pairs = pairs.into_iter().filter(|_| log.needs_level_two());
+    pairs.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+}
+
+/// Writes the stamps of the commands after the one with this number.
+pub(super) fn write<W: Write + Seek>(
+    log: &AppLog,
+    after: u64,
+    file: &mut Writer<W>,
+) -> Result<(), WriteError> {
+    if !log.needs_level_two() {
+        return Ok(());
+    }
+    let pair = |applied: &Applied| {
+        let Stamp { time_millis, seed } = applied.stamp;
+        let value =
+            [&time_millis.to_be_bytes()[..], &seed.to_be_bytes(), &[u8::from(applied.skipped)]].concat();
+        Ok::<_, WriteError>((applied.at.number.to_be_bytes(), value))
+    };
+    file.bucket(BUCKET, log.after(after).map(pair))
+}
+
+/// Validates the stamps of `count` commands after the one numbered `after`, and passes each to `take` with its skip flag.
+///
+/// Returns the time of the last command; `None` for a file of the first format.
+pub(super) fn read(
+    buckets: &Buckets<'_>,
+    after: u64,
+    count: u64,
+    mut take: impl FnMut(Stamp, bool),
+) -> Result<Option<u64>, Problem> {
+    let Some(format) = buckets.get(OWN, FORMAT_KEY)? else { return Ok(None) };
+    if format != FORMAT {
+        return Err(Problem::Content(
+            "its format is of a newer version of outrigger; read it with that version",
+        ));
+    }
+    let last_millis = buckets.get(OWN, TIME_KEY)?.and_then(|value| value.try_into().ok());
+    let last_millis = last_millis.map(u64::from_be_bytes).ok_or(INVALID)?;
+    let (mut number, mut earliest) = (after, 0);
+    buckets.each(BUCKET, |key, value| {
+        number += 1;
+        let (stamp, skipped) = parse(value).ok_or(INVALID)?;
+        if key != number.to_be_bytes() || !(earliest..=last_millis).contains(&stamp.time_millis) {
+            return Err(INVALID);
+        }
+        earliest = stamp.time_millis;
+        take(stamp, skipped);
+        Ok(())
+    })?;
+    if number - after == count { Ok(Some(last_millis)) } else { Err(INVALID) }
+}
+
+fn parse(value: &[u8]) -> Option<(Stamp, bool)> {
+    let (time_millis, rest) = value.split_first_chunk()?;
+    let (seed, rest) = rest.split_first_chunk()?;
+    let stamp = Stamp { time_millis: u64::from_be_bytes(*time_millis), seed: u64::from_be_bytes(*seed) };
+    match rest {
+        [0] => Some((stamp, false)),
+        [1] => Some((stamp, true)),
+        _ => None,
+    }
+}
