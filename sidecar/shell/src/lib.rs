@@ -19,5 +19,7 @@ pub mod publishing;
 pub mod recovery;
 pub mod reserve;
 pub mod retired;
+pub mod save_pace;
+pub mod snapshot_pace;
 pub mod snapshots;
 pub mod watch_loop;

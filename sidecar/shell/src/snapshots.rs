@@ -90,30 +90,29 @@ impl Snapshots {
         header: &SnapshotHeader,
         chunks: impl Fn() -> C,
     ) -> Result<u64, SnapshotError> {
-        self.write_while(header, chunks, || true)
+        self.write_while(header, chunks, |_| Ok(()))
     }
 
-    /// As [`Snapshots::write`], but stops once `is_wanted` returns false.
+    /// As [`Snapshots::write`], but calls `go_on` before each chunk and before the file gets its name.
     ///
-    /// This is checked before each chunk and before the file gets its name.
+    /// `go_on` may sync the file, pause, or stop the snapshot with [`SnapshotError::CutOff`].
     ///
     /// # Errors
-    /// [`SnapshotError::CutOff`] if it was stopped, and the errors of [`Snapshots::write`].
+    /// Those of `go_on` and of [`Snapshots::write`].
     pub fn write_while<C: Iterator<Item = Bytes>>(
         &self,
         header: &SnapshotHeader,
         chunks: impl Fn() -> C,
-        is_wanted: impl Fn() -> bool,
+        mut go_on: impl FnMut(&mut SnapshotWriter) -> Result<(), SnapshotError>,
     ) -> Result<u64, SnapshotError> {
         let (id, encoded) = (id_of(header), header.encode());
-        let go_on = || if is_wanted() { Ok(()) } else { Err(SnapshotError::CutOff) };
-        let fill = |begun: Result<SnapshotWriter, StoreError>| -> Result<u64, SnapshotError> {
+        let mut fill = |begun: Result<SnapshotWriter, StoreError>| -> Result<u64, SnapshotError> {
             let mut file = begun?;
             for chunk in chunks() {
-                go_on()?;
+                go_on(&mut file)?;
                 file.chunk(&chunk)?;
             }
-            go_on()?;
+            go_on(&mut file)?;
             Ok(file.finish()?.len)
         };
         let mut written = fill(self.0.begin(id, &encoded));

@@ -170,6 +170,12 @@ impl Metrics {
         self.log.bytes_written.inc_by(frame_bytes);
     }
 
+    /// The bytes of all frames that this process has made durable.
+    #[must_use]
+    pub fn wal_written_bytes(&self) -> u64 {
+        self.log.bytes_written.get()
+    }
+
     /// The log's size on disk, in bytes and segments, after a segment was added or released.
     pub fn wal_size(&self, bytes: u64, segments: usize) {
         self.log.wal_bytes.set(clamp(bytes));

@@ -8,11 +8,12 @@ use outrigger_core::app_log::{AppLog, SaveProgress, SaveRefusal};
 use outrigger_core::error::Refusal;
 use outrigger_core::mvcc::{Command, KvOp, KvRefusal, SaveApp, SaveBegin, SavePiece, SaveStep};
 use outrigger_proto::v1;
+use outrigger_shell::save_pace::{Applied, SavePace};
 use tonic::{Status, Streaming};
 
 use super::ConsensusContext;
 
-/// What goes into one entry of the log, unless a request may only be smaller.
+/// The most that goes into one entry of the log, unless a request may only be smaller.
 pub(super) const PIECE_BYTES: usize = 512 << 10;
 /// An application that has not begun to send its state after this time is asked again.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
@@ -128,14 +129,21 @@ async fn take(
     }
     let begin = SaveBegin { number, seen_save: seen.save, seen_pieces: seen.pieces };
     step(context, save, SaveStep::Begin(begin)).await?;
+    let mut pace = SavePace::new(message.total_bytes, context.piece_bytes, applied(context)?);
     let (mut waiting, mut place, mut total_bytes) = (BytesMut::new(), 0, 0);
     loop {
         total_bytes += message.data.len() as u64;
         waiting.extend_from_slice(&message.data);
-        while waiting.len() >= context.piece_bytes || (message.last && !waiting.is_empty()) {
-            let data: Bytes = waiting.split_to(waiting.len().min(context.piece_bytes)).freeze();
+        while waiting.len() >= pace.piece_bytes() || (message.last && !waiting.is_empty()) {
+            let data: Bytes = waiting.split_to(waiting.len().min(pace.piece_bytes())).freeze();
+            let proposed = Instant::now();
             step(context, save, SaveStep::Piece(SavePiece { place, data })).await?;
             place += 1;
+            let pause = pace.committed(proposed.elapsed(), applied(context)?);
+            // Even a sleep of zero waits for the timer's next millisecond.
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
         }
         if message.last {
             step(context, save, SaveStep::End(place)).await?;
@@ -146,6 +154,13 @@ async fn take(
         let incomplete = || Status::invalid_argument("the stream ended without `last`: nothing is saved");
         message = given.message().await?.ok_or_else(incomplete)?;
     }
+}
+
+fn applied(context: &ConsensusContext) -> Result<Applied, Status> {
+    let node = context.serving()?;
+    let index = node.summary().unwrap_or_default().applied;
+    let log = node.app_log().borrow();
+    Ok(Applied { index, commands_bytes: log.size_bytes(), limit_bytes: log.limit_bytes() })
 }
 
 /// Does one step. One whose outcome is unknown is done again, which changes nothing.

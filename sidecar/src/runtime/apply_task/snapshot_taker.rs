@@ -9,7 +9,9 @@ use outrigger_core::applier::Applier;
 use outrigger_core::event::Event;
 use outrigger_core::mvcc::View;
 use outrigger_core::state_machine::StateMachine;
+use outrigger_shell::snapshot_pace::SnapshotPace;
 use outrigger_shell::snapshots::RETRY;
+use outrigger_storage::snapshot_store::SnapshotWriter;
 
 use super::ApplyWiring;
 use crate::runtime::snapshots::SnapshotError;
@@ -49,8 +51,21 @@ impl SnapshotTaker {
         let (is_taking, is_stopped) = (Arc::clone(&self.is_taking), Arc::clone(&self.is_stopped));
         let write = move || {
             let started = Instant::now();
-            let is_wanted = || !is_stopped.load(Ordering::Acquire);
-            let written = wiring.snapshots.write_while(&header, || S::snapshot_chunks(&view), is_wanted);
+            let mut pace = SnapshotPace::new(wiring.metrics.wal_written_bytes());
+            let go_on = |file: &mut SnapshotWriter| {
+                if is_stopped.load(Ordering::Acquire) {
+                    return Err(SnapshotError::CutOff);
+                }
+                // On a full disk, writes are refused until this snapshot has released the WAL.
+                if !wiring.space.shortage().disk
+                    && pace.is_sync_due(started.elapsed(), file.bytes(), wiring.metrics.wal_written_bytes())
+                {
+                    file.sync()?;
+                    std::thread::sleep(pace.pause(started.elapsed()));
+                }
+                Ok(())
+            };
+            let written = wiring.snapshots.write_while(&header, || S::snapshot_chunks(&view), go_on);
             is_taking.store(false, Ordering::Release);
             match written {
                 Ok(size_bytes) => {

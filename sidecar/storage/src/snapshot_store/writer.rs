@@ -91,6 +91,16 @@ impl SnapshotWriter {
         self.written + self.buffer.len() as u64
     }
 
+    /// Syncs what was written to the file, so that the next sync has less to do.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn sync(&mut self) -> Result<(), StoreError> {
+        self.file.sync_data().naming("sync", &self.temporary)?;
+        self.synced = self.written;
+        Ok(())
+    }
+
     /// Makes the snapshot durable and gives it its final name.
     ///
     /// It is used once a mark in the log names it.
