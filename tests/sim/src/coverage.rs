@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 45] = [
+pub const STEPS: [&str; 49] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -51,6 +51,10 @@ pub const STEPS: [&str; 45] = [
     "application hung",
     "application was absent",
     "application's commands filled their space",
+    "application's commands used the reserve",
+    "command proposed with an earlier time",
+    "command skipped",
+    "held command released",
     "command overtaken by a revocation",
     "anonymous command overtaken by enabling auth",
 ];

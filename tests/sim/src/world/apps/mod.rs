@@ -1,21 +1,28 @@
 //! Applications with state machines of their own, one beside each pod: fed by the code that ships, slow, hung, killed, absent, with their state in memory or kept.
 
+mod context;
 mod reads;
+mod reserve;
 mod saves;
+mod skips;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use outrigger_core::app_log::{AppLog, Applied, COMMAND_BYTES, Position};
+use outrigger_core::app_log::{AppLog, Applied, COMMAND_BYTES, Position, ReserveUse, Stamp};
 use outrigger_core::applier::Output;
 use outrigger_core::error::Refusal;
+use outrigger_core::level::Level;
 use outrigger_core::mvcc::{AppCommand, Command, KvOp, KvRefusal, OpAnswer, SetAppLimit};
 use outrigger_core::status::Role;
 use outrigger_core::types::ClusterId;
+use outrigger_shell::app_admission::ReserveGate;
 use outrigger_shell::app_feed::{AppFeed, Given, StateRefusal};
 use outrigger_shell::app_saver::AppSaver;
 
+use self::context::Context;
 use self::reads::Read;
 use self::saves::Save;
+use self::skips::Skips;
 use super::event::Happening;
 use super::process::NodeInput;
 use super::{MS, SECOND, Time, World};
@@ -38,6 +45,12 @@ pub(super) struct Apps {
     all: BTreeMap<u8, App>,
     /// The one sequence of commands, as the first application was given it.
     sequence: Vec<u64>,
+    /// What came with each command of the sequence.
+    contexts: Vec<Context>,
+    /// By command, what it was proposed with at feature level 2.
+    proposed_stamps: BTreeMap<u64, Stamp>,
+    proposed_reserves: BTreeMap<u64, ReserveUse>,
+    skips: Skips,
     seen: BTreeSet<u64>,
     /// By command, the number that its proposer was told.
     accepted: BTreeMap<u64, u64>,
@@ -65,6 +78,7 @@ struct App {
     idle_until: Time,
     read: Option<Read>,
     saver: AppSaver,
+    gate: ReserveGate,
     save: Option<Save>,
 }
 
@@ -78,6 +92,10 @@ impl Apps {
             limit_bytes,
             all: BTreeMap::new(),
             sequence: Vec::new(),
+            contexts: Vec::new(),
+            proposed_stamps: BTreeMap::new(),
+            proposed_reserves: BTreeMap::new(),
+            skips: Skips::default(),
             seen: BTreeSet::new(),
             accepted: BTreeMap::new(),
             highest_accepted: 0,
@@ -108,16 +126,20 @@ impl World {
         let standing = self.process(pod).and_then(|process| {
             let running = process.running().filter(|running| running.node().glance().formed)?;
             let turn = if running.node().glance().role == Role::Leader { 0 } else { u32::from(pod) + 1 };
-            Some((process.at.incarnation, running.cluster, running.view.app_log().clone(), turn))
+            let (incarnation, applied) = (process.at.incarnation, running.view_index);
+            let is_open = app.feed.as_ref().is_some_and(|(of, _)| *of == incarnation);
+            (is_open || self.apps.skips.is_known_at(applied))
+                .then(|| (incarnation, running.cluster, running.view.app_log().clone(), turn, applied))
         });
         match standing {
-            Some((incarnation, cluster, log, turn)) => {
+            Some((incarnation, cluster, log, turn, applied)) => {
                 self.check_app_log(&log);
                 self.feed(&mut app, (incarnation, cluster, &log));
+                self.continue_skip(pod, &log, applied);
                 self.end_app_read(&mut app);
                 self.save_app((pod, &mut app), (turn, &log));
                 if !self.clients.is_over() && self.apps.random.chance(200) {
-                    self.propose(pod, log.limit_bytes() == 0);
+                    self.propose(pod, &mut app, &log);
                 }
             }
             None => app.feed = None,
@@ -206,7 +228,11 @@ impl World {
     /// Checks a command against the one sequence that all applications see.
     fn see_given(&mut self, app: &mut App, applied: &Applied) {
         let Position { number, .. } = applied.at;
-        let command = applied.command.as_ref().try_into().map_or(0, u64::from_le_bytes);
+        let given = applied.command.as_ref().try_into().map_or(0, u64::from_le_bytes);
+        let command = if applied.skipped && applied.command.is_empty() { applied.caller.call } else { given };
+        if applied.skipped && given != 0 {
+            self.broken("a skipped command comes without its bytes", format!("command {number} has them"));
+        }
         if number != app.position.number + 1 {
             let what = format!("command {number} follows {}", app.position.number);
             self.broken("an application misses no command", what);
@@ -215,6 +241,7 @@ impl World {
         // A command is the number of the call that proposed it.
         app.unanswered.push_back((number, command));
         let place = usize::try_from(number).unwrap_or(usize::MAX).saturating_sub(1);
+        self.check_context(place, applied);
         match self.apps.sequence.get(place) {
             Some(first) if *first != command => {
                 let what = format!("command {number} is {command} here and {first} elsewhere");
@@ -233,22 +260,31 @@ impl World {
         }
     }
 
-    fn propose(&mut self, pod: u8, is_without_limit: bool) {
-        if is_without_limit {
+    fn propose(&mut self, pod: u8, app: &mut App, log: &AppLog) {
+        if log.limit_bytes() == 0 {
             return self.propose_op(pod, KvOp::SetAppLimit(SetAppLimit { bytes: self.apps.limit_bytes }));
         }
         let call = self.apps.last + 1;
         let command = call.to_le_bytes().to_vec().into();
-        self.propose_op(
-            pod,
-            KvOp::AppCommand(AppCommand { command, member: 1, call, ..AppCommand::default() }),
-        );
+        let command = AppCommand { command, member: 1, call, ..AppCommand::default() };
+        let level = self.process(pod).and_then(|process| Some(process.running()?.node().status().level));
+        if level < Some(Level::SECOND) {
+            return self.propose_op(pod, KvOp::AppCommand(command));
+        }
+        let Stamp { time_millis, seed } = self.stamp(pod, call);
+        let reserve = self.reserve_use(app, log, call).into();
+        self.propose_op(pod, KvOp::AppCommand(AppCommand { time_millis, seed, reserve, ..command }));
+        self.maybe_hold(pod, log);
     }
 
     fn propose_op(&mut self, pod: u8, op: KvOp) {
+        self.propose_command(pod, &Command::new(op));
+    }
+
+    fn propose_command(&mut self, pod: u8, command: &Command) {
         self.apps.last += 1;
         let call = self.apps.last;
-        let command = Command::new(op).encode_to_bytes();
+        let command = command.encode_to_bytes();
         self.with_process(pod, |world, process| {
             world.node_inputs(process, [NodeInput::Propose { command, caller: (CALLER, call) }])
         });

@@ -104,9 +104,7 @@ impl World {
     /// Checks which commands a member keeps, and which save it has begun.
     pub(super) fn check_app_log(&mut self, log: &AppLog) {
         let (used, limit) = (log.size_bytes(), log.limit_bytes());
-        if used > limit {
-            self.broken("commands stay within their limit", format!("they take {used} of {limit} bytes"));
-        }
+        self.check_limit(log);
         // An application that has just loaded the former state needs the commands after it. They go only to free half of the space.
         let dropped = log.before().number;
         if log.snapshot().is_some_and(|saved| dropped >= saved.at.number) && used + COST_BYTES <= limit / 2 {
