@@ -1,23 +1,29 @@
 //! The benchmark: etcd and Outrigger, interleaved in one run, driven by one load generator, printed as one table.
 //!
-//! A repetition runs each group of measurements on both systems, each on a fresh cluster, in alternating order. Only
+//! A repetition runs each group of measurements on every system, each on a fresh cluster, in rotating order. Only
 //! ratios within one run are meaningful. A measurement is repeated up to `--retries` times while other processes use
 //! more than `NOISE_LIMIT` of a core, and marked if that does not help.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 
+mod applications;
+mod c_tools;
 mod commands;
+mod detection;
+mod large;
 mod learners;
 mod leases;
 mod lifecycle;
 mod listing;
 mod locks;
+mod saving;
 mod secured;
+mod slow_sync;
 mod snapshot;
 mod system;
 mod table;
@@ -31,6 +37,9 @@ pub use table::{Better, Table};
 /// The share of one core that other processes may use before a measurement is repeated.
 pub const NOISE_LIMIT: f64 = 0.25;
 
+/// The place of `--previous` among the systems.
+const PREVIOUS: usize = 1;
+
 /// What can be measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Group {
@@ -42,6 +51,12 @@ pub enum Group {
     Gateway,
     /// Linearizable and serializable reads at each number of clients.
     Reads,
+    /// 64 clients, of whose requests 90 % are linearizable reads and the others puts.
+    Mixed,
+    /// Puts and linearizable reads at each number of clients, spread over the followers.
+    Followers,
+    /// Puts at each number of clients, with a delay added to each sync.
+    SlowSync,
     /// All keys, by `RangeStream` and by pages.
     Listing,
     /// Events at a fixed rate, and as many as can be delivered.
@@ -54,14 +69,24 @@ pub enum Group {
     Locks,
     /// Idle memory and CPU, then memory with many keys.
     Memory,
+    /// Values of 10 KB: the time to write them, memory, and cold reads.
+    LargeValues,
+    /// Many keys: the time to write them, memory, and a restart.
+    ManyKeys,
     /// `kill -9` of the leader until the first write is accepted.
     Failover,
+    /// SIGSTOP of the leader until the first write is accepted.
+    SilentLeader,
     /// All keys as a file, and a new cluster that begins with it.
     Snapshot,
     /// Start after many puts.
     Restart,
     /// Commands of an application's own state machine beside puts and beside dragonboat, in a table of its own.
     Commands,
+    /// Server CPU a command with divergence detection off and on, in a table of its own.
+    Detection,
+    /// Puts without and during a save of an application's large state, in a table of its own.
+    Saving,
     /// Puts with 0, 5 and 20 permanent learners, in a table of its own.
     Learners,
 }
@@ -69,7 +94,12 @@ pub enum Group {
 impl Group {
     /// Whether it does not measure one system after the other, each on a fresh cluster.
     const fn is_apart(self) -> bool {
-        matches!(self, Self::Restart | Self::Commands | Self::Learners)
+        matches!(self, Self::Restart | Self::Commands | Self::Detection | Self::Saving | Self::Learners)
+    }
+
+    /// Whether an earlier commit may lack what it needs.
+    const fn needs_recent_commit(self) -> bool {
+        matches!(self, Self::Secured | Self::Gateway | Self::Saving)
     }
 }
 
@@ -86,6 +116,9 @@ pub struct Options {
     /// An `outrigger` executable of an earlier commit, measured in the place of etcd: what a change gained or cost.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["etcd", "systems"])]
     pub baseline: Option<PathBuf>,
+    /// An `outrigger` executable of an earlier commit, measured as a third system between the two others.
+    #[arg(long, value_name = "PATH", conflicts_with = "baseline")]
+    pub previous: Option<PathBuf>,
     /// Which systems, the base of the ratios first; the same one twice shows the noise.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Kind::Etcd, Kind::Outrigger])]
     pub systems: Vec<Kind>,
@@ -125,6 +158,18 @@ pub struct Options {
     /// Puts before the restart is measured.
     #[arg(long, default_value_t = 1_000_000)]
     pub restart_puts: u64,
+    /// Keys of the group `large-values`.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub large_values: u32,
+    /// Keys of the group `many-keys`.
+    #[arg(long, default_value_t = 1_000_000)]
+    pub many_keys: u32,
+    /// Milliseconds that the group `slow-sync` adds to each sync.
+    #[arg(long, default_value_t = 2)]
+    pub sync_delay_ms: u64,
+    /// Size of the state in the group `saving`, in MiB.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(4..=128))]
+    pub saved_mib: u64,
     /// Leader kills in each repetition.
     #[arg(long, default_value_t = 3)]
     pub kills: u32,
@@ -148,6 +193,9 @@ impl Options {
             self.idle_seconds = 3.0;
             self.keys = 5_000;
             self.restart_puts = 20_000;
+            self.large_values = 2_000;
+            self.many_keys = 10_000;
+            self.saved_mib = 8;
             self.kills = 1;
         }
         self
@@ -157,10 +205,20 @@ impl Options {
         Duration::from_secs_f64(self.seconds.clamp(0.1, 3600.0))
     }
 
+    fn warm_up(&self) -> Duration {
+        Duration::from_secs_f64(self.warm_up.clamp(0.0, 3600.0))
+    }
+
     fn wants(&self, group: Group) -> bool {
         // A baseline may be too old for these, so they have to be named.
-        let is_default = self.baseline.is_none() || !matches!(group, Group::Secured | Group::Gateway);
+        let is_default = self.baseline.is_none() || !group.needs_recent_commit();
         (self.only.is_empty() && is_default) || self.only.contains(&group)
+    }
+
+    /// Whether to measure the system at this place. `--previous` may be too old for a group, which then has to be named.
+    fn wants_at(&self, group: Group, place: usize) -> bool {
+        let is_previous = self.previous.is_some() && place == PREVIOUS;
+        self.wants(group) && (!is_previous || !group.needs_recent_commit() || self.only.contains(&group))
     }
 
     fn sides(&self) -> Result<Vec<Side>> {
@@ -183,6 +241,9 @@ impl Options {
         }
         if sides.len() != 2 {
             bail!("--systems takes two systems, not {}: for example etcd,outrigger", sides.len());
+        }
+        if let Some(previous) = &self.previous {
+            sides.insert(PREVIOUS, Side::new(Kind::Outrigger, previous.clone(), " (previous)")?);
         }
         Ok(sides)
     }
@@ -207,6 +268,12 @@ impl Run {
         self.clusters += 1;
         self.folder.join(format!("cluster-{}", self.clusters))
     }
+
+    /// A run with the same options, and a table and a folder of its own.
+    fn apart(&self, folder: &str, columns: Vec<String>) -> Self {
+        let (table, folder) = (Table::new(columns), self.folder.join(folder));
+        Self { table, options: self.options.clone(), folder, clusters: 0 }
+    }
 }
 
 /// Runs the benchmark, tells its progress to `progress` and writes the table to `out`.
@@ -225,16 +292,16 @@ pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write
     };
     let folder = folder.context("making a folder for the clusters' data")?;
     let names = sides.iter().map(|side| side.title.clone()).collect();
-    let mut run = Run { table: Table::new(names), folder: folder.path().to_owned(), clusters: 0, options };
+    let mut run =
+        Run { table: Table::against_each(names), folder: folder.path().to_owned(), clusters: 0, options };
 
     let repetitions = run.options.repetitions;
     for repetition in 0..repetitions {
         for group in Group::value_variants().iter().filter(|group| !group.is_apart()) {
-            if !run.options.wants(*group) {
-                continue;
-            }
-            for place in order(repetition) {
-                let Some(side) = sides.get(place) else { continue };
+            for place in order(repetition, sides.len()) {
+                let Some(side) = sides.get(place).filter(|_| run.options.wants_at(*group, place)) else {
+                    continue;
+                };
                 writeln!(
                     progress,
                     "repetition {} of {repetitions}: {group:?}, {}",
@@ -249,66 +316,74 @@ pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write
         writeln!(progress, "restart after {} puts", run.options.restart_puts)?;
         lifecycle::restart(&mut run, &sides).await?;
     }
-    let commands = if run.options.wants(Group::Commands) && run.options.baseline.is_none() {
-        writeln!(progress, "commands of an application")?;
-        Some(commands::commands(&run, &sides).await?)
-    } else {
-        None
-    };
-    let learners = if run.options.wants(Group::Learners) && run.options.systems.contains(&Kind::Outrigger) {
-        writeln!(progress, "puts with learners")?;
-        Some(learners::learners(&run, &sides).await?)
-    } else {
-        None
-    };
+    let tables = tables_apart(&run, &sides, progress).await?;
     run.table.write(&run.options, out)?;
-    for (title, table) in
-        [("Commands of an application's own state machine", commands), ("Learners", learners)]
-    {
-        if let Some(table) = table {
-            writeln!(out, "\n### {title}\n")?;
-            table.write_rows(out)?;
-        }
+    for (title, table) in tables {
+        writeln!(out, "\n### {title}\n")?;
+        table.write_rows(out)?;
+        table.write_notes(out)?;
     }
     Ok(())
 }
 
-/// The side that goes first alternates, so that neither always runs on a machine that the other has just used.
-fn order(repetition: u32) -> [usize; 2] {
-    if repetition.is_multiple_of(2) { [0, 1] } else { [1, 0] }
+/// Measures the groups that have a table of their own, and returns these with their titles.
+async fn tables_apart(
+    run: &Run,
+    sides: &[Side],
+    progress: &mut dyn Write,
+) -> Result<Vec<(&'static str, Table)>> {
+    let (options, mut tables) = (&run.options, Vec::new());
+    let wants = |group| options.wants(group) && options.systems.contains(&Kind::Outrigger);
+    if options.wants(Group::Commands) && options.baseline.is_none() {
+        writeln!(progress, "commands of an application")?;
+        tables
+            .push(("Commands of an application's own state machine", commands::commands(run, sides).await?));
+    }
+    if wants(Group::Detection) {
+        writeln!(progress, "commands with divergence detection off and on")?;
+        tables.push(("Divergence detection", detection::detection(run, sides).await?));
+    }
+    if wants(Group::Saving) {
+        writeln!(progress, "puts while {} MiB are saved", options.saved_mib)?;
+        tables.push(("Saving an application's state", saving::saving(run, sides).await?));
+    }
+    if wants(Group::Learners) {
+        writeln!(progress, "puts with learners")?;
+        tables.push(("Learners", learners::learners(run, sides).await?));
+    }
+    Ok(tables)
+}
+
+/// The side that goes first rotates, so that none always runs on a machine that another has just used.
+fn order(repetition: u32, sides: usize) -> impl Iterator<Item = usize> {
+    (0..sides).cycle().skip(repetition as usize).take(sides)
 }
 
 async fn measure(run: &mut Run, group: Group, side: &Side, place: usize) -> Result<()> {
     let folder = run.fresh_folder();
-    if group == Group::Secured {
-        secured::puts(run, side, &folder, place).await?;
-    } else {
-        measure_plaintext(run, group, side, &folder, place).await?;
+    let start = async || System::start(side, &folder).await;
+    match group {
+        Group::Puts => throughput::puts(run, &start().await?, place).await?,
+        Group::Secured => secured::puts(run, side, &folder, place).await?,
+        Group::Gateway => throughput::gateway_puts(run, &start().await?, place).await?,
+        Group::Reads => throughput::reads(run, &start().await?, place).await?,
+        Group::Mixed => throughput::mixed(run, &start().await?, place).await?,
+        Group::Followers => throughput::followers(run, &start().await?, place).await?,
+        Group::SlowSync => slow_sync::puts(run, side, &folder, place).await?,
+        Group::Listing => listing::listing(run, &start().await?, place).await?,
+        Group::Watch => watch::watch(run, &start().await?, place).await?,
+        Group::CatchUp => watch::catch_up(run, &start().await?, place).await?,
+        Group::Leases => leases::leases(run, &start().await?, place).await?,
+        Group::Locks => locks::locks(run, &start().await?, place).await?,
+        Group::Memory => lifecycle::memory(run, &start().await?, place).await?,
+        Group::LargeValues => large::large_values(run, &start().await?, &folder, place).await?,
+        Group::ManyKeys => large::many_keys(run, side, &folder, place).await?,
+        Group::Failover => lifecycle::failover(run, &mut start().await?, place).await?,
+        Group::SilentLeader => lifecycle::silent_leader(run, &mut start().await?, place).await?,
+        Group::Snapshot => snapshot::snapshot(run, side, &start().await?, place).await?,
+        Group::Restart | Group::Commands | Group::Detection | Group::Saving | Group::Learners => {
+            return Ok(());
+        }
     }
     std::fs::remove_dir_all(&folder).with_context(|| format!("removing {}", folder.display()))
-}
-
-async fn measure_plaintext(
-    run: &mut Run,
-    group: Group,
-    side: &Side,
-    folder: &Path,
-    place: usize,
-) -> Result<()> {
-    let mut system = System::start(side, folder).await?;
-    match group {
-        Group::Gateway => throughput::gateway_puts(run, &system, place).await?,
-        Group::Puts => throughput::puts(run, &system, place).await?,
-        Group::Reads => throughput::reads(run, &system, place).await?,
-        Group::Listing => listing::listing(run, &system, place).await?,
-        Group::Watch => watch::watch(run, &system, place).await?,
-        Group::CatchUp => watch::catch_up(run, &system, place).await?,
-        Group::Leases => leases::leases(run, &system, place).await?,
-        Group::Locks => locks::locks(run, &system, place).await?,
-        Group::Memory => lifecycle::memory(run, &system, place).await?,
-        Group::Failover => lifecycle::failover(run, &mut system, place).await?,
-        Group::Snapshot => snapshot::snapshot(run, side, &system, place).await?,
-        Group::Secured | Group::Restart | Group::Commands | Group::Learners => {}
-    }
-    Ok(())
 }

@@ -1,4 +1,6 @@
-//! The load generator: N clients in a closed loop on few connections, against one server of any system.
+//! The load generator: N clients in a closed loop on few connections, against servers of any system.
+
+mod batches;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
+pub use self::batches::Batches;
 use crate::client_pki::ClientPki;
 use crate::etcd_wire::{Client, PutRequest, RequestOp, RequestUnion, TxnRequest, lazy_channel};
 use crate::histogram::Histogram;
@@ -43,7 +46,9 @@ pub enum Action {
     Read,
     /// Get a random key of the key set from the server's own state, without asking the leader.
     SerializableRead,
-    /// Propose a command to the state machine of an application; `Plan::endpoint` is the member's port for applications.
+    /// [`Action::Read`] nine times out of ten, else [`Action::Put`].
+    Mixed,
+    /// Propose a command to the state machine of an application, on the member's port for applications.
     Command,
 }
 
@@ -59,8 +64,8 @@ pub struct Login {
 /// One measurement.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The server.
-    pub endpoint: SocketAddr,
+    /// The servers, over which the clients are spread evenly.
+    pub endpoints: Vec<SocketAddr>,
     /// For [`run`] over gRPC; `None` is plaintext without a user.
     pub login: Option<Login>,
     /// What to do.
@@ -77,6 +82,14 @@ pub struct Plan {
     pub warm_up: Duration,
     /// The time of the measurement.
     pub measured: Duration,
+}
+
+impl Plan {
+    /// As many connections to each server, and none without a client.
+    fn connections(&self) -> u32 {
+        let servers = u32::try_from(self.endpoints.len()).unwrap_or(1).max(1);
+        self.clients.div_ceil(self.clients_per_connection.max(1)).next_multiple_of(servers).min(self.clients)
+    }
 }
 
 /// What one measurement found.
@@ -159,25 +172,32 @@ struct ClientTally {
 /// # Errors
 /// When a server ends meanwhile, or not one request was answered.
 pub async fn run(plan: &Plan, servers: &[u32]) -> Result<Measurement> {
-    let connections = plan.clients.div_ceil(plan.clients_per_connection.max(1)).max(1);
-    let mut channels = Vec::new();
-    for _ in 0..connections {
-        channels.push(match &plan.login {
-            Some(login) => login.pki.channel(plan.endpoint, None)?,
-            None => lazy_channel(plan.endpoint).context("making a channel")?,
-        });
-    }
+    let after = async |time: Duration| {
+        tokio::time::sleep(time).await;
+        anyhow::Ok(())
+    };
+    run_between(plan, servers, after(plan.warm_up), after(plan.measured)).await
+}
+
+/// As [`run`], but warms up while `begin` runs, and then measures while `end` runs.
+///
+/// # Errors
+/// Those of [`run`], `begin` and `end`.
+pub async fn run_between(
+    plan: &Plan,
+    servers: &[u32],
+    begin: impl Future<Output = Result<()>>,
+    end: impl Future<Output = Result<()>>,
+) -> Result<Measurement> {
     let phase = Arc::new(AtomicU8::new(WARMING));
     let mut tasks = JoinSet::new();
-    for (number, channel) in (0..u64::from(plan.clients)).zip(channels.iter().cycle()) {
-        let mut caller = Caller::new(plan.endpoint, channel);
-        caller.etcd.token = plan.login.as_ref().map(|login| login.token.clone());
+    for (number, caller) in (0..).zip(callers(plan)?) {
         tasks.spawn(one_client(caller, plan.clone(), number, Arc::clone(&phase)));
     }
-    tokio::time::sleep(plan.warm_up).await;
+    begin.await?;
     let before = Meters::read(servers)?;
     phase.store(MEASURING, Ordering::Release);
-    tokio::time::sleep(plan.measured).await;
+    end.await?;
     phase.store(ENDING, Ordering::Release);
     let after = Meters::read(servers)?;
     let mut tally = ClientTally::default();
@@ -188,18 +208,36 @@ pub async fn run(plan: &Plan, servers: &[u32]) -> Result<Measurement> {
         tally.latencies.add(&one.latencies);
     }
     let said = &tally.last_error;
-    ensure!(tally.latencies.total() > 0, "not one request was answered by {}: {said:?}", plan.endpoint);
+    ensure!(tally.latencies.total() > 0, "not one request was answered by {:?}: {said:?}", plan.endpoints);
     let (elapsed, [server_cpu, client_cpu, other_cpu]) = after.since(&before);
     Ok(Measurement {
         requests: tally.latencies.total(),
         errors: tally.errors,
         elapsed,
         latencies: tally.latencies,
-        connections,
+        connections: plan.connections(),
         server_cpu,
         client_cpu,
         other_cpu,
     })
+}
+
+/// The plan's clients, which connect on first use.
+fn callers(plan: &Plan) -> Result<Vec<Caller>> {
+    let mut channels = Vec::new();
+    for (_, endpoint) in (0..plan.connections()).zip(plan.endpoints.iter().copied().cycle()) {
+        let channel = match &plan.login {
+            Some(login) => login.pki.channel(endpoint, None)?,
+            None => lazy_channel(endpoint).context("making a channel")?,
+        };
+        channels.push((endpoint, channel));
+    }
+    let callers = (0..plan.clients).zip(channels.iter().cycle()).map(|(_, (endpoint, channel))| {
+        let mut caller = Caller::new(*endpoint, channel);
+        caller.etcd.token = plan.login.as_ref().map(|login| login.token.clone());
+        caller
+    });
+    Ok(callers.collect())
 }
 
 async fn one_client(mut caller: Caller, plan: Plan, number: u64, phase: Arc<AtomicU8>) -> ClientTally {
@@ -262,7 +300,10 @@ impl Caller {
     /// The server's answer.
     pub async fn exchange(&mut self, action: Action, key: Bytes, value: &Bytes) -> Result<(), Status> {
         match action {
-            Action::Put => {
+            Action::Mixed if rand::random_ratio(9, 10) => {
+                self.etcd.get(&key, false, REQUEST_DEADLINE).await.map(drop)
+            }
+            Action::Put | Action::Mixed => {
                 let request = PutRequest { key, value: value.clone(), ..PutRequest::default() };
                 self.etcd.put(request, REQUEST_DEADLINE).await.map(drop)
             }
@@ -307,7 +348,8 @@ impl Caller {
     async fn propose_next(&mut self, data: &Bytes) -> Result<(), Status> {
         self.sequence += 1;
         let (session, sequence, data) = (self.session.clone(), self.sequence, data.clone());
-        let command = SessionCommand { session, sequence, data, begun: 0 }.encode_to_vec().into();
+        let command =
+            SessionCommand { session, sequence, data, ..SessionCommand::default() }.encode_to_vec().into();
         let mut request = Request::new(ProposeRequest { command, shrinks: false });
         request.set_timeout(REQUEST_DEADLINE);
         let answer = self.application.propose(request).await?.into_inner();
@@ -336,13 +378,8 @@ pub async fn fill_keys(plan: &Plan) -> Result<()> {
 async fn fill_by(plan: &Plan, count: u64, puts_each: u64) -> Result<()> {
     let next = Arc::new(AtomicU64::new(0));
     let mut tasks: JoinSet<Result<(), Status>> = JoinSet::new();
-    let connections = plan.clients.div_ceil(plan.clients_per_connection.max(1)).max(1);
-    let mut channels = Vec::new();
-    for _ in 0..connections {
-        channels.push(Client::lazy(plan.endpoint).context("making a client")?);
-    }
-    for (number, client) in (0..u64::from(plan.clients)).zip(channels.iter().cycle()) {
-        let (mut client, next) = (client.clone(), Arc::clone(&next));
+    for (number, caller) in (0..).zip(callers(plan)?) {
+        let (mut client, next) = (caller.etcd, Arc::clone(&next));
         let value = value(plan.value_size_bytes, number);
         let keys = u64::from(plan.keys.max(1));
         let put = move |turn: u64| {

@@ -15,12 +15,7 @@ const CLIENTS: [u32; 2] = [1, 64];
 
 /// Each repetition measures every number of learners on a fresh cluster, beginning with another one.
 pub(super) async fn learners(run: &Run, sides: &[Side]) -> Result<Table> {
-    let mut run = Run {
-        table: Table::new(LEARNERS.map(|count| format!("{count} learners")).into()),
-        options: run.options.clone(),
-        folder: run.folder.join("learners"),
-        clusters: 0,
-    };
+    let mut run = run.apart("learners", LEARNERS.map(|count| format!("{count} learners")).into());
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("learners are measured on outrigger: add it to --systems")?;
     for repetition in 0..run.options.repetitions as usize {

@@ -23,6 +23,9 @@ const FAILOVER_LIMIT: Duration = Duration::from_secs(60);
 /// Deadline of one try: the member may not know the new leader yet.
 const TRY: Duration = Duration::from_millis(300);
 
+/// Clients of each survivor of a silent leader. A try that was forwarded to it hangs, so one client would add up to [`TRY`].
+const STAGGERED_CLIENTS: u32 = 15;
+
 /// Pause between two tries on one member.
 const BETWEEN_TRIES: Duration = Duration::from_millis(2);
 
@@ -48,9 +51,14 @@ pub(super) async fn memory(run: &mut Run, system: &System, place: usize) -> Resu
 
     let keys = run.options.keys;
     load::fill(&plan(run, system, Action::Put, 64).await?, u64::from(keys)).await?;
+    settled_memory(run, &pids, place, &format!("memory a member, {keys} keys")).await
+}
+
+/// Measures the members' mean memory a few seconds after a load.
+pub(super) async fn settled_memory(run: &mut Run, pids: &[u32], place: usize, label: &str) -> Result<()> {
     // Meanwhile followers apply the last entries, and all members release memory that only the load needed.
-    tokio::time::sleep(idle.min(Duration::from_secs(5))).await;
-    resident(run, &pids, place, &format!("memory a member, {keys} keys"))
+    tokio::time::sleep(Duration::from_secs_f64(run.options.idle_seconds.clamp(0.1, 5.0))).await;
+    resident(run, pids, place, label)
 }
 
 fn resident(run: &mut Run, pids: &[u32], place: usize, label: &str) -> Result<()> {
@@ -96,15 +104,7 @@ pub(super) async fn kills(
 ) -> Result<()> {
     for _ in 0..run.options.kills {
         let leader = system.leader().await?;
-        let mut survivors = Vec::new();
-        for (ordinal, endpoint) in system.endpoints_for(action).into_iter().enumerate() {
-            if ordinal != leader {
-                let mut survivor = Caller::connect(endpoint)?;
-                let probe = async || survivor.exchange(action, KEY, &KEY).await;
-                wait::until_ok("a survivor that answers before the kill", FAILOVER_LIMIT, probe).await?;
-                survivors.push(survivor);
-            }
-        }
+        let survivors = survivors(system, leader, action, 1).await?;
         let killed = Instant::now();
         system.kill(leader)?;
         let gap = first_accepted(survivors, action, killed).await?;
@@ -113,6 +113,49 @@ pub(super) async fn kills(
         system.revive(leader).await?;
     }
     Ok(())
+}
+
+/// Stops the leader several times with its sockets open, as a lost node leaves them, and measures the time until a put is accepted.
+pub(super) async fn silent_leader(run: &mut Run, system: &mut System, place: usize) -> Result<()> {
+    for _ in 0..run.options.kills {
+        let leader = system.leader().await?;
+        let survivors = survivors(system, leader, Action::Put, STAGGERED_CLIENTS).await?;
+        let stopped = Instant::now();
+        system.pause(leader)?;
+        let gap = first_accepted(survivors, Action::Put, stopped).await?;
+        let label = "SIGSTOP of the leader → first write accepted";
+        run.table.add(place, label, ("ms", Better::Lower), gap.as_secs_f64() * 1e3);
+        system.kill(leader)?;
+        system.revive(leader).await?;
+    }
+    Ok(())
+}
+
+/// A connected client of a member that does not lead.
+struct Survivor {
+    caller: Caller,
+    /// The time of its first try, which spreads a member's clients evenly over [`TRY`].
+    delay: Duration,
+}
+
+async fn survivors(
+    system: &System,
+    leader: usize,
+    action: Action,
+    clients_each: u32,
+) -> Result<Vec<Survivor>> {
+    let mut endpoints = system.endpoints_for(action);
+    endpoints.remove(leader);
+    let mut survivors = Vec::new();
+    for endpoint in endpoints {
+        for client in 0..clients_each {
+            let mut caller = Caller::connect(endpoint)?;
+            let probe = async || caller.exchange(action, KEY, &KEY).await;
+            wait::until_ok("a survivor that answers before the kill", FAILOVER_LIMIT, probe).await?;
+            survivors.push(Survivor { caller, delay: TRY * client / clients_each });
+        }
+    }
+    Ok(survivors)
 }
 
 async fn seen_by_clients(run: &mut Run, system: &mut System, place: usize) -> Result<()> {
@@ -132,12 +175,15 @@ async fn seen_by_clients(run: &mut Run, system: &mut System, place: usize) -> Re
 }
 
 /// Tries all survivors in parallel, as a client with all endpoints and short deadlines does.
-async fn first_accepted(survivors: Vec<Caller>, action: Action, killed: Instant) -> Result<Duration> {
+async fn first_accepted(survivors: Vec<Survivor>, action: Action, killed: Instant) -> Result<Duration> {
     let mut tries = JoinSet::new();
-    for mut survivor in survivors {
+    for Survivor { mut caller, delay } in survivors {
         tries.spawn(async move {
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
             while killed.elapsed() < FAILOVER_LIMIT {
-                let answer = timeout(TRY, survivor.exchange(action, KEY, &KEY)).await;
+                let answer = timeout(TRY, caller.exchange(action, KEY, &KEY)).await;
                 if matches!(answer, Ok(Ok(()))) {
                     return Some(killed.elapsed());
                 }
@@ -165,7 +211,7 @@ pub(super) async fn restart(run: &mut Run, sides: &[Side]) -> Result<()> {
     }
     let label = format!("restart of all after {} puts → all serve", run.options.restart_puts);
     for repetition in 0..run.options.repetitions {
-        for place in order(repetition) {
+        for place in order(repetition, sides.len()) {
             let (Some(side), Some((loaded, range))) = (sides.get(place), stopped.get_mut(place)) else {
                 continue;
             };
@@ -187,7 +233,12 @@ pub(super) async fn restart(run: &mut Run, sides: &[Side]) -> Result<()> {
 fn copied(from: &Path, to: &Path) -> Result<()> {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status().context("running cp")?;
     ensure!(status.success(), "copying {} failed", from.display());
-    let status = Command::new("sync").arg("-f").arg(to).status().context("running sync")?;
-    ensure!(status.success(), "syncing {} failed", to.display());
+    synced(to)
+}
+
+/// Syncs the file system of this folder.
+pub(super) fn synced(folder: &Path) -> Result<()> {
+    let status = Command::new("sync").arg("-f").arg(folder).status().context("running sync")?;
+    ensure!(status.success(), "syncing {} failed", folder.display());
     Ok(())
 }

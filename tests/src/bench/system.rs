@@ -16,7 +16,7 @@ use crate::etcd_cluster::{EtcdCluster, Settings};
 use crate::etcd_wire::{Client, is_leader};
 use crate::load::Action;
 use crate::process::Process;
-use crate::wait;
+use crate::{http1, wait};
 
 /// Members of every measured cluster.
 pub(super) const MEMBERS: u8 = 3;
@@ -85,6 +85,13 @@ impl Tls {
             }
         }
     }
+}
+
+/// A member's WAL syncs since it started.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WalSyncs {
+    pub(super) count: f64,
+    pub(super) seconds: f64,
 }
 
 /// A running cluster of either kind.
@@ -241,6 +248,29 @@ impl System {
     pub async fn leader_pid(&self) -> Result<u32> {
         let leader = self.leader().await?;
         self.pids().get(leader).copied().context("the leader's process")
+    }
+
+    /// Reads a member's WAL syncs from its metrics.
+    pub(super) async fn wal_syncs(&self, ordinal: usize) -> Result<WalSyncs> {
+        let (address, histogram) = match self {
+            Self::Etcd(cluster) => (
+                *cluster.endpoints().get(ordinal).context("no such member")?,
+                "etcd_disk_wal_fsync_duration_seconds",
+            ),
+            Self::Outrigger(cluster) => (cluster.member(ordinal)?.http(), "outrigger_wal_fsync_seconds"),
+        };
+        let page = http1::get(address, "/metrics").await?;
+        let value = |suffix: &str| {
+            let series = format!("{histogram}_{suffix} ");
+            let value = page.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok());
+            value.with_context(|| format!("{address} has no metric {series}"))
+        };
+        Ok(WalSyncs { count: value("count")?, seconds: value("sum")? })
+    }
+
+    /// SIGSTOP of one member, while all are running.
+    pub(super) fn pause(&mut self, ordinal: usize) -> Result<()> {
+        self.processes_mut().get_mut(ordinal).context("no such member")?.pause()
     }
 
     /// `kill -9` of one member.

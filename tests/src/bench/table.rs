@@ -31,6 +31,8 @@ struct Row {
 #[derive(Debug)]
 pub struct Table {
     systems: Vec<String>,
+    /// How many of the first systems have a column with the ratio of the last one to them.
+    bases: usize,
     rows: Vec<Row>,
     client_cpu: Vec<String>,
 }
@@ -39,7 +41,13 @@ impl Table {
     /// An empty table of these systems; the first is the base of the ratios.
     #[must_use]
     pub const fn new(systems: Vec<String>) -> Self {
-        Self { systems, rows: Vec::new(), client_cpu: Vec::new() }
+        Self { systems, bases: 1, rows: Vec::new(), client_cpu: Vec::new() }
+    }
+
+    /// An empty table that compares the last system with each of the others.
+    #[must_use]
+    pub fn against_each(systems: Vec<String>) -> Self {
+        Self { bases: systems.len().saturating_sub(1), ..Self::new(systems) }
     }
 
     /// Adds a value of system number `place` to the line `label`.
@@ -90,16 +98,13 @@ impl Table {
             self.write_rows(out)?;
             writeln!(
                 out,
-                "\nMedian (min–max). The ratio is the second system's median over the first's; ↑ more is"
+                "\nMedian (min–max). A ratio is the last system's median over another's; ↑ more is"
             )?;
             writeln!(
                 out,
                 "better, ↓ less is better. * Others used more than a quarter of a core meanwhile."
             )?;
-            for note in &self.client_cpu {
-                writeln!(out, "{note}")?;
-            }
-            Ok(())
+            self.write_notes(out)
         };
         write(out).context("writing the table")
     }
@@ -112,27 +117,34 @@ impl Table {
     /// When `out` cannot be written.
     pub fn write_rows(&self, out: &mut dyn Write) -> std::io::Result<()> {
         let titles = self.systems.join(" | ");
-        let ratio = if self.systems.len() == 2 { "ratio" } else { "last over first" };
-        writeln!(out, "| | unit | {titles} | {ratio} | |")?;
-        writeln!(out, "|---|---|{}---|---|", "---|".repeat(self.systems.len()))?;
-        self.rows.iter().try_for_each(|row| writeln!(out, "{}", row.line()))
+        let over = self.systems.iter().take(self.bases).map(|base| format!("last over {base}"));
+        let ratios =
+            if self.systems.len() == 2 { "ratio".to_owned() } else { over.collect::<Vec<_>>().join(" | ") };
+        writeln!(out, "| | unit | {titles} | {ratios} | |")?;
+        writeln!(out, "|---|---|{}---|", "---|".repeat(self.systems.len() + self.bases))?;
+        self.rows.iter().try_for_each(|row| writeln!(out, "{}", row.line(self.bases)))
+    }
+
+    /// Writes the notes alone, a paragraph each.
+    pub(super) fn write_notes(&self, out: &mut dyn Write) -> std::io::Result<()> {
+        self.client_cpu.iter().try_for_each(|note| writeln!(out, "\n{note}"))
     }
 }
 
 impl Row {
-    fn line(&self) -> String {
+    fn line(&self, bases: usize) -> String {
         let cells: Vec<String> = self.values.iter().map(|values| cell(values)).collect();
-        let ratio = match self.values.as_slice() {
-            [base, other] => ratio(base, other),
-            _ => None,
-        };
-        let ratio = ratio.map_or_else(|| "–".to_owned(), |ratio| format!("{ratio:.2}×"));
+        let ratios = self.values.iter().take(bases).map(|base| {
+            let ratio = self.values.last().and_then(|last| ratio(base, last));
+            ratio.map_or_else(|| "–".to_owned(), |ratio| format!("{ratio:.2}×"))
+        });
+        let ratios = ratios.collect::<Vec<_>>().join(" | ");
         let arrow = match self.better {
             Better::Higher => "↑",
             Better::Lower => "↓",
         };
         let mark = if self.disturbed { " *" } else { "" };
-        format!("| {}{mark} | {} | {} | {ratio} | {arrow} |", self.label, self.unit, cells.join(" | "))
+        format!("| {}{mark} | {} | {} | {ratios} | {arrow} |", self.label, self.unit, cells.join(" | "))
     }
 }
 
@@ -207,7 +219,23 @@ mod tests {
             table.add(place, "put, 1 client", ("/s", Better::Higher), value);
         }
         table.mark_disturbed("put, 1 client");
-        let line = table.rows[0].line();
+        let line = table.rows[0].line(1);
         assert_eq!(line, "| put, 1 client * | /s | 200 (100–300) | 400 | 2.00× | ↑ |");
+    }
+
+    #[test]
+    fn the_last_of_three_systems_is_compared_with_both_others() {
+        let mut table = Table::against_each(["etcd", "old", "new"].map(String::from).into());
+        for (place, value) in [(0, 100.0), (1, 200.0), (2, 400.0)] {
+            table.add(place, "put", ("/s", Better::Higher), value);
+        }
+        let mut out = Vec::new();
+        table.write_rows(&mut out).unwrap();
+        let lines = [
+            "| | unit | etcd | old | new | last over etcd | last over old | |",
+            "|---|---|---|---|---|---|---|---|",
+            "| put | /s | 100 | 200 | 400 | 4.00× | 2.00× | ↑ |",
+        ];
+        assert_eq!(String::from_utf8(out).unwrap().lines().collect::<Vec<_>>(), lines);
     }
 }

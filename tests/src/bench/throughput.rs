@@ -1,4 +1,4 @@
-//! Measures requests per second, latency and CPU time per request on the leader, for each number of clients.
+//! Measures requests per second, latency and CPU time per request, for each number of clients.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,9 +15,52 @@ const FILL_CLIENTS: u32 = 64;
 /// Puts on a fresh cluster.
 pub(super) async fn puts(run: &mut Run, system: &System, place: usize) -> Result<()> {
     for clients in run.options.clients.clone() {
-        measured(run, system, place, ("put", Action::Put, clients)).await?;
+        puts_and_sync_time(run, system, place, "put", clients).await?;
     }
     Ok(())
+}
+
+/// Measures puts, and returns the mean time of the leader's WAL syncs meanwhile, which is added to the table too.
+pub(super) async fn puts_and_sync_time(
+    run: &mut Run,
+    system: &System,
+    place: usize,
+    name: &str,
+    clients: u32,
+) -> Result<Duration> {
+    let leader = system.leader().await?;
+    let before = system.wal_syncs(leader).await?;
+    measured(run, system, place, (name, Action::Put, clients)).await?;
+    let after = system.wal_syncs(leader).await?;
+    let mean = (after.seconds - before.seconds) / (after.count - before.count);
+    run.table.add(place, &label(name, clients), ("mean WAL sync, ms", Better::Lower), mean * 1e3);
+    Duration::try_from_secs_f64(mean).context("the leader's metrics count no WAL sync")
+}
+
+/// Nine linearizable reads to one put, on a store that holds the whole key set.
+pub(super) async fn mixed(run: &mut Run, system: &System, place: usize) -> Result<()> {
+    fill(run, system).await?;
+    measured(run, system, place, ("90 % linearizable reads", Action::Mixed, 64)).await
+}
+
+/// Puts and linearizable reads of clients that are spread over the followers.
+pub(super) async fn followers(run: &mut Run, system: &System, place: usize) -> Result<()> {
+    fill(run, system).await?;
+    for (name, action) in
+        [("put on followers", Action::Put), ("linearizable read on followers", Action::Read)]
+    {
+        for clients in run.options.clients.clone() {
+            let at_leader = plan(run, system, action, clients).await?;
+            let mut endpoints = system.endpoints();
+            endpoints.retain(|endpoint| !at_leader.endpoints.contains(endpoint));
+            measure_plan(run, system, place, name, &Plan { endpoints, ..at_leader }).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn fill(run: &Run, system: &System) -> Result<()> {
+    load::fill(&plan(run, system, Action::Put, FILL_CLIENTS).await?, u64::from(run.options.keys)).await
 }
 
 /// Puts through the JSON gateway.
@@ -27,8 +70,7 @@ pub(super) async fn gateway_puts(run: &mut Run, system: &System, place: usize) -
 
 /// Both kinds of reads, on a store that holds the whole key set.
 pub(super) async fn reads(run: &mut Run, system: &System, place: usize) -> Result<()> {
-    let keys = u64::from(run.options.keys);
-    load::fill(&plan(run, system, Action::Put, FILL_CLIENTS).await?, keys).await?;
+    fill(run, system).await?;
     for (name, action) in
         [("linearizable read", Action::Read), ("serializable read", Action::SerializableRead)]
     {
@@ -49,14 +91,14 @@ pub(super) async fn plan(run: &Run, system: &System, action: Action, clients: u3
 /// A plaintext plan against one member.
 pub(super) fn plan_at(run: &Run, endpoint: SocketAddr, action: Action, clients: u32) -> Plan {
     Plan {
-        endpoint,
+        endpoints: vec![endpoint],
         login: None,
         action,
         clients,
         clients_per_connection: run.options.clients_per_connection,
         keys: run.options.keys,
         value_size_bytes: run.options.value_size,
-        warm_up: Duration::from_secs_f64(run.options.warm_up.clamp(0.0, 3600.0)),
+        warm_up: run.options.warm_up(),
         measured: run.options.measured(),
     }
 }
@@ -103,7 +145,8 @@ pub(super) fn label(name: &str, clients: u32) -> String {
     format!("{name}, {clients} {plural}")
 }
 
-fn record(run: &mut Run, place: usize, label: &str, one: &Measurement) {
+/// Adds the lines of one measurement to the table.
+pub(super) fn record(run: &mut Run, place: usize, label: &str, one: &Measurement) {
     let requests = f64::from(u32::try_from(one.requests).unwrap_or(u32::MAX)).max(1.0);
     let elapsed = one.elapsed.as_secs_f64();
     let milliseconds = |per_thousand| one.latencies.quantile(per_thousand).as_secs_f64() * 1e3;
