@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use self::ports::{OpenServices, Services};
+use crate::api::admin::ApplicationAdmin;
 use crate::config::Config;
 use crate::handle::lifecycle_commands::LIFECYCLE_CAPACITY;
 use crate::handle::process_state::{ProcessHandle, ProcessState};
@@ -128,6 +129,7 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
         peers: peers.clone(),
         commands,
         tls: tls.clone(),
+        application: ApplicationAdmin::new(Dialer::new(Arc::clone(&discovery), tls.clone())),
         stop: CancellationToken::new(),
     };
     if let Some(retention) = config.retention {
@@ -176,6 +178,7 @@ async fn run_faulted(
         peers: PeerService::default(),
         commands,
         tls,
+        application: ApplicationAdmin::default(),
         stop: CancellationToken::new(),
     };
     let open = services.open().await?;

@@ -103,6 +103,8 @@ pub struct ApplicationJson {
     pub state: String,
     /// Why it is not live, for people.
     pub message: String,
+    /// The operation that fails, with the application's error; empty if there is none.
+    pub failure: String,
     /// What it calls itself.
     pub instance: String,
     /// The last command that it has answered.
@@ -330,6 +332,7 @@ fn application(status: &v1::ApplicationStatus) -> ApplicationJson {
     ApplicationJson {
         state: status.state().as_str_name().to_lowercase(),
         message: status.message.clone(),
+        failure: status.failure.clone(),
         instance: status.instance.clone(),
         position: status.position,
         last_command: status.last_command,

@@ -25,6 +25,8 @@ pub struct AppSaver {
     is_asked: bool,
     /// The last command in the state that it was asked for.
     asked_at: u64,
+    /// A save is due from this command on, however small the commands are, until one succeeds.
+    early_at: Option<u64>,
 }
 
 /// This member's turn in saving: 0 for the leader, then the other voters, then the learners. No two members share a turn.
@@ -49,6 +51,17 @@ fn due_bytes(log: &AppLog) -> u64 {
 }
 
 impl AppSaver {
+    /// A saver whose first save is due once `commands` follow the saved state, so that a developer sees a broken `save` soon. 0 turns that off.
+    #[must_use]
+    pub fn early(commands: u32, log: &AppLog) -> Self {
+        let saved = log.snapshot().map_or(0, |saved| saved.at.number);
+        Self {
+            seen: (saved, 0),
+            early_at: (commands > 0).then(|| saved + u64::from(commands)),
+            ..Self::default()
+        }
+    }
+
     /// Whether this member's application is to save its state now.
     ///
     /// `now` is of any clock that never goes back, `turn` is 0 for the leader and counts up among the others, and `number` is the last command
@@ -57,9 +70,11 @@ impl AppSaver {
         let saved = log.snapshot().map_or(0, |saved| saved.at.number);
         let seen = (saved, log.progress().pieces);
         if seen.0 != self.seen.0 || seen.1 > self.seen.1 {
-            *self = Self { seen, ..Self::default() };
+            let early_at = self.early_at.filter(|_| seen.0 == self.seen.0);
+            *self = Self { seen, early_at, ..Self::default() };
         }
-        let is_enough = log.bytes_after(saved).saturating_sub(log.bytes_after(number)) >= due_bytes(log);
+        let is_enough = log.bytes_after(saved).saturating_sub(log.bytes_after(number)) >= due_bytes(log)
+            || self.early_at.is_some_and(|at| number >= at);
         if number <= saved || log.limit_bytes() == 0 || !is_enough {
             self.still_since = None;
             return false;
@@ -138,6 +153,26 @@ mod tests {
         apply(&mut space, KvOp::AppCommand(AppCommand { reserve, ..AppCommand::default() }));
         assert!(due(&mut leader, 103, &space, 0, 17));
         assert!(!due(&mut leader, 112, &space, 0, 17), "the state has not changed since");
+    }
+
+    #[test]
+    fn an_early_save_is_due_once_after_a_few_small_commands() {
+        let mut space = with_commands(0);
+        let mut early = AppSaver::early(3, space.view().app_log());
+        for _ in 0..9 {
+            apply(&mut space, KvOp::AppCommand(AppCommand::default()));
+        }
+        assert!(!due(&mut AppSaver::early(0, space.view().app_log()), 1, &space, 0, 3));
+        assert!(!due(&mut early, 1, &space, 0, 2));
+        assert!(due(&mut early, 1, &space, 0, 3));
+        assert!(due(&mut early, 11, &space, 0, 3), "the first attempt failed");
+        save(&mut space, SaveStep::Begin(SaveBegin { number: 3, ..SaveBegin::default() }));
+        save(&mut space, SaveStep::End(0));
+        assert!(!due(&mut early, 30, &space, 0, 9));
+        assert!(
+            due(&mut AppSaver::early(3, space.view().app_log()), 30, &space, 0, 6),
+            "the application restarted"
+        );
     }
 
     #[test]

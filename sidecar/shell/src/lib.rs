@@ -5,6 +5,7 @@
 
 pub mod admission;
 pub mod app_admission;
+pub mod app_evidence;
 pub mod app_feed;
 pub mod app_saver;
 pub mod callers;

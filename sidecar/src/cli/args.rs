@@ -1,5 +1,6 @@
 //! What the command line can say.
 
+pub(super) mod app;
 pub(super) mod backup;
 pub(super) mod client;
 pub(super) mod endpoints;
@@ -8,6 +9,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
+use self::app::AppVerb;
 use self::backup::BackupVerb;
 use self::endpoints::{ASKING, EndpointArgs};
 use crate::cli::output::Format;
@@ -74,6 +76,9 @@ pub(super) enum AskVerb {
     /// Small JSON values about the cluster, replicated with its membership: list, get, put, delete
     #[command(subcommand)]
     Metadata(MetadataVerb),
+    /// The application's state machine: show or skip a command, save its state
+    #[command(subcommand)]
+    App(AppVerb),
     /// Snapshots, in etcd's format: save, status, export
     #[command(subcommand)]
     Snapshot(SnapshotVerb),

@@ -114,6 +114,11 @@ impl Endpoints {
         })
     }
 
+    /// The same endpoints, for an admin request that may take this long even if `--timeout` is shorter.
+    pub(super) fn with_timeout(&self, at_least: Duration) -> Self {
+        Self { timeout: self.timeout.max(at_least), ..self.clone() }
+    }
+
     pub(super) async fn kv(&self) -> Result<Asked<KvClient<ClientChannel>>, CliError> {
         let client = |channel| KvClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
         self.client_port(client).await

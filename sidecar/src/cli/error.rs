@@ -76,6 +76,19 @@ pub(super) enum CliError {
         /// The oldest revision that can be watched.
         oldest: i64,
     },
+    /// Members did not confirm a skip.
+    #[error("command {number} was not skipped: {remedy}\n  {}", reasons.join("\n  "))]
+    NotSkipped {
+        number: u64,
+        remedy: &'static str,
+        /// One for each of those members.
+        reasons: Vec<String>,
+    },
+    /// A save on demand has not ended in time.
+    #[error(
+        "the application has not finished saving within {0:?}, and may still do so: see `outrigger status`, or raise --wait"
+    )]
+    SaveTimedOut(std::time::Duration),
     /// There is no such lease.
     #[error("there is no lease {0}: it was revoked, or its time was over")]
     NoLease(String),
@@ -227,6 +240,8 @@ impl CliError {
             | Self::Snapshot(_)
             | Self::Directory(_)
             | Self::Recovery(_)
+            | Self::NotSkipped { .. }
+            | Self::SaveTimedOut(_)
             | Self::Disk(_) => 1,
         }
     }
@@ -271,6 +286,8 @@ impl CliError {
             | Self::Snapshot(_)
             | Self::Directory(_)
             | Self::Recovery(_)
+            | Self::NotSkipped { .. }
+            | Self::SaveTimedOut(_)
             | Self::Disk(_) => false,
         }
     }

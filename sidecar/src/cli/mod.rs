@@ -3,6 +3,7 @@
 //! Exit codes: 0 done, 1 failed, 2 bad usage. Answers go to standard output, errors with their fix to standard error.
 
 mod alarm;
+mod app;
 mod args;
 mod backup;
 mod client_port;
@@ -112,6 +113,7 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         }
         AskVerb::Snapshot(SnapshotVerb::Stage(args)) => stage_file::stage(endpoints, &args, output).await,
         AskVerb::Snapshot(SnapshotVerb::Status { file }) => snapshot::status(&file, output),
+        AskVerb::App(verb) => app::run(endpoints, verb, output).await,
         AskVerb::Backup(verb) => backup::run(endpoints, *verb, output).await,
         AskVerb::Retired(RetiredVerb::List(at)) => retired::list(&at.data_dir, output),
         AskVerb::Retired(RetiredVerb::Delete(at)) => retired::delete(&at.data_dir, output),

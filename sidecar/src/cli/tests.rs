@@ -108,7 +108,8 @@ async fn served_by(member: ProcessHandle) -> Vec<String> {
     };
     tokio::spawn(serve_clients(clients, Limits::default(), context, std::future::pending()));
     let lifecycle = testing::no_lifecycle();
-    let admin = admin::service(AdminContext { member, identity, metrics, lifecycle });
+    let admin =
+        admin::service(AdminContext { member, identity, metrics, lifecycle, application: <_>::default() });
     let incoming = tokio_stream::wrappers::TcpListenerStream::new(admins);
     tokio::spawn(tonic::transport::Server::builder().add_service(admin).serve_with_incoming(incoming));
     flags

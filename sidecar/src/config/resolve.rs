@@ -165,6 +165,7 @@ impl Config {
             max_request_bytes: usize::try_from(sizes.request).unwrap_or(usize::MAX),
             quota_bytes: sizes.quota,
             app_limit_bytes: sizes.app_limit,
+            app_save_after_commands: sizes.app_save_after,
             retention,
             log_level,
             log_format,
@@ -302,6 +303,7 @@ struct Sizes {
     request: u64,
     quota: u64,
     app_limit: u64,
+    app_save_after: u32,
 }
 
 impl Sizes {
@@ -343,6 +345,7 @@ impl Sizes {
         let app_limit = reader.with("app-limit-bytes", 16 * MIB, |text| {
             within(parse::bytes(text)?, MIB, MAX_LIMIT_BYTES, "1MiB to 256MiB")
         });
-        Self { snapshot_every, segment, request, quota, app_limit }
+        let app_save_after = reader.with("app-save-after-commands", 0, parse::number);
+        Self { snapshot_every, segment, request, quota, app_limit, app_save_after }
     }
 }

@@ -329,6 +329,12 @@ pub static SETTINGS: &[Setting] = &[
          the same on every member. Beyond it commands are refused",
     ),
     setting(
+        "app-save-after-commands",
+        "N",
+        Some("0"),
+        "With --listen-app, for development: each time an application connects, ask for one save once this many commands are unsaved; 0 turns it off",
+    ),
+    setting(
         "auto-compaction-mode",
         "MODE",
         Some("periodic"),

@@ -16,6 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use self::problems::Problems;
+pub use self::problems::error_text;
 use super::{One, clamp};
 
 /// Commands that an application may lack, in bytes, and still count as up to date.
@@ -50,6 +51,36 @@ struct Seen {
     /// `AppHello.machine` of the last replica that connected.
     machine: String,
     problems: Problems,
+}
+
+impl Seen {
+    /// The failure of load or apply that has stopped the replica.
+    fn crash(&self) -> Option<&ReportFailureRequest> {
+        self.problems
+            .worst()
+            .filter(|failure| matches!(failure.operation(), Operation::Load | Operation::Apply))
+    }
+
+    /// The command that it has to apply next, or has failed on; 0 for the saved state.
+    fn next(&self, log: &AppLog) -> u64 {
+        match self.crash() {
+            Some(failure) if failure.operation() == Operation::Apply => failure.number,
+            Some(_) => 0,
+            None if gets_state(self.answered, log) => 0,
+            None => self.answered + 1,
+        }
+    }
+
+    /// A skipped command crashes nothing any more, even if the replica has not restarted yet.
+    fn forget_skipped(&mut self, log: &AppLog) {
+        let is_skipped = |number| log.command(number).is_some_and(|command| command.skipped);
+        if self.problems.failure(Operation::Apply).is_some_and(|failure| is_skipped(failure.number)) {
+            self.problems.succeeded(Operation::Apply);
+        }
+        if is_skipped(self.ended_at.0) {
+            self.ended_at = (0, 0);
+        }
+    }
 }
 
 /// What is known of the application; of nothing while the member feeds none.
@@ -98,8 +129,7 @@ impl ApplicationMetrics {
         if let Some(seen) = seen.as_mut() {
             (seen.instance, seen.since) = (Some(problems::instance_name(instance)), Instant::now());
             (seen.answered, seen.sent, seen.waits_since) = (*position, *position, None);
-            let kept = machine.get(..machine.floor_char_boundary(MAX_MACHINE_BYTES));
-            kept.unwrap_or_default().clone_into(&mut seen.machine);
+            problems::prefix(machine, MAX_MACHINE_BYTES).clone_into(&mut seen.machine);
         }
         seen.as_ref().map_or(0..0, |seen| seen.suspects.clone())
     }
@@ -178,12 +208,15 @@ impl ApplicationMetrics {
     /// How it does, with this log of commands; `None` while the member feeds none.
     #[must_use]
     pub fn status(&self, log: &AppLog) -> Option<ApplicationStatus> {
-        let seen = self.seen().clone()?;
+        let mut seen = self.seen().clone()?;
+        seen.forget_skipped(log);
         let (state, message) = judge(&seen, Instant::now(), log);
-        let message = with_problems(message, &seen, Instant::now());
+        let message = with_problems(message, &seen, Instant::now(), log);
         Some(ApplicationStatus {
             state: state.into(),
             message,
+            failure: seen.problems.worst().map(problems::describe).unwrap_or_default(),
+            next: seen.next(log),
             instance: seen.instance.unwrap_or_default(),
             position: seen.answered,
             last_command: log.last().number,
@@ -191,7 +224,6 @@ impl ApplicationMetrics {
             limit_bytes: log.limit_bytes(),
             snapshot_command: log.snapshot().map_or(0, |saved| saved.at.number),
             snapshot_bytes: log.snapshot().map_or(0, |saved| saved.size_bytes()),
-            next: if gets_state(seen.answered, log) { 0 } else { seen.answered + 1 },
         })
     }
 
@@ -252,12 +284,15 @@ fn gets_state(answered: u64, log: &AppLog) -> bool {
     answered < log.before().number || (answered == 0 && log.snapshot().is_some())
 }
 
-/// Adds the reported failure and a refused second state machine to a status message.
-fn with_problems(message: String, seen: &Seen, now: Instant) -> String {
+/// Adds the reported failure, a refused second state machine and a held command to a status message.
+fn with_problems(message: String, seen: &Seen, now: Instant, log: &AppLog) -> String {
     let refused = seen.instance.as_ref().and_then(|connected| seen.problems.refused(connected, now));
     let refused =
         refused.map(|refused| format!("a second state machine ({refused}) is refused: {ONE_MACHINE}"));
-    let parts = [Some(message), refused, seen.problems.worst().map(problems::describe)];
+    let held = log
+        .hold()
+        .map(|hold| format!("command {} is held while a skip waits for confirmations", hold.number));
+    let parts = [seen.problems.worst().map(problems::describe), Some(message), refused, held];
     parts.into_iter().flatten().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
@@ -267,12 +302,20 @@ fn judge(seen: &Seen, now: Instant, log: &AppLog) -> (State, String) {
     let is_loading = gets_state(seen.answered, log);
     let next =
         if is_loading { "the saved state".to_owned() } else { format!("command {}", seen.answered + 1) };
+    let remedy = || match seen.next(log) {
+        0 => "deploy a version that can load the saved state".to_owned(),
+        number => format!(
+            "deploy a version that can apply the command, or run `outrigger app show {number}` and `outrigger app skip {number}`"
+        ),
+    };
+    if seen.crash().is_some() {
+        return (State::Crashing, remedy());
+    }
     if let (command, times @ CRASHES..) = seen.ended_at
         && command == seen.answered + 1
     {
-        let said = format!(
-            "it has ended {times} times before it answered {next}: see its log, and roll a version that can take it"
-        );
+        let said =
+            format!("it has ended {times} times before it answered {next}: see its log, and {}", remedy());
         return (State::Crashing, said);
     }
     if seen.instance.is_none() {
@@ -287,6 +330,9 @@ fn judge(seen: &Seen, now: Instant, log: &AppLog) -> (State, String) {
     }
     if log.bytes_after(seen.answered) > BEHIND_BYTES {
         return (State::CatchingUp, format!("{} commands behind", log.last().number - seen.answered));
+    }
+    if seen.problems.failure(Operation::Save).is_some() {
+        return (State::NotSaved, String::new());
     }
     if log.limit_bytes() > 0 && log.size_bytes() > log.limit_bytes() / 4 * 3 {
         let said = "no application saves its state, and there will be no space for commands: see the logs of all of them";

@@ -27,7 +27,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-pub use application::ApplicationMetrics;
+pub use application::{ApplicationMetrics, error_text};
 pub use client_tls::ClientTlsMetrics;
 pub use clocks::wall_clock_millis;
 pub use etcd::{EtcdMetrics, Traffic};

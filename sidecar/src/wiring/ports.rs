@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
-use crate::api::admin::AdminContext;
+use crate::api::admin::{AdminContext, ApplicationAdmin};
 use crate::api::auth::Authenticator;
 use crate::api::etcd::operator_auth;
 use crate::api::{
@@ -57,6 +57,7 @@ pub(super) struct Services {
     pub(super) peers: PeerService,
     pub(super) commands: mpsc::Sender<LifecycleCommand>,
     pub(super) tls: Option<Arc<PeerTls>>,
+    pub(super) application: ApplicationAdmin,
     pub(super) stop: CancellationToken,
 }
 
@@ -90,6 +91,9 @@ impl Services {
             &self.config.name,
             (draw(), self.config.max_request_bytes),
         );
+        let context = context
+            .with_replica(Arc::clone(&self.application.replica))
+            .with_early_save(self.config.app_save_after_commands);
         let limits = Limits { connections: limits.connections.min(APP_CONNECTIONS), ..limits };
         let server = Server::builder()
             // Calls are noted: a new connection takes the place of the one whose last call is longest ago.
@@ -178,6 +182,7 @@ impl Services {
             identity,
             metrics: Arc::clone(&self.metrics),
             lifecycle: self.commands.clone(),
+            application: self.application.clone(),
         };
         let socket_routes = admin_routes(http_door.clone(), admin_door.clone());
         let mut servers = JoinSet::new();

@@ -1,7 +1,9 @@
 //! `outrigger.v1.Admin` on the peer port and the admin socket: what the operator, the local runner and the command line ask of a member.
 
+mod application;
 mod convert;
 mod leader;
+mod skip;
 mod staging;
 pub(crate) mod status;
 
@@ -17,6 +19,7 @@ use outrigger_proto::v1::admin_server::{Admin, AdminServer};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request, Response, Status, Streaming};
 
+pub use self::application::ApplicationAdmin;
 use super::{Identity, metadata, refusals};
 use crate::handle::inbox::NodeHandle;
 use crate::handle::lifecycle_commands::{self, LifecycleCommand, LifecycleRefusal, SnapshotFile};
@@ -36,6 +39,8 @@ pub struct AdminContext {
     pub metrics: Arc<Metrics>,
     /// Receives the commands to found, to abandon and to take a snapshot.
     pub lifecycle: mpsc::Sender<LifecycleCommand>,
+    /// The application's state machine.
+    pub application: ApplicationAdmin,
 }
 
 /// The service, to be added to the peer port's router.
@@ -53,10 +58,25 @@ impl AdminContext {
 
     async fn ask_node(&self, request: AdminRequest) -> Result<AdminReply, Status> {
         let node = self.node()?;
-        node.admin(request).await.map_err(|refusal| {
-            self.metrics.refused(refusals::reason(&refusal));
-            refusals::admin_status(&refusal)
-        })
+        node.admin(request).await.map_err(|refusal| self.refused(&refusal))
+    }
+
+    fn refused(&self, refusal: &Refusal) -> Status {
+        self.metrics.refused(refusals::reason(refusal));
+        refusals::admin_status(refusal)
+    }
+
+    /// Denies user data to an anonymous caller while authentication is enabled.
+    fn check_data_access(&self, is_anonymous: bool, denial: &str) -> Result<(), Status> {
+        if is_anonymous
+            && self.member.node().and_then(|node| node.auth()).is_some_and(|auth| auth.is_enabled())
+        {
+            self.metrics.auth_refused("permission_denied");
+            return Err(Status::permission_denied(format!(
+                "authentication is enabled, so the plaintext peer port serves {denial}"
+            )));
+        }
+        Ok(())
     }
 
     /// Sends a command to the lifecycle and waits for its reply.
@@ -255,15 +275,10 @@ impl Admin for AdminContext {
                 without_quorum(&refusal)
             })?;
         }
-        if is_anonymous
-            && self.member.node().and_then(|node| node.auth()).is_some_and(|auth| auth.is_enabled())
-        {
-            self.metrics.auth_refused("permission_denied");
-            return Err(Status::permission_denied(
-                "authentication is enabled, so the plaintext peer port serves no snapshot: turn on peer TLS, use the admin socket, \
-                 or run `etcdctl snapshot save` as root",
-            ));
-        }
+        self.check_data_access(
+            is_anonymous,
+            "no snapshot: turn on peer TLS, use the admin socket, or run `etcdctl snapshot save` as root",
+        )?;
         let file = self.ask_lifecycle(|reply| LifecycleCommand::Snapshot { reply }).await?;
         let SnapshotFile { total_bytes, chunks } = file;
         let stream = futures::stream::unfold(chunks, |mut chunks| async move {
@@ -313,6 +328,38 @@ impl Admin for AdminContext {
         let (node, is_anonymous) = (self.node()?, is_anonymous(&request));
         self.check_cluster(request.get_ref().cluster_id)?;
         leader::watch(node, request.into_inner(), is_anonymous).map(Response::new)
+    }
+
+    async fn show_command(
+        &self,
+        request: Request<v1::ShowCommandRequest>,
+    ) -> Result<Response<v1::ShowCommandResponse>, Status> {
+        self.check_data_access(
+            is_anonymous(&request),
+            "no command: turn on peer TLS, or use the admin socket",
+        )?;
+        application::show(self, request.into_inner().number).map(Response::new)
+    }
+
+    async fn skip_command(
+        &self,
+        request: Request<v1::SkipCommandRequest>,
+    ) -> Result<Response<v1::SkipCommandResponse>, Status> {
+        skip::attempt(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn confirm_skip(
+        &self,
+        request: Request<v1::ConfirmSkipRequest>,
+    ) -> Result<Response<v1::ConfirmSkipResponse>, Status> {
+        skip::confirm(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn save_application(
+        &self,
+        _request: Request<v1::SaveApplicationRequest>,
+    ) -> Result<Response<v1::SaveApplicationResponse>, Status> {
+        application::save(self).await.map(Response::new)
     }
 }
 

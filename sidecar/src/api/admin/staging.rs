@@ -215,7 +215,7 @@ mod tests {
         });
         let member = testing::nodeless(ProcessState::default());
         let (identity, metrics) = (testing::identity(), Arc::new(Metrics::new()));
-        let context = AdminContext { member, identity, metrics, lifecycle };
+        let context = AdminContext { member, identity, metrics, lifecycle, application: <_>::default() };
         let answer = stage(&context, parts).await;
         drop(context);
         (answer, scripted.await.unwrap())

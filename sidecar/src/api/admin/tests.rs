@@ -15,8 +15,13 @@ use crate::handle::process_state::{Phase, ProcessState};
 
 fn context(member: ProcessHandle) -> (AdminContext, mpsc::Receiver<LifecycleCommand>) {
     let (lifecycle, commands) = mpsc::channel(4);
-    let context =
-        AdminContext { member, identity: testing::identity(), metrics: Arc::new(Metrics::new()), lifecycle };
+    let context = AdminContext {
+        member,
+        identity: testing::identity(),
+        metrics: Arc::new(Metrics::new()),
+        lifecycle,
+        application: <_>::default(),
+    };
     (context, commands)
 }
 

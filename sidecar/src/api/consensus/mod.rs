@@ -2,7 +2,9 @@
 
 mod admission;
 mod calls;
+mod demand;
 mod outgoing;
+mod replica;
 mod save;
 mod session;
 mod watch;
@@ -13,6 +15,7 @@ use outrigger_core::error::Refusal;
 use outrigger_core::mvcc::{AppCommand, Command, KvOp, KvRefusal, OpAnswer};
 use outrigger_proto::v1;
 use outrigger_proto::v1::consensus_server::{Consensus, ConsensusServer};
+use outrigger_proto::v1::report_failure_request::Operation;
 use outrigger_shell::app_feed::ReadBarrier;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,6 +24,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use self::admission::Admission;
 use self::calls::{Calls, Outcome};
+pub use self::replica::Replica;
 use self::save::Asked;
 use super::{NO_STATE, refusals};
 use crate::handle::inbox::NodeHandle;
@@ -46,6 +50,9 @@ pub struct ConsensusContext {
     /// The last command that the application has answered; `None` while none is there.
     position: Arc<tokio::sync::watch::Sender<Option<u64>>>,
     asked: Arc<Asked>,
+    replica: Arc<Replica>,
+    /// `--app-save-after-commands`.
+    save_after_commands: u32,
     admission: Arc<Admission>,
     /// A saved state goes into the log in pieces of this size.
     piece_bytes: usize,
@@ -69,9 +76,33 @@ impl ConsensusContext {
             place,
             position: Arc::default(),
             asked: Arc::default(),
+            replica: Arc::default(),
+            save_after_commands: 0,
             admission: Arc::default(),
             piece_bytes: save::PIECE_BYTES.min(request_bytes),
         }
+    }
+
+    /// Shares what is known about the replica with the admin service.
+    #[must_use]
+    pub fn with_replica(self, replica: Arc<Replica>) -> Self {
+        Self { replica, ..self }
+    }
+
+    /// Asks each replica that connects for a save after this many commands; 0 for never.
+    #[must_use]
+    pub fn with_early_save(self, save_after_commands: u32) -> Self {
+        Self { save_after_commands, ..self }
+    }
+
+    /// Takes an error of the state machine.
+    fn failed(&self, failure: v1::ReportFailureRequest) {
+        // A save that fails during its upload is counted there.
+        if failure.operation() == Operation::Save && self.asked.clear() {
+            self.metrics.application().not_saved();
+        }
+        self.metrics.application().failed(failure.clone());
+        self.replica.failed(&failure);
     }
 
     /// The node, if the cluster serves.
@@ -212,7 +243,7 @@ impl Consensus for ConsensusContext {
         &self,
         request: Request<v1::ReportFailureRequest>,
     ) -> Result<Response<v1::ReportFailureResponse>, Status> {
-        self.metrics.application().failed(request.into_inner());
+        self.failed(request.into_inner());
         Ok(Response::new(v1::ReportFailureResponse {}))
     }
 

@@ -24,6 +24,11 @@ impl Outgoing {
         self.ready.is_empty()
     }
 
+    /// Whether pieces of a state remain to be sent. No other message may come between them.
+    pub(super) const fn is_loading(&self) -> bool {
+        self.loading.is_some()
+    }
+
     pub(super) fn push(&mut self, message: Kind) {
         self.ready.push_back(message);
     }

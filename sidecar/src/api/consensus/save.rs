@@ -8,8 +8,10 @@ use outrigger_core::app_log::{AppLog, SaveProgress, SaveRefusal};
 use outrigger_core::error::Refusal;
 use outrigger_core::mvcc::{Command, KvOp, KvRefusal, SaveApp, SaveBegin, SavePiece, SaveStep};
 use outrigger_proto::v1;
+use outrigger_proto::v1::SaveApplicationResponse as Saved;
+use outrigger_proto::v1::report_failure_request::Operation;
 use outrigger_shell::save_pace::{Applied, SavePace};
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::ConsensusContext;
 
@@ -87,12 +89,14 @@ impl Asked {
         Some((ask, Sending(self)))
     }
 
-    /// The application has gone: what it was asked for does not come any more.
-    pub(super) fn clear(&self) {
+    /// The application has gone or failed, so what it was asked for does not come. Returns whether a request was open.
+    pub(super) fn clear(&self) -> bool {
         let mut stage = self.stage();
-        if matches!(*stage, Stage::Due(..)) {
+        let was_due = matches!(*stage, Stage::Due(..));
+        if was_due {
             *stage = Stage::Free;
         }
+        was_due
     }
 }
 
@@ -105,14 +109,20 @@ pub(super) async fn run(
     if let Err(status) = &outcome {
         context.metrics.application().not_saved();
         tracing::warn!(why = status.message(), "the application's state is not saved");
+        // Other errors come from a race between members, or from a cancelled upload whose cause the application reports.
+        if status.code() == Code::ResourceExhausted {
+            let error = status.message().to_owned();
+            context.failed(v1::ReportFailureRequest { operation: Operation::Save.into(), number: 0, error });
+        }
     }
-    outcome
+    context.replica.demand.ended(outcome.clone());
+    outcome.map(|saved| saved.bytes)
 }
 
 async fn take(
     context: &ConsensusContext,
     mut given: Streaming<v1::SaveSnapshotRequest>,
-) -> Result<u64, Status> {
+) -> Result<Saved, Status> {
     let mut message = given.message().await?.unwrap_or_default();
     let Some((Ask { save, number, seen }, _sending)) = context.asked.take(message.save) else {
         return Err(Status::failed_precondition(format!(
@@ -120,12 +130,18 @@ async fn take(
             message.save
         )));
     };
-    {
+    let is_newer = {
         let node = context.serving()?;
         let log = node.app_log().borrow();
         if message.total_bytes > log.limit_bytes() {
             return Err(refused(&SaveRefusal::TooLarge.into(), &log));
         }
+        number > log.snapshot().map_or(0, |saved| saved.at.number)
+    };
+    if !is_newer {
+        let bytes = discard(message, given).await?;
+        context.metrics.application().succeeded(Operation::Save);
+        return Ok(Saved { number, bytes, stored: false });
     }
     let begin = SaveBegin { number, seen_save: seen.save, seen_pieces: seen.pieces };
     step(context, save, SaveStep::Begin(begin)).await?;
@@ -149,11 +165,28 @@ async fn take(
             step(context, save, SaveStep::End(place)).await?;
             context.metrics.application().saved();
             tracing::info!(number, bytes = total_bytes, "the application's state is saved");
-            return Ok(total_bytes);
+            return Ok(Saved { number, bytes: total_bytes, stored: true });
         }
-        let incomplete = || Status::invalid_argument("the stream ended without `last`: nothing is saved");
-        message = given.message().await?.ok_or_else(incomplete)?;
+        message = next(&mut given).await?;
     }
+}
+
+/// Reads a state that the log does not need, which still shows that `save` works. Returns its length.
+async fn discard(
+    mut message: v1::SaveSnapshotRequest,
+    mut given: Streaming<v1::SaveSnapshotRequest>,
+) -> Result<u64, Status> {
+    let mut bytes = message.data.len() as u64;
+    while !message.last {
+        message = next(&mut given).await?;
+        bytes += message.data.len() as u64;
+    }
+    Ok(bytes)
+}
+
+async fn next(given: &mut Streaming<v1::SaveSnapshotRequest>) -> Result<v1::SaveSnapshotRequest, Status> {
+    let incomplete = || Status::invalid_argument("the stream ended without `last`: nothing is saved");
+    given.message().await?.ok_or_else(incomplete)
 }
 
 fn applied(context: &ConsensusContext) -> Result<Applied, Status> {

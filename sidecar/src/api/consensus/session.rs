@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use outrigger_core::app_log::Position;
+use outrigger_core::app_log::{AppLog, Position};
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::{ClusterId, Term};
 use outrigger_proto::v1;
@@ -35,11 +35,36 @@ type Answers = Sender<Result<v1::ApplyResponse, Status>>;
 /// Says that no application is there once its stream has ended, however that happens.
 struct Present<'a>(&'a ConsensusContext);
 
+impl<'a> Present<'a> {
+    /// Makes this stream the member's replica.
+    fn new(
+        context: &'a ConsensusContext,
+        status: &NodeStatus,
+        hello: &v1::AppHello,
+        feed: &mut AppFeed,
+    ) -> Self {
+        context.calls.resumed(status.member, feed.position());
+        context.position.send_replace(Some(feed.position()));
+        context.replica.evidence().connected(feed.position());
+        feed.one_by_one(context.metrics.application().connected(hello));
+        tracing::info!(instance = hello.instance, position = feed.position(), "an application is connected");
+        Self(context)
+    }
+
+    /// Publishes how far the replica is. It is fed from `log` or a later one from now on.
+    fn fed(&self, feed: &AppFeed, log: &AppLog) {
+        self.0.metrics.application().answered(feed.position(), feed.sent());
+        self.0.replica.evidence().fed(feed.position(), feed.sent(), log.hold());
+    }
+}
+
 impl Drop for Present<'_> {
     fn drop(&mut self) {
         self.0.position.send_replace(None);
         self.0.asked.clear();
         self.0.metrics.application().ended();
+        self.0.replica.evidence().disconnected();
+        self.0.replica.demand.disconnected();
     }
 }
 
@@ -58,11 +83,7 @@ pub(super) async fn run(
     let _place = context.place.try_acquire().map_err(|_| already_connected(context, &hello))?;
     let mut log = node.app_log().clone();
     let status = node.status();
-    let _present = Present(context);
-    context.calls.resumed(status.member, feed.position());
-    context.position.send_replace(Some(feed.position()));
-    feed.one_by_one(context.metrics.application().connected(&hello));
-    tracing::info!(instance = hello.instance, position = feed.position(), "an application is connected");
+    let present = Present::new(context, &status, &hello, &mut feed);
     let welcome = v1::Welcome {
         cluster_id: status.cluster.0,
         member_id: status.member.0,
@@ -70,7 +91,8 @@ pub(super) async fn run(
         replay_up_to: log.borrow().last().number,
     };
     let (mut outgoing, mut sessions_begun) = (Outgoing::new(welcome), None);
-    let (mut saver, started, mut looks) = (AppSaver::default(), Instant::now(), tokio::time::interval(LOOK));
+    let mut saver = AppSaver::early(context.save_after_commands, &log.borrow());
+    let (started, mut looks) = (Instant::now(), tokio::time::interval(LOOK));
     // This process may run another node afterwards, of another member.
     let mut ended = std::pin::pin!(ended(node.status_changes()));
     loop {
@@ -78,7 +100,7 @@ pub(super) async fn run(
             tracing::info!(number, "the application gets a saved state");
             context.calls.resumed(status.member, number);
         }
-        context.metrics.application().answered(feed.position(), feed.sent());
+        present.fed(&feed, &log.borrow());
         // Answers are read whatever waits to be sent: an application may send all of its answers before it reads on.
         tokio::select! {
             () = &mut ended => return Err(Status::unavailable("this member has stopped: connect again")),
@@ -93,7 +115,8 @@ pub(super) async fn run(
                 requests.iter().for_each(Requests::note);
                 let number = feed.sent();
                 let log = log.borrow().clone();
-                if context.asked.is_free() && saver.is_due(started.elapsed(), &log, (turn(&node.status()), number)) {
+                let mut is_due = || saver.is_due(started.elapsed(), &log, (turn(&node.status()), number));
+                if context.asked.is_free() && (is_demanded(context, &outgoing, number) || is_due()) {
                     outgoing.push(v1::apply_response::Kind::TakeSnapshot(context.asked.ask(number, &log)));
                 }
             }
@@ -102,7 +125,8 @@ pub(super) async fn run(
                 let answers = answers_of(message)?;
                 sessions_begun = answers.sessions_begun.or(sessions_begun);
                 for answer in answers.answers {
-                    answered(context, &mut feed, answer, sessions_begun)?;
+                    // Callers have the results before an invalid answer, so those commands must not be skipped.
+                    answered(context, &mut feed, answer, sessions_begun).inspect_err(|_| present.fed(&feed, &log.borrow()))?;
                 }
                 context.position.send_replace(Some(feed.position()));
             }
@@ -110,8 +134,16 @@ pub(super) async fn run(
     }
 }
 
+/// Whether an administrator or the retry of a failed save wants the state after command `sent`.
+fn is_demanded(context: &ConsensusContext, outgoing: &Outgoing, sent: u64) -> bool {
+    !outgoing.is_loading()
+        && context.metrics.application().divergence().check_save().is_ok()
+        && context.replica.demand.take(sent)
+}
+
 /// Refuses a second state machine.
 fn already_connected(context: &ConsensusContext, hello: &v1::AppHello) -> Status {
+    context.replica.evidence().offered(hello.position);
     let (instance, machine) = context.metrics.application().refuse(hello);
     let mut status = Status::already_exists(format!(
         "another application is connected here ({instance:?}): a member has one state machine; stop the other one"

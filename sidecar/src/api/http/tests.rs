@@ -27,7 +27,7 @@ fn socket(member: ProcessHandle) -> Router {
     let Shared { context, .. } = shared(member);
     let (lifecycle, _) = tokio::sync::mpsc::channel(1);
     let HttpContext { member, identity, metrics, .. } = context.clone();
-    admin_routes(context, AdminContext { member, identity, metrics, lifecycle })
+    admin_routes(context, AdminContext { member, identity, metrics, lifecycle, application: <_>::default() })
 }
 
 fn app(member: ProcessHandle) -> Router {

@@ -36,7 +36,7 @@ struct Refused {
 impl Problems {
     /// Keeps a failure. Returns its description if it is to be logged.
     pub(super) fn failed(&mut self, mut failure: Failure, now: Instant) -> Option<String> {
-        failure.error = bounded(failure.error.trim(), MAX_ERROR_BYTES);
+        failure.error = error_text(&failure.error);
         let logged_at = self
             .failures
             .get(&failure.operation())
@@ -100,6 +100,12 @@ pub(super) fn describe(failure: &Failure) -> String {
     }
 }
 
+/// An error of the application, bounded and safe to print.
+#[must_use]
+pub fn error_text(error: &str) -> String {
+    bounded(error.trim(), MAX_ERROR_BYTES)
+}
+
 /// `AppHello.instance`, safe to print.
 pub(super) fn instance_name(instance: &str) -> String {
     bounded(instance, MAX_INSTANCE_BYTES)
@@ -107,9 +113,12 @@ pub(super) fn instance_name(instance: &str) -> String {
 
 /// The start of `text` with control characters escaped, in at most `bytes` bytes.
 fn bounded(text: &str, bytes: usize) -> String {
-    let mut text = printable(text.get(..text.floor_char_boundary(bytes)).unwrap_or_default());
-    text.truncate(text.floor_char_boundary(bytes));
-    text
+    prefix(&printable(prefix(text, bytes)), bytes).to_owned()
+}
+
+/// The longest start of `text` with at most `bytes` bytes.
+pub(super) fn prefix(text: &str, bytes: usize) -> &str {
+    (0..=bytes.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,0 +1,219 @@
+//! `app show`, `skip` and `save`.
+
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use outrigger_proto::{Message as _, v1};
+use serde_json::{Map, Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::args::app::AppVerb;
+use super::connect::Endpoints;
+use super::error::CliError;
+use crate::cli::output::{Format, Output, insert_bytes, note};
+
+/// How much of a command the table shows.
+const PREVIEW_BYTES: usize = 2048;
+/// How many copies of a command are listed by number.
+const LISTED_COPIES: usize = 10;
+/// An attempt to skip commits two entries, and waits for every member in between.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Each attempt renews the hold on the command, which the leader releases after 30 s.
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(endpoints: &Endpoints, verb: AppVerb, output: &mut Output) -> Result<(), CliError> {
+    match verb {
+        AppVerb::Show { number, file } => show(endpoints, number.unwrap_or(0), file.as_deref(), output).await,
+        AppVerb::Skip { number, keep_hold: true, .. } => {
+            let response = attempt(endpoints, number, true).await?;
+            print_skip(number, &response, output)
+        }
+        AppVerb::Skip { number, wait, keep_hold: false } => skip(endpoints, number, wait, output).await,
+        AppVerb::Save { wait } => save(endpoints, wait, output).await,
+    }
+}
+
+async fn show(
+    endpoints: &Endpoints,
+    number: u64,
+    file: Option<&Path>,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let mut asked = endpoints.admin().await?;
+    let response = asked.within.answer(asked.client.show_command(v1::ShowCommandRequest { number })).await;
+    let shown = response.map_err(|status| asked.refused_read(&status))?.into_inner();
+    let envelope = envelope(&shown.command);
+    let data = envelope.as_ref().map_or(&shown.command, |envelope| &envelope.data);
+    if let Some(path) = file {
+        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        let written = created.and_then(|mut file| file.write_all(data));
+        written.map_err(|source| CliError::File { path: path.to_owned(), done: "written", source })?;
+    }
+    if output.format() == Format::Json {
+        let mut fields = Map::from_iter([
+            ("number".to_owned(), json!(shown.number)),
+            ("time_millis".to_owned(), json!(shown.time_millis)),
+            ("skipped".to_owned(), json!(shown.skipped)),
+            ("copies".to_owned(), json!(shown.copies)),
+        ]);
+        if let Some(envelope) = &envelope {
+            insert_bytes(&mut fields, "session", &envelope.session);
+            fields.insert("sequence".to_owned(), json!(envelope.sequence));
+        }
+        insert_bytes(&mut fields, "data", data);
+        return Ok(output.json(&Value::Object(fields))?);
+    }
+    output.line(&format!("command:  {}{}", shown.number, if shown.skipped { " (skipped)" } else { "" }))?;
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(shown.time_millis) * 1_000_000).ok();
+    if let Some(time) = time.filter(|_| shown.time_millis > 0).and_then(|time| time.format(&Rfc3339).ok()) {
+        output.line(&format!("proposed: {time}"))?;
+    }
+    if let Some(envelope) = &envelope {
+        output.line(&format!("session:  {}, sequence {}", preview(&envelope.session), envelope.sequence))?;
+    }
+    if !shown.copies.is_empty() {
+        output.line(&format!("copies:   {}", listed(&shown.copies)))?;
+    }
+    output.line(&format!("size:     {} bytes", data.len()))?;
+    Ok(output.line(&format!("data:     {}", preview(data)))?)
+}
+
+/// The client libraries' envelope, if the command is one. Other bytes may decode too, but do not encode to the same bytes again.
+fn envelope(command: &Bytes) -> Option<v1::SessionCommand> {
+    let envelope = v1::SessionCommand::decode(command.clone()).ok()?;
+    let is_valid = (1..=256).contains(&envelope.session.len()) && envelope.sequence > 0;
+    (is_valid && envelope.encode_to_vec() == *command).then_some(envelope)
+}
+
+/// The start of some bytes: as text if all are UTF-8, otherwise with escapes.
+fn preview(bytes: &[u8]) -> String {
+    let start = bytes.get(..PREVIEW_BYTES).unwrap_or(bytes);
+    let text = match std::str::from_utf8(bytes) {
+        Ok(_) => String::from_utf8_lossy(start).into_owned(),
+        Err(_) => start.escape_ascii().to_string(),
+    };
+    if start.len() < bytes.len() { format!("{text}... (--file writes all of it)") } else { text }
+}
+
+fn listed(numbers: &[u64]) -> String {
+    let first = numbers.iter().take(LISTED_COPIES).map(u64::to_string).collect::<Vec<_>>().join(", ");
+    match numbers.len().saturating_sub(LISTED_COPIES) {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
+
+async fn skip(
+    endpoints: &Endpoints,
+    number: u64,
+    wait: Duration,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let (started, mut last_note) = (Instant::now(), String::new());
+    // A wrong endpoint fails at once, and is not retried until the deadline.
+    endpoints.admin().await?;
+    loop {
+        let keep_hold = started.elapsed() < wait;
+        let waiting = match attempt(endpoints, number, keep_hold).await {
+            Ok(response) if response.skipped => return print_skip(number, &response, output),
+            Ok(response) => describe_skip(number, &response),
+            Err(error) if keep_hold && error.is_temporary() => format!("retrying: {error}"),
+            Err(error) => return Err(error),
+        };
+        if waiting != last_note {
+            note(&waiting);
+            last_note = waiting;
+        }
+        tokio::time::sleep(ATTEMPT_PAUSE).await;
+    }
+}
+
+/// Succeeds if the command is skipped, or is still held for another attempt.
+async fn attempt(
+    endpoints: &Endpoints,
+    number: u64,
+    keep_hold: bool,
+) -> Result<v1::SkipCommandResponse, CliError> {
+    let mut asked = endpoints.with_timeout(ATTEMPT_TIMEOUT).admin().await?;
+    let request = v1::SkipCommandRequest { number, keep_hold };
+    let response = asked.within.answer(asked.client.skip_command(request)).await;
+    let response = response.map_err(|status| asked.refused(&status))?.into_inner();
+    let is_applied = response.unconfirmed.iter().any(|member| member.applied);
+    if response.skipped || (keep_hold && !is_applied) {
+        return Ok(response);
+    }
+    let remedy =
+        if is_applied { "deploy a version that can apply it instead" } else { "every member must confirm" };
+    Err(CliError::NotSkipped { number, remedy, reasons: reasons(&response) })
+}
+
+fn reasons(response: &v1::SkipCommandResponse) -> Vec<String> {
+    response.unconfirmed.iter().map(|member| format!("{}: {}", member.name, member.reason)).collect()
+}
+
+fn describe_skip(number: u64, response: &v1::SkipCommandResponse) -> String {
+    match (response.skipped, response.copies.as_slice()) {
+        (true, []) => format!("command {number} is skipped"),
+        (true, copies) => format!("command {number} is skipped, and so are its copies: {}", listed(copies)),
+        (false, _) => format!("waiting for {}", reasons(response).join("; ")),
+    }
+}
+
+fn print_skip(number: u64, response: &v1::SkipCommandResponse, output: &mut Output) -> Result<(), CliError> {
+    let message = describe_skip(number, response);
+    match output.format() {
+        Format::Json => output.json(
+            &json!({ "number": number, "skipped": response.skipped, "copies": response.copies, "message": message }),
+        )?,
+        Format::Table => output.line(&message)?,
+    }
+    Ok(())
+}
+
+async fn save(endpoints: &Endpoints, wait: Duration, output: &mut Output) -> Result<(), CliError> {
+    let mut asked = endpoints.with_timeout(wait).admin().await?;
+    let started = Instant::now();
+    let response = asked.within.answer(asked.client.save_application(v1::SaveApplicationRequest {})).await;
+    let failed = |status| {
+        if started.elapsed() >= wait { CliError::SaveTimedOut(wait) } else { asked.refused(&status) }
+    };
+    let v1::SaveApplicationResponse { number, bytes, stored } = response.map_err(failed)?.into_inner();
+    match output.format() {
+        Format::Json => output.json(&json!({ "number": number, "bytes": bytes, "stored": stored }))?,
+        Format::Table if stored => output.line(&format!("saved {bytes} bytes at command {number}"))?,
+        Format::Table => output.line(&format!(
+            "save returned {bytes} bytes at command {number}; they were not stored, because no command is unsaved"
+        ))?,
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_real_envelope_is_unwrapped() {
+        let wrapped =
+            v1::SessionCommand { session: "k".into(), sequence: 1, data: "add".into(), ..Default::default() };
+        assert_eq!(envelope(&wrapped.encode_to_vec().into()), Some(wrapped.clone()));
+        let with_unknown_field = [wrapped.encode_to_vec(), vec![0x78, 1]].concat();
+        for other in [b"add 1".to_vec(), b"\x1a\x01x".to_vec(), with_unknown_field] {
+            assert_eq!(envelope(&other.into()), None);
+        }
+    }
+
+    #[test]
+    fn a_preview_is_bounded_and_escapes_binary_data() {
+        assert_eq!((preview("é".as_bytes()), preview(b"a\xff")), ("é".to_owned(), "a\\xff".to_owned()));
+        assert_eq!(
+            preview(&[b'x'; 5000]),
+            format!("{}... (--file writes all of it)", "x".repeat(PREVIEW_BYTES))
+        );
+    }
+}

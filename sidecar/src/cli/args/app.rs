@@ -1,0 +1,43 @@
+//! The arguments of `outrigger app`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Subcommand, value_parser};
+
+use crate::config::parse;
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum AppVerb {
+    /// Print a command of the application
+    Show {
+        /// The command's number [default: the one that this member's replica is stuck on]
+        #[arg(value_parser = value_parser!(u64).range(1..))]
+        number: Option<u64>,
+        /// Also write the bytes that `apply` receives to this new file
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// Skip a command permanently, if every member confirms that its replica has not applied it
+    Skip {
+        /// The command's number
+        #[arg(value_parser = value_parser!(u64).range(1..))]
+        number: u64,
+        /// How long to wait for all members to confirm; CrashLoopBackOff delays a restart by up to 5m
+        #[arg(long, value_name = "DURATION", default_value = "6m", value_parser = duration)]
+        wait: Duration,
+        /// Make one attempt, and succeed with the command still held if a member may confirm later: for `kubectl outrigger`
+        #[arg(long, hide = true, conflicts_with = "wait")]
+        keep_hold: bool,
+    },
+    /// Make this member's replica save its state now, and print the result or the error
+    Save {
+        /// How long to wait for the save
+        #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration)]
+        wait: Duration,
+    },
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    parse::duration(text).map_err(|found| format!("{}; {}", found.problem, found.fix))
+}
