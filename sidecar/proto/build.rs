@@ -9,6 +9,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .map(|name| PathBuf::from(format!("proto/outrigger/v1/{name}.proto")));
     tonic_prost_build::configure().bytes(".").compile_protos(&own, &["proto".into()])?;
 
+    // The Rust client library checks this in, so that it needs neither this crate nor protoc.
+    let library = PathBuf::from(std::env::var("OUT_DIR")?).join("library");
+    std::fs::create_dir_all(&library)?;
+    let application = ["proto/outrigger/v1/consensus.proto", "proto/outrigger/v1/session.proto"];
+    let client_only = tonic_prost_build::configure().build_server(false).build_transport(false);
+    client_only.bytes(".").out_dir(library).compile_protos(&application, &["proto"])?;
+
     // A set of their own for clients who ask for the protocol; it has no comments, which would triple its size.
     let etcd = ["proto/etcd/rpc.proto", "proto/etcd/lock.proto", "proto/etcd/election.proto"];
     let mut config = Config::new();

@@ -5,7 +5,8 @@
 //! curl -H "Idempotency-Key: 2" -X POST HOST:8080/take   # the oldest job, or 204 if there is none
 //! curl HOST:8080/                                       # those that wait
 //! ```
-//! Whoever has no answer repeats the request with the same key, at any member, and gets the same one.
+//! Whoever has no answer repeats the request with the same key, at any member, and gets the same one. Reusing a key for another
+//! request gets 422.
 
 use std::collections::VecDeque;
 use std::env;
@@ -15,7 +16,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use outrigger_client::{Application, Error, LoadError, StateMachine};
+use outrigger_client::{Application, Error, LoadError, Options, StateMachine};
 
 /// A command is `push JOB` or `take`.
 #[derive(Default)]
@@ -23,10 +24,12 @@ struct Queue(VecDeque<String>);
 
 impl StateMachine for Queue {
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
-        let command = String::from_utf8_lossy(command);
-        match command.strip_prefix("push ") {
-            Some(job) => self.0.push_back(job.to_owned()),
-            None => return self.0.pop_front().unwrap_or_default().into_bytes(),
+        if command == b"take" {
+            return self.0.pop_front().unwrap_or_default().into_bytes();
+        }
+        // Any process in the pod can propose, and a panic would crash every replica. An invalid command changes nothing.
+        if let Some(job @ [_, ..]) = command.strip_prefix(b"push ") {
+            self.0.push_back(String::from_utf8_lossy(job).into_owned());
         }
         Vec::new()
     }
@@ -37,6 +40,10 @@ impl StateMachine for Queue {
 
     fn load(state: &[u8]) -> Result<Self, LoadError> {
         Ok(Self(serde_json::from_slice(state)?))
+    }
+
+    fn digest(&self) -> Option<Vec<u8>> {
+        Some(self.save())
     }
 }
 
@@ -59,10 +66,12 @@ async fn change(
             ));
         }
     };
-    let result = match headers.get("Idempotency-Key") {
-        Some(key) => queue.propose_as(key.as_bytes(), command.as_bytes()).await,
-        None => queue.propose(command.as_bytes()).await,
-    };
+    // A queue that has outgrown its limit can still be drained.
+    let mut options = if command == "take" { Options::new().shrinks() } else { Options::new() };
+    if let Some(key) = headers.get("Idempotency-Key") {
+        options = options.key(key.as_bytes()).check_key();
+    }
+    let result = queue.propose_with(command.as_bytes(), options).await;
     let job = String::from_utf8_lossy(&result.map_err(failed)?).into_owned();
     let is_none = command == "take" && job.is_empty();
     Ok((if is_none { StatusCode::NO_CONTENT } else { StatusCode::OK }, job))
@@ -73,8 +82,13 @@ async fn waiting(State(queue): Queues) -> Result<Json<VecDeque<String>>, (Status
 }
 
 fn failed(error: Error) -> (StatusCode, String) {
-    let is_callers = matches!(error, Error::Refused(_));
-    let status = if is_callers { StatusCode::BAD_REQUEST } else { StatusCode::SERVICE_UNAVAILABLE };
+    let status = if error.is_key_reused() {
+        StatusCode::UNPROCESSABLE_ENTITY
+    } else if matches!(error, Error::Refused(_)) {
+        StatusCode::BAD_REQUEST
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
     (status, error.to_string())
 }
 
@@ -86,4 +100,19 @@ async fn main() -> anyhow::Result<()> {
     let host = env::var("POD_IP").unwrap_or_else(|_| "0.0.0.0".to_owned());
     axum::serve(tokio::net::TcpListener::bind((host, 8080)).await?, routes).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use outrigger_client::testing;
+
+    use super::Queue;
+
+    #[test]
+    fn replicas_agree_and_invalid_commands_change_nothing() {
+        let commands: [&[u8]; 9] =
+            [b"push a", b"push b", b"", b"\xff", b"push ", b"take it", b"take", b"take", b"take"];
+        let results = testing::check::<Queue>(commands).unwrap();
+        assert_eq!(results, ["", "", "", "", "", "", "a", "b", ""].map(str::as_bytes));
+    }
 }

@@ -11,6 +11,9 @@ pub use generated::{authpb, etcdserverpb, mvccpb, v1, v3electionpb, v3lockpb};
 /// The encoded `google.protobuf.FileDescriptorSet` of etcd's packages, for clients that ask the server for its protocol.
 pub const ETCD_DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("etcd");
 
+/// The generated code that `outrigger-client` checks in. `make generate` copies it there.
+pub const CLIENT_LIBRARY_CODE: &str = include_str!(concat!(env!("OUT_DIR"), "/library/outrigger.v1.rs"));
+
 #[allow(
     missing_docs,
     clippy::all,

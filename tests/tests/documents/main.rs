@@ -3,6 +3,7 @@
 //! Pages are read at run time. `UPDATE=1 cargo test --workspace --test documents` rewrites their generated sections.
 
 mod cli;
+mod client_code;
 mod conditions;
 mod crd;
 mod etcd;

@@ -1,163 +1,281 @@
-//! What the member gives is applied, until the stream breaks.
+//! Feeds the replica from the member's `Apply` stream, and reconnects when the stream ends.
+//!
+//! Commands are applied on the stream's task. Saves, loads and digests can take seconds, so they run on blocking threads.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
-use outrigger_proto::v1::apply_request::Kind as Said;
-use outrigger_proto::v1::apply_response::Kind as Given;
-use outrigger_proto::v1::consensus_client::ConsensusClient;
-use outrigger_proto::v1::{
-    Answer, Answers, AppHello, ApplyRequest, Command, LoadSnapshot, SaveSnapshotRequest, SessionCommand,
-};
-use outrigger_proto::{DecodeError, Message as _};
-use tokio::sync::mpsc;
+use prost::Message as _;
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
-use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
 
-use crate::StateMachine;
-use crate::sessions::Sessions;
+use crate::callback::{Callback, catch};
+use crate::error::Error;
+use crate::link::{Link, lock};
+use crate::machine::{self, StateMachine};
+use crate::member::{Member, PAUSE, Stub};
+use crate::replica::{Loaded, Position, Replica};
+use crate::transfer::{self, Download};
+use crate::wire::apply_request::Kind as Request;
+use crate::wire::apply_response::Kind as Response;
+use crate::wire::report_failure_request::Operation;
+use crate::wire::{Answer, Answers, ApplyRequest, ApplyResponse, Command, LoadSnapshot, StateDigest};
 
-/// Results that go into one message.
+/// The results in one message.
 const ANSWERS_BYTES: usize = 1 << 20;
 /// A result is cut to this length, which the member reports as too large; a much longer one would end the stream.
 const TOO_LARGE_BYTES: usize = (512 << 10) + 1;
-const PIECE_BYTES: usize = 512 << 10;
 
-/// The state machine, and where it stands.
+/// What the stream shares with callers. Whoever takes both locks takes `replica` first.
 #[derive(Debug)]
-pub(crate) struct State<M> {
-    pub(crate) machine: M,
-    pub(crate) sessions: Sessions,
-    cluster: u64,
-    /// Number and term of the last command.
-    pub(crate) position: (u64, u64),
-    /// What the state has to reach before it is known how many sessions have begun; `None` until the member says so.
-    replay_up_to: Option<u64>,
+pub(crate) struct Shared<M> {
+    pub(crate) member: Member,
+    pub(crate) replica: Mutex<Replica<M>>,
+    pub(crate) link: Mutex<Link>,
+    /// True while a save or digest holds `replica`. Readers wait on this instead of blocking a thread of the runtime.
+    is_busy: watch::Sender<bool>,
 }
 
-impl<M: StateMachine> Default for State<M> {
-    fn default() -> Self {
-        Self {
-            machine: M::default(),
-            sessions: Sessions::default(),
-            cluster: 0,
-            position: (0, 0),
-            replay_up_to: None,
+impl<M: StateMachine> Shared<M> {
+    pub(crate) fn new(member: Member) -> Self {
+        Self { member, replica: Mutex::default(), link: Mutex::default(), is_busy: watch::Sender::new(false) }
+    }
+
+    /// Waits for a running save or digest.
+    pub(crate) async fn wait_idle(&self, deadline: Instant) -> Result<(), Error> {
+        let mut is_busy = self.is_busy.subscribe();
+        let idle = timeout_at(deadline, is_busy.wait_for(|is_busy| !is_busy)).await;
+        idle.map(drop).map_err(|_| Error::Timeout("the state machine is still in save or digest".to_owned()))
+    }
+
+    /// Changes the replica, and publishes its session count.
+    fn update<T>(&self, change: impl FnOnce(&mut Replica<M>) -> T) -> T {
+        let mut replica = lock(&self.replica);
+        let result = change(&mut replica);
+        lock(&self.link).begun = replica.begun();
+        result
+    }
+
+    /// Runs a save or a digest. A failure is reported and returns `None`.
+    async fn inspect<T: Send + 'static>(
+        self: &Arc<Self>,
+        operation: Operation,
+        look: fn(&Replica<M>) -> Result<T, String>,
+    ) -> Option<T> {
+        let callback = Callback::new(&self.member, operation, lock(&self.replica).number());
+        let (shared, running) = (Arc::clone(self), callback.clone());
+        self.is_busy.send_replace(true);
+        let result = spawn_blocking(move || catch(|| running.run(|| look(&lock(&shared.replica))))?).await;
+        self.is_busy.send_replace(false);
+        result.ok()?.map_err(|error| tokio::spawn(async move { callback.report(error).await })).ok()
+    }
+}
+
+/// Runs one stream after another, until the task is aborted.
+pub(crate) async fn keep_running<M: StateMachine>(shared: Arc<Shared<M>>) {
+    let _abort = AbortOnPanic;
+    let (stub, name) = (shared.member.connect(), machine::name::<M>());
+    // A digest that fails on the empty state may still work later.
+    let offers_digest = shared.inspect(Operation::Digest, |replica| Ok(replica.digest().is_some())).await;
+    loop {
+        let Err(status) = match Stream::open(&shared, stub.clone(), offers_digest.unwrap_or(true)).await {
+            Ok(stream) => stream.run().await,
+            Err(status) => Err(status),
+        };
+        if status.code() == Code::FailedPrecondition {
+            // The state belongs to another cluster or history.
+            shared.update(|replica| *replica = Replica::default());
+        }
+        let is_new = lock(&shared.link).disconnected(&status, &name);
+        if is_new && status.code() == Code::AlreadyExists {
+            tracing::error!(
+                "{}; this one takes over when the other ends",
+                Error::already_connected(status.message())
+            );
+        } else if is_new {
+            tracing::warn!(code = ?status.code(), error = status.message(), "not connected to the member, retrying");
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+struct Stream<'a, M> {
+    shared: &'a Arc<Shared<M>>,
+    stub: Stub,
+    requests: mpsc::Sender<ApplyRequest>,
+    responses: Streaming<ApplyResponse>,
+    /// Messages that arrived between the pieces of a state. They refer to that state, so they wait until it is loaded.
+    deferred: VecDeque<Response>,
+}
+
+impl<'a, M: StateMachine> Stream<'a, M> {
+    async fn open(shared: &'a Arc<Shared<M>>, mut stub: Stub, offers_digest: bool) -> Result<Self, Status> {
+        let (requests, receiver) = mpsc::channel(16);
+        let hello = Request::Hello(lock(&shared.replica).hello(offers_digest));
+        requests.send(ApplyRequest { kind: Some(hello) }).await.map_err(|_| closed())?;
+        let responses = stub.apply(ReceiverStream::new(receiver)).await?.into_inner();
+        Ok(Self { shared, stub, requests, responses, deferred: VecDeque::new() })
+    }
+
+    async fn run(mut self) -> Result<std::convert::Infallible, Status> {
+        loop {
+            let response = match self.deferred.pop_front() {
+                Some(response) => response,
+                None => self.receive().await?,
+            };
+            match response {
+                Response::Welcome(welcome) => {
+                    tracing::info!(member = welcome.name, "connected to the member");
+                    self.shared.update(|replica| replica.welcome(&welcome));
+                    lock(&self.shared.link).connected();
+                    self.answer(Vec::new()).await?;
+                }
+                Response::Commands(commands) => self.apply(commands.commands).await?,
+                Response::LoadSnapshot(first) => self.load(first).await?,
+                Response::TakeSnapshot(request) => self.save(request.save).await,
+                Response::TakeDigest(_) => self.digest().await?,
+            }
         }
     }
-}
 
-/// A poisoned lock is of a process that is about to be aborted.
-pub(crate) fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn no_session(error: DecodeError) -> Status {
-    Status::data_loss(format!("the saved state is not of a client library: {error}"))
-}
-
-impl<M: StateMachine> State<M> {
-    /// How many sessions have begun; `None` until the state has what the member had when this process came.
-    pub(crate) fn begun(&self) -> Option<u64> {
-        self.replay_up_to.filter(|last| *last <= self.position.0).map(|_| self.sessions.begun)
-    }
-
-    fn hello(&self) -> AppHello {
-        let (position, position_term) = self.position;
-        let cluster_id = if position == 0 { 0 } else { self.cluster };
-        AppHello { instance: format!("process {}", std::process::id()), cluster_id, position, position_term }
-    }
-
-    fn apply(&mut self, Command { number, term, data }: Command) -> Answer {
-        // One that no client library has made is refused, as one without a session.
-        let command = SessionCommand::decode(data).unwrap_or_default();
-        let result = self.sessions.apply(command, |command| self.machine.apply(command));
-        self.position = (number, term);
-        let mut result = result.encode_to_vec();
-        result.truncate(TOO_LARGE_BYTES);
-        Answer { number, result: result.into() }
-    }
-
-    fn load(&mut self, saved: &[u8], position: (u64, u64)) -> Result<(), Status> {
-        let (sessions, own) = Sessions::load(saved).map_err(no_session)?;
-        let machine = M::load(&own);
-        let machine = machine.map_err(|error| {
-            Status::data_loss(format!("the application cannot load its saved state: {error}"))
-        })?;
-        *self = Self { machine, sessions, position, cluster: self.cluster, replay_up_to: self.replay_up_to };
-        Ok(())
-    }
-}
-
-/// Runs one stream; `on_welcome` is called once the member has taken it.
-pub(crate) async fn run<M: StateMachine>(
-    member: &mut ConsensusClient<Channel>,
-    state: &Mutex<State<M>>,
-    on_welcome: impl Fn(),
-) -> Result<(), Status> {
-    let (said, requests) = mpsc::channel(16);
-    let say = async |kind| {
-        let sent = said.send(ApplyRequest { kind: Some(kind) }).await;
-        sent.map_err(|_| Status::unavailable("the stream is closed"))
-    };
-    let hello = lock(state).hello();
-    say(Said::Hello(hello)).await?;
-    let mut given = member.apply(ReceiverStream::new(requests)).await?.into_inner();
-    let mut loading = Vec::new();
-    while let Some(message) = given.message().await? {
-        match message.kind {
-            Some(Given::Welcome(welcome)) => {
-                tracing::info!(member = welcome.name, "connected to the member");
-                on_welcome();
-                let mut state = lock(state);
-                state.cluster = welcome.cluster_id;
-                // Once is enough: whoever had everything before lacks few sessions.
-                state.replay_up_to = state.replay_up_to.or(Some(welcome.replay_up_to));
+    async fn receive(&mut self) -> Result<Response, Status> {
+        loop {
+            match self.responses.message().await?.ok_or_else(closed)?.kind {
+                Some(response) => return Ok(response),
+                None => tracing::warn!("the member speaks a newer protocol: update the client"),
             }
-            Some(Given::Commands(commands)) => {
-                let (mut answers, mut size) = (Vec::new(), 0);
-                for command in commands.commands {
-                    let answer = lock(state).apply(command);
-                    if size + answer.result.len() > ANSWERS_BYTES && !answers.is_empty() {
-                        say(Said::Answers(Answers { answers: std::mem::take(&mut answers) })).await?;
-                        size = 0;
-                    }
-                    size += answer.result.len();
-                    answers.push(answer);
-                }
-                say(Said::Answers(Answers { answers })).await?;
-            }
-            Some(Given::LoadSnapshot(LoadSnapshot { number, term, data, last })) => {
-                loading.extend_from_slice(&data);
-                if last {
-                    lock(state).load(&std::mem::take(&mut loading), (number, term))?;
-                    let answers = vec![Answer { number, result: Bytes::new() }];
-                    say(Said::Answers(Answers { answers })).await?;
-                }
-            }
-            Some(Given::TakeSnapshot(due)) => {
-                let saved = {
-                    let state = lock(state);
-                    state.sessions.save(state.machine.save())
-                };
-                tokio::spawn(save(member.clone(), due.save, saved.into()));
-            }
-            None => tracing::warn!("the member speaks a newer protocol: update the client"),
         }
     }
-    Ok(())
+
+    async fn send(&mut self, request: Request) -> Result<(), Status> {
+        if self.requests.send(ApplyRequest { kind: Some(request) }).await.is_ok() {
+            return Ok(());
+        }
+        // The member's status says more than the closed channel.
+        loop {
+            self.receive().await?;
+        }
+    }
+
+    async fn answer(&mut self, answers: Vec<Answer>) -> Result<(), Status> {
+        let sessions_begun = Some(lock(&self.shared.replica).sessions_begun());
+        self.send(Request::Answers(Answers { answers, sessions_begun })).await
+    }
+
+    async fn apply(&mut self, commands: Vec<Command>) -> Result<(), Status> {
+        let (mut answers, mut size) = (Vec::new(), 0);
+        for command in commands {
+            let number = command.number;
+            let callback = Callback::new(&self.shared.member, Operation::Apply, number);
+            // The lock is held until the abort, so nobody reads a half-changed state.
+            let (result, key_reused) = self.shared.update(|replica| {
+                catch(|| callback.run(|| replica.apply(command)))
+                    .unwrap_or_else(|panic| callback.abort(panic))
+            });
+            let mut result = result.encode_to_vec();
+            result.truncate(TOO_LARGE_BYTES);
+            if size + result.len() > ANSWERS_BYTES && !answers.is_empty() {
+                self.answer(std::mem::take(&mut answers)).await?;
+                size = 0;
+            }
+            size += result.len();
+            answers.push(Answer { number, result: result.into(), key_reused });
+        }
+        self.answer(answers).await
+    }
+
+    async fn load(&mut self, first: LoadSnapshot) -> Result<(), Status> {
+        let position = Position { number: first.number, term: first.term };
+        let callback = Callback::new(&self.shared.member, Operation::Load, position.number);
+        let (pieces, mut download) = Download::new();
+        let (shared, running) = (Arc::clone(self.shared), callback.clone());
+        let loading = spawn_blocking(move || {
+            let loaded = catch(|| {
+                running.run(|| {
+                    shared.update(|replica| replica.unload(position.number));
+                    let loaded = Loaded::read(&mut download).map_err(|error| error.to_string())?;
+                    shared.update(|replica| replica.install(loaded, position));
+                    Ok(())
+                })
+            });
+            match loaded {
+                Err(panic) if !download.is_interrupted => running.abort(panic),
+                Err(error) | Ok(Err(error)) => Err(error),
+                Ok(Ok(())) => Ok(()),
+            }
+        });
+        let forwarded = self.forward(first, pieces).await;
+        // Awaited even if the stream broke: the next hello must see the replica's final position.
+        let loaded = loading.await.map_err(|_| closed())?;
+        forwarded?;
+        if let Err(error) = loaded {
+            let status = Status::data_loss(format!("the application cannot load its saved state: {error}"));
+            callback.report(error).await;
+            return Err(status);
+        }
+        self.answer(vec![Answer { number: position.number, ..Answer::default() }]).await
+    }
+
+    /// Passes on the pieces of a state, up to the last one or until the load has failed.
+    async fn forward(
+        &mut self,
+        mut piece: LoadSnapshot,
+        pieces: mpsc::Sender<LoadSnapshot>,
+    ) -> Result<(), Status> {
+        loop {
+            let is_last = piece.last;
+            if pieces.send(piece).await.is_err() || is_last {
+                return Ok(());
+            }
+            piece = loop {
+                let response = self.receive().await?;
+                if let Response::LoadSnapshot(next) = response {
+                    break next;
+                }
+                self.deferred.push_back(response);
+            };
+        }
+    }
+
+    async fn save(&mut self, save: u64) {
+        let saved =
+            self.shared.inspect(Operation::Save, |replica| replica.save().map_err(|error| error.to_string()));
+        let Some(saved) = saved.await else { return };
+        let callback =
+            Callback::new(&self.shared.member, Operation::Save, lock(&self.shared.replica).number());
+        let upload = transfer::upload(self.stub.clone(), save, saved);
+        tokio::spawn(async move {
+            if let Err(error) = upload.await {
+                callback.report(format!("cannot read the state from its temporary file: {error}")).await;
+            }
+        });
+    }
+
+    async fn digest(&mut self) -> Result<(), Status> {
+        let digest = self.shared.inspect(Operation::Digest, |replica| Ok(replica.digest())).await;
+        let number = lock(&self.shared.replica).number();
+        self.send(Request::Digest(StateDigest {
+            number,
+            digest: digest.flatten().unwrap_or_default().into(),
+        }))
+        .await
+    }
 }
 
-async fn save(mut member: ConsensusClient<Channel>, save: u64, saved: Bytes) {
-    let count = saved.len().div_ceil(PIECE_BYTES).max(1);
-    let total_bytes = saved.len() as u64;
-    let pieces = (1..=count).map(move |number| {
-        let data = saved.slice((number - 1) * PIECE_BYTES..saved.len().min(number * PIECE_BYTES));
-        SaveSnapshotRequest { save, data, last: number == count, total_bytes }
-    });
-    if let Err(status) = member.save_snapshot(futures::stream::iter(pieces)).await {
-        // The member asks again, or another one's application.
-        tracing::warn!(said = status.message(), "the state is not saved");
+fn closed() -> Status {
+    Status::unavailable("the stream is closed")
+}
+
+/// Ends the process if the task panics, as it does when the state machine's `Default` or `Drop` panics.
+struct AbortOnPanic;
+
+impl Drop for AbortOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            std::process::abort();
+        }
     }
 }

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use outrigger_proto::v1::session_result::Status;
-use outrigger_proto::v1::{Session, SessionCommand, SessionResult, SessionState};
-use outrigger_proto::{DecodeError, Message as _};
+use sha2::{Digest as _, Sha256};
+
+use crate::wire::session_result::Status;
+use crate::wire::{Session, SessionCommand, SessionResult, SessionState};
 
 const MAX_SESSIONS: u64 = 16_384;
 /// The longest name of a session, in bytes.
@@ -30,7 +31,21 @@ pub(crate) struct Sessions {
     results_bytes: usize,
 }
 
+/// Returns the `SessionCommand.digest` of a command, which is never 0.
+pub(crate) fn digest(command: &[u8]) -> u64 {
+    Sha256::digest(command).first_chunk().map_or(0, |prefix| u64::from_le_bytes(*prefix)).max(1)
+}
+
 impl Sessions {
+    /// Whether `command` repeats its session's last sequence number with other data. Both commands must have a digest.
+    pub(crate) fn is_key_reused(&self, command: &SessionCommand) -> bool {
+        let known = || self.known.get(self.by_name.get(&command.session)?);
+        command.digest != 0
+            && known().is_some_and(|known| {
+                known.sequence == command.sequence && known.digest != 0 && known.digest != command.digest
+            })
+    }
+
     /// Applies a command, unless that was done before.
     pub(crate) fn apply(
         &mut self,
@@ -39,7 +54,7 @@ impl Sessions {
     ) -> SessionResult {
         let refused = |status: Status| SessionResult { status: status.into(), data: Bytes::new() };
         let applied = |data| SessionResult { status: Status::Applied.into(), data };
-        let SessionCommand { session: name, sequence, data, begun } = command;
+        let SessionCommand { session: name, sequence, data, begun, digest } = command;
         let number = self.by_name.get(&name).copied();
         if let Some(known) = number.and_then(|number| self.known.get(&number)) {
             if sequence <= known.sequence {
@@ -57,7 +72,7 @@ impl Sessions {
         self.applied += 1;
         self.forget_result(number);
         if let Some(known) = self.known.get_mut(&number) {
-            (known.sequence, known.applied) = (sequence, self.applied);
+            (known.sequence, known.applied, known.digest) = (sequence, self.applied, digest);
         }
         if result.len() <= MAX_RESULT_BYTES {
             // Copied: `apply` may have given a part of a larger buffer.
@@ -103,15 +118,15 @@ impl Sessions {
         }
     }
 
-    /// These sessions and the application's own state, as bytes.
-    pub(crate) fn save(&self, data: Vec<u8>) -> Vec<u8> {
+    /// Returns the sessions as a saved state without the application's data.
+    pub(crate) fn state(&self) -> SessionState {
         let sessions = self.known.values().cloned().collect();
-        SessionState { sessions, data: data.into(), begun: self.begun, applied: self.applied }.encode_to_vec()
+        SessionState { sessions, data: Bytes::new(), begun: self.begun, applied: self.applied }
     }
+}
 
-    /// The sessions of a saved state, and the application's own.
-    pub(crate) fn load(saved: &[u8]) -> Result<(Self, Bytes), DecodeError> {
-        let SessionState { sessions, data, begun, applied } = SessionState::decode(saved)?;
+impl From<SessionState> for Sessions {
+    fn from(SessionState { sessions, data: _, begun, applied }: SessionState) -> Self {
         let mut loaded = Self { begun, applied, ..Self::default() };
         for known in sessions {
             loaded.by_name.insert(known.session.clone(), known.begun);
@@ -121,7 +136,7 @@ impl Sessions {
             }
             loaded.known.insert(known.begun, known);
         }
-        Ok((loaded, data))
+        loaded
     }
 }
 
@@ -131,18 +146,22 @@ mod tests {
 
     use super::*;
 
+    fn vectors() -> Value {
+        serde_json::from_str(include_str!("../../sessions.json")).unwrap()
+    }
+
     #[test]
     fn a_session_does_not_keep_the_message_that_it_came_in() {
         let message = Bytes::from(vec![b'x'; 1 << 20]);
         let (session, data) = (message.slice(..16), message.slice(16..));
         let mut sessions = Sessions::default();
-        sessions.apply(SessionCommand { session, sequence: 1, data, begun: 0 }, |_| Vec::new());
+        sessions.apply(SessionCommand { session, sequence: 1, data, begun: 0, digest: 0 }, |_| Vec::new());
         assert!(message.is_unique());
     }
 
     #[test]
     fn every_step_of_the_common_examples_is_done_as_by_all_clients() {
-        let steps: Value = serde_json::from_str(include_str!("../../sessions.json")).unwrap();
+        let steps = vectors();
         let (mut sessions, mut others) = (Sessions::default(), 0);
         for step in steps["steps"].as_array().unwrap() {
             let data = step["length"].as_u64().map_or_else(
@@ -153,14 +172,14 @@ mod tests {
                 others += 1;
                 let session = Bytes::from(format!("other {others}"));
                 let begun = sessions.begun;
-                let command = SessionCommand { session, sequence: 1, data: data.clone(), begun };
+                let command = SessionCommand { session, sequence: 1, data: data.clone(), begun, digest: 0 };
                 sessions.apply(command, <[u8]>::to_vec);
             }
             if let (Some(session), Some(sequence)) = (step["session"].as_str(), step["sequence"].as_u64()) {
                 let session = Bytes::from(session.to_owned());
                 let mut was_applied = false;
                 let begun = sessions.begun - step["ago"].as_u64().unwrap_or(0);
-                let command = SessionCommand { session, sequence, data: data.clone(), begun };
+                let command = SessionCommand { session, sequence, data: data.clone(), begun, digest: 0 };
                 let result = sessions.apply(command, |command| {
                     was_applied = true;
                     command.to_vec()
@@ -174,10 +193,37 @@ mod tests {
                 );
                 assert_eq!(was_applied, step["applied"], "{step}");
             }
-            let saved = sessions.save(b"own".to_vec());
-            let own;
-            (sessions, own) = Sessions::load(&saved).unwrap();
-            assert_eq!((&own[..], sessions.save(own.to_vec())), (&b"own"[..], saved), "{step}");
+            let saved = sessions.state();
+            sessions = saved.clone().into();
+            assert_eq!(sessions.state(), saved, "{step}");
+        }
+    }
+
+    #[test]
+    fn reused_keys_are_detected_as_by_all_clients() {
+        let (vectors, mut sessions) = (vectors(), Sessions::default());
+        let bytes = |text: &Value| Bytes::from(text.as_str().unwrap().to_owned());
+        for vector in vectors["digests"].as_array().unwrap() {
+            assert_eq!(digest(&bytes(&vector["data"])).to_string(), vector["digest"]);
+        }
+        for step in vectors["key_steps"].as_array().unwrap() {
+            let (session, data) = (bytes(&step["session"]), bytes(&step["data"]));
+            let command = SessionCommand {
+                session: session.clone(),
+                sequence: step["sequence"].as_u64().unwrap(),
+                digest: if step["check"] == true { digest(&data) } else { 0 },
+                begun: sessions.begun,
+                data,
+            };
+            assert_eq!(sessions.is_key_reused(&command), step["key_reused"], "{step}");
+            let before = sessions.applied;
+            let result = sessions.apply(command, <[u8]>::to_vec);
+            assert_eq!(result.status().as_str_name(), step["status"], "{step}");
+            assert_eq!(result.data, bytes(&step["result"]), "{step}");
+            assert_eq!(sessions.applied > before, step["applied"], "{step}");
+            sessions = sessions.state().into();
+            let kept = step["kept"].as_str().map_or(0, |data| digest(data.as_bytes()));
+            assert_eq!(sessions.known[&sessions.by_name[&session]].digest, kept, "{step}");
         }
     }
 }

@@ -1,0 +1,61 @@
+//! A client without a replica.
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use crate::error::Error;
+use crate::member::Member;
+use crate::proposer::{Options, Proposer};
+use crate::watch;
+use crate::wire::WatchResponse;
+
+/// Proposes commands from a process that has no replica, such as a worker.
+///
+/// Another process in the pod must run the [`Application`](crate::Application), which computes the results. To read, propose a command
+/// that changes nothing. With an older sidecar or replica, proposals fail with [`Error::is_unsupported`] once the cluster has seen
+/// 16,384 sessions; each idempotency key is a session.
+#[derive(Debug)]
+pub struct Client(Proposer);
+
+impl Client {
+    /// Takes the same address as [`Application::start`](crate::Application::start), and connects on first use.
+    ///
+    /// # Errors
+    /// [`Error::Address`].
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
+    pub fn new(address: &str) -> Result<Self, Error> {
+        Ok(Self(Proposer::new(Member::new(address)?)))
+    }
+
+    /// Like [`Application::propose`](crate::Application::propose).
+    ///
+    /// # Errors
+    /// [`Error`] says whether the command is applied.
+    pub async fn propose(&self, command: &[u8]) -> Result<Bytes, Error> {
+        self.propose_with(command, Options::new()).await
+    }
+
+    /// Like [`Application::propose_as`](crate::Application::propose_as).
+    ///
+    /// # Errors
+    /// [`Error`] says whether the command is applied.
+    pub async fn propose_as(&self, key: &[u8], command: &[u8]) -> Result<Bytes, Error> {
+        self.propose_with(command, Options::new().key(key)).await
+    }
+
+    /// Proposes with [`Options`].
+    ///
+    /// # Errors
+    /// [`Error`] says whether the command is applied.
+    pub async fn propose_with(&self, command: &[u8], options: Options<'_>) -> Result<Bytes, Error> {
+        self.0.propose(command, options, None).await
+    }
+
+    /// Like [`Application::watch`](crate::Application::watch).
+    #[must_use]
+    pub fn watch(&self) -> mpsc::Receiver<WatchResponse> {
+        watch::start(self.0.stub.clone())
+    }
+}

@@ -1,0 +1,98 @@
+//! The errors of proposals and reads.
+//!
+//! Released programs match [`Error`] exhaustively, so a new cause gets a predicate instead of a variant.
+
+use tonic::{Code, Status};
+
+const ALREADY_CONNECTED: &str = "this member already has a state machine";
+
+/// Why a call fails.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The address is invalid.
+    #[error("{address:?} is no address of a member: write HOST:PORT")]
+    Address {
+        /// What was given.
+        address: String,
+        /// The cause.
+        #[source]
+        source: tonic::transport::Error,
+    },
+    /// Nothing was applied, and a retry would fail the same way.
+    #[error("the request is refused: {}", .0.message())]
+    Refused(Status),
+    /// Nothing was applied, or the state is not up to date, within [`TIMEOUT`](crate::TIMEOUT). See also
+    /// [`is_already_connected`](Self::is_already_connected).
+    #[error("{}{}", if self.is_already_connected() { "" } else { "the member was not ready in time: " }, .0)]
+    Timeout(String),
+    /// The command may or may not be applied: read the state, or propose it again with the same key.
+    #[error("nobody knows whether the command is applied: {0}")]
+    OutcomeUnknown(String),
+    /// The command is applied, but its result was evicted or larger than 512 KiB.
+    #[error("the command is applied, and its result is lost")]
+    ResultLost,
+}
+
+impl Error {
+    /// Whether this is a [`Timeout`](Self::Timeout) because another state machine is connected to the member. Run one
+    /// [`Application`](crate::Application) per pod, and use a [`Client`](crate::Client) in the other processes.
+    #[must_use]
+    pub fn is_already_connected(&self) -> bool {
+        matches!(self, Self::Timeout(text) if text.starts_with(ALREADY_CONNECTED))
+    }
+
+    /// Whether this is [`Refused`](Self::Refused) because the key was first used for another command: see
+    /// [`Options::check_key`](crate::Options::check_key).
+    #[must_use]
+    pub fn is_key_reused(&self) -> bool {
+        self.is_refused_with(Code::AlreadyExists)
+    }
+
+    /// Whether this is [`Refused`](Self::Refused) because the call was made inside a method of the state machine or a read callback,
+    /// where it would wait for itself.
+    #[must_use]
+    pub fn is_reentrant(&self) -> bool {
+        self.is_refused_with(Code::FailedPrecondition)
+    }
+
+    /// Whether this is [`Refused`](Self::Refused) because the sidecar, or the library of the pod's replica, is too old for a
+    /// [`Client`](crate::Client).
+    #[must_use]
+    pub fn is_unsupported(&self) -> bool {
+        self.is_refused_with(Code::Unimplemented)
+    }
+
+    fn is_refused_with(&self, code: Code) -> bool {
+        matches!(self, Self::Refused(status) if status.code() == code)
+    }
+
+    pub(crate) fn invalid(text: String) -> Self {
+        Self::Refused(Status::invalid_argument(text))
+    }
+
+    /// `refusal` is the member's message, which names the other process.
+    pub(crate) fn already_connected(refusal: &str) -> Self {
+        Self::Timeout(format!(
+            "{ALREADY_CONNECTED}: start one Application per pod, and use Client in the other processes (the member says: {refusal})"
+        ))
+    }
+
+    pub(crate) fn key_reused() -> Self {
+        Self::Refused(Status::already_exists(
+            "the idempotency key was first used for another command, so this one is not applied: use a new key",
+        ))
+    }
+
+    pub(crate) fn reentrant(callback: &str) -> Self {
+        Self::Refused(Status::failed_precondition(format!(
+            "a proposal or read from inside {callback} would wait for itself: make the call after {callback} has returned"
+        )))
+    }
+
+    pub(crate) fn unsupported() -> Self {
+        Self::Refused(Status::unimplemented(
+            "the member does not report its session count, which a process without a replica needs: upgrade the sidecar and the \
+             client library of this pod's replica",
+        ))
+    }
+}

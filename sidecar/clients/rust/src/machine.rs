@@ -1,0 +1,128 @@
+//! The trait that an application implements.
+
+use std::io::{BufRead, Write};
+use std::time::{Duration, SystemTime};
+
+/// Why a saved state cannot be loaded.
+pub type LoadError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a state cannot be saved.
+pub type SaveError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The state that an application replicates. [`Default`] is the empty state.
+///
+/// A panic in one of these methods is reported to the member, which shows it in its status. A panic while applying or loading then
+/// aborts the process, because the state may be half changed. After a panic while saving or in `digest` the replica keeps serving,
+/// unless the program is built with `panic = "abort"`.
+///
+/// These methods must not propose or read: see [`Error::is_reentrant`](crate::Error::is_reentrant).
+pub trait StateMachine: Default + Send + 'static {
+    /// Applies a command and returns its result, of at most 512 KiB. Reject an invalid command with a result, never with a panic.
+    fn apply(&mut self, command: &[u8]) -> Vec<u8>;
+
+    /// Serializes the whole state. Another process loads it, possibly of another version.
+    fn save(&self) -> Vec<u8>;
+
+    /// Restores a saved state. The previous state has been dropped.
+    ///
+    /// # Errors
+    /// If the format is unknown to this version. The error is logged and reported to the member, and the load is retried.
+    fn load(state: &[u8]) -> Result<Self, LoadError>;
+
+    /// Applies a command with its replicated time and seed. If you override this, the library no longer calls [`apply`](Self::apply),
+    /// whose body can be `self.apply_with(command, &Context::default())`.
+    fn apply_with(&mut self, command: &[u8], context: &Context) -> Vec<u8> {
+        let _ = context;
+        self.apply(command)
+    }
+
+    /// Returns a fingerprint of the state, which the members compare to detect divergence that no result has shown yet.
+    ///
+    /// It must be equal for equal states, also after a load and across versions. Over 1 KiB, its SHA-256 is sent instead, so
+    /// `Some(self.save())` works if `save` is deterministic. Commands and reads wait while it runs. If the empty state returns `None`,
+    /// the member never asks.
+    fn digest(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Streams the state, so that it is never in memory twice. If you override this, the library no longer calls [`save`](Self::save).
+    ///
+    /// The writer is buffered. Beyond 1 MiB it writes to an unlinked file in [`std::env::temp_dir`], or to memory if that directory
+    /// is not writable. Commands and reads wait until this returns, but not for the upload.
+    ///
+    /// # Errors
+    /// An error is logged and reported to the member, and the replica keeps serving. The default implementation returns a private
+    /// error that makes the library call `save`.
+    fn save_to(&self, writer: &mut dyn Write) -> Result<(), SaveError> {
+        let _ = writer;
+        Err(NotStreamed.into())
+    }
+
+    /// Restores a saved state while it arrives from the member. If you override this, the library no longer calls [`load`](Self::load).
+    ///
+    /// # Errors
+    /// As for `load`. Pass on the reader's errors: it fails if the connection breaks.
+    fn load_from(reader: &mut dyn BufRead) -> Result<Self, LoadError> {
+        let mut state = Vec::new();
+        reader.read_to_end(&mut state)?;
+        Self::load(&state)
+    }
+}
+
+/// Replicated facts about a command. They are the same on every replica and on every replay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Context {
+    /// The command's position in the log, from 1. Retries and skipped commands leave gaps.
+    pub number: u64,
+    /// Milliseconds since the Unix epoch. It never decreases, and is 0 for commands from before feature level 2.
+    pub time_millis: u64,
+    /// A seed for a random number generator; not for secrets. It is `number` for commands from before feature level 2.
+    pub seed: u64,
+}
+
+impl Context {
+    /// Builds a context, for tests that call [`StateMachine::apply_with`] directly. A `seed` of 0 is replaced by `number`.
+    #[must_use]
+    pub const fn new(number: u64, time_millis: u64, seed: u64) -> Self {
+        Self { number, time_millis, seed: if seed == 0 { number } else { seed } }
+    }
+
+    /// Returns `time_millis` as a [`SystemTime`].
+    #[must_use]
+    pub fn time(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.time_millis)
+    }
+}
+
+/// Tells a state machine that does not override `save_to` from one whose `save_to` failed.
+#[derive(Debug, thiserror::Error)]
+#[error("this state machine does not implement save_to: call save")]
+pub(crate) struct NotStreamed;
+
+/// The type's name without module paths, which differ between the binaries of one application. At most 256 bytes.
+pub(crate) fn name<M>() -> String {
+    let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_' && letter != ':';
+    let paths = std::any::type_name::<M>().split_inclusive(is_separator);
+    let mut name: String = paths.filter_map(|path| path.rsplit("::").next()).collect();
+    while name.len() > 256 {
+        name.pop();
+    }
+    name
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_keeps_type_arguments_and_drops_module_paths() {
+        assert_eq!(name::<Context>(), "Context");
+        assert_eq!(name::<Result<Context, Duration>>(), "Result<Context, Duration>");
+    }
+
+    #[test]
+    fn a_command_without_a_seed_uses_its_number() {
+        assert_eq!((Context::new(7, 0, 0).seed, Context::new(7, 0, 9).seed), (7, 9));
+    }
+}

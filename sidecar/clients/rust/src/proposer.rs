@@ -1,0 +1,205 @@
+//! Proposes a command in a session and retries it, so that it is applied at most once.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use tokio::time::{Instant, timeout_at};
+use tonic::{Code, ConnectError, Status};
+
+use crate::callback;
+use crate::error::Error;
+use crate::link::{self, Link, Route, lock};
+use crate::member::{Member, Stub, TIMEOUT, may_retry};
+use crate::sessions::{self, MAX_NAME_BYTES};
+use crate::wire::session_result::Status as Outcome;
+use crate::wire::{ProposeRequest, ProposeResponse, SessionCommand, SessionResult};
+
+const MAX_COMMAND_BYTES: usize = 1 << 20;
+/// Keeps a deadline from overflowing.
+const MAX_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
+
+/// The options of one proposal, such as `Options::new().key(b"order 17").check_key()`.
+#[derive(Clone, Copy, Debug, Default)]
+#[must_use]
+pub struct Options<'a> {
+    key: Option<&'a [u8]>,
+    check_key: bool,
+    shrinks: bool,
+    timeout: Option<Duration>,
+}
+
+impl<'a> Options<'a> {
+    /// Returns the options of a plain `propose`.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets an idempotency key of 1 to 256 bytes. A later proposal with the same key, at any member, returns the first result.
+    pub const fn key(mut self, key: &'a [u8]) -> Self {
+        self.key = Some(key);
+        self
+    }
+
+    /// Fails with [`Error::is_key_reused`] if the key was first used for another command.
+    ///
+    /// Both proposals must set this. An older sidecar or replica in the pod does not check, and returns the first result.
+    pub const fn check_key(mut self) -> Self {
+        self.check_key = true;
+        self
+    }
+
+    /// Declares that the command makes the state smaller, so it may use the reserve when other commands are rejected for lack of
+    /// space. It has no effect before feature level 2.
+    pub const fn shrinks(mut self) -> Self {
+        self.shrinks = true;
+        self
+    }
+
+    /// Replaces [`TIMEOUT`]. Unlike dropping the call, this yields an error that says whether the command may be applied.
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Proposer {
+    pub(crate) member: Member,
+    pub(crate) stub: Stub,
+    /// Sessions without a command in flight, with their last sequence numbers.
+    idle: Mutex<Vec<(Bytes, u64)>>,
+    /// The session count that the member last reported. A stale count is safe: the command expires instead of being applied.
+    begun: AtomicU64,
+}
+
+impl Proposer {
+    pub(crate) fn new(member: Member) -> Self {
+        Self { stub: member.connect(), member, idle: Mutex::default(), begun: AtomicU64::new(0) }
+    }
+
+    /// `link` is that of this process's replica, if it has one.
+    pub(crate) async fn propose(
+        &self,
+        command: &[u8],
+        options: Options<'_>,
+        link: Option<&Mutex<Link>>,
+    ) -> Result<Bytes, Error> {
+        callback::forbid_reentry(&self.member)?;
+        if let Some(length) =
+            options.key.map(<[u8]>::len).filter(|length| !(1..=MAX_NAME_BYTES).contains(length))
+        {
+            return Err(Error::invalid(format!(
+                "a key has 1 to {MAX_NAME_BYTES} bytes, and this one {length}"
+            )));
+        }
+        let digest = if options.check_key && options.key.is_some() { sessions::digest(command) } else { 0 };
+        let deadline = Instant::now() + options.timeout.unwrap_or(TIMEOUT).min(MAX_TIMEOUT);
+        let data = Bytes::copy_from_slice(command);
+        let mut is_first = true;
+        loop {
+            let route = match link {
+                Some(link) => link::wait_for(link, deadline, Link::route).await?,
+                None => Route::Other,
+            };
+            let begun = match route {
+                Route::Own { begun } => begun,
+                Route::Other => self.begun.load(Ordering::Relaxed),
+            };
+            let (session, sequence) = self.session(options.key, is_first);
+            let command =
+                SessionCommand { session: session.clone(), sequence, data: data.clone(), begun, digest };
+            let request =
+                ProposeRequest { command: command.encode_to_vec().into(), shrinks: options.shrinks };
+            let (response, result) = self.send(request, deadline).await?;
+            if let Some(begun) = response.sessions_begun {
+                self.begun.store(begun, Ordering::Relaxed);
+            }
+            if result.status() != Outcome::Expired {
+                if options.key.is_none() {
+                    lock(&self.idle).push((session, sequence));
+                }
+                return match (response.key_reused, result.status()) {
+                    (true, _) => Err(Error::key_reused()),
+                    (false, Outcome::Applied) => Ok(result.data),
+                    (false, _) => Err(Error::ResultLost),
+                };
+            }
+            // The command was certainly not applied, so it can be proposed again with a current count.
+            if route == Route::Other && response.sessions_begun.is_none() {
+                return Err(Error::unsupported());
+            }
+            if !std::mem::take(&mut is_first) && !may_retry(deadline).await {
+                return Err(Error::Timeout(
+                    "other proposals evicted this one's session repeatedly".to_owned(),
+                ));
+            }
+        }
+    }
+
+    /// Returns a session and the sequence number of its next command.
+    fn session(&self, key: Option<&[u8]>, may_reuse: bool) -> (Bytes, u64) {
+        if let Some(key) = key {
+            return (Bytes::copy_from_slice(key), 1);
+        }
+        match may_reuse.then(|| lock(&self.idle).pop()).flatten() {
+            Some((session, last)) => (session, last + 1),
+            None => (Bytes::copy_from_slice(&rand::random::<u128>().to_le_bytes()), 1),
+        }
+    }
+
+    /// Sends the same bytes until there is a result. `Expired` is returned only if no attempt can have been applied.
+    async fn send(
+        &self,
+        request: ProposeRequest,
+        deadline: Instant,
+    ) -> Result<(ProposeResponse, SessionResult), Error> {
+        let length = request.command.len();
+        if length > MAX_COMMAND_BYTES {
+            return Err(Error::invalid(format!(
+                "a command has at most 1 MiB with its key, and this one {length} bytes"
+            )));
+        }
+        let (mut stub, mut may_be_applied) = (self.stub.clone(), false);
+        loop {
+            let status = match timeout_at(deadline, stub.propose(request.clone())).await {
+                Ok(Ok(response)) => return decode(response.into_inner(), may_be_applied),
+                Ok(Err(status)) => status,
+                Err(_) => Status::deadline_exceeded("no answer in time"),
+            };
+            may_be_applied |= !is_not_proposed(&status);
+            let is_final = [Code::InvalidArgument, Code::Unimplemented].contains(&status.code());
+            if is_final && !may_be_applied {
+                return Err(Error::Refused(status));
+            }
+            if is_final || !may_retry(deadline).await {
+                let text = status.message().to_owned();
+                return Err(if may_be_applied { Error::OutcomeUnknown(text) } else { Error::Timeout(text) });
+            }
+        }
+    }
+}
+
+/// Whether the member says that it did not propose the command, or the request never left this process.
+fn is_not_proposed(status: &Status) -> bool {
+    let mut causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
+    status.metadata().get("outrigger-outcome").is_some_and(|outcome| outcome == "not-proposed")
+        || causes.any(|cause| cause.is::<ConnectError>())
+}
+
+fn decode(
+    response: ProposeResponse,
+    may_be_applied: bool,
+) -> Result<(ProposeResponse, SessionResult), Error> {
+    if response.result_too_large {
+        return Err(Error::ResultLost);
+    }
+    let result = SessionResult::decode(response.result.clone());
+    let result = result.map_err(|error| Error::Refused(Status::data_loss(error.to_string())))?;
+    if result.status() == Outcome::Expired && may_be_applied {
+        return Err(Error::OutcomeUnknown("its session expired before a retry was answered".to_owned()));
+    }
+    Ok((response, result))
+}

@@ -1,0 +1,160 @@
+//! The state machines of the conformance suite.
+
+use std::io::{BufRead, Write};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{env, str};
+
+use outrigger_client::{Context, LoadError, SaveError, StateMachine};
+
+pub(crate) static SAVES: AtomicU64 = AtomicU64::new(0);
+pub(crate) static LOADS: AtomicU64 = AtomicU64::new(0);
+/// Makes the calls of the command `nested`, and returns their error kinds.
+pub(crate) static NESTED: OnceLock<Box<dyn Fn() -> String + Send + Sync>> = OnceLock::new();
+
+/// Implements `save` and `load`. `IS_OTHER` only changes the type's name.
+#[derive(Debug, Default)]
+pub(crate) struct Machine<const IS_OTHER: bool> {
+    value: u64,
+    trail: u64,
+    blob: Vec<u8>,
+}
+
+/// Implements `save_to` and `load_from`.
+#[derive(Debug, Default)]
+pub(crate) struct StreamingMachine(Machine<false>);
+
+/// The result of a read.
+pub(crate) trait Summary: StateMachine {
+    fn summary(&self) -> String;
+}
+
+impl<const IS_OTHER: bool> Summary for Machine<IS_OTHER> {
+    fn summary(&self) -> String {
+        format!("{} {} {}", self.value, self.trail, self.blob.len())
+    }
+}
+
+impl Summary for StreamingMachine {
+    fn summary(&self) -> String {
+        self.0.summary()
+    }
+}
+
+impl<const IS_OTHER: bool> Machine<IS_OTHER> {
+    /// Returns `None` for an invalid command.
+    #[allow(clippy::panic, reason = "the suite asks for a crash")]
+    fn execute(&mut self, command: &str, context: &Context) -> Option<String> {
+        let is_odd = env::var_os("DRIVER_ODD").is_some();
+        Some(match command.split_once(' ').unwrap_or((command, "")) {
+            ("add", amount) => {
+                self.value = self.value.wrapping_add(amount.parse().ok()?);
+                self.value.to_string()
+            }
+            ("get", "") => self.summary(),
+            ("context", "") => {
+                let parts = [context.number, context.time_millis, context.seed];
+                self.trail = parts.into_iter().fold(self.trail.wrapping_mul(31), u64::wrapping_add);
+                parts.map(|part| part.to_string()).join(" ")
+            }
+            ("fill", length) => {
+                let length = length.parse().ok()?;
+                self.blob = Vec::new();
+                self.blob.resize(length, b'x');
+                length.to_string()
+            }
+            ("odd-result", "") => if is_odd { "odd" } else { "even" }.to_owned(),
+            ("odd-state", "") => {
+                self.trail = self.trail.wrapping_add(is_odd.into());
+                String::new()
+            }
+            ("poison", "") => panic!("poisoned"),
+            ("nested", "") => NESTED.wait()(),
+            _ => return None,
+        })
+    }
+
+    fn write(&self, writer: &mut dyn Write) -> Result<(), SaveError> {
+        SAVES.fetch_add(1, Ordering::Relaxed);
+        writeln!(writer, "{}", self.summary())?;
+        if env::var_os("DRIVER_FAIL_SAVE").is_some() {
+            return Err("disk on fire".into());
+        }
+        Ok(writer.write_all(&self.blob)?)
+    }
+
+    fn read(reader: &mut dyn BufRead) -> Result<Self, LoadError> {
+        let mut header = String::new();
+        reader.read_line(&mut header)?;
+        let numbers: Vec<u64> = header.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+        let [value, trail, length] = numbers[..] else {
+            return Err(format!("invalid header {header:?}").into());
+        };
+        let mut blob = vec![0; length.try_into()?];
+        reader.read_exact(&mut blob)?;
+        let expected = [b'x'; 4096];
+        if !blob.chunks(expected.len()).all(|chunk| expected.starts_with(chunk))
+            || !reader.fill_buf()?.is_empty()
+        {
+            return Err("the blob is corrupt".into());
+        }
+        LOADS.fetch_add(1, Ordering::Relaxed);
+        Ok(Self { value, trail, blob })
+    }
+}
+
+impl<const IS_OTHER: bool> StateMachine for Machine<IS_OTHER> {
+    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+        self.apply_with(command, &Context::default())
+    }
+
+    #[allow(clippy::expect_used, reason = "`save` can only fail by panicking")]
+    fn save(&self) -> Vec<u8> {
+        let mut state = Vec::new();
+        self.write(&mut state).expect("saving");
+        state
+    }
+
+    fn load(mut state: &[u8]) -> Result<Self, LoadError> {
+        Self::read(&mut state)
+    }
+
+    fn apply_with(&mut self, command: &[u8], context: &Context) -> Vec<u8> {
+        let result = str::from_utf8(command).ok().and_then(|command| self.execute(command, context));
+        result.map_or_else(|| b"bad".to_vec(), String::into_bytes)
+    }
+
+    fn digest(&self) -> Option<Vec<u8>> {
+        Some(self.summary().into_bytes())
+    }
+}
+
+impl StateMachine for StreamingMachine {
+    fn apply(&mut self, _: &[u8]) -> Vec<u8> {
+        unreachable!("the library calls apply_with")
+    }
+
+    fn save(&self) -> Vec<u8> {
+        unreachable!("the library calls save_to")
+    }
+
+    fn load(_: &[u8]) -> Result<Self, LoadError> {
+        unreachable!("the library calls load_from")
+    }
+
+    fn apply_with(&mut self, command: &[u8], context: &Context) -> Vec<u8> {
+        self.0.apply_with(command, context)
+    }
+
+    fn digest(&self) -> Option<Vec<u8>> {
+        self.0.digest()
+    }
+
+    fn save_to(&self, writer: &mut dyn Write) -> Result<(), SaveError> {
+        self.0.write(writer)
+    }
+
+    fn load_from(reader: &mut dyn BufRead) -> Result<Self, LoadError> {
+        Machine::read(reader).map(Self)
+    }
+}
