@@ -4,6 +4,9 @@ use std::ffi::OsString;
 use std::sync::Arc;
 
 use outrigger_operator::cluster::ids::Ordinal;
+use outrigger_operator::cluster::status::Context;
+use outrigger_operator::crd::conditions::{self, Verdict};
+use outrigger_operator::crd::{ApplicationState, RaftClusterStatus};
 
 use crate::loopback::APP_PORT;
 use crate::manifest::Manifest;
@@ -50,5 +53,41 @@ impl Runner {
                 Supervised::start(launch, None, Arc::clone(&self.changed))
             });
         }
+    }
+
+    /// Sets `AppNotReady` for applications that exit, and words the remedy for a crashing command without kubectl.
+    pub(crate) fn note_apps(&self, status: &mut RaftClusterStatus, context: Context<'_>) {
+        let name = &self.manifest.wanted.name;
+        for condition in
+            status.conditions.iter_mut().filter(|found| found.type_ == conditions::STATE_MACHINE_NOT_READY)
+        {
+            for verb in ["show", "skip"] {
+                let local = format!("outrigger-local exec {name} -- outrigger app {verb}");
+                condition.message =
+                    condition.message.replace(&format!("kubectl outrigger app {verb} {name}"), &local);
+            }
+        }
+        let is_down = |pod: &str| {
+            let state =
+                status.members.iter().find(|member| member.name == pod).and_then(|member| member.application);
+            matches!(state, None | Some(ApplicationState::Absent | ApplicationState::Crashing))
+        };
+        let exits =
+            self.apps.iter().filter_map(|(ordinal, app)| Some((name.pod(*ordinal), app.last_exit()?)));
+        let (pods, exits): (Vec<String>, Vec<String>) = exits.filter(|(pod, _)| is_down(pod)).unzip();
+        let Some((pod, exit)) = pods.first().zip(exits.first()) else {
+            return conditions::remove(&mut status.conditions, conditions::APP_NOT_READY);
+        };
+        let log = self.ground.layout.log(&format!("{pod}-app"));
+        let message =
+            format!("the application of {} exits; {pod}: {exit}; see {}", pods.join(", "), log.display());
+        let verdict = Verdict::yes("Exited", message);
+        conditions::upsert(
+            &mut status.conditions,
+            conditions::APP_NOT_READY,
+            verdict,
+            context.generation,
+            context.now,
+        );
     }
 }

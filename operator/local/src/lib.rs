@@ -15,6 +15,7 @@ pub mod environment;
 pub mod errors;
 mod file_lock;
 pub mod follow;
+mod last_exit;
 pub mod layout;
 mod log;
 pub mod loopback;

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::dns::Zone;
+use crate::last_exit;
 
 /// The wait before the first restart.
 const FIRST_BACK_OFF: Duration = Duration::from_millis(200);
@@ -71,6 +72,15 @@ pub enum State {
     Stopped,
 }
 
+/// How a process last ended by itself.
+#[derive(Clone, Debug)]
+struct Exit {
+    /// The exit status, and the error in its output.
+    description: String,
+    /// When the process that follows it has run long enough for it not to count.
+    forgiven_at: Instant,
+}
+
 /// What a supervisor is told.
 #[derive(Debug)]
 enum Order {
@@ -87,6 +97,7 @@ enum Order {
 pub struct Supervised {
     state: watch::Receiver<State>,
     restarts: watch::Receiver<u32>,
+    last_exit: watch::Receiver<Option<Exit>>,
     launch: watch::Sender<Arc<Launch>>,
     orders: mpsc::Sender<Order>,
     task: Option<JoinHandle<()>>,
@@ -98,12 +109,14 @@ impl Supervised {
     pub fn start(launch: Launch, zone: Option<Arc<Zone>>, changed: Arc<Notify>) -> Self {
         let (state_sender, state) = watch::channel(State::Stopped);
         let (restarts_sender, restarts) = watch::channel(0);
+        let (last_exit_sender, last_exit) = watch::channel(None);
         let (launch_sender, launch) = watch::channel(Arc::new(launch));
         // One order at a time; a second one waits here while the first is carried out.
         let (orders, orders_receiver) = mpsc::channel(4);
         let supervisor = Supervisor {
             state: state_sender,
             restarts: restarts_sender,
+            last_exit: last_exit_sender,
             launch,
             orders: orders_receiver,
             zone,
@@ -111,7 +124,7 @@ impl Supervised {
             failures: 0,
         };
         let task = Some(tokio::spawn(supervisor.run()));
-        Self { state, restarts, launch: launch_sender, orders, task }
+        Self { state, restarts, last_exit, launch: launch_sender, orders, task }
     }
 
     /// What it is doing.
@@ -124,6 +137,13 @@ impl Supervised {
     #[must_use]
     pub fn restarts(&self) -> u32 {
         *self.restarts.borrow()
+    }
+
+    /// How it last ended by itself, with the error in its output; `None` once it has run for a while since.
+    #[must_use]
+    pub fn last_exit(&self) -> Option<String> {
+        let exit = self.last_exit.borrow().clone()?;
+        (Instant::now() < exit.forgiven_at).then_some(exit.description)
     }
 
     /// Sets how the process is started from its next start on.
@@ -189,6 +209,7 @@ impl Drop for Supervised {
 struct Supervisor {
     state: watch::Sender<State>,
     restarts: watch::Sender<u32>,
+    last_exit: watch::Sender<Option<Exit>>,
     launch: watch::Receiver<Arc<Launch>>,
     orders: mpsc::Receiver<Order>,
     zone: Option<Arc<Zone>>,
@@ -206,7 +227,7 @@ impl Supervisor {
     async fn run(mut self) {
         loop {
             let launch = self.launch.borrow_and_update().clone();
-            let started = Instant::now();
+            let (started, log_offset) = (Instant::now(), last_exit::log_length(&launch.log));
             let order = match spawn(&launch) {
                 Ok(mut child) => {
                     // Held here, because `Child::wait` closes the pipe that it finds in the child, and a member whose
@@ -222,7 +243,7 @@ impl Supervisor {
                         End::Died(exit) => {
                             let why =
                                 exit.map_or_else(|error| error.to_string(), |status| status.to_string());
-                            self.back_off(started, why).await
+                            self.back_off(started, log_offset, why).await
                         }
                         End::Ordered(order) => {
                             let hard = matches!(order, Some(Order::Wipe(..)));
@@ -236,7 +257,7 @@ impl Supervisor {
                 }
                 Err(error) => {
                     let why = format!("cannot start {}: {error}", launch.program.display());
-                    self.back_off(started, why).await
+                    self.back_off(started, log_offset, why).await
                 }
             };
             match order {
@@ -273,13 +294,15 @@ impl Supervisor {
     }
 
     /// Waits before the next start, unless an order comes first.
-    async fn back_off(&mut self, started: Instant, why: String) -> Option<Order> {
+    async fn back_off(&mut self, started: Instant, log_offset: u64, why: String) -> Option<Order> {
         if started.elapsed() >= FORGIVEN_AFTER {
             self.failures = 0;
         }
         let until = Instant::now() + back_off(self.failures);
         self.failures = self.failures.saturating_add(1);
         tracing::warn!(pod = self.launch.borrow().pod, why, "died");
+        let description = last_exit::describe(&why, &self.launch.borrow().log, log_offset);
+        self.last_exit.send_replace(Some(Exit { description, forgiven_at: until + FORGIVEN_AFTER }));
         self.set(State::BackOff { until, why });
         tokio::select! {
             () = sleep_until(until) => None,

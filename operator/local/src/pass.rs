@@ -188,6 +188,7 @@ impl Runner {
     fn complete(&self, mut made: RaftClusterStatus, context: Context<'_>) -> RaftClusterStatus {
         let Context { generation, now, .. } = context;
         made.provisioned_storage = Some(self.manifest.wanted.storage_size.clone());
+        self.note_apps(&mut made, context);
         let fields = self.manifest.not_enforced();
         let message = format!("processes on this machine are not held to {}", fields.join(", "));
         let wanted = &self.manifest.wanted;

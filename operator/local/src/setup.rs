@@ -21,6 +21,9 @@ use crate::stopped;
 /// How long to wait for the ports of a killed run: its members end by themselves, but a moment later.
 pub(crate) const PORTS_WITHIN: Duration = Duration::from_secs(5);
 
+/// After how many commands an application is first asked to save, so that a broken `save` shows at once.
+const SAVE_AFTER_COMMANDS: u32 = 3;
+
 /// What a local run is started with.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -169,7 +172,8 @@ impl Ground {
             program: self.sidecar.clone(),
             log: self.layout.log(&pod),
             arguments,
-            environment: Vec::new(),
+            // A variable, because a sidecar of an earlier release rejects an unknown flag.
+            environment: vec![("OUTRIGGER_APP_SAVE_AFTER_COMMANDS", SAVE_AFTER_COMMANDS.to_string().into())],
             pod,
             volume,
         }

@@ -9,13 +9,13 @@ pub enum Application {
     Well,
     /// It gets commands that others have had for long.
     Behind,
-    /// Nobody saves the state, and commands will be refused.
+    /// Its `save` fails, or nobody saves the state and commands will be refused.
     NotSaved,
     /// None is connected.
     Absent,
     /// It does not answer this command; 0 stands for the saved state.
     Hung(u64),
-    /// It ends over this command, again and again; 0 stands for the saved state.
+    /// It crashes on this command; 0 stands for the saved state.
     Crashing(u64),
 }
 
@@ -24,12 +24,12 @@ impl fmt::Display for Application {
         match self {
             Self::Well => out.write_str("is up to date"),
             Self::Behind => out.write_str("catches up"),
-            Self::NotSaved => out.write_str("has no saved state for too long"),
+            Self::NotSaved => out.write_str("does not save its state"),
             Self::Absent => out.write_str("is not connected"),
             Self::Hung(0) => out.write_str("does not take the saved state"),
             Self::Hung(command) => write!(out, "does not answer command {command}"),
-            Self::Crashing(0) => out.write_str("ends over the saved state, again and again"),
-            Self::Crashing(command) => write!(out, "ends over command {command}, again and again"),
+            Self::Crashing(0) => out.write_str("crashes on the saved state"),
+            Self::Crashing(command) => write!(out, "crashes on command {command}"),
         }
     }
 }

@@ -345,6 +345,8 @@ pub struct Report {
     pub space: (u64, u64),
     /// How the application beside it does; `None` if it feeds none.
     pub application: Option<Application>,
+    /// The operation of the application that fails, with its error; empty if there is none.
+    pub application_failure: String,
     /// What it waits for, in its own words.
     pub waiting_for: String,
     /// What it halted on.

@@ -109,6 +109,11 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         writes_refused: status.writes_refused,
         disk_full: status.disk_full,
         space: (u64::try_from(status.db_size_bytes).unwrap_or(0), status.quota_bytes),
+        application_failure: status
+            .application
+            .as_ref()
+            .map(|found| found.failure.clone())
+            .unwrap_or_default(),
         application: status.application.map(application),
         waiting_for: status.waiting_for,
         fault: status.fault,

@@ -12,6 +12,7 @@ Examples:
   kubectl outrigger report orders                     save status, Events and logs for a bug report
   kubectl outrigger transfer orders --to orders-1     move the leadership
   kubectl outrigger backup orders --wait              make a backup now
+  kubectl outrigger app show orders                   print the command that crashes the application
   kubectl outrigger quorum orders                     too few members answer: what can still be done?
   kubectl outrigger recover orders                    replace a cluster whose quorum is lost permanently
   kubectl outrigger recover orders --from-backup b1   roll it back to a backup
@@ -64,6 +65,8 @@ pub(super) enum Verb {
     },
     /// Create a RaftBackup: all keys go where the cluster's spec.backup.to says.
     Backup(Backup),
+    /// Show or skip a command of the application's state machine, or save its state: runs `outrigger app` in a pod.
+    App(App),
     /// Show what each voter has, and what to do when too few of them answer. Changes nothing.
     Quorum {
         /// The RaftCluster.
@@ -76,6 +79,63 @@ pub(super) enum Verb {
     Export(Export),
     /// Bring the snapshot that a new RaftCluster waits for (spec.bootstrap.restoreFrom.upload): one of etcd's will do, too.
     Upload(Upload),
+}
+
+/// `kubectl outrigger app`.
+#[derive(ClapArgs, Debug)]
+pub(super) struct App {
+    /// The voter to ask [default: the leader].
+    #[arg(long, global = true, value_name = "POD")]
+    pub(super) pod: Option<String>,
+    /// What to do.
+    #[command(subcommand)]
+    pub(super) verb: AppVerb,
+}
+
+/// What `kubectl outrigger app` does.
+#[derive(Subcommand, Debug)]
+pub(super) enum AppVerb {
+    /// Print a command of the application.
+    Show {
+        /// The RaftCluster.
+        #[arg(value_parser = name)]
+        name: String,
+        /// The command's number [default: the one that the pod's replica is stuck on].
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        number: Option<u64>,
+        /// Also write the bytes that `apply` receives to this new file on this machine.
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// Skip a command permanently, if every member confirms that its replica has not applied it.
+    Skip {
+        /// The RaftCluster.
+        #[arg(value_parser = name)]
+        name: String,
+        /// The command's number.
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        number: u64,
+        /// How long to wait for all members to confirm; CrashLoopBackOff delays a restart by up to 300 s.
+        #[arg(long = "wait-seconds", default_value_t = 360, value_name = "SECONDS")]
+        wait: u32,
+    },
+    /// Make the pod's replica save its state now, and print the result or the error.
+    Save {
+        /// The RaftCluster.
+        #[arg(value_parser = name)]
+        name: String,
+        /// How long to wait for the save.
+        #[arg(long = "wait-seconds", default_value_t = 300, value_name = "SECONDS")]
+        wait: u32,
+    },
+}
+
+impl AppVerb {
+    /// The RaftCluster.
+    pub(super) fn name(&self) -> &str {
+        let (Self::Show { name, .. } | Self::Skip { name, .. } | Self::Save { name, .. }) = self;
+        name
+    }
 }
 
 /// `kubectl outrigger backup`.

@@ -58,7 +58,13 @@ pub(super) async fn send(
     timeout(UPLOAD_DEADLINE, exec(pods, pod, command, Some(file))).await.map_err(late)?
 }
 
-async fn run(pods: &Api<Pod>, pod: &str, command: &[&str], within: Duration) -> Result<String, PluginError> {
+/// Runs a command, and returns its output.
+pub(super) async fn run(
+    pods: &Api<Pod>,
+    pod: &str,
+    command: &[&str],
+    within: Duration,
+) -> Result<String, PluginError> {
     let late = |_| PluginError::Late { pod: pod.to_owned(), seconds: within.as_secs() };
     timeout(within, exec(pods, pod, command, None)).await.map_err(late)?
 }

@@ -118,7 +118,7 @@ impl ClusterReader<'_> {
 }
 
 /// The running pods, in the order in which they are asked: the leader that the status names comes first.
-fn candidates(cluster: &RaftCluster, pods: &[Pod]) -> Vec<String> {
+pub(super) fn candidates(cluster: &RaftCluster, pods: &[Pod]) -> Vec<String> {
     let runs = |pod: &&Pod| {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         phase == Some("Running") && pod.metadata.deletion_timestamp.is_none()

@@ -33,6 +33,18 @@ pub enum PluginError {
         /// The cluster's pods.
         pods: Vec<String>,
     },
+    /// No pod can run a command.
+    #[error(
+        "{}: the cluster's running voters are {}",
+        given.as_ref().map_or_else(|| "no member can be asked".to_owned(), |pod| format!("--pod {pod} cannot be asked")),
+        if running.is_empty() { "none".to_owned() } else { running.join(", ") }
+    )]
+    NoRunningPod {
+        /// The value of `--pod`.
+        given: Option<String>,
+        /// The voters' pods that run.
+        running: Vec<String>,
+    },
     /// The cluster says nowhere where its backups go.
     #[error(
         "RaftCluster {name} says nowhere where its backups go: set its spec.backup.to (docs/operating/backup-restore.md)"

@@ -5,6 +5,7 @@
 //! text; both are pure. `ask` runs the sidecar's own commands in a pod, as `kubectl exec` does. Only `backup` and `recover` need the
 //! operator; the other commands work while it is down.
 
+mod app;
 mod args;
 mod ask;
 mod backup;

@@ -14,7 +14,7 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
-use super::{ask, backup, errors, export, kubeconfig, quorum, recover, report, upload};
+use super::{app, ask, backup, errors, export, kubeconfig, quorum, recover, report, upload};
 use crate::deadline::with_deadline;
 use crate::output::{self, CLEAR};
 
@@ -51,6 +51,10 @@ async fn dispatch(args: Args) -> Result<(), PluginError> {
         Verb::Transfer { name, to } => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &name };
             transfer(&reader, to).await
+        }
+        Verb::App(how) => {
+            app::app(&ClusterReader { client: &client, namespace: &namespace, name: how.verb.name() }, &how)
+                .await
         }
         Verb::Backup(how) => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };

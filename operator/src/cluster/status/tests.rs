@@ -143,13 +143,30 @@ fn a_state_machine_that_is_not_up_to_date_is_named_with_its_pod() {
     let status = of(&facts, &RaftClusterStatus::default(), 1);
     assert_eq!(
         condition(&status, "StateMachineNotReady"),
-        "the application's state machine: orders-0 is not connected, orders-2 ends over command 7, again and again"
+        "the application's state machine: orders-0 is not connected, orders-2 crashes on command 7; \
+         deploy a version that can apply the command, or run `kubectl outrigger app show orders 7` and \
+         `kubectl outrigger app skip orders 7`"
     );
     assert!(status.conditions.iter().any(|one| one.reason == "Crashing"));
     assert_eq!(status.ready_applications, Some(1));
     let states: Vec<_> = status.members.iter().filter_map(|member| member.application).collect();
     assert_eq!(states, [ApplicationState::Absent, ApplicationState::Live, ApplicationState::Crashing]);
     assert!(holds(&status, "Ready") && holds(&status, "Available"), "the cluster itself is well");
+}
+
+#[test]
+fn an_error_that_all_applications_report_is_quoted_once() {
+    let mut facts = healthy(3);
+    edit_all(&mut facts, |report| {
+        report.application = Some(Application::NotSaved);
+        report.application_failure = "save failed: disk on fire".to_owned();
+    });
+    let status = of(&facts, &RaftClusterStatus::default(), 1);
+    let message = condition(&status, "StateMachineNotReady");
+    assert!(
+        message.ends_with("orders-2 does not save its state; orders-0: save failed: disk on fire"),
+        "{message}"
+    );
 }
 
 #[test]

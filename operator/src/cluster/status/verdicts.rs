@@ -138,8 +138,26 @@ pub(super) fn state_machines(status: &mut RaftClusterStatus, facts: &Facts, cont
         Application::Crashing(_) => "Crashing",
     };
     let said: Vec<_> = unready().map(|(pod, found)| format!("{pod} {found}")).collect();
-    let verdict = Verdict::yes(reason, format!("the application's state machine: {}", said.join(", ")));
+    let mut parts = vec![format!("the application's state machine: {}", said.join(", "))];
+    parts.extend(application_failures(facts));
+    if let Application::Crashing(number @ 1..) = worst {
+        let name = &facts.name;
+        parts.push(format!(
+            "deploy a version that can apply the command, or run `kubectl outrigger app show {name} {number}` and \
+             `kubectl outrigger app skip {name} {number}`"
+        ));
+    }
+    let verdict = Verdict::yes(reason, parts.join("; "));
     conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
+}
+
+/// The first few distinct errors of the applications, each with the first pod that reports it.
+fn application_failures(facts: &Facts) -> impl Iterator<Item = String> {
+    const MAX_FAILURES: usize = 3;
+    let mut seen = std::collections::BTreeSet::new();
+    let reported = facts.all_reports().map(|(pod, report)| (pod, &report.application_failure));
+    let distinct = reported.filter(move |(_, failure)| !failure.is_empty() && seen.insert(*failure));
+    distinct.take(MAX_FAILURES).map(|(pod, failure)| format!("{pod}: {failure}"))
 }
 
 /// Whether a snapshot that could not be had is only asked for once more, by the same spec: until it is there, a person is still needed.

@@ -73,6 +73,7 @@ fn of_disk(
         writes_refused: String::new(),
         disk_full: false,
         application: None,
+        application_failure: String::new(),
         space: (0, 0),
         waiting_for: String::new(),
         fault: fault.map(|fault| fault.text.clone()).unwrap_or_default(),
