@@ -33,3 +33,27 @@ impl fmt::Display for Application {
         }
     }
 }
+
+/// How a member's replica of the state machine differs from the voters' replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Divergence {
+    /// The first command at which a difference was found.
+    pub command: u64,
+    /// Whether the states after that command differ, rather than its results.
+    pub is_in_state: bool,
+    /// The pods whose replicas differ.
+    pub peers: Vec<String>,
+    /// How the replica relates to the majority.
+    pub side: Side,
+}
+
+/// How a replica relates to the majority of the voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// A majority agrees with it.
+    Majority,
+    /// A majority agrees on something else.
+    Minority,
+    /// No majority is known to agree.
+    Undecided,
+}

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::previous::{Previous, Survivor, backup_founder};
-pub use crate::application::Application;
+pub use crate::application::{Application, Divergence, Side};
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Sha256, Term};
 use crate::recovery::Recovery;
@@ -345,6 +345,8 @@ pub struct Report {
     pub space: (u64, u64),
     /// How the application beside it does; `None` if it feeds none.
     pub application: Option<Application>,
+    /// How that application differs from those of the voters; `None` if it does not.
+    pub divergence: Option<Divergence>,
     /// The operation of the application that fails, with its error; empty if there is none.
     pub application_failure: String,
     /// What it waits for, in its own words.

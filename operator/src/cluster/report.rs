@@ -7,8 +7,8 @@ use std::time::Duration;
 use outrigger_proto::v1;
 
 use super::facts::{
-    Application, Configuration, FaultKind, MemberPhase, Peer, Progress, RaftRole, Report, Roster, RosterRole,
-    Staged,
+    Application, Configuration, Divergence, FaultKind, MemberPhase, Peer, Progress, RaftRole, Report, Roster,
+    RosterRole, Side, Staged,
 };
 use super::ids::{ClusterId, ConfigurationIndex, Index, MemberId, Sha256, Term};
 use super::recovery::{Previous, Survivor};
@@ -114,6 +114,7 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
             .as_ref()
             .map(|found| found.failure.clone())
             .unwrap_or_default(),
+        divergence: status.application.as_ref().and_then(|found| found.divergence.as_ref()).map(divergence),
         application: status.application.map(application),
         waiting_for: status.waiting_for,
         fault: status.fault,
@@ -137,6 +138,15 @@ fn previous(previous: v1::Previous) -> Option<Previous> {
         None => Err(previous.problem),
     };
     Some(Previous { cluster: ClusterId::from_wire(previous.cluster_id)?, data })
+}
+
+fn divergence(found: &v1::Divergence) -> Divergence {
+    let side = match found.side() {
+        v1::divergence::Side::Majority => Side::Majority,
+        v1::divergence::Side::Minority => Side::Minority,
+        v1::divergence::Side::Undecided | v1::divergence::Side::Unspecified => Side::Undecided,
+    };
+    Divergence { command: found.command, is_in_state: found.in_state, peers: found.peers.clone(), side }
 }
 
 fn application(status: v1::ApplicationStatus) -> Application {

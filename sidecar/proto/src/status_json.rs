@@ -119,6 +119,25 @@ pub struct ApplicationJson {
     pub snapshot_command: u64,
     /// Its size, in bytes.
     pub snapshot_bytes: u64,
+    /// How the replica differs from the voters' replicas; absent if it does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub divergence: Option<DivergenceJson>,
+}
+
+/// How a replica of the state machine differs from others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DivergenceJson {
+    /// The first command at which a difference was found.
+    pub command: u64,
+    /// `result` or `state`.
+    pub kind: String,
+    /// The voters that differ.
+    pub peers: Vec<String>,
+    /// `majority`, `minority` or `undecided`.
+    pub side: String,
+    /// All of this in one sentence.
+    pub message: String,
 }
 
 /// The server certificate of the client port.
@@ -340,6 +359,13 @@ fn application(status: &v1::ApplicationStatus) -> ApplicationJson {
         limit_bytes: status.limit_bytes,
         snapshot_command: status.snapshot_command,
         snapshot_bytes: status.snapshot_bytes,
+        divergence: status.divergence.as_ref().map(|found| DivergenceJson {
+            command: found.command,
+            kind: if found.in_state { "state" } else { "result" }.to_owned(),
+            peers: found.peers.clone(),
+            side: found.side().as_str_name().to_lowercase(),
+            message: found.message.clone(),
+        }),
     }
 }
 

@@ -5,12 +5,14 @@
 
 pub mod admission;
 pub mod app_admission;
+pub mod app_divergence;
 pub mod app_evidence;
 pub mod app_feed;
 pub mod app_saver;
 pub mod callers;
 pub mod change_queue;
 pub mod cluster_time;
+pub mod digest_pace;
 pub mod fault;
 pub mod founding;
 pub mod joining;

@@ -107,6 +107,7 @@ fn of_node(status: &StatusJson) -> Vec<(&'static str, String)> {
             "{state}{why}; it has answered {position} of {last_command} commands, saved are {snapshot_command}"
         );
         lines.push(("application", said));
+        lines.extend(application.divergence.iter().map(|found| ("diverged", found.message.clone())));
     }
     if status.draining {
         lines.push(("draining", "yes: never campaigns again in this run".to_owned()));

@@ -90,6 +90,8 @@ pub struct Config {
     pub quota_bytes: u64,
     /// How large the log of the application's commands may grow.
     pub app_limit_bytes: u64,
+    /// Whether the application's results and states are compared with those of other members.
+    pub app_detect_divergence: bool,
     /// After how many commands a newly connected application saves its state; 0 if only their size counts.
     pub app_save_after_commands: u32,
     /// How much history is kept; `None` for all.

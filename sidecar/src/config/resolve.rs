@@ -131,6 +131,7 @@ impl Config {
         let log_format = reader.with("log-format", parse::LogFormat::Text, parse::log_format);
         let worker_threads =
             reader.with("worker-threads", 1, |text| within(parse::number(text)?, 1, 64, "1 to 64"));
+        let app_detect_divergence = reader.with("app-detect-divergence", true, parse::switch);
         let exit_with_stdin = reader.with("exit-with-stdin", false, parse::switch);
         let (Some(name), Some(data_dir), true) = (name, data_dir, reader.errors.is_empty()) else {
             return Err(ConfigErrors(reader.errors));
@@ -165,6 +166,7 @@ impl Config {
             max_request_bytes: usize::try_from(sizes.request).unwrap_or(usize::MAX),
             quota_bytes: sizes.quota,
             app_limit_bytes: sizes.app_limit,
+            app_detect_divergence,
             app_save_after_commands: sizes.app_save_after,
             retention,
             log_level,

@@ -335,6 +335,12 @@ pub static SETTINGS: &[Setting] = &[
         "With --listen-app, for development: each time an application connects, ask for one save once this many commands are unsaved; 0 turns it off",
     ),
     setting(
+        "app-detect-divergence",
+        "",
+        Some("true"),
+        "With --listen-app: compare the application's results and state digests with those of the voters",
+    ),
+    setting(
         "auto-compaction-mode",
         "MODE",
         Some("periodic"),

@@ -17,6 +17,7 @@ use prometheus_client::registry::Registry;
 
 use self::problems::Problems;
 pub use self::problems::error_text;
+use super::divergence::DivergenceMonitor;
 use super::{One, clamp};
 
 /// Commands that an application may lack, in bytes, and still count as up to date.
@@ -87,6 +88,7 @@ impl Seen {
 #[derive(Debug, Default)]
 pub struct ApplicationMetrics {
     seen: Mutex<Option<Seen>>,
+    divergence: DivergenceMonitor,
     connections: Counter,
     saved: Counter,
     not_saved: Counter,
@@ -104,6 +106,12 @@ impl ApplicationMetrics {
     fn seen(&self) -> MutexGuard<'_, Option<Seen>> {
         // A panic leaves no change half done, so a poisoned lock can be used.
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Compares the application with those of the other members.
+    #[must_use]
+    pub const fn divergence(&self) -> &DivergenceMonitor {
+        &self.divergence
     }
 
     /// The port is open: from now on an application is expected.
@@ -214,6 +222,7 @@ impl ApplicationMetrics {
         let message = with_problems(message, &seen, Instant::now(), log);
         Some(ApplicationStatus {
             state: state.into(),
+            divergence: self.divergence.status(),
             message,
             failure: seen.problems.worst().map(problems::describe).unwrap_or_default(),
             next: seen.next(log),
@@ -228,6 +237,7 @@ impl ApplicationMetrics {
     }
 
     pub(super) fn refresh(&self, log: &AppLog) {
+        self.divergence.refresh();
         self.state.clear();
         let Some(status) = self.status(log) else { return };
         let word = status.state().as_str_name().to_lowercase();
@@ -245,6 +255,7 @@ impl ApplicationMetrics {
     }
 
     pub(super) fn register(&self, to: &mut Registry) {
+        self.divergence.register(to);
         to.register(
             "app_state",
             "1 for how the application does (docs/guides/state-machine.md)",

@@ -6,6 +6,7 @@
 mod application;
 mod client_tls;
 mod clocks;
+mod divergence;
 mod etcd;
 mod grpc;
 mod leases;
@@ -30,6 +31,7 @@ use prometheus_client::registry::Registry;
 pub use application::{ApplicationMetrics, error_text};
 pub use client_tls::ClientTlsMetrics;
 pub use clocks::wall_clock_millis;
+pub use divergence::DivergenceMonitor;
 pub use etcd::{EtcdMetrics, Traffic};
 pub use grpc::{GrpcMetrics, MethodMetrics};
 pub use peers::PeerFailures;

@@ -85,6 +85,9 @@ impl Services {
     ) -> impl Future<Output = anyhow::Result<()>> + use<> {
         let (member, metrics) = (self.member.clone(), Arc::clone(&self.metrics));
         metrics.application().expected();
+        if self.config.app_detect_divergence {
+            metrics.application().divergence().enable(draw());
+        }
         let context = ConsensusContext::new(
             member,
             metrics,

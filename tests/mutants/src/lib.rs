@@ -136,6 +136,8 @@ mutants! {
     AppWrongCaller = "app-wrong-caller",
     /// a read of an application's memory waits for the member, but not for the application
     AppReadEarly = "app-read-early",
+    /// the answer to a saved state is compared with the other replicas' results of its last command
+    AppLoadCompared = "app-load-compared",
     /// every eighth proposal has the number of the one before it
     ReusedNumber = "reused-number",
     /// a peer that once did not answer is not dialled again

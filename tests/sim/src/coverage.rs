@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 49] = [
+pub const STEPS: [&str; 51] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -48,6 +48,8 @@ pub const STEPS: [&str; 49] = [
     "application was behind the log",
     "application went on",
     "application was read",
+    "replica was outvoted",
+    "divergence was reported",
     "application hung",
     "application was absent",
     "application's commands filled their space",

@@ -64,6 +64,7 @@ pub fn empty(ordinal: u8) -> Report {
         writes_refused: String::new(),
         disk_full: false,
         application: None,
+        divergence: None,
         application_failure: String::new(),
         space: (0, 0),
         waiting_for: String::new(),

@@ -1,7 +1,7 @@
 //! The status row of each pod: its member's role, health and lag, and what is wrong with it.
 
 use super::Context;
-use crate::cluster::facts::{Answer, Application, Facts, MemberPhase, RaftRole, Report};
+use crate::cluster::facts::{Answer, Application, Facts, MemberPhase, RaftRole, Report, Side};
 use crate::cluster::ids::Ordinal;
 use crate::cluster::standing::{CAUGHT_UP_ENTRIES, Standing};
 use crate::crd::{ApplicationState, Health, Lag, LeaderStatus, MemberRole, MemberStatus};
@@ -143,7 +143,9 @@ fn message(report: &Report, standing: Standing) -> Option<String> {
         | Standing::Behind => String::new(),
     };
     let drained = if report.draining { "drained: never campaigns again in this run" } else { "" };
-    let texts = [own.as_str(), seen.as_str(), drained];
+    let diverged = report.divergence.as_ref().filter(|found| found.side != Side::Majority);
+    let diverged = diverged.map(|found| format!("its state machine diverged at command {}", found.command));
+    let texts = [own.as_str(), seen.as_str(), diverged.as_deref().unwrap_or_default(), drained];
     let said: Vec<&str> = texts.into_iter().filter(|text| !text.is_empty()).collect();
     (!said.is_empty()).then(|| said.join("; "))
 }

@@ -4,6 +4,7 @@
 //! writes) is taken from the previous status, so that a status never mixes two moments.
 
 mod counts;
+mod divergence;
 mod learners;
 mod members;
 mod operation;
@@ -111,6 +112,7 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
     verdicts::volumes_terminating(&mut status, facts, context);
     verdicts::space_low(&mut status, (facts, &counts), context);
     verdicts::state_machines(&mut status, facts, context);
+    verdicts::set(&mut status, conditions::STATE_MACHINE_DIVERGED, divergence::verdict(facts), context);
     verdicts::outage(&mut status, Outage::of(facts), context);
     let stuck = progress::stuck(facts, decision, status.rollout.as_ref(), context);
     verdicts::set(&mut status, conditions::ROLLOUT_STUCK, stuck, context);

@@ -23,6 +23,9 @@ pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>, quo
     if phase != Phase::Healthy {
         return phase;
     }
+    if facts.all_reports().any(|(_, report)| report.divergence.is_some()) {
+        return Phase::Degraded;
+    }
     match Outage::of(facts) {
         Some(Outage::NotReady | Outage::Crashing | Outage::StateMachines) => Phase::Degraded,
         Some(Outage::Starting) => Phase::Reconciling,

@@ -67,6 +67,7 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     for (kind, when_true, when_false) in [
         (conditions::QUORUM_LOST, Some("QuorumLost"), Some("QuorumRestored").filter(|_| is_awake)),
         (conditions::ROLLOUT_STUCK, Some("RolloutStuck"), None),
+        (conditions::STATE_MACHINE_DIVERGED, Some("StateMachineDiverged"), None),
         (conditions::VOLUME_PINNED, Some("VolumePinned"), None),
         (conditions::EVICTIONS_BLOCKED, Some("EvictionsBlocked"), None),
         // While a cluster is being founded no member is in step yet, and nothing is wrong: only a ready cluster becomes degraded.

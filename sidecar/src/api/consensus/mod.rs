@@ -3,6 +3,7 @@
 mod admission;
 mod calls;
 mod demand;
+mod digests;
 mod outgoing;
 mod replica;
 mod save;

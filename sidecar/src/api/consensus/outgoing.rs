@@ -1,6 +1,7 @@
 //! What a stream sends to its application.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use outrigger_core::app_log::{AppLog, AppSnapshot, Applied, Position};
@@ -35,6 +36,18 @@ impl Outgoing {
 
     pub(super) fn pop(&mut self) -> Option<Kind> {
         self.ready.pop_front()
+    }
+
+    /// Inserts a `TakeDigest` after the command that `choose` picks from the numbers in the last waiting message.
+    pub(super) fn insert_digest(&mut self, choose: impl FnOnce(&RangeInclusive<u64>) -> Option<u64>) {
+        let Some(Kind::Commands(v1::Commands { commands })) = self.ready.back_mut() else { return };
+        let (Some(first), Some(last)) = (commands.first(), commands.last()) else { return };
+        let Some(number) = choose(&(first.number..=last.number)) else { return };
+        let later = commands.split_off(commands.partition_point(|command| command.number <= number));
+        self.push(Kind::TakeDigest(v1::TakeDigest {}));
+        if !later.is_empty() {
+            self.push(Kind::Commands(v1::Commands { commands: later }));
+        }
     }
 
     /// Looks for more once all is sent. Returns the last command in a state that the application is given from now on: for the commands in it nobody answers.

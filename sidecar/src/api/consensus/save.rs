@@ -143,6 +143,8 @@ async fn take(
         context.metrics.application().succeeded(Operation::Save);
         return Ok(Saved { number, bytes, stored: false });
     }
+    let divergence = context.metrics.application().divergence();
+    divergence.confirm_save(number).await.map_err(Status::failed_precondition)?;
     let begin = SaveBegin { number, seen_save: seen.save, seen_pieces: seen.pieces };
     step(context, save, SaveStep::Begin(begin)).await?;
     let mut pace = SavePace::new(message.total_bytes, context.piece_bytes, applied(context)?);
@@ -164,6 +166,7 @@ async fn take(
         if message.last {
             step(context, save, SaveStep::End(place)).await?;
             context.metrics.application().saved();
+            divergence.with(|detector| detector.saved(number));
             tracing::info!(number, bytes = total_bytes, "the application's state is saved");
             return Ok(Saved { number, bytes: total_bytes, stored: true });
         }

@@ -9,7 +9,7 @@ use outrigger_core::status::NodeStatus;
 use outrigger_core::types::{ClusterId, Term};
 use outrigger_proto::v1;
 use outrigger_shell::app_feed::AppFeed;
-use outrigger_shell::app_saver::{AppSaver, turn};
+use outrigger_shell::app_saver::AppSaver;
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
 use tonic::metadata::MetadataValue;
@@ -17,6 +17,7 @@ use tonic::{Status, Streaming};
 
 use super::ConsensusContext;
 use super::calls::Outcome;
+use super::digests::Digests;
 use super::outgoing::Outgoing;
 use crate::handle::inbox::NodeHandle;
 use crate::net::listener::Requests;
@@ -93,13 +94,16 @@ pub(super) async fn run(
     let (mut outgoing, mut sessions_begun) = (Outgoing::new(welcome), None);
     let mut saver = AppSaver::early(context.save_after_commands, &log.borrow());
     let (started, mut looks) = (Instant::now(), tokio::time::interval(LOOK));
+    let mut digests = Digests::connected(context.metrics.application().divergence(), &hello);
     // This process may run another node afterwards, of another member.
     let mut ended = std::pin::pin!(ended(node.status_changes()));
     loop {
         if let Some(number) = outgoing.refill(&mut feed, &log.borrow_and_update()) {
             tracing::info!(number, "the application gets a saved state");
             context.calls.resumed(status.member, number);
+            digests.loading(number);
         }
+        digests.interleave(&mut outgoing);
         present.fed(&feed, &log.borrow());
         // Answers are read whatever waits to be sent: an application may send all of its answers before it reads on.
         tokio::select! {
@@ -114,19 +118,21 @@ pub(super) async fn run(
             _ = looks.tick() => {
                 requests.iter().for_each(Requests::note);
                 let number = feed.sent();
-                let log = log.borrow().clone();
-                let mut is_due = || saver.is_due(started.elapsed(), &log, (turn(&node.status()), number));
+                let (log, status) = (log.borrow().clone(), node.status());
+                digests.tick(&mut outgoing, &feed, &status, &log);
+                let turn = digests.turn(&status);
+                let mut is_due = || turn.is_some_and(|turn| saver.is_due(started.elapsed(), &log, (turn, number)));
                 if context.asked.is_free() && (is_demanded(context, &outgoing, number) || is_due()) {
                     outgoing.push(v1::apply_response::Kind::TakeSnapshot(context.asked.ask(number, &log)));
                 }
             }
             message = asked.message() => {
                 let Some(message) = message? else { return Ok(()) };
-                let answers = answers_of(message)?;
+                let answers = answers_of(message, &mut digests)?;
                 sessions_begun = answers.sessions_begun.or(sessions_begun);
                 for answer in answers.answers {
                     // Callers have the results before an invalid answer, so those commands must not be skipped.
-                    answered(context, &mut feed, answer, sessions_begun).inspect_err(|_| present.fed(&feed, &log.borrow()))?;
+                    answered(context, &mut feed, &digests, answer, sessions_begun).inspect_err(|_| present.fed(&feed, &log.borrow()))?;
                 }
                 context.position.send_replace(Some(feed.position()));
             }
@@ -180,10 +186,15 @@ async fn begin(
         .map_err(|refusal| Status::failed_precondition(refusal.to_string()))
 }
 
-fn answers_of(message: v1::ApplyRequest) -> Result<v1::Answers, Status> {
+fn answers_of(message: v1::ApplyRequest, digests: &mut Digests<'_>) -> Result<v1::Answers, Status> {
     match message.kind {
-        Some(v1::apply_request::Kind::Answers(answers)) => Ok(answers),
-        Some(v1::apply_request::Kind::Digest(_)) => Ok(v1::Answers::default()),
+        Some(v1::apply_request::Kind::Answers(answers)) => {
+            digests.progressed();
+            Ok(answers)
+        }
+        Some(v1::apply_request::Kind::Digest(state)) => {
+            digests.received(&state).map(|()| v1::Answers::default())
+        }
         Some(v1::apply_request::Kind::Hello(_)) => {
             Err(Status::invalid_argument("there is one hello, the first message"))
         }
@@ -194,6 +205,7 @@ fn answers_of(message: v1::ApplyRequest) -> Result<v1::Answers, Status> {
 fn answered(
     context: &ConsensusContext,
     feed: &mut AppFeed,
+    digests: &Digests<'_>,
     answer: v1::Answer,
     sessions_begun: Option<u64>,
 ) -> Result<(), Status> {
@@ -202,6 +214,7 @@ fn answered(
     let (at, caller) =
         feed.answered(number).map_err(|problem| Status::invalid_argument(problem.to_string()))?;
     let result_too_large = result.len() > MAX_RESULT_BYTES;
+    digests.answered(number, (!is_skipped && !result_too_large).then_some(result.as_ref()));
     let outcome = Outcome::Answered(v1::ProposeResponse {
         number,
         term: at.term.0,

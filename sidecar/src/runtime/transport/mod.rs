@@ -3,6 +3,7 @@
 //! `receiver` checks the sender before any message is stepped.
 
 pub mod claim;
+mod compare;
 pub mod dial;
 pub mod outbox;
 pub mod receiver;

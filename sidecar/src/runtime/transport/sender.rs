@@ -17,7 +17,7 @@ use tonic::{Code, Status, Streaming};
 use super::claim::removed_text;
 use super::dial::{DialError, Dialer};
 use super::outbox::Outbox;
-use super::{Local, handshake_of};
+use super::{Local, compare, handshake_of};
 
 /// How long a peer that accepted the connection may take to answer the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -154,12 +154,15 @@ impl Sender {
         }
         self.local.metrics.peer_reached(self.route.id);
         tracing::debug!(peer = %self.route.id, at = %session.at, "stream stands");
+        let mut polls =
+            std::pin::pin!(compare::poll_forever(&self.local, &self.route, session.client.clone()));
         let mut pings = std::pin::pin!(self.measure_round_trips(session.client));
         let reason = loop {
             let answer = tokio::select! {
                 biased;
                 answer = session.answers.message() => answer,
                 never = &mut pings => match never {},
+                never = &mut polls => match never {},
             };
             match answer {
                 // This version answers only the hello; a newer one may send more.

@@ -73,6 +73,7 @@ fn of_disk(
         writes_refused: String::new(),
         disk_full: false,
         application: None,
+        divergence: None,
         application_failure: String::new(),
         space: (0, 0),
         waiting_for: String::new(),

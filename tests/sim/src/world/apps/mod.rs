@@ -1,6 +1,7 @@
 //! Applications with state machines of their own, one beside each pod: fed by the code that ships, slow, hung, killed, absent, with their state in memory or kept.
 
 mod context;
+mod divergence;
 mod reads;
 mod reserve;
 mod saves;
@@ -20,6 +21,7 @@ use outrigger_shell::app_feed::{AppFeed, Given, StateRefusal};
 use outrigger_shell::app_saver::AppSaver;
 
 use self::context::Context;
+use self::divergence::Comparisons;
 use self::reads::Read;
 use self::saves::Save;
 use self::skips::Skips;
@@ -51,6 +53,7 @@ pub(super) struct Apps {
     proposed_stamps: BTreeMap<u64, Stamp>,
     proposed_reserves: BTreeMap<u64, ReserveUse>,
     skips: Skips,
+    comparisons: Comparisons,
     seen: BTreeSet<u64>,
     /// By command, the number that its proposer was told.
     accepted: BTreeMap<u64, u64>,
@@ -96,6 +99,7 @@ impl Apps {
             proposed_stamps: BTreeMap::new(),
             proposed_reserves: BTreeMap::new(),
             skips: Skips::default(),
+            comparisons: Comparisons::new(seed),
             seen: BTreeSet::new(),
             accepted: BTreeMap::new(),
             highest_accepted: 0,
@@ -134,7 +138,8 @@ impl World {
         match standing {
             Some((incarnation, cluster, log, turn, applied)) => {
                 self.check_app_log(&log);
-                self.feed(&mut app, (incarnation, cluster, &log));
+                self.compare_replicas(pod, incarnation);
+                self.feed(pod, &mut app, (incarnation, cluster, &log));
                 self.continue_skip(pod, &log, applied);
                 self.end_app_read(&mut app);
                 self.save_app((pod, &mut app), (turn, &log));
@@ -181,7 +186,7 @@ impl World {
     }
 
     /// Gives an application what it has room for, and takes some of its answers.
-    fn feed(&mut self, app: &mut App, (incarnation, cluster, log): (u32, ClusterId, &AppLog)) {
+    fn feed(&mut self, pod: u8, app: &mut App, (incarnation, cluster, log): (u32, ClusterId, &AppLog)) {
         let open = app.feed.take().filter(|(of, _)| *of == incarnation).map(|(_, feed)| feed);
         let is_open = open.is_some();
         let mut feed =
@@ -196,6 +201,7 @@ impl World {
         if !is_open {
             let is_first = app.position.number == 0;
             self.coverage.note(if is_first { "application began" } else { "application went on" });
+            self.apps.comparisons.connected(pod, app.position.number);
             app.unanswered.clear();
             app.answered = app.position.number;
             (app.saver, app.save, app.read) = (AppSaver::default(), None, None);
@@ -203,7 +209,10 @@ impl World {
         app.cluster = cluster;
         match feed.next(log) {
             None => {}
-            Some(Given::State(saved)) => self.load_app(app, &saved),
+            Some(Given::State(saved)) => {
+                self.apps.comparisons.loading(pod, saved.at.number);
+                self.load_app(app, &saved);
+            }
             Some(Given::Commands(commands)) => {
                 for applied in commands {
                     self.see_given(app, &applied);
@@ -212,6 +221,9 @@ impl World {
         }
         for _ in 0..self.apps.random.below(app.unanswered.len() + 1) {
             let (number, call) = app.unanswered.pop_front().unwrap_or_default();
+            if self.apps.comparisons.answered(pod, number, call) {
+                self.broken("a faithful replay is not reported", format!("command {number} of orders-{pod}"));
+            }
             match feed.answered(number) {
                 Ok((_, caller)) if caller.call == call => app.answered = number,
                 Ok((_, caller)) => {
@@ -327,6 +339,7 @@ impl World {
             }
             self.run_until(self.now + 500 * MS);
         }
+        self.check_divergence_is_reported();
         let is_lost = |(command, number): &(&u64, &u64)| {
             let place = usize::try_from(**number).unwrap_or(usize::MAX).saturating_sub(1);
             self.apps.sequence.get(place) != Some(*command)

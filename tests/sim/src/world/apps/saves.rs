@@ -63,7 +63,8 @@ impl World {
     /// Begins to save if it is this application's turn, and does the next step of what it has begun.
     pub(super) fn save_app(&mut self, (pod, app): (u8, &mut App), (turn, log): (u32, &AppLog)) {
         let number = app.position.number;
-        let is_due = app.saver.is_due(Duration::from_micros(self.now), log, (turn, number));
+        let is_due = self.apps.comparisons.may_save(pod)
+            && app.saver.is_due(Duration::from_micros(self.now), log, (turn, number));
         if self.now < self.apps.cannot_save_until {
             app.save = None;
             return;

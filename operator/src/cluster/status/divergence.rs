@@ -1,0 +1,104 @@
+//! Combines the members' reports into the condition `StateMachineDiverged`.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::facts::{Facts, Side};
+use crate::crd::conditions::Verdict;
+
+/// How many pods a message names.
+const MAX_NAMES: usize = 9;
+
+/// `None` while no member that responds reports a difference.
+pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
+    let reports: Vec<_> =
+        facts.all_reports().filter_map(|(pod, report)| Some((pod, report.divergence.as_ref()?))).collect();
+    let (_, first) = reports.iter().min_by_key(|(_, found)| (found.command, found.is_in_state))?;
+    let (mut all, mut outvoted) = (BTreeSet::new(), BTreeSet::new());
+    for (pod, found) in &reports {
+        all.insert(pod);
+        all.extend(&found.peers);
+        match found.side {
+            Side::Minority => outvoted.extend([pod]),
+            // The peers may not respond themselves.
+            Side::Majority => outvoted.extend(&found.peers),
+            Side::Undecided => {}
+        }
+    }
+    let subject = if first.is_in_state { "the state after" } else { "the result of" };
+    let found =
+        format!("the state machines of {} differ, first in {subject} command {}", names(&all), first.command);
+    Some(if outvoted.is_empty() {
+        Verdict::yes(
+            "NoMajorityAgrees",
+            format!(
+                "{found}; no majority agrees, so the next saved state prevails: make the application deterministic, then restart it in every pod"
+            ),
+        )
+    } else {
+        Verdict::yes(
+            "MinorityDiverged",
+            format!(
+                "{found}; a majority disagrees with {}: make the application deterministic, then restart it there",
+                names(&outvoted)
+            ),
+        )
+    })
+}
+
+fn names(pods: &BTreeSet<&String>) -> String {
+    let named = pods.iter().take(MAX_NAMES).map(|pod| pod.as_str()).collect::<Vec<_>>().join(", ");
+    match pods.len().saturating_sub(MAX_NAMES) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use k8s_openapi::jiff::Timestamp;
+
+    use super::super::{Context, decide};
+    use super::*;
+    use crate::cluster::facts::Divergence;
+    use crate::cluster::plan::fixture::{edit, healthy};
+    use crate::crd::{Phase, RaftClusterStatus};
+
+    fn report(facts: &mut Facts, pod: u8, command: u64, side: Side, peers: &[u8]) {
+        let peers = peers.iter().map(|peer| format!("orders-{peer}")).collect();
+        let divergence = Divergence { command, is_in_state: false, peers, side };
+        edit(facts, pod, |report| report.divergence = Some(divergence.clone()));
+    }
+
+    fn status(facts: &Facts, previous: &RaftClusterStatus) -> RaftClusterStatus {
+        decide(facts, Context { previous, generation: Some(1), now: &Time(Timestamp::UNIX_EPOCH) }).1
+    }
+
+    #[test]
+    fn the_outvoted_pod_is_named_even_without_its_own_report() {
+        let mut facts = healthy(3);
+        report(&mut facts, 0, 7, Side::Majority, &[2]);
+        report(&mut facts, 1, 9, Side::Undecided, &[2]);
+        let found = verdict(&facts).unwrap();
+        assert_eq!(found.reason, "MinorityDiverged");
+        let expected = "the state machines of orders-0, orders-1, orders-2 differ, first in the result of command 7; a majority disagrees with orders-2:";
+        assert!(found.message.starts_with(expected), "{}", found.message);
+    }
+
+    #[test]
+    fn a_diverged_cluster_is_degraded_and_stays_ready() {
+        let mut facts = healthy(3);
+        report(&mut facts, 0, 1, Side::Undecided, &[1, 2]);
+        let diverged = status(&facts, &RaftClusterStatus::default());
+        let reason = |status: &RaftClusterStatus, kind: &str| {
+            let found = status.conditions.iter().find(|found| found.type_ == kind && found.status == "True");
+            found.map(|found| found.reason.clone())
+        };
+        assert_eq!(reason(&diverged, "StateMachineDiverged").as_deref(), Some("NoMajorityAgrees"));
+        assert_eq!(reason(&diverged, "Ready").as_deref(), Some("Settled"));
+        assert_eq!(diverged.phase, Some(Phase::Degraded));
+        assert_eq!(diverged.members[0].message.as_deref(), Some("its state machine diverged at command 1"));
+        let healed = status(&healthy(3), &diverged);
+        assert_eq!((reason(&healed, "StateMachineDiverged"), healed.phase), (None, Some(Phase::Healthy)));
+    }
+}
