@@ -8,7 +8,7 @@ CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e images cluster-parts cluster-up cluster-down cluster-status
-.PHONY: test-build test-integration test-upgrades test-cluster msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
+.PHONY: test-build test-integration test-upgrades test-packages test-cluster msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -51,6 +51,9 @@ OUTRIGGER_BIN=$$bin/outrigger OUTRIGGER_LOCAL_BIN=$$bin/outrigger-local OUTRIGGE
   $(CARGO) test --locked --workspace --test $(1) -- $(FILTER)
 endef
 
+# Runs one part of the state machine libraries' conformance suite.
+test-libraries = CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) FILTER='$(FILTER)' bash tests/conformance/run.sh $(1)
+
 test-build next-level: deps
 	@CARGO='$(CARGO)' PROFILE=dev bash tests/build.sh --tests >/dev/null
 
@@ -60,11 +63,16 @@ test: deps ## Run the unit, property, simulator, smoke and compatibility tests (
 test-integration: etcd ## Run the process tests with faults, etcd, etcdctl, S3 and the client libraries (needs Go; FILTER=name)
 	@bash tests/deps.sh integration
 	@$(call test-processes,processes)
+	@$(call test-libraries,libraries)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py --tools $(FILTER)
 
-test-upgrades: deps ## Build each release from git, and upgrade a cluster from it under load
+test-upgrades: deps ## Build each release from git, and upgrade a cluster from it under load (needs Go)
 	@for release in tests/releases/[0-9a-f]*/; do bash tests/releases/build.sh "$$(basename "$$release")"; done
 	@$(call test-processes,upgrades)
+	@$(call test-libraries,release)
+
+test-packages: deps ## Install each state machine library from a package and from git, and run its example (needs Go)
+	@$(call test-libraries,packages)
 
 test-cluster: cluster-parts ## Test the Kubernetes test cluster itself (as root)
 	cd tests/cluster/clusterctl && CGO_ENABLED=0 go test -trimpath ./...
@@ -86,7 +94,7 @@ ci-chaos:
 ci-e2e:
 	@$(MAKE) e2e E2E_FLAGS="story replace backup roll rest"
 
-STAGES ?= build test-upgrades test-cluster e2e scale compat mutants msrv
+STAGES ?= build test-upgrades test-packages test-cluster e2e scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages $(STAGES)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares a program of tests/clients, and prints its command, one word a line: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|lint|consumers
+# Prepares a program of tests/clients, and prints its command, one word a line: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|lint|consumers|conformance|conformance-go
 #
 # What it installs is kept in OUTRIGGER_CACHE (.cache at the repository's root), under a name that changes with the pinned versions.
 set -euo pipefail
@@ -39,6 +39,7 @@ case ${1:-} in
 go) built_with_go "$here/go" go-client ;;
 shardmap) built_with_go "$root/examples/shardmap" shardmap ;;
 dragonboat) built_with_go "$root/tests/dragonboat" dragonboat ;;
+conformance-go) built_with_go "$root/tests/conformance/go" go-driver ;;
 rust) built_here rust-client ;;
 queue) built_here queue ;;
 python)
@@ -46,6 +47,7 @@ python)
   ;;
 lint) venv ../lint ;;
 consumers) venv ../consumers ;;
+conformance) venv ../conformance ;;
 application-python) venv application-python ;;
 node)
   modules=$(installed node package-lock.json)
@@ -70,7 +72,7 @@ java)
   printf '%s\n' java -Xmx256m -XX:TieredStopAtLevel=1 -cp "$classes:$jars/*" Main
   ;;
 *)
-  echo "usage: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|lint|consumers" >&2
+  echo "usage: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|lint|consumers|conformance|conformance-go" >&2
   exit 2
   ;;
 esac

@@ -1,7 +1,6 @@
 //! The released examples stay unchanged, apart from comments and the line with `spec.access`.
 //!
-//! The process and e2e tests run `examples/` on the current client libraries. That proves compatibility only while nobody adapts an
-//! example to a changed library.
+//! The e2e tests run `examples/` on the current product. That proves compatibility only while nobody adapts an example to a change.
 
 use std::fs;
 
@@ -11,10 +10,16 @@ use outrigger_operator::crd::load::load;
 
 use crate::product::{Items, Product, files};
 
+/// These may change, because `tests/conformance/test_release.py` takes their released versions from git.
+const STATE_MACHINES: [&str; 3] = ["counter/counter.py", "queue/src/main.rs", "shardmap/main.go"];
+
 #[test]
 fn released_examples_are_unchanged() -> Result<()> {
     let (product, mut items) = (Product::selected()?, Items::new());
     for path in files(&product.src.join("examples"), &["go", "py", "rs", "yaml"])? {
+        if STATE_MACHINES.iter().any(|program| path.ends_with(program)) {
+            continue;
+        }
         let has_slashes = path.extension().is_some_and(|extension| extension == "go" || extension == "rs");
         let checksum = checksum(&fs::read_to_string(&path)?, if has_slashes { "//" } else { "#" });
         items.insert(format!("{} {checksum:016x}", path.strip_prefix(&product.src)?.display()));

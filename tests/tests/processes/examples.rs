@@ -1,4 +1,6 @@
-//! The applications in `examples/` lose nothing and do nothing twice, whoever is killed.
+//! The shard map example keeps its on-disk state correct across kills and a restore, and the libraries pass their unit tests.
+//!
+//! What all three libraries have in common is tested in `tests/conformance`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,9 +11,7 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::counter_app::client;
-use outrigger_tests::example_app::{
-    Callers, ExampleApps, call, hosts, insist, judge_queue, look, push_and_take,
-};
+use outrigger_tests::example_app::{Callers, ExampleApps, call, hosts, insist, look};
 use outrigger_tests::process::{Process, Spec};
 use outrigger_tests::{binaries, wait};
 
@@ -43,49 +43,6 @@ fn rotated(hosts: &[IpAddr], number: u64) -> Vec<IpAddr> {
     let mut hosts = hosts.to_vec();
     hosts.rotate_left(number as usize % 3);
     hosts
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_counter_counts_each_request_once_whatever_is_killed() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut command =
-        Spec::new("counter", &binaries::client_in("application-python")?, folder.path().join("log"))
-            .argument(root().join("examples/counter/counter.py"));
-    command.environment.push(("PYTHONPATH".into(), root().join("sidecar/clients/python").into()));
-    let (mut cluster, mut apps) = with_apps(folder.path(), &command).await?;
-    let all = hosts(&cluster);
-    let hosts = all.clone();
-    let add = move |number: u64| {
-        let hosts = rotated(&hosts, number);
-        async move { Ok(insist(&hosts, "/", (&format!("add-{number}"), "1")).await?.parse::<u64>()?) }
-    };
-    let mut sums = Callers::start(6, add).while_everything_is_killed(&mut cluster, &mut apps).await?;
-    sums.sort_unstable();
-    let count = sums.len() as u64;
-    ensure!(sums == (1..=count).collect::<Vec<_>>(), "{count} requests were told {sums:?}");
-    for host in all {
-        ensure!(look(host, "/").await? == count.to_string());
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_job_of_the_queue_is_taken_once_whatever_is_killed() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let command = Spec::new("queue", &binaries::client_in("queue")?, folder.path().join("log"));
-    let (mut cluster, mut apps) = with_apps(folder.path(), &command).await?;
-    let all = hosts(&cluster);
-    let hosts = all.clone();
-    let push_and_take = move |number| {
-        let hosts = hosts.clone();
-        async move { push_and_take(&hosts, number).await }
-    };
-    let callers = Callers::start(6, push_and_take);
-    judge_queue(callers.while_everything_is_killed(&mut cluster, &mut apps).await?)?;
-    for host in all {
-        ensure!(look(host, "/").await? == "[]");
-    }
-    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -176,13 +133,17 @@ fn the_python_client_passes_its_own_tests() -> Result<()> {
 }
 
 #[test]
-fn the_go_client_passes_its_own_tests() -> Result<()> {
-    let output = Command::new("go")
-        .args(["test", "./..."])
-        .current_dir(root().join("sidecar/clients/go"))
-        // As in tests/clients/build.sh, so that both share compiled packages.
-        .envs([("GOFLAGS", "-mod=readonly -trimpath"), ("CGO_ENABLED", "0")])
-        .output()?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+fn the_go_client_and_its_example_pass_their_own_tests() -> Result<()> {
+    for module in ["sidecar/clients/go", "examples/shardmap"] {
+        let output = Command::new("go")
+            .args(["test", "./..."])
+            .current_dir(root().join(module))
+            // As in tests/clients/build.sh, so that both share compiled packages.
+            .envs([("GOFLAGS", "-mod=readonly -trimpath"), ("CGO_ENABLED", "0")])
+            .output()?;
+        let (stdout, stderr) =
+            (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        ensure!(output.status.success(), "{module}: {stdout}{stderr}");
+    }
     Ok(())
 }

@@ -1,0 +1,161 @@
+"""The Python library's driver for the conformance suite. ../README.md has the protocol."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import sys
+import threading
+from collections import Counter
+from collections.abc import Callable
+from typing import Any, BinaryIO
+
+import outrigger
+
+IS_ODD = "DRIVER_ODD" in os.environ
+NESTED_TIMEOUT_SECONDS = 5
+# A subclass comes before its base.
+ERROR_KINDS = [
+    (outrigger.AlreadyConnected, "second_replica"),
+    (outrigger.KeyReused, "key_reused"),
+    (outrigger.ReentrantCall, "misuse"),
+    (outrigger.Unsupported, "unsupported"),
+    (outrigger.OutcomeUnknown, "unknown"),
+    (outrigger.ResultLost, "result_lost"),
+    (TimeoutError, "timeout"),
+    (ValueError, "refused"),
+]
+
+calls: Counter[str] = Counter()
+started = threading.Event()
+output = threading.Lock()
+
+
+def kind_of(error: Exception) -> str:
+    return next((kind for error_type, kind in ERROR_KINDS if isinstance(error, error_type)), "other")
+
+
+def outcome(call: Callable[[], object]) -> str:
+    try:
+        call()
+    except Exception as error:
+        return kind_of(error)
+    return "ok"
+
+
+def nested_proposal(_: object = None) -> str:
+    return outcome(lambda: app.propose(b"add 1", timeout=NESTED_TIMEOUT_SECONDS))
+
+
+class State:
+    def __init__(self) -> None:
+        self.value, self.trail, self.blob = 0, 0, b""
+
+    def summary(self) -> str:
+        return f"{self.value} {self.trail} {len(self.blob)}"
+
+    def digest(self) -> bytes:
+        return self.summary().encode()
+
+    def apply(self, command: bytes, context: outrigger.Context) -> bytes:
+        verb, _, argument = command.decode().partition(" ")
+        result = "bad"
+        if verb == "add":
+            self.value += int(argument)
+            result = str(self.value)
+        elif verb == "get":
+            result = self.summary()
+        elif verb == "context":
+            self.trail = (self.trail * 31 + context.number + context.time_millis + context.seed) % 2**64
+            result = f"{context.number} {context.time_millis} {context.seed}"
+        elif verb == "fill":
+            self.blob = b""
+            self.blob = b"x" * int(argument)
+            result = str(len(self.blob))
+        elif verb == "odd-result":
+            result = "odd" if IS_ODD else "even"
+        elif verb == "odd-state":
+            self.trail += IS_ODD
+            result = ""
+        elif verb == "poison":
+            raise RuntimeError("poisoned")
+        elif verb == "nested":
+            started.wait()
+            result = f"{nested_proposal()} {outcome(lambda: app.read(State.summary, timeout=NESTED_TIMEOUT_SECONDS))}"
+        return result.encode()
+
+    def _header(self) -> bytes:
+        calls["saves"] += 1
+        return f"{self.summary()}\n".encode()
+
+    def _restore(self, header: bytes, blob: bytes) -> None:
+        self.value, self.trail, size = map(int, header.split())
+        if blob.count(b"x") != size or len(blob) != size:
+            raise ValueError(f"the blob is corrupt: {len(blob)} bytes, expected {size}")
+        self.blob = blob
+        calls["loads"] += 1
+
+
+def fail_save_if_asked() -> None:
+    if "DRIVER_FAIL_SAVE" in os.environ:
+        raise OSError("disk on fire")
+
+
+class Machine(State):
+    def save(self) -> bytes:
+        header = self._header()
+        fail_save_if_asked()
+        return header + self.blob
+
+    def load(self, state: bytes) -> None:
+        header, _, blob = state.partition(b"\n")
+        self._restore(header, blob)
+
+
+class StreamingMachine(State):
+    def save_to(self, writer: BinaryIO) -> None:
+        writer.write(self._header())
+        fail_save_if_asked()
+        writer.write(self.blob)
+
+    def load_from(self, reader: BinaryIO) -> None:
+        header = reader.readline()
+        self._restore(header, reader.read(int(header.split()[2])))
+
+
+class OtherMachine(Machine):
+    """The same behavior under another name."""
+
+
+def perform(request: dict[str, Any]) -> str:
+    op, timeout = request["op"], request.get("timeout", 10)
+    if op == "propose":
+        options = {"shrinks": request.get("shrinks", False), "check_key": request.get("check", False)}
+        return str(app.propose(request["command"].encode(), request.get("key"), timeout, **options).decode())
+    if op == "read":
+        read = app.read_local if request.get("local") else app.read
+        return str(read(nested_proposal if request.get("nested") else State.summary, timeout))
+    if op == "wait_ready":
+        app.wait_ready(timeout)
+        return ""
+    if op == "calls":
+        return f"{calls['saves']} {calls['loads']}"
+    raise NotImplementedError(op)
+
+
+def respond(request: dict[str, Any]) -> None:
+    try:
+        response = {"result": perform(request)}
+    except Exception as error:
+        response = {"error": kind_of(error), "message": str(error)}
+    with output:
+        print(json.dumps({"id": request["id"], **response}), flush=True)
+
+
+logging.basicConfig(level=logging.INFO)
+mode = os.environ.get("DRIVER_MODE", "bytes")
+app: Any = outrigger.connect() if mode == "client" else outrigger.start({"bytes": Machine, "stream": StreamingMachine, "other": OtherMachine}[mode])
+started.set()
+for line in sys.stdin:
+    threading.Thread(target=respond, args=(json.loads(line),), daemon=True).start()

@@ -1,0 +1,65 @@
+"""Several processes in one pod: clients that only propose, and a second state machine."""
+
+from __future__ import annotations
+
+from checks import assert_agreement, count_through_kills, evict_all_sessions, fails, start_replicas
+from cluster import Member
+from driver import LANGUAGES, Driver
+from processes import PATIENCE_SECONDS, until
+
+
+def test_clients_apply_commands_once_across_kills(members: list[Member]) -> None:
+    replicas = start_replicas(LANGUAGES, members)
+    clients = [Driver(language, member, "client") for language, member in zip(LANGUAGES[1:] + LANGUAGES[:1], members, strict=True)]
+    count_through_kills(replicas, clients)
+    assert_agreement(members)
+
+
+def test_clients_share_keys_with_the_replica(language: str, member: Member) -> None:
+    clients = [Driver(client, member, "client") for client in LANGUAGES]
+    # They may start before the replica.
+    first = [client.send("propose", command="add 1", key="first", check=True) for client in clients]
+    replica = Driver(language, member)
+    assert [result.result(PATIENCE_SECONDS) for result in first] == ["1"] * 3
+    for proposer in replica, *clients:
+        assert proposer.propose("add 1", key="first", check=True) == "1"
+        fails("key_reused", proposer.propose, "add 2", key="first", check=True)
+        assert proposer.propose("get") == "1 0 0"
+
+
+def test_clients_work_after_their_sessions_are_evicted(start_cluster) -> None:
+    members = start_cluster(3, limit="16MiB")
+    replicas = start_replicas(LANGUAGES, members)
+
+    def start_clients() -> list[Driver]:
+        return [Driver(language, member, "client") for language in LANGUAGES for member in members]
+
+    early = start_clients()
+    assert [int(client.propose("add 1")) for client in early] == list(range(1, 10))
+    evict_all_sessions(replicas[LANGUAGES.index("go")])
+
+    # The early clients' sessions are gone, and the late ones do not know yet how many sessions have begun.
+    assert [int(client.propose("add 1")) for client in early] == list(range(10, 19))
+    assert [int(client.propose("add 1", key=f"late-{index}")) for index, client in enumerate(start_clients())] == list(range(19, 28))
+    assert [replica.value() for replica in replicas] == [27] * 3
+    assert_agreement(members)
+
+
+def test_second_state_machine_is_told_and_takes_over(language: str, member: Member) -> None:
+    first = Driver(language, member).ready()
+    second, other = Driver(language, member), Driver(language, member, "other")
+    first_pid = str(first.process.child.pid)
+    for refused in second, other:
+        assert first_pid in fails("second_replica", refused.ready)
+        fails("second_replica", refused.read)
+        fails("second_replica", refused.read, local=True)
+        assert first_pid in refused.process.log()
+    assert second.propose("add 1") == "1"
+    fails("second_replica", other.propose, "add 1")
+    assert first.value() == 1
+
+    other.process.kill()
+    first.process.kill()
+    until("the takeover", lambda: second.send("read").exception(PATIENCE_SECONDS) is None)
+    assert second.ready().propose("add 1") == "2"
+    assert second.value() == 2
