@@ -3,7 +3,9 @@
 //! Tests below [`alone`] have the machine to themselves (`outrigger_tests::turn`).
 
 mod alone;
+mod app_failures;
 mod app_log;
+mod app_skip;
 mod app_snapshot;
 mod application;
 mod auth;
@@ -30,6 +32,7 @@ mod lease;
 mod local_scale;
 mod local_verbs;
 mod lock;
+mod manual_replica;
 mod operator_users;
 mod range_stream;
 mod scale;
