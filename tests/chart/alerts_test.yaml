@@ -46,6 +46,19 @@ tests:
         eval_time: 2m
         exp_samples: [{labels: '{name="firing"}', value: 1}]
 
+  - name: OutriggerStateMachineDiverged
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="StateMachineDiverged"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition{name="healthy", condition="StateMachineDiverged"}', values: 0+0x3}
+      - {series: 'outrigger_operator_condition{name="brief", condition="StateMachineDiverged"}', values: 0+0x2 1}
+      - {series: 'outrigger_operator_condition{name="hibernated", condition="StateMachineDiverged"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerStateMachineDiverged", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
   - name: OutriggerVolumesTerminating
     interval: 1m
     input_series:

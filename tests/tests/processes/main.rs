@@ -17,6 +17,7 @@ mod client_tls;
 mod clients;
 mod compaction;
 mod compat;
+mod divergence;
 mod dns;
 mod etcd_metrics;
 mod etcdctl;
