@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-from examples import Program
+from example import Program
 from processes import ROOT, run
 
 GO_MODULE = "outrigger.dev/client"

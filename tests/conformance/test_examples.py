@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from cluster import Member
-from examples import Program, assert_works
+from example import Program, assert_works
 from processes import ROOT, run
 from programs import counter
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from cluster import Member
-from examples import Program, assert_works
+from example import Program, assert_works
 from processes import ROOT, run
 from programs import CARGO_ENV, GO_MODULE, build_queue, build_shardmap
 

@@ -6,10 +6,16 @@ import os
 from pathlib import Path
 
 import pytest
-from checks import assert_agreement, count_through_kills, evict_all_sessions, fails, start_replicas
+from checks import (
+    assert_agreement,
+    count_through_kills,
+    evict_all_sessions,
+    fails,
+    start_replicas,
+)
 from cluster import Member
 from driver import LANGUAGES, PADDING, Driver
-from examples import Example
+from example import Example
 from processes import ROOT, run, until
 from programs import build_from_trees
 

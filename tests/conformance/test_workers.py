@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from checks import assert_agreement, count_through_kills, evict_all_sessions, fails, start_replicas
+from checks import (
+    assert_agreement,
+    count_through_kills,
+    evict_all_sessions,
+    fails,
+    start_replicas,
+)
 from cluster import Member
 from driver import LANGUAGES, Driver
 from processes import PATIENCE_SECONDS, until
