@@ -1,5 +1,6 @@
 """The library against a gRPC server that plays the member: python -m unittest"""
 
+import itertools
 import math
 import queue
 import threading
@@ -8,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import grpc
-
 import outrigger
 from outrigger.protocol import message
 from outrigger.sessions import SessionCommand, SessionResult, Sessions
@@ -27,6 +27,9 @@ class Machine:
         self.saves.set()
         self.may_go_on.wait(PATIENCE_SECONDS)
         return b""
+
+    def load(self, state):
+        raise AssertionError("no test here sends a saved state")
 
 
 class ApplicationTest(unittest.TestCase):
@@ -98,5 +101,5 @@ class ApplicationTest(unittest.TestCase):
             self.assertNotEqual(self.application.propose(b"1"), parent)
 
     def test_a_watch_names_no_leader_until_it_has_reconnected(self):
-        seen = [(one.term, one.leader_id, len(one.members)) for _, one in zip(range(3), self.application.watch())]
+        seen = [(one.term, one.leader_id, len(one.members)) for one in itertools.islice(self.application.watch(), 3)]
         self.assertEqual(seen, [(3, 7, 1), (3, 0, 1), (3, 7, 1)])

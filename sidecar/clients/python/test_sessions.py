@@ -5,14 +5,15 @@ import resource
 import unittest
 from pathlib import Path
 
-from outrigger.sessions import SessionCommand, SessionResult, Sessions
+from outrigger.sessions import SessionCommand, SessionResult, Sessions, command_digest
 
-STEPS = json.loads((Path(__file__).parent.parent / "sessions.json").read_text())["steps"]
+VECTORS = json.loads((Path(__file__).parent.parent / "sessions.json").read_text())
+STEPS = VECTORS["steps"]
 
 
 class SessionsTest(unittest.TestCase):
     def test_every_step(self):
-        sessions, applied, others = Sessions(), [], 0
+        sessions, applied, others, records = Sessions(), [], 0, {}
 
         def apply(data):
             applied.append(data)
@@ -33,9 +34,28 @@ class SessionsTest(unittest.TestCase):
                 self.assertEqual(result.data, data if step["status"] == "APPLIED" else b"", step["says"])
                 self.assertEqual(bool(applied), step["applied"], step["says"])
             saved = sessions.save(b"own")
+            records = {key: value for key, value in {**records, **sessions.take_records(False)}.items() if value is not None}
             sessions, own = Sessions.load(saved)
             self.assertEqual(own, b"own")
             self.assertEqual(sessions.save(own), saved, step["says"])
+            sessions = Sessions.from_records(records)
+            self.assertEqual(sessions.save(own), saved, step["says"])
+
+    def test_every_key_step(self) -> None:
+        for vector in VECTORS["digests"]:
+            self.assertEqual(command_digest(vector["data"].encode()), int(vector["digest"]))
+        sessions = Sessions()
+        for step in VECTORS["key_steps"]:
+            name, data, before = step["session"].encode(), step["data"].encode(), sessions.to_message().applied
+            command = SessionCommand(session=name, sequence=step["sequence"], data=data, digest=command_digest(data) if step["check"] else 0)
+            self.assertEqual(sessions.is_key_reused(command), step["key_reused"], step["says"])
+            result = sessions.apply(command, bytes)
+            self.assertEqual((SessionResult.Status.Name(result.status), result.data.decode()), (step["status"], step["result"]), step["says"])
+            sessions, _ = Sessions.load(sessions.save(b""))
+            state = sessions.to_message()
+            self.assertEqual(state.applied - before, step["applied"], step["says"])
+            (kept,) = [session.digest for session in state.sessions if session.session == name]
+            self.assertEqual(kept, 0 if step["kept"] is None else command_digest(step["kept"].encode()), step["says"])
 
     def test_a_session_keeps_one_result_and_not_all_that_it_ever_had(self):
         def most_bytes():

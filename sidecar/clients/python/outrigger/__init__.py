@@ -17,9 +17,38 @@
     counter.propose(b"1")                      # applied once, whatever breaks
     counter.read(lambda state: state.value)    # has all that was acknowledged before
 
-The state must follow from the commands alone: no clock, no chance, nothing of this machine.
+The state must follow from the commands alone. For time and randomness, define `apply(self, command, context)`: see `Context`.
+
+`connect` is for worker processes, `Durable` for state on disk, `outrigger.aio` for asyncio, and `outrigger.testing` for unit tests.
 """
 
-from .application import Application, OutcomeUnknown, ResultLost, start
+from . import aio
+from .application import Application, start
+from .client import Client, connect
+from .errors import (
+    AlreadyConnected,
+    KeyReused,
+    OutcomeUnknown,
+    ReentrantCall,
+    ResultLost,
+    Unsupported,
+)
+from .machine import Context, Durable
 
-__all__ = ["Application", "OutcomeUnknown", "ResultLost", "start"]
+__version__ = "0.1.0"
+
+__all__ = [
+    "AlreadyConnected",
+    "Application",
+    "Client",
+    "Context",
+    "Durable",
+    "KeyReused",
+    "OutcomeUnknown",
+    "ReentrantCall",
+    "ResultLost",
+    "Unsupported",
+    "aio",
+    "connect",
+    "start",
+]

@@ -3,7 +3,9 @@
 The classes are made from `protocol.bin`, the compiled .proto files, so that any newer version of protobuf does.
 """
 
+from functools import cache
 from pathlib import Path
+from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
@@ -14,7 +16,8 @@ for _file in _files.file:
     _pool.Add(_file)
 
 
-def message(name):
+@cache
+def message(name: str) -> Any:
     """The class of a message, by its name in the package."""
     return message_factory.GetMessageClass(_pool.FindMessageTypeByName(f"{PACKAGE}.{name}"))
 
@@ -22,7 +25,14 @@ def message(name):
 class Consensus:
     """The service's calls over a channel, by their names in the .proto file."""
 
-    def __init__(self, channel):
+    Propose: Any
+    Apply: Any
+    SaveSnapshot: Any
+    ReadIndex: Any
+    Watch: Any
+    ReportFailure: Any
+
+    def __init__(self, channel: Any) -> None:
         kinds = {
             (False, False): channel.unary_unary,
             (False, True): channel.unary_stream,

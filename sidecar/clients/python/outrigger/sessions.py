@@ -3,7 +3,12 @@
 The rules are those of all client libraries, because a state that one of them saves is loaded by another: `sidecar/clients/sessions.json` has them as examples.
 """
 
+from __future__ import annotations
+
+import hashlib
 from collections import OrderedDict
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from google.protobuf.message import DecodeError
 
@@ -13,11 +18,26 @@ MAX_SESSIONS = 16_384
 MAX_NAME_BYTES = 256
 MAX_RESULT_BYTES = 16 * 1024
 MAX_RESULTS_BYTES = 1024 * 1024
+# A durable state machine stores one record for each session, and one for the counters.
+_SESSION_RECORD, _COUNTERS_RECORD = b"session/", b"sessions"
 
 Session = message("Session")
 SessionCommand = message("SessionCommand")
 SessionResult = message("SessionResult")
 SessionState = message("SessionState")
+
+
+def command_digest(data: bytes) -> int:
+    """SessionCommand.digest for a command."""
+    return int.from_bytes(hashlib.sha256(data).digest()[:8], "little") or 1
+
+
+def parse_command(command: bytes) -> Any:
+    """Parses a SessionCommand. Malformed bytes give one without a session, which is refused."""
+    try:
+        return SessionCommand.FromString(command)
+    except DecodeError:
+        return SessionCommand()
 
 
 class Known:
@@ -26,25 +46,35 @@ class Known:
     No message of the protocol: one that lives on keeps every value that it ever had, and all of the message that it came in.
     """
 
-    __slots__ = ("begun", "sequence", "applied", "result")
+    __slots__ = ("begun", "sequence", "applied", "result", "digest")
 
-    def __init__(self, begun, sequence=0, applied=0, result=None):
-        self.begun, self.sequence, self.applied, self.result = begun, sequence, applied, result
+    def __init__(self, begun: int, sequence: int = 0, applied: int = 0, result: bytes | None = None, digest: int = 0) -> None:
+        self.begun, self.sequence, self.applied, self.result, self.digest = begun, sequence, applied, result, digest
+
+    def to_message(self, name: bytes) -> Any:
+        return Session(session=name, begun=self.begun, sequence=self.sequence, applied=self.applied, result=self.result, digest=self.digest)
 
 
 class Sessions:
     """The last command of each session, and its result."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         self.begun = 0
         self._applied = 0
         # By name, in the order in which they began.
-        self._known = OrderedDict()
+        self._known: OrderedDict[bytes, Known] = OrderedDict()
         # The names of those whose results are kept, in the order of their last commands.
-        self._with_result = OrderedDict()
+        self._with_result: OrderedDict[bytes, None] = OrderedDict()
         self._results_bytes = 0
+        # The names that changed since `take_records`; None unless the state machine is durable.
+        self._changed: set[bytes] | None = None
 
-    def apply(self, command, apply):
+    def is_key_reused(self, command: Any) -> bool:
+        """Whether a SessionCommand repeats a sequence number with other data. Both commands must carry a digest."""
+        known = self._known.get(command.session) if command.digest else None
+        return known is not None and known.sequence == command.sequence and known.digest not in (0, command.digest)
+
+    def apply(self, command: Any, apply: Callable[[bytes], bytes]) -> Any:
         """Applies a SessionCommand, unless that was done before; returns its SessionResult."""
         name, known = command.session, self._known.get(command.session)
         if known is None:
@@ -65,21 +95,17 @@ class Sessions:
                 oldest, forgotten = self._known.popitem(last=False)
                 self._forget_result(oldest, forgotten)
         self._applied += 1
-        known.sequence, known.applied = command.sequence, self._applied
+        known.sequence, known.applied, known.digest = command.sequence, self._applied, command.digest
         self._forget_result(name, known)
         if len(data) <= MAX_RESULT_BYTES:
             self._keep_result(name, known, data)
         return SessionResult(status=SessionResult.APPLIED, data=data)
 
-    def apply_bytes(self, command, apply):
-        """The same for the bytes of a command. One that no client library has made is refused, as one without a session."""
-        try:
-            command = SessionCommand.FromString(command)
-        except DecodeError:
-            command = SessionCommand()
-        return self.apply(command, apply)
+    def apply_bytes(self, command: bytes, apply: Callable[[bytes], bytes]) -> Any:
+        """The same for the bytes of a command."""
+        return self.apply(parse_command(command), apply)
 
-    def _keep_result(self, name, known, data):
+    def _keep_result(self, name: bytes, known: Known, data: bytes) -> None:
         known.result = data
         self._with_result[name] = None
         self._results_bytes += len(data)
@@ -87,29 +113,57 @@ class Sessions:
             oldest = next(iter(self._with_result))
             self._forget_result(oldest, self._known[oldest])
 
-    def _forget_result(self, name, known):
+    def _forget_result(self, name: bytes, known: Known) -> None:
+        # Every change to a session passes through here.
+        if self._changed is not None:
+            self._changed.add(name)
         if known.result is not None:
             self._results_bytes -= len(known.result)
             known.result = None
             del self._with_result[name]
 
-    def save(self, data):
-        """The SessionState with the application's own state, as bytes."""
-        if data is None:  # Protobuf would store it as an empty state. It rejects other wrong types itself.
-            raise TypeError("`save` has to return bytes, not None")
-        state = SessionState(data=data, begun=self.begun, applied=self._applied)
-        for name, known in self._known.items():
-            state.sessions.append(Session(session=name, begun=known.begun, sequence=known.sequence, applied=known.applied, result=known.result))
-        return state.SerializeToString()
+    def to_message(self) -> Any:
+        """The SessionState without the application's data."""
+        return SessionState(sessions=[known.to_message(name) for name, known in self._known.items()], begun=self.begun, applied=self._applied)
 
     @classmethod
-    def load(cls, saved):
-        """The sessions of a saved state, and the application's own."""
-        state, sessions = SessionState.FromString(saved), cls()
+    def from_message(cls, state: Any) -> Sessions:
+        sessions = cls()
         sessions.begun, sessions._applied = state.begun, state.applied
-        for saved in state.sessions:
-            sessions._known[saved.session] = Known(saved.begun, saved.sequence, saved.applied)
+        for saved in sorted(state.sessions, key=lambda saved: saved.begun):
+            sessions._known[saved.session] = Known(saved.begun, saved.sequence, saved.applied, digest=saved.digest)
         for saved in sorted(state.sessions, key=lambda saved: saved.applied):
             if saved.HasField("result"):
                 sessions._keep_result(saved.session, sessions._known[saved.session], saved.result)
-        return sessions, state.data
+        return sessions
+
+    def save(self, data: bytes) -> bytes:
+        """The SessionState with the application's own state, as bytes. `snapshot.Snapshot` gives the same bytes without copying."""
+        if data is None:  # Protobuf would store it as an empty state. It rejects other wrong types itself.
+            raise TypeError("`save` has to return bytes, not None")
+        state = self.to_message()
+        state.data = data
+        return state.SerializeToString()
+
+    @classmethod
+    def load(cls, saved: bytes) -> tuple[Sessions, bytes]:
+        """The sessions of a saved state, and the application's own."""
+        state = SessionState.FromString(saved)
+        return cls.from_message(state), state.data
+
+    def take_records(self, everything: bool) -> dict[bytes, bytes | None]:
+        """The records that changed since the last call, or all of them. None deletes a record."""
+        records = {_COUNTERS_RECORD: SessionState(begun=self.begun, applied=self._applied).SerializeToString()}
+        for name in self._known if everything or self._changed is None else self._changed:
+            known = self._known.get(name)
+            records[_SESSION_RECORD + name] = None if known is None else known.to_message(name).SerializeToString()
+        self._changed = set()
+        return records
+
+    @classmethod
+    def from_records(cls, records: Mapping[bytes, bytes]) -> Sessions:
+        state = SessionState.FromString(records.get(_COUNTERS_RECORD, b""))
+        state.sessions.extend(Session.FromString(record) for name, record in records.items() if name.startswith(_SESSION_RECORD))
+        sessions = cls.from_message(state)
+        sessions._changed = set()
+        return sessions

@@ -1,0 +1,25 @@
+"""The library's exceptions. A plain `TimeoutError` or `ValueError` from a proposal means that the command was not applied."""
+
+
+class OutcomeUnknown(Exception):
+    """The command may or may not have been applied. Read the state, or propose it again with the same key."""
+
+
+class ResultLost(Exception):
+    """The command was applied, but its result is no longer available."""
+
+
+class KeyReused(ValueError):
+    """The idempotency key was first used for a different command. This one was not applied."""
+
+
+class AlreadyConnected(TimeoutError):
+    """Another process runs this member's state machine. It is a `TimeoutError` because earlier versions timed out instead."""
+
+
+class ReentrantCall(RuntimeError):
+    """The call came from a state machine method or a read callback, where it would deadlock."""
+
+
+class Unsupported(RuntimeError):
+    """The sidecar or the connected replica is too old for clients that only propose. The command was not applied."""

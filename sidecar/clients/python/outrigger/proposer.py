@@ -1,0 +1,112 @@
+"""Proposes a command within a session and retries it, so that it is applied at most once."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any
+
+import grpc
+
+from .connection import Connection, trailer
+from .errors import KeyReused, OutcomeUnknown, ResultLost, Unsupported
+from .protocol import message
+from .sessions import MAX_NAME_BYTES, SessionCommand, SessionResult, command_digest
+from .steps import Call, Deadline, Pause, Steps
+
+MAX_COMMAND_BYTES = 1024 * 1024
+# Errors that a retry does not change.
+FINAL = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED}
+
+
+class Proposal:
+    """The validated arguments of `propose`."""
+
+    def __init__(self, command: bytes, key: str | bytes | None, shrinks: bool, check_key: bool) -> None:
+        if not isinstance(command, bytes):
+            raise TypeError(f"a command is bytes, not {type(command).__name__}")
+        name = key.encode() if isinstance(key, str) else key
+        if name is not None and not isinstance(name, bytes):
+            raise TypeError(f"a key is str or bytes, not {type(key).__name__}")
+        if name is not None and not 1 <= len(name) <= MAX_NAME_BYTES:
+            raise ValueError(f"a key has 1 to {MAX_NAME_BYTES} bytes, and this one {len(name)}")
+        self.command, self.key, self.shrinks = command, name, shrinks
+        self.digest = command_digest(command) if check_key and name is not None else 0
+
+
+class Proposer:
+    """`local_begun` gives the number of sessions that have begun according to this process's replica, or None if another process has the replica."""
+
+    def __init__(self, connection: Connection, local_begun: Callable[[Deadline], Steps[int | None]] | None = None) -> None:
+        self._connection, self._local_begun = connection, local_begun
+        # From the latest response. A value that is too low is safe: the command expires without being applied.
+        self._reported_begun = 0
+        # By process ID: a forked child that reused a session would have its commands dropped as duplicates.
+        self._idle: dict[int, list[tuple[bytes, int]]] = {}
+
+    def propose(self, proposal: Proposal, timeout: float | None) -> Steps[bytes]:
+        self._connection.check_not_reentrant("propose")
+        deadline = Deadline(timeout)
+        session, last = (proposal.key, 0) if proposal.key else self._idle_session()
+        has_expired = False
+        while True:
+            local = (yield from self._local_begun(deadline)) if self._local_begun else None
+            begun = self._reported_begun if local is None else local
+            command = SessionCommand(session=session, sequence=last + 1, data=proposal.command, begun=begun, digest=proposal.digest)
+            response, result = yield from self._send(command.SerializeToString(), proposal.shrinks, deadline)
+            if result.status != SessionResult.EXPIRED:
+                break
+            # The command was certainly never applied, so it may start over with a newer `begun`.
+            if local is None and last == 0 and not response.HasField("sessions_begun"):
+                raise Unsupported("nothing was applied: proposing without a replica needs a newer sidecar, and a newer library in the replica's process")
+            if not deadline.allows_retry():
+                raise TimeoutError("nothing was proposed in time: so many others propose that this session is forgotten again and again")
+            if has_expired:
+                yield Pause()
+            has_expired, session, last = True, proposal.key or os.urandom(16), 0
+        if proposal.key is None:
+            self._idle.setdefault(os.getpid(), []).append((session, last + 1))
+        if result.status != SessionResult.APPLIED:
+            raise ResultLost("the command was applied before, and its result is not kept any more")
+        return result.data
+
+    def _idle_session(self) -> tuple[bytes, int]:
+        """A session and the number of its last command. One whose last command has no response is not used again."""
+        try:
+            return self._idle[os.getpid()].pop()
+        except LookupError:
+            return os.urandom(16), 0
+
+    def _send(self, command: bytes, shrinks: bool, deadline: Deadline) -> Steps[tuple[Any, Any]]:
+        """Sends the same bytes until there is a response. Returns it with its SessionResult, which is EXPIRED only if no try was applied."""
+        if len(command) > MAX_COMMAND_BYTES:
+            raise ValueError(f"a command has at most 1 MiB with its key, and this one {len(command)} bytes")
+        request, may_be_applied = message("ProposeRequest")(command=command, shrinks=shrinks), False
+        while True:
+            try:
+                response = yield Call(self._connection.stub().Propose, request, deadline.seconds_left())
+                break
+            except ValueError as error:  # The channel is closed.
+                if may_be_applied:
+                    raise OutcomeUnknown("the connection was closed by `stop` or `close`") from error
+                raise
+            except grpc.RpcError as error:
+                may_be_applied = may_be_applied or trailer(error, "outrigger-outcome") != "not-proposed"
+                is_final = error.code() in FINAL
+                if is_final and not may_be_applied:
+                    raise ValueError(f"the member refuses: {error.details()}") from error
+                if is_final or not deadline.allows_retry():
+                    if may_be_applied:
+                        raise OutcomeUnknown(f"the time is over: {error.details()}") from error
+                    raise TimeoutError(f"nothing was proposed in time: {error.details()}") from error
+            yield Pause()
+        if response.HasField("sessions_begun"):
+            self._reported_begun = response.sessions_begun
+        if response.key_reused:
+            raise KeyReused("this key was first used for a different command, so this one was not applied: use a new key")
+        if response.result_too_large:
+            raise ResultLost("the result has more than 512 KiB")
+        result = SessionResult.FromString(response.result)
+        if result.status == SessionResult.EXPIRED and may_be_applied:
+            raise OutcomeUnknown("the session expired while the command was retried")
+        return response, result

@@ -1,0 +1,152 @@
+"""Reads of the local replica, and waiting until it is ready."""
+
+from __future__ import annotations
+
+import contextvars
+import os
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+import grpc
+
+from .connection import Connection
+from .errors import AlreadyConnected
+from .feed import REMEDY, Feed
+from .protocol import message
+from .steps import Call, Deadline, Pause, Steps, Wait
+
+_BUSY = "the state machine is busy in `apply`, `save` or `load`"
+_SQLITE_THREAD_ERROR = "SQLite objects created in a thread"
+
+
+class Outcome(NamedTuple):
+    """What a read callback returned or raised. Raising it inside a generator would turn StopIteration into RuntimeError."""
+
+    value: Any = None
+    error: Exception | None = None
+
+    def get(self) -> Any:
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+
+class Reader:
+    """Callbacks run on the caller's thread, unless the machine is bound to its own thread or the caller is an event loop."""
+
+    def __init__(self, connection: Connection, feed: Feed, on_machine_thread: bool) -> None:
+        self._connection, self._feed, self._applier = connection, feed, feed.applier
+        self._on_machine_thread = on_machine_thread or feed.applier.replica.methods.is_thread_bound
+        self._process = os.getpid()
+
+    def read(self, look: Callable[[Any], Any], timeout: float | None) -> Steps[Outcome]:
+        self._connection.check_not_reentrant("read")
+        deadline = Deadline(timeout)
+        while True:
+            self._check_replica(may_stand_by=not deadline.is_finite)
+            try:
+                index = yield Call(self._connection.stub().ReadIndex, message("ReadIndexRequest")(), deadline.seconds_left())
+            except grpc.RpcError as error:
+                outcome = error.details()
+            else:
+                outcome = yield from self._look(look, partial(self._why_behind, index.number), deadline)
+            if isinstance(outcome, Outcome):
+                return outcome
+            if not deadline.allows_retry():
+                raise TimeoutError(f"the state is not up to date within {timeout} s: {outcome}")
+            yield Pause()
+
+    def read_local(self, look: Callable[[Any], Any], timeout: float | None) -> Steps[Outcome]:
+        self._connection.check_not_reentrant("read_local")
+        deadline = Deadline(timeout)
+        while True:
+            self._check_replica(may_stand_by=not deadline.is_finite)
+            outcome = yield from self._look(look, self._why_not_replayed, deadline)
+            if isinstance(outcome, Outcome):
+                return outcome
+            if not deadline.allows_retry():
+                raise TimeoutError(f"the state is not readable within {timeout} s: {outcome}")
+            yield Pause()
+
+    def wait_ready(self, timeout: float | None) -> Steps[None]:
+        self._connection.check_not_reentrant("wait_ready")
+        deadline = Deadline(timeout)
+        while True:
+            self._check_replica(may_stand_by=False)
+            reason = self._feed.problem or self._why_not_replayed()
+            if reason is None:
+                return
+            if not deadline.allows_retry():
+                raise TimeoutError(f"the state machine is not ready within {timeout} s: {reason}")
+            yield Pause()
+
+    def sessions_begun(self, deadline: Deadline) -> Steps[int | None]:
+        """Waits until a proposal can be made. Returns None if it goes through the same state machine in another process."""
+        while os.getpid() == self._process:
+            refusal = self._feed.lasting_refusal()
+            if refusal and refusal.is_same_machine:
+                break
+            self._check_replica(may_stand_by=not deadline.is_finite)
+            reason = self._why_not_replayed()
+            if reason is None:
+                return self._applier.replica.sessions.begun
+            if not deadline.allows_retry():
+                raise TimeoutError(f"nothing was proposed in time: {reason}")
+            yield Pause()
+        return None
+
+    def _check_replica(self, may_stand_by: bool) -> None:
+        self._connection.check_open()
+        if os.getpid() != self._process:
+            raise AlreadyConnected(f"the state machine runs in process {self._process}, and this forked copy of it gets no commands. {REMEDY}")
+        refusal = self._feed.lasting_refusal()
+        if refusal and not may_stand_by:
+            raise AlreadyConnected(f"{refusal.details}. {REMEDY}")
+
+    def _why_not_replayed(self) -> str | None:
+        if self._applier.is_replayed:
+            return None
+        return f"the member has not sent the state yet: {self._feed.problem or 'it is on its way'}"
+
+    def _why_behind(self, number: int) -> str | None:
+        if self._applier.is_verified and self._applier.replica.number >= number:
+            return None
+        return "another process is the member's application"
+
+    def _look(self, look: Callable[[Any], Any], obstacle: Callable[[], str | None], deadline: Deadline) -> Steps[Outcome | str]:
+        """Runs the callback, or returns why it cannot run yet."""
+        attempt = partial(self._attempt, look, obstacle, deadline)
+        if not self._on_machine_thread:
+            outcome = attempt()
+            # The first use of the machine's sqlite3 connection shows that it is bound to the machine's thread.
+            if not (isinstance(outcome, Outcome) and _SQLITE_THREAD_ERROR in str(outcome.error)):
+                return outcome
+        future = self._feed.thread.submit(partial(contextvars.copy_context().run, attempt))
+        try:
+            yield Wait(future, deadline.seconds_left())
+        finally:
+            is_cancelled = future.cancel()
+        if is_cancelled:
+            return _BUSY
+        if not future.done():
+            yield Wait(future, None)
+        outcome = future.result()
+        if isinstance(outcome, Outcome) and outcome.error is None:
+            self._on_machine_thread = True
+        return outcome
+
+    def _attempt(self, look: Callable[[Any], Any], obstacle: Callable[[], str | None], deadline: Deadline) -> Outcome | str:
+        if not self._applier.lock.acquire(timeout=deadline.seconds_left()):
+            return _BUSY
+        try:
+            self._connection.check_open()
+            if reason := obstacle():
+                return reason
+            with self._connection.blocking("a read callback"):
+                try:
+                    return Outcome(look(self._applier.replica.machine))
+                except Exception as error:
+                    return Outcome(error=error)
+        finally:
+            self._applier.lock.release()

@@ -1,0 +1,114 @@
+"""A state machine with its sessions and position. It has no network and no locks, so the test kit runs the same code as a pod."""
+
+from __future__ import annotations
+
+import gc
+import hashlib
+import struct
+from collections.abc import Callable
+from typing import Any
+
+from . import snapshot
+from .machine import Context, Durable, Methods
+from .sessions import Sessions, parse_command
+from .snapshot import Snapshot, Spool
+
+MAX_DIGEST_BYTES = 1024
+# The cluster ID, and the number and term of the last command.
+_POSITION_RECORD, _POSITION = b"position", struct.Struct(">QQQ")
+
+
+class Replica:
+    """After an exception from `apply`, `commit`, `load` or `reset` the state may be half changed and must not be used."""
+
+    def __init__(self, new: Callable[[], Any]) -> None:
+        self._new = new
+        self.machine = new()
+        self.methods = Methods(self.machine)
+        self.is_durable = isinstance(self.machine, Durable)
+        self.sessions = Sessions()
+        self.cluster = self.number = self.term = 0
+        if self.is_durable:
+            records = self.machine.records()
+            if _POSITION_RECORD in records:
+                self.cluster, self.number, self.term = _POSITION.unpack(records[_POSITION_RECORD])
+            self.sessions = Sessions.from_records(records)
+
+    def apply(self, command: Any) -> tuple[Any, bool]:
+        """Applies a Command. Returns its SessionResult, and whether its key belongs to another command."""
+
+        def with_context(data: bytes) -> bytes:
+            return self.machine.apply(data, Context(command.number, command.time_millis, command.seed or command.number))
+
+        wrapped = parse_command(command.data)
+        is_key_reused = self.sessions.is_key_reused(wrapped)
+        result = self.sessions.apply(wrapped, with_context if self.methods.takes_context else self.machine.apply)
+        self.number, self.term = command.number, command.term
+        return result, is_key_reused
+
+    def commit(self, is_new: bool = False) -> None:
+        """Persists a durable machine's state together with the position and the sessions."""
+        if self.is_durable:
+            records = self.sessions.take_records(everything=is_new)
+            records[_POSITION_RECORD] = _POSITION.pack(self.cluster, self.number, self.term)
+            self.machine.commit(records, is_new)
+
+    def digest(self) -> bytes:
+        digest = self.machine.digest()
+        digest = digest.encode() if isinstance(digest, str) else _as_bytes(digest, "digest")
+        return digest if len(digest) <= MAX_DIGEST_BYTES else hashlib.sha256(digest).digest()
+
+    def save(self) -> Snapshot:
+        if not self.methods.streams_save:
+            return Snapshot(self.sessions, Spool(on_disk=False, data=_as_bytes(self.machine.save(), "save")))
+        data = Spool(on_disk=True)
+        try:
+            with snapshot.writer(data) as writer:
+                returned = self.machine.save_to(writer)
+            if isinstance(returned, (bytes, bytearray, str)) and returned and not data.size:
+                raise TypeError("`save_to` has to write the state to its argument, not return it")
+        except BaseException:
+            data.close()
+            raise
+        return Snapshot(self.sessions, data)
+
+    def load(self, saved: Spool, number: int, term: int) -> None:
+        """Replaces the state, and closes `saved`."""
+        try:
+            self.sessions, span = snapshot.parse(saved)
+            if not self.is_durable:
+                self._renew()
+            if self.methods.streams_load:
+                self.machine.load_from(snapshot.reader(saved, span))
+            else:
+                data = saved.read(span.start, len(span))
+                saved.close()
+                self.machine.load(data)
+        finally:
+            saved.close()
+        self.number, self.term = number, term
+        self.commit(is_new=True)
+
+    def reset(self) -> None:
+        """Returns to the empty state."""
+        if self.is_durable:
+            self.machine.reset()
+        else:
+            self._renew()
+        self.sessions = Sessions()
+        self.cluster = self.number = self.term = 0
+        self.commit(is_new=True)
+
+    def _renew(self) -> None:
+        # The old state is freed first, including its reference cycles, so that two states are never in memory together.
+        self.machine = None
+        if self.methods.streams_load:
+            gc.collect()
+        self.machine = self._new()
+
+
+def _as_bytes(value: object, method: str) -> bytes:
+    if not isinstance(value, (bytes, bytearray, memoryview)):
+        raise TypeError(f"`{method}` has to return bytes, not {'None' if value is None else type(value).__name__}")
+    # This copies only mutable buffers, which later commands could change.
+    return bytes(value)
