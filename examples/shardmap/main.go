@@ -9,8 +9,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
+	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"log"
 	"maps"
 	"net/http"
@@ -19,11 +20,14 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	outrigger "outrigger.dev/client"
 	"outrigger.dev/client/store"
 	"outrigger.dev/client/wire"
 )
+
+const timeout = 10 * time.Second
 
 // Command creates a collection, or says who the members are since this configuration of this cluster.
 type Command struct {
@@ -98,6 +102,12 @@ func (m *ShardMap) Load(state []byte) error {
 	return json.Unmarshal([]byte(cmp.Or(string(state), "{}")), m)
 }
 
+// Digest lets the members detect replicas that differ. encoding/json sorts map keys, so equal states have equal bytes.
+func (m *ShardMap) Digest() []byte {
+	sum := sha256.Sum256(m.Save())
+	return sum[:]
+}
+
 func main() {
 	shards := &ShardMap{}
 	durable, err := store.Open(filepath.Join(os.Getenv("DATA_DIR"), "map.db"), shards)
@@ -122,28 +132,39 @@ func main() {
 		}
 	})
 	http.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		defer cancel()
+		// The map changes once the callback returns, so it is encoded in there.
 		var text []byte
-		if err := app.Read(r.Context(), func() { text, _ = json.Marshal(shards.Collections) }); err != nil {
+		if err := app.Read(ctx, func() { text, _ = json.Marshal(shards.Collections) }); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
 		}
 		w.Write(text)
 	})
-	http.HandleFunc("POST /{name}", func(w http.ResponseWriter, r *http.Request) {
-		command := Command{Create: r.PathValue("name")}
-		json.NewDecoder(r.Body).Decode(&command.Shards)
-		refusal, err := propose(app, r.Context(), r.Header.Get("Idempotency-Key"), command)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		} else if len(refusal) > 0 {
-			http.Error(w, string(refusal), http.StatusConflict)
-		}
-	})
+	http.HandleFunc("POST /{name}", func(w http.ResponseWriter, r *http.Request) { create(app, w, r) })
 	log.Fatal(http.ListenAndServe(os.Getenv("POD_IP")+":8080", nil))
 }
 
+func create(app *outrigger.Application, w http.ResponseWriter, r *http.Request) {
+	command := Command{Create: r.PathValue("name")}
+	if json.NewDecoder(http.MaxBytesReader(w, r.Body, 64)).Decode(&command.Shards) != nil || !utf8.ValidString(command.Create) {
+		http.Error(w, "the body must be the number of shards, and the name UTF-8", http.StatusBadRequest)
+		return
+	}
+	switch refusal, err := propose(app, r.Context(), r.Header.Get("Idempotency-Key"), command); {
+	case errors.Is(err, outrigger.ErrRefused):
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	case len(refusal) > 0:
+		http.Error(w, string(refusal), http.StatusConflict)
+	}
+}
+
 func propose(app *outrigger.Application, ctx context.Context, key string, command Command) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	text, _ := json.Marshal(command)
-	return app.ProposeAs(ctx, cmp.Or(key, rand.Text()), text)
+	return app.ProposeWith(ctx, text, outrigger.ProposeOptions{Key: key})
 }

@@ -2,223 +2,202 @@ package outrigger
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"log"
 	"os"
+	"runtime"
+	"strings"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"outrigger.dev/client/wire"
 )
 
-const (
-	// answersBytes of results go into one message.
-	answersBytes = 1 << 20
-	pieceBytes   = 512 << 10
-	// tooLargeBytes is the length that a result is cut to, which the member reports as too large; a much longer one would end the stream.
-	tooLargeBytes = 512<<10 + 1
-	// positionRecord has the cluster, and the number and the term of the last command.
-	positionRecord = "position"
-)
+// answersBytes of results go into one message.
+const answersBytes = 1 << 20
 
-// state is the state machine, and where it stands.
-type state struct {
-	machine                 StateMachine
-	sessions                *sessions
-	cluster, position, term uint64
-	// replayUpTo is what the state has to reach before it is known how many sessions have begun; nil until the member says so.
-	replayUpTo *uint64
-}
-
-// begun is how many sessions have begun, if the state has what the member had when this process came.
-func (s *state) begun() (uint64, bool) {
-	return s.sessions.begun, s.replayUpTo != nil && *s.replayUpTo <= s.position
-}
-
-func newState(machine StateMachine) (state, error) {
-	s := state{machine: machine, sessions: newSessions()}
-	durable, isDurable := machine.(Durable)
-	if !isDurable {
-		return s, nil
-	}
-	records, err := durable.Records()
-	if err != nil {
-		return s, fmt.Errorf("the state's records cannot be read: %w", err)
-	}
-	if position, isThere := records[positionRecord]; isThere {
-		if len(position) != 24 {
-			return s, errors.New("the record of the position is none of this library's")
+// run reconnects whenever a stream has ended.
+func (a *Application) run(ctx context.Context) {
+	defer close(a.ended)
+	a.applier.Store(goroutineID())
+	for {
+		err := a.applyAll(ctx)
+		if ctx.Err() != nil {
+			return
 		}
-		s.cluster, s.position, s.term = binary.BigEndian.Uint64(position), binary.BigEndian.Uint64(position[8:]), binary.BigEndian.Uint64(position[16:])
-	}
-	s.sessions, err = sessionsIn(records)
-	return s, err
-}
-
-func (s *state) reset() error {
-	s.sessions, s.cluster, s.position, s.term, s.replayUpTo = newSessions(), 0, 0, 0, nil
-	if err := s.machine.Load(nil); err != nil {
-		return err
-	}
-	return s.commit(true)
-}
-
-func (s *state) load(saved []byte, position, term uint64) error {
-	sessions, own, err := loadSessions(saved)
-	if err != nil {
-		return err
-	}
-	if own == nil {
-		own = []byte{}
-	}
-	if err := s.machine.Load(own); err != nil {
-		return fmt.Errorf("the application cannot load its saved state: %w", err)
-	}
-	s.sessions, s.position, s.term = sessions, position, term
-	return s.commit(true)
-}
-
-func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
-	answers := make([]*wire.Answer, 0, len(commands))
-	for _, given := range commands {
-		var command wire.SessionCommand
-		if proto.Unmarshal(given.Data, &command) != nil {
-			// One that no client library has made is refused, as one without a session.
-			command = wire.SessionCommand{}
+		if status.Code(err) == codes.FailedPrecondition {
+			// The state is from another cluster or history.
+			if a.mustChange(ctx, wire.ReportFailureRequest_LOAD, new(uint64), a.state.reset) != nil {
+				return
+			}
 		}
-		result, err := proto.Marshal(s.sessions.apply(&command, s.machine.Apply))
-		if err != nil {
-			return nil, err
+		if last := a.readiness.get().streamError; last == nil || last.Error() != err.Error() {
+			if errors.Is(err, ErrAlreadyConnected) {
+				log.Printf("outrigger: ERROR: %v. This one takes over when the other one ends.", err)
+			} else {
+				log.Printf("outrigger: not connected to the member, retrying: %v", err)
+			}
 		}
-		s.position, s.term = given.Number, given.Term
-		answers = append(answers, &wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)]})
+		a.readiness.setStreamError(err)
+		if a.client.rest(ctx) != nil {
+			return
+		}
 	}
-	return answers, s.commit(false)
 }
 
-// commit makes a durable state machine's changes durable.
-func (s *state) commit(isNew bool) error {
-	durable, isDurable := s.machine.(Durable)
-	if !isDurable {
-		clear(s.sessions.changed)
-		return nil
-	}
-	records, err := s.sessions.records()
-	if err != nil {
-		return err
-	}
-	position := binary.BigEndian.AppendUint64(nil, s.cluster)
-	position = binary.BigEndian.AppendUint64(position, s.position)
-	records[positionRecord] = binary.BigEndian.AppendUint64(position, s.term)
-	return durable.Commit(records, isNew)
-}
-
-// applyAll takes what the member gives until the stream breaks.
+// applyAll serves one Apply stream, and returns why it ended. Uploads outlive the stream, but not ctx.
 func (a *Application) applyAll(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
+	streamCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := a.feed.Apply(ctx)
+	stream, err := a.feed.Apply(streamCtx)
 	if err != nil {
 		return err
 	}
-	hello := &wire.AppHello{Instance: fmt.Sprintf("process %d", os.Getpid()), Position: a.state.position, PositionTerm: a.state.term}
-	if hello.Position > 0 {
-		hello.ClusterId = a.state.cluster
-	}
-	if err := stream.Send(&wire.ApplyRequest{Kind: &wire.ApplyRequest_Hello{Hello: hello}}); err != nil && !errors.Is(err, io.EOF) {
+	if err := send(stream, &wire.ApplyRequest{Kind: &wire.ApplyRequest_Hello{Hello: a.hello()}}); err != nil {
 		return err
 	}
-	var loading []byte
+	var loading spool
+	defer loading.clear()
 	for {
 		given, err := stream.Recv()
+		if status.Code(err) == codes.AlreadyExists {
+			return &refusal{machine: strings.Join(stream.Trailer().Get("outrigger-machine-bin"), ""), message: status.Convert(err).Message()}
+		}
 		if err != nil {
 			return err
 		}
 		switch kind := given.Kind.(type) {
 		case *wire.ApplyResponse_Welcome:
-			a.mutex.Lock()
-			a.state.cluster = kind.Welcome.ClusterId
-			// Once is enough: whoever had everything before lacks few sessions.
-			if a.state.replayUpTo == nil {
-				a.state.replayUpTo = &kind.Welcome.ReplayUpTo
-			}
-			a.mutex.Unlock()
-			a.said.Store("it is on its way")
-			log.Printf("outrigger: connected to %s", kind.Welcome.Name)
+			err = a.welcome(stream, kind.Welcome)
 		case *wire.ApplyResponse_Commands:
-			a.mutex.Lock()
-			answers, err := a.state.apply(kind.Commands.Commands)
-			a.mutex.Unlock()
-			if err != nil {
-				// Half applied, perhaps: a new process begins with what is durable.
-				log.Fatalf("outrigger: %v", err)
-			}
-			if err := answer(stream, answers); err != nil {
-				return err
-			}
+			err = a.applyCommands(stream, kind.Commands.Commands)
 		case *wire.ApplyResponse_LoadSnapshot:
-			piece := kind.LoadSnapshot
-			loading = append(loading, piece.Data...)
-			if !piece.Last {
-				continue
-			}
-			a.mutex.Lock()
-			err := a.state.load(loading, piece.Number, piece.Term)
-			a.mutex.Unlock()
-			if err != nil {
-				log.Fatalf("outrigger: %v", err)
-			}
-			loading = nil
-			if err := answer(stream, []*wire.Answer{{Number: piece.Number}}); err != nil {
-				return err
-			}
+			err = a.loadPiece(stream, &loading, kind.LoadSnapshot)
 		case *wire.ApplyResponse_TakeSnapshot:
-			a.mutex.Lock()
-			saved, err := a.state.sessions.save(a.state.machine.Save())
-			a.mutex.Unlock()
-			if err != nil {
-				return err
-			}
-			go a.save(kind.TakeSnapshot.Save, saved)
+			a.save(ctx, kind.TakeSnapshot.Save)
+		case *wire.ApplyResponse_TakeDigest:
+			err = a.sendDigest(ctx, stream)
+		}
+		if err != nil {
+			return err
 		}
 	}
 }
 
-// answer sends answers in messages that are not too large.
-func answer(stream wire.Consensus_ApplyClient, answers []*wire.Answer) error {
-	for len(answers) > 0 {
+func (a *Application) hello() *wire.AppHello {
+	_, offersDigest := optional[Digester](a.state.machine)
+	hello := &wire.AppHello{
+		Instance:     fmt.Sprintf("process %d", os.Getpid()),
+		Position:     a.state.position,
+		PositionTerm: a.state.term,
+		OffersDigest: offersDigest,
+		Machine:      a.machineName,
+	}
+	if hello.Position > 0 {
+		hello.ClusterId = a.state.cluster
+	}
+	return hello
+}
+
+// welcome needs no lock: reads use neither field that it sets.
+func (a *Application) welcome(stream wire.Consensus_ApplyClient, welcome *wire.Welcome) error {
+	a.state.cluster = welcome.ClusterId
+	// After a reconnect the state lacks few sessions, so calls need not wait for another replay.
+	if a.state.replayUpTo == nil {
+		a.state.replayUpTo = &welcome.ReplayUpTo
+	}
+	a.publish()
+	a.readiness.setStreamError(nil)
+	log.Printf("outrigger: connected to %s", welcome.Name)
+	return a.answer(stream, nil)
+}
+
+// publish makes the state's progress visible to calls. The count comes first, so that an admitted proposal has it.
+func (a *Application) publish() {
+	a.client.begun.Store(a.state.sessions.begun)
+	a.readiness.setReplayed(a.state.isReplayed())
+}
+
+func (a *Application) applyCommands(stream wire.Consensus_ApplyClient, commands []*wire.Command) error {
+	var answers []*wire.Answer
+	err := a.mustChange(a.client.lifetime, wire.ReportFailureRequest_APPLY, &a.state.applying, func() (err error) {
+		answers, err = a.state.apply(commands)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return a.answer(stream, answers)
+}
+
+// loadPiece buffers a piece, and loads the state with the last one. Reads see the old state until then.
+func (a *Application) loadPiece(stream wire.Consensus_ApplyClient, loading *spool, piece *wire.LoadSnapshot) error {
+	before := loading.size()
+	if _, err := loading.Write(piece.Data); err != nil {
+		return err
+	}
+	if !piece.Last {
+		// Every piece is garbage by now, and would pile up beside the old state.
+		if _, isLoader := optional[StreamLoader](a.state.machine); isLoader && a.state.position > 0 && loading.size()/collectBytes > before/collectBytes {
+			runtime.GC()
+		}
+		return nil
+	}
+	defer loading.clear()
+	err := a.mustChange(a.client.lifetime, wire.ReportFailureRequest_LOAD, &piece.Number, func() error {
+		return a.state.load(loading.reader(), piece.Number, piece.Term)
+	})
+	if err != nil {
+		return err
+	}
+	return a.answer(stream, []*wire.Answer{{Number: piece.Number}})
+}
+
+// sendDigest responds to TakeDigest, with an empty digest if the state machine fails.
+func (a *Application) sendDigest(ctx context.Context, stream wire.Consensus_ApplyClient) error {
+	response := &wire.StateDigest{Number: a.state.position}
+	err := a.inspect(ctx, func() error {
+		response.Digest = a.state.digest()
+		return nil
+	})
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		if err.Error() != a.lastDigestError {
+			a.lastDigestError = err.Error()
+			log.Printf("outrigger: ERROR: Digest failed after command %d: %v", response.Number, err)
+		}
+		go a.report(wire.ReportFailureRequest_DIGEST, response.Number, err)
+	}
+	return send(stream, &wire.ApplyRequest{Kind: &wire.ApplyRequest_Digest{Digest: response}})
+}
+
+// answer sends the answers and the session count, in at least one message.
+func (a *Application) answer(stream wire.Consensus_ApplyClient, answers []*wire.Answer) error {
+	for {
 		size, count := 0, 0
 		for count < len(answers) && (count == 0 || size+len(answers[count].Result) <= answersBytes) {
 			size += len(answers[count].Result)
 			count++
 		}
-		request := &wire.ApplyRequest{Kind: &wire.ApplyRequest_Answers{Answers: &wire.Answers{Answers: answers[:count]}}}
-		if err := stream.Send(request); err != nil && !errors.Is(err, io.EOF) {
+		message := &wire.Answers{Answers: answers[:count], SessionsBegun: new(a.state.sessions.begun)}
+		if err := send(stream, &wire.ApplyRequest{Kind: &wire.ApplyRequest_Answers{Answers: message}}); err != nil {
 			return err
 		}
-		answers = answers[count:]
-	}
-	return nil
-}
-
-// save sends a state. If that fails, the member asks again, or another one's application.
-func (a *Application) save(save uint64, saved []byte) {
-	total := uint64(len(saved))
-	stream, err := a.feed.SaveSnapshot(context.Background())
-	if err != nil {
-		return
-	}
-	for {
-		piece := saved[:min(len(saved), pieceBytes)]
-		saved = saved[len(piece):]
-		if stream.Send(&wire.SaveSnapshotRequest{Save: save, Data: piece, Last: len(saved) == 0, TotalBytes: total}) != nil || len(saved) == 0 {
-			break
+		if answers = answers[count:]; len(answers) == 0 {
+			return nil
 		}
 	}
-	if _, err := stream.CloseAndRecv(); err != nil {
-		log.Printf("outrigger: the state is not saved: %v", err)
+}
+
+// send ignores the io.EOF of a stream that has ended, because the next Recv returns its status.
+func send(stream wire.Consensus_ApplyClient, request *wire.ApplyRequest) error {
+	if err := stream.Send(request); !errors.Is(err, io.EOF) {
+		return err
 	}
+	return nil
 }

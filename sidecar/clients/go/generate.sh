@@ -1,7 +1,12 @@
 #!/usr/bin/env bash
-# Writes wire/ anew after a change of the .proto files. Needs protoc, protoc-gen-go and protoc-gen-go-grpc.
+# Regenerates wire/ after a change of the .proto files. Needs protoc and go.
 set -euo pipefail
 cd "$(dirname "$0")"
+plugins=$(mktemp -d)
+trap 'rm -r "$plugins"' EXIT
+GOBIN=$plugins go install google.golang.org/protobuf/cmd/protoc-gen-go # The version in go.mod.
+GOBIN=$plugins go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.2
+PATH=$plugins:$PATH
 module=outrigger.dev/client
 files=(outrigger/v1/consensus.proto outrigger/v1/session.proto)
 flags=()

@@ -2,6 +2,8 @@ package outrigger
 
 import (
 	"container/list"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -40,6 +42,21 @@ func newSessions() *sessions {
 	return &sessions{byName: map[string]*known{}, order: list.New(), withResult: list.New(), changed: map[string]struct{}{}}
 }
 
+// commandDigest is SessionCommand.digest. 0 is reserved for commands that are not checked.
+func commandDigest(command []byte) uint64 {
+	sum := sha256.Sum256(command)
+	return max(binary.LittleEndian.Uint64(sum[:]), 1)
+}
+
+// isKeyReused reports whether a command repeats its session's last sequence number with other data. Both commands must have opted in.
+func (s *sessions) isKeyReused(command *wire.SessionCommand) bool {
+	if command.Digest == 0 {
+		return false
+	}
+	one, isKnown := s.byName[string(command.Session)]
+	return isKnown && command.Sequence == one.Sequence && one.Digest != 0 && one.Digest != command.Digest
+}
+
 func (s *sessions) apply(command *wire.SessionCommand, apply func([]byte) []byte) *wire.SessionResult {
 	name := string(command.Session)
 	one, isKnown := s.byName[name]
@@ -64,7 +81,7 @@ func (s *sessions) apply(command *wire.SessionCommand, apply func([]byte) []byte
 	}
 	s.forgetResult(one)
 	s.applied++
-	one.Sequence, one.Applied = command.Sequence, s.applied
+	one.Sequence, one.Applied, one.Digest = command.Sequence, s.applied, command.Digest
 	s.changed[name] = struct{}{}
 	if len(data) <= maxResultBytes {
 		s.keepResult(one, append([]byte{}, data...))
@@ -102,22 +119,13 @@ func (s *sessions) forgetResult(one *known) {
 	}
 }
 
-// save gives these sessions and the application's own state, as bytes.
-func (s *sessions) save(data []byte) ([]byte, error) {
-	state := &wire.SessionState{Data: data, Begun: s.begun, Applied: s.applied}
+// export returns a SessionState without data. It shares memory with the sessions, so it is valid until the next command.
+func (s *sessions) export() *wire.SessionState {
+	state := &wire.SessionState{Begun: s.begun, Applied: s.applied}
 	for element := s.order.Front(); element != nil; element = element.Next() {
 		state.Sessions = append(state.Sessions, element.Value.(*known).Session)
 	}
-	return proto.Marshal(state)
-}
-
-// loadSessions gives the sessions of a saved state, and the application's own.
-func loadSessions(saved []byte) (*sessions, []byte, error) {
-	var state wire.SessionState
-	if err := proto.Unmarshal(saved, &state); err != nil {
-		return nil, nil, fmt.Errorf("the saved state is not of a client library: %w", err)
-	}
-	return sessionsOf(&state), state.Data, nil
+	return state
 }
 
 func sessionsOf(state *wire.SessionState) *sessions {

@@ -23,18 +23,33 @@ type step struct {
 	Sequence                    uint64
 	Length, Others              int
 	Ago                         uint64
-	Applied                     bool
+	Applied, Check              bool
+	Result                      string
+	KeyReused                   bool `json:"key_reused"`
+	Kept                        *string
+}
+
+type examples struct {
+	Steps    []step
+	KeySteps []step `json:"key_steps"`
+	Digests  []struct {
+		Data   string
+		Digest uint64 `json:",string"`
+	}
+}
+
+func commonExamples(t *testing.T) (all examples) {
+	text, err := os.ReadFile("../sessions.json")
+	check(t, err)
+	check(t, json.Unmarshal(text, &all))
+	if len(all.Steps) == 0 || len(all.KeySteps) == 0 || len(all.Digests) == 0 {
+		t.Fatal("examples are missing")
+	}
+	return all
 }
 
 func TestEveryStepOfTheCommonExamples(t *testing.T) {
-	text, err := os.ReadFile("../sessions.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var examples struct{ Steps []step }
-	if err := json.Unmarshal(text, &examples); err != nil || len(examples.Steps) == 0 {
-		t.Fatal(err, len(examples.Steps))
-	}
+	examples := commonExamples(t)
 	all, others, records := newSessions(), 0, map[string][]byte{}
 	for _, step := range examples.Steps {
 		data := []byte(step.Data + strings.Repeat("x", step.Length))
@@ -54,36 +69,63 @@ func TestEveryStepOfTheCommonExamples(t *testing.T) {
 				t.Fatalf("%s: %v, applied %v", step.Says, result.Status, applied)
 			}
 		}
-		// The records of a durable state machine, and a saved state, have the same.
-		changed, err := all.records()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for name, record := range changed {
-			if records[name] = record; record == nil {
-				delete(records, name)
-			}
-		}
-		saved, err := all.save([]byte("own"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		durable, err := sessionsIn(records)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if again, _ := durable.save([]byte("own")); !bytes.Equal(again, saved) {
-			t.Fatalf("%s: the records have other sessions", step.Says)
-		}
-		loaded, own, err := loadSessions(saved)
-		if err != nil || string(own) != "own" {
-			t.Fatal(err, own)
-		}
-		if again, _ := loaded.save(own); !bytes.Equal(again, saved) {
-			t.Fatalf("%s: the saved state has other sessions", step.Says)
-		}
-		all = durable
+		all = reloaded(t, all, records)
 	}
+}
+
+func TestEveryKeyStepOfTheCommonExamples(t *testing.T) {
+	examples := commonExamples(t)
+	for _, example := range examples.Digests {
+		if got := commandDigest([]byte(example.Data)); got != example.Digest {
+			t.Errorf("the digest of %q is %d", example.Data, got)
+		}
+	}
+	all, records := newSessions(), map[string][]byte{}
+	for _, step := range examples.KeySteps {
+		command := &wire.SessionCommand{Session: []byte(step.Session), Sequence: step.Sequence, Data: []byte(step.Data)}
+		if step.Check {
+			command.Digest = commandDigest(command.Data)
+		}
+		applied, isKeyReused := false, all.isKeyReused(command)
+		result := all.apply(command, func(command []byte) []byte {
+			applied = true
+			return command
+		})
+		if result.Status.String() != step.Status || string(result.Data) != step.Result || applied != step.Applied || isKeyReused != step.KeyReused {
+			t.Fatalf("%s: %v, applied %v, key reused %v", step.Says, result, applied, isKeyReused)
+		}
+		all = reloaded(t, all, records)
+		var kept uint64
+		if step.Kept != nil {
+			kept = commandDigest([]byte(*step.Kept))
+		}
+		if got := all.byName[step.Session].Digest; got != kept {
+			t.Fatalf("%s: the session has the digest %d", step.Says, got)
+		}
+	}
+}
+
+// reloaded updates a durable state machine's records and returns their sessions. It checks that they and a saved state lose nothing.
+func reloaded(t *testing.T, all *sessions, records map[string][]byte) *sessions {
+	t.Helper()
+	changed, err := all.records()
+	check(t, err)
+	for name, record := range changed {
+		if records[name] = record; record == nil {
+			delete(records, name)
+		}
+	}
+	durable, err := sessionsIn(records)
+	check(t, err)
+	saved := framed(t, all.export(), nil)
+	envelope, _, err := splitState(section(saved))
+	check(t, err)
+	for source, again := range map[string]*sessions{"records": durable, "saved state": sessionsOf(envelope)} {
+		if !bytes.Equal(framed(t, again.export(), nil), saved) {
+			t.Fatalf("the sessions from the %s differ", source)
+		}
+	}
+	return durable
 }
 
 func TestTheMessagesAreThoseOfTheProtoFiles(t *testing.T) {

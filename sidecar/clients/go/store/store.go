@@ -46,6 +46,11 @@ func (s *Store) Close() error {
 	return s.db.Close()
 }
 
+// Unwrap exposes the state machine's optional interfaces to the client. The file is always written with Save and read with Load.
+func (s *Store) Unwrap() outrigger.StateMachine {
+	return s.StateMachine
+}
+
 // Commit is for the client.
 func (s *Store) Commit(changed map[string][]byte, isNew bool) error {
 	return s.db.Update(func(tx *bbolt.Tx) error {

@@ -21,10 +21,67 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ReportFailureRequest_Operation int32
+
+const (
+	ReportFailureRequest_OPERATION_UNSPECIFIED ReportFailureRequest_Operation = 0
+	ReportFailureRequest_APPLY                 ReportFailureRequest_Operation = 1
+	ReportFailureRequest_SAVE                  ReportFailureRequest_Operation = 2
+	ReportFailureRequest_LOAD                  ReportFailureRequest_Operation = 3
+	ReportFailureRequest_DIGEST                ReportFailureRequest_Operation = 4
+)
+
+// Enum value maps for ReportFailureRequest_Operation.
+var (
+	ReportFailureRequest_Operation_name = map[int32]string{
+		0: "OPERATION_UNSPECIFIED",
+		1: "APPLY",
+		2: "SAVE",
+		3: "LOAD",
+		4: "DIGEST",
+	}
+	ReportFailureRequest_Operation_value = map[string]int32{
+		"OPERATION_UNSPECIFIED": 0,
+		"APPLY":                 1,
+		"SAVE":                  2,
+		"LOAD":                  3,
+		"DIGEST":                4,
+	}
+)
+
+func (x ReportFailureRequest_Operation) Enum() *ReportFailureRequest_Operation {
+	p := new(ReportFailureRequest_Operation)
+	*p = x
+	return p
+}
+
+func (x ReportFailureRequest_Operation) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReportFailureRequest_Operation) Descriptor() protoreflect.EnumDescriptor {
+	return file_outrigger_v1_consensus_proto_enumTypes[0].Descriptor()
+}
+
+func (ReportFailureRequest_Operation) Type() protoreflect.EnumType {
+	return &file_outrigger_v1_consensus_proto_enumTypes[0]
+}
+
+func (x ReportFailureRequest_Operation) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReportFailureRequest_Operation.Descriptor instead.
+func (ReportFailureRequest_Operation) EnumDescriptor() ([]byte, []int) {
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{16, 0}
+}
+
 type ProposeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 byte to --max-request-bytes, at most 1 MiB.
-	Command       []byte `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	Command []byte `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	// The command shrinks the state, so it may use the reserve when retained commands have reached their limit. Needs feature level 2.
+	Shrinks       bool `protobuf:"varint,2,opt,name=shrinks,proto3" json:"shrinks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -66,6 +123,13 @@ func (x *ProposeRequest) GetCommand() []byte {
 	return nil
 }
 
+func (x *ProposeRequest) GetShrinks() bool {
+	if x != nil {
+		return x.Shrinks
+	}
+	return false
+}
+
 type ProposeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The command's place among all: numbers begin at 1 and have no gaps.
@@ -76,8 +140,12 @@ type ProposeResponse struct {
 	Result []byte `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	// The command was applied, and the answer had more than 512 KiB.
 	ResultTooLarge bool `protobuf:"varint,4,opt,name=result_too_large,json=resultTooLarge,proto3" json:"result_too_large,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Answer.key_reused of this pod's application.
+	KeyReused bool `protobuf:"varint,5,opt,name=key_reused,json=keyReused,proto3" json:"key_reused,omitempty"`
+	// The latest Answers.sessions_begun of this pod's application.
+	SessionsBegun *uint64 `protobuf:"varint,6,opt,name=sessions_begun,json=sessionsBegun,proto3,oneof" json:"sessions_begun,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProposeResponse) Reset() {
@@ -138,12 +206,27 @@ func (x *ProposeResponse) GetResultTooLarge() bool {
 	return false
 }
 
+func (x *ProposeResponse) GetKeyReused() bool {
+	if x != nil {
+		return x.KeyReused
+	}
+	return false
+}
+
+func (x *ProposeResponse) GetSessionsBegun() uint64 {
+	if x != nil && x.SessionsBegun != nil {
+		return *x.SessionsBegun
+	}
+	return 0
+}
+
 type ApplyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*ApplyRequest_Hello
 	//	*ApplyRequest_Answers
+	//	*ApplyRequest_Digest
 	Kind          isApplyRequest_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -204,6 +287,15 @@ func (x *ApplyRequest) GetAnswers() *Answers {
 	return nil
 }
 
+func (x *ApplyRequest) GetDigest() *StateDigest {
+	if x != nil {
+		if x, ok := x.Kind.(*ApplyRequest_Digest); ok {
+			return x.Digest
+		}
+	}
+	return nil
+}
+
 type isApplyRequest_Kind interface {
 	isApplyRequest_Kind()
 }
@@ -216,9 +308,16 @@ type ApplyRequest_Answers struct {
 	Answers *Answers `protobuf:"bytes,2,opt,name=answers,proto3,oneof"`
 }
 
+type ApplyRequest_Digest struct {
+	// Only in response to TakeDigest.
+	Digest *StateDigest `protobuf:"bytes,3,opt,name=digest,proto3,oneof"`
+}
+
 func (*ApplyRequest_Hello) isApplyRequest_Kind() {}
 
 func (*ApplyRequest_Answers) isApplyRequest_Kind() {}
+
+func (*ApplyRequest_Digest) isApplyRequest_Kind() {}
 
 type AppHello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -229,7 +328,11 @@ type AppHello struct {
 	// The last command that is in that state; 0 for none.
 	Position uint64 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
 	// That command's term.
-	PositionTerm  uint64 `protobuf:"varint,4,opt,name=position_term,json=positionTerm,proto3" json:"position_term,omitempty"`
+	PositionTerm uint64 `protobuf:"varint,4,opt,name=position_term,json=positionTerm,proto3" json:"position_term,omitempty"`
+	// The application responds to TakeDigest.
+	OffersDigest bool `protobuf:"varint,5,opt,name=offers_digest,json=offersDigest,proto3" json:"offers_digest,omitempty"`
+	// The name of the state machine's type, up to 256 bytes. ALREADY_EXISTS has the connected one's in the trailer `outrigger-machine-bin`.
+	Machine       string `protobuf:"bytes,6,opt,name=machine,proto3" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -292,10 +395,26 @@ func (x *AppHello) GetPositionTerm() uint64 {
 	return 0
 }
 
+func (x *AppHello) GetOffersDigest() bool {
+	if x != nil {
+		return x.OffersDigest
+	}
+	return false
+}
+
+func (x *AppHello) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
 type Answers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order of the commands, one for each, and one for a whole LoadSnapshot. A message has at most 2 MiB: the others go into the next one.
-	Answers       []*Answer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	Answers []*Answer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	// SessionState.begun after these commands. The member passes it on to clients that only propose.
+	SessionsBegun *uint64 `protobuf:"varint,2,opt,name=sessions_begun,json=sessionsBegun,proto3,oneof" json:"sessions_begun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,11 +456,20 @@ func (x *Answers) GetAnswers() []*Answer {
 	return nil
 }
 
+func (x *Answers) GetSessionsBegun() uint64 {
+	if x != nil && x.SessionsBegun != nil {
+		return *x.SessionsBegun
+	}
+	return 0
+}
+
 type Answer struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	// At most 512 KiB.
-	Result        []byte `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	// At most 512 KiB. Members compare results to detect divergence, so it must be the same on every replica.
+	Result []byte `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	// The command's idempotency key was first used for another command. It is not compared across members: older replicas do not set it.
+	KeyReused     bool `protobuf:"varint,3,opt,name=key_reused,json=keyReused,proto3" json:"key_reused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +518,67 @@ func (x *Answer) GetResult() []byte {
 	return nil
 }
 
+func (x *Answer) GetKeyReused() bool {
+	if x != nil {
+		return x.KeyReused
+	}
+	return false
+}
+
+type StateDigest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last command in the state.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Equal for equal states, on every replica and after a load. At most 1 KiB; empty if there is none this time.
+	Digest        []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateDigest) Reset() {
+	*x = StateDigest{}
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateDigest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateDigest) ProtoMessage() {}
+
+func (x *StateDigest) ProtoReflect() protoreflect.Message {
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateDigest.ProtoReflect.Descriptor instead.
+func (*StateDigest) Descriptor() ([]byte, []int) {
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *StateDigest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *StateDigest) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 type ApplyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -398,6 +587,7 @@ type ApplyResponse struct {
 	//	*ApplyResponse_Commands
 	//	*ApplyResponse_LoadSnapshot
 	//	*ApplyResponse_TakeSnapshot
+	//	*ApplyResponse_TakeDigest
 	Kind          isApplyResponse_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -405,7 +595,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[6]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +607,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[6]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +620,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{6}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ApplyResponse) GetKind() isApplyResponse_Kind {
@@ -476,6 +666,15 @@ func (x *ApplyResponse) GetTakeSnapshot() *TakeSnapshot {
 	return nil
 }
 
+func (x *ApplyResponse) GetTakeDigest() *TakeDigest {
+	if x != nil {
+		if x, ok := x.Kind.(*ApplyResponse_TakeDigest); ok {
+			return x.TakeDigest
+		}
+	}
+	return nil
+}
+
 type isApplyResponse_Kind interface {
 	isApplyResponse_Kind()
 }
@@ -496,6 +695,10 @@ type ApplyResponse_TakeSnapshot struct {
 	TakeSnapshot *TakeSnapshot `protobuf:"bytes,4,opt,name=take_snapshot,json=takeSnapshot,proto3,oneof"`
 }
 
+type ApplyResponse_TakeDigest struct {
+	TakeDigest *TakeDigest `protobuf:"bytes,5,opt,name=take_digest,json=takeDigest,proto3,oneof"`
+}
+
 func (*ApplyResponse_Welcome) isApplyResponse_Kind() {}
 
 func (*ApplyResponse_Commands) isApplyResponse_Kind() {}
@@ -503,6 +706,8 @@ func (*ApplyResponse_Commands) isApplyResponse_Kind() {}
 func (*ApplyResponse_LoadSnapshot) isApplyResponse_Kind() {}
 
 func (*ApplyResponse_TakeSnapshot) isApplyResponse_Kind() {}
+
+func (*ApplyResponse_TakeDigest) isApplyResponse_Kind() {}
 
 type Welcome struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -517,7 +722,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[7]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +734,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[7]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +747,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{7}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Welcome) GetClusterId() uint64 {
@@ -583,7 +788,7 @@ type Commands struct {
 
 func (x *Commands) Reset() {
 	*x = Commands{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[8]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +800,7 @@ func (x *Commands) String() string {
 func (*Commands) ProtoMessage() {}
 
 func (x *Commands) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[8]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +813,7 @@ func (x *Commands) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commands.ProtoReflect.Descriptor instead.
 func (*Commands) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{8}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Commands) GetCommands() []*Command {
@@ -621,16 +826,22 @@ func (x *Commands) GetCommands() []*Command {
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The one before it and 1, always.
-	Number        uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Term          uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	Data          []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Term   uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Data   []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// Milliseconds since the Unix epoch. It is the same on every member and never decreases. 0 for commands from before feature level 2.
+	TimeMillis uint64 `protobuf:"varint,4,opt,name=time_millis,json=timeMillis,proto3" json:"time_millis,omitempty"`
+	// A random number that is the same on every member. 0 for commands from before feature level 2.
+	Seed uint64 `protobuf:"fixed64,5,opt,name=seed,proto3" json:"seed,omitempty"`
+	// An administrator skipped the command: `data` is empty, and the result is ignored. Its Propose fails with INVALID_ARGUMENT and `not-proposed`.
+	Skipped       bool `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[9]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +853,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[9]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +866,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{9}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Command) GetNumber() uint64 {
@@ -679,6 +890,64 @@ func (x *Command) GetData() []byte {
 	return nil
 }
 
+func (x *Command) GetTimeMillis() uint64 {
+	if x != nil {
+		return x.TimeMillis
+	}
+	return 0
+}
+
+func (x *Command) GetSeed() uint64 {
+	if x != nil {
+		return x.Seed
+	}
+	return 0
+}
+
+func (x *Command) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
+// TakeDigest asks for a StateDigest of the state exactly as it is after the last command that was given.
+type TakeDigest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeDigest) Reset() {
+	*x = TakeDigest{}
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeDigest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeDigest) ProtoMessage() {}
+
+func (x *TakeDigest) ProtoReflect() protoreflect.Message {
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeDigest.ProtoReflect.Descriptor instead.
+func (*TakeDigest) Descriptor() ([]byte, []int) {
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{11}
+}
+
 // LoadSnapshot is a piece of a state that takes the place of the application's own; it may come at any time. Once the last piece is there and the state
 // is in use, the application answers `number` without a result. The next command is `number` + 1.
 type LoadSnapshot struct {
@@ -695,7 +964,7 @@ type LoadSnapshot struct {
 
 func (x *LoadSnapshot) Reset() {
 	*x = LoadSnapshot{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[10]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +976,7 @@ func (x *LoadSnapshot) String() string {
 func (*LoadSnapshot) ProtoMessage() {}
 
 func (x *LoadSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[10]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +989,7 @@ func (x *LoadSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadSnapshot.ProtoReflect.Descriptor instead.
 func (*LoadSnapshot) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{10}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LoadSnapshot) GetNumber() uint64 {
@@ -762,7 +1031,7 @@ type TakeSnapshot struct {
 
 func (x *TakeSnapshot) Reset() {
 	*x = TakeSnapshot{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[11]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +1043,7 @@ func (x *TakeSnapshot) String() string {
 func (*TakeSnapshot) ProtoMessage() {}
 
 func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[11]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +1056,7 @@ func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshot.ProtoReflect.Descriptor instead.
 func (*TakeSnapshot) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{11}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TakeSnapshot) GetSave() uint64 {
@@ -813,7 +1082,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[12]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -825,7 +1094,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[12]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -838,7 +1107,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{12}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SaveSnapshotRequest) GetSave() uint64 {
@@ -878,7 +1147,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[13]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +1159,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[13]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +1172,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{13}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SaveSnapshotResponse) GetTotalBytes() uint64 {
@@ -911,6 +1180,104 @@ func (x *SaveSnapshotResponse) GetTotalBytes() uint64 {
 		return x.TotalBytes
 	}
 	return 0
+}
+
+type ReportFailureRequest struct {
+	state     protoimpl.MessageState         `protogen:"open.v1"`
+	Operation ReportFailureRequest_Operation `protobuf:"varint,1,opt,name=operation,proto3,enum=outrigger.v1.ReportFailureRequest_Operation" json:"operation,omitempty"`
+	// The command that failed, or the last command in the state.
+	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The member keeps the first 1 KiB.
+	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportFailureRequest) Reset() {
+	*x = ReportFailureRequest{}
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportFailureRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportFailureRequest) ProtoMessage() {}
+
+func (x *ReportFailureRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportFailureRequest.ProtoReflect.Descriptor instead.
+func (*ReportFailureRequest) Descriptor() ([]byte, []int) {
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ReportFailureRequest) GetOperation() ReportFailureRequest_Operation {
+	if x != nil {
+		return x.Operation
+	}
+	return ReportFailureRequest_OPERATION_UNSPECIFIED
+}
+
+func (x *ReportFailureRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *ReportFailureRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type ReportFailureResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportFailureResponse) Reset() {
+	*x = ReportFailureResponse{}
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportFailureResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportFailureResponse) ProtoMessage() {}
+
+func (x *ReportFailureResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportFailureResponse.ProtoReflect.Descriptor instead.
+func (*ReportFailureResponse) Descriptor() ([]byte, []int) {
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{17}
 }
 
 type ReadIndexRequest struct {
@@ -921,7 +1288,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[14]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1300,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[14]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1313,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{14}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{18}
 }
 
 type ReadIndexResponse struct {
@@ -959,7 +1326,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[15]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1338,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[15]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1351,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{15}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadIndexResponse) GetNumber() uint64 {
@@ -1002,7 +1369,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[16]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1381,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[16]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1394,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{16}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{20}
 }
 
 type WatchResponse struct {
@@ -1046,7 +1413,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[17]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1425,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[17]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1438,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{17}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WatchResponse) GetTerm() uint64 {
@@ -1126,7 +1493,7 @@ type WatchedMember struct {
 
 func (x *WatchedMember) Reset() {
 	*x = WatchedMember{}
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[18]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1505,7 @@ func (x *WatchedMember) String() string {
 func (*WatchedMember) ProtoMessage() {}
 
 func (x *WatchedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_outrigger_v1_consensus_proto_msgTypes[18]
+	mi := &file_outrigger_v1_consensus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1518,7 @@ func (x *WatchedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedMember.ProtoReflect.Descriptor instead.
 func (*WatchedMember) Descriptor() ([]byte, []int) {
-	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{18}
+	return file_outrigger_v1_consensus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchedMember) GetId() uint64 {
@@ -1193,34 +1560,51 @@ var File_outrigger_v1_consensus_proto protoreflect.FileDescriptor
 
 const file_outrigger_v1_consensus_proto_rawDesc = "" +
 	"\n" +
-	"\x1coutrigger/v1/consensus.proto\x12\foutrigger.v1\"*\n" +
+	"\x1coutrigger/v1/consensus.proto\x12\foutrigger.v1\"D\n" +
 	"\x0eProposeRequest\x12\x18\n" +
-	"\acommand\x18\x01 \x01(\fR\acommand\"\x7f\n" +
+	"\acommand\x18\x01 \x01(\fR\acommand\x12\x18\n" +
+	"\ashrinks\x18\x02 \x01(\bR\ashrinks\"\xdd\x01\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x12(\n" +
-	"\x10result_too_large\x18\x04 \x01(\bR\x0eresultTooLarge\"y\n" +
+	"\x10result_too_large\x18\x04 \x01(\bR\x0eresultTooLarge\x12\x1d\n" +
+	"\n" +
+	"key_reused\x18\x05 \x01(\bR\tkeyReused\x12*\n" +
+	"\x0esessions_begun\x18\x06 \x01(\x04H\x00R\rsessionsBegun\x88\x01\x01B\x11\n" +
+	"\x0f_sessions_begun\"\xae\x01\n" +
 	"\fApplyRequest\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x16.outrigger.v1.AppHelloH\x00R\x05hello\x121\n" +
-	"\aanswers\x18\x02 \x01(\v2\x15.outrigger.v1.AnswersH\x00R\aanswersB\x06\n" +
-	"\x04kind\"\x86\x01\n" +
+	"\aanswers\x18\x02 \x01(\v2\x15.outrigger.v1.AnswersH\x00R\aanswers\x123\n" +
+	"\x06digest\x18\x03 \x01(\v2\x19.outrigger.v1.StateDigestH\x00R\x06digestB\x06\n" +
+	"\x04kind\"\xc5\x01\n" +
 	"\bAppHello\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\x06R\tclusterId\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12#\n" +
-	"\rposition_term\x18\x04 \x01(\x04R\fpositionTerm\"9\n" +
+	"\rposition_term\x18\x04 \x01(\x04R\fpositionTerm\x12#\n" +
+	"\roffers_digest\x18\x05 \x01(\bR\foffersDigest\x12\x18\n" +
+	"\amachine\x18\x06 \x01(\tR\amachine\"x\n" +
 	"\aAnswers\x12.\n" +
-	"\aanswers\x18\x01 \x03(\v2\x14.outrigger.v1.AnswerR\aanswers\"8\n" +
+	"\aanswers\x18\x01 \x03(\v2\x14.outrigger.v1.AnswerR\aanswers\x12*\n" +
+	"\x0esessions_begun\x18\x02 \x01(\x04H\x00R\rsessionsBegun\x88\x01\x01B\x11\n" +
+	"\x0f_sessions_begun\"W\n" +
 	"\x06Answer\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
-	"\x06result\x18\x02 \x01(\fR\x06result\"\x86\x02\n" +
+	"\x06result\x18\x02 \x01(\fR\x06result\x12\x1d\n" +
+	"\n" +
+	"key_reused\x18\x03 \x01(\bR\tkeyReused\"=\n" +
+	"\vStateDigest\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"\xc3\x02\n" +
 	"\rApplyResponse\x121\n" +
 	"\awelcome\x18\x01 \x01(\v2\x15.outrigger.v1.WelcomeH\x00R\awelcome\x124\n" +
 	"\bcommands\x18\x02 \x01(\v2\x16.outrigger.v1.CommandsH\x00R\bcommands\x12A\n" +
 	"\rload_snapshot\x18\x03 \x01(\v2\x1a.outrigger.v1.LoadSnapshotH\x00R\floadSnapshot\x12A\n" +
-	"\rtake_snapshot\x18\x04 \x01(\v2\x1a.outrigger.v1.TakeSnapshotH\x00R\ftakeSnapshotB\x06\n" +
+	"\rtake_snapshot\x18\x04 \x01(\v2\x1a.outrigger.v1.TakeSnapshotH\x00R\ftakeSnapshot\x12;\n" +
+	"\vtake_digest\x18\x05 \x01(\v2\x18.outrigger.v1.TakeDigestH\x00R\n" +
+	"takeDigestB\x06\n" +
 	"\x04kind\"{\n" +
 	"\aWelcome\x12\x1d\n" +
 	"\n" +
@@ -1230,11 +1614,17 @@ const file_outrigger_v1_consensus_proto_rawDesc = "" +
 	"\freplay_up_to\x18\x05 \x01(\x04R\n" +
 	"replayUpTo\"=\n" +
 	"\bCommands\x121\n" +
-	"\bcommands\x18\x01 \x03(\v2\x15.outrigger.v1.CommandR\bcommands\"I\n" +
+	"\bcommands\x18\x01 \x03(\v2\x15.outrigger.v1.CommandR\bcommands\"\x98\x01\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"b\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1f\n" +
+	"\vtime_millis\x18\x04 \x01(\x04R\n" +
+	"timeMillis\x12\x12\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\x12\x18\n" +
+	"\askipped\x18\x06 \x01(\bR\askipped\"\f\n" +
+	"\n" +
+	"TakeDigest\"b\n" +
 	"\fLoadSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x12\n" +
@@ -1250,7 +1640,19 @@ const file_outrigger_v1_consensus_proto_rawDesc = "" +
 	"totalBytes\"7\n" +
 	"\x14SaveSnapshotResponse\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
-	"totalBytes\"\x12\n" +
+	"totalBytes\"\xe3\x01\n" +
+	"\x14ReportFailureRequest\x12J\n" +
+	"\toperation\x18\x01 \x01(\x0e2,.outrigger.v1.ReportFailureRequest.OperationR\toperation\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"Q\n" +
+	"\tOperation\x12\x19\n" +
+	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\t\n" +
+	"\x05APPLY\x10\x01\x12\b\n" +
+	"\x04SAVE\x10\x02\x12\b\n" +
+	"\x04LOAD\x10\x03\x12\n" +
+	"\n" +
+	"\x06DIGEST\x10\x04\"\x17\n" +
+	"\x15ReportFailureResponse\"\x12\n" +
 	"\x10ReadIndexRequest\"+\n" +
 	"\x11ReadIndexResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"\x0e\n" +
@@ -1268,13 +1670,14 @@ const file_outrigger_v1_consensus_proto_rawDesc = "" +
 	"\n" +
 	"client_url\x18\x03 \x01(\tR\tclientUrl\x12\x14\n" +
 	"\x05voter\x18\x04 \x01(\bR\x05voter\x12\x17\n" +
-	"\ais_self\x18\x05 \x01(\bR\x06isSelf2\x84\x03\n" +
+	"\ais_self\x18\x05 \x01(\bR\x06isSelf2\xde\x03\n" +
 	"\tConsensus\x12F\n" +
 	"\aPropose\x12\x1c.outrigger.v1.ProposeRequest\x1a\x1d.outrigger.v1.ProposeResponse\x12D\n" +
 	"\x05Apply\x12\x1a.outrigger.v1.ApplyRequest\x1a\x1b.outrigger.v1.ApplyResponse(\x010\x01\x12W\n" +
 	"\fSaveSnapshot\x12!.outrigger.v1.SaveSnapshotRequest\x1a\".outrigger.v1.SaveSnapshotResponse(\x01\x12L\n" +
 	"\tReadIndex\x12\x1e.outrigger.v1.ReadIndexRequest\x1a\x1f.outrigger.v1.ReadIndexResponse\x12B\n" +
-	"\x05Watch\x12\x1a.outrigger.v1.WatchRequest\x1a\x1b.outrigger.v1.WatchResponse0\x01b\x06proto3"
+	"\x05Watch\x12\x1a.outrigger.v1.WatchRequest\x1a\x1b.outrigger.v1.WatchResponse0\x01\x12X\n" +
+	"\rReportFailure\x12\".outrigger.v1.ReportFailureRequest\x1a#.outrigger.v1.ReportFailureResponseb\x06proto3"
 
 var (
 	file_outrigger_v1_consensus_proto_rawDescOnce sync.Once
@@ -1288,53 +1691,64 @@ func file_outrigger_v1_consensus_proto_rawDescGZIP() []byte {
 	return file_outrigger_v1_consensus_proto_rawDescData
 }
 
-var file_outrigger_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_outrigger_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_outrigger_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_outrigger_v1_consensus_proto_goTypes = []any{
-	(*ProposeRequest)(nil),       // 0: outrigger.v1.ProposeRequest
-	(*ProposeResponse)(nil),      // 1: outrigger.v1.ProposeResponse
-	(*ApplyRequest)(nil),         // 2: outrigger.v1.ApplyRequest
-	(*AppHello)(nil),             // 3: outrigger.v1.AppHello
-	(*Answers)(nil),              // 4: outrigger.v1.Answers
-	(*Answer)(nil),               // 5: outrigger.v1.Answer
-	(*ApplyResponse)(nil),        // 6: outrigger.v1.ApplyResponse
-	(*Welcome)(nil),              // 7: outrigger.v1.Welcome
-	(*Commands)(nil),             // 8: outrigger.v1.Commands
-	(*Command)(nil),              // 9: outrigger.v1.Command
-	(*LoadSnapshot)(nil),         // 10: outrigger.v1.LoadSnapshot
-	(*TakeSnapshot)(nil),         // 11: outrigger.v1.TakeSnapshot
-	(*SaveSnapshotRequest)(nil),  // 12: outrigger.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil), // 13: outrigger.v1.SaveSnapshotResponse
-	(*ReadIndexRequest)(nil),     // 14: outrigger.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),    // 15: outrigger.v1.ReadIndexResponse
-	(*WatchRequest)(nil),         // 16: outrigger.v1.WatchRequest
-	(*WatchResponse)(nil),        // 17: outrigger.v1.WatchResponse
-	(*WatchedMember)(nil),        // 18: outrigger.v1.WatchedMember
+	(ReportFailureRequest_Operation)(0), // 0: outrigger.v1.ReportFailureRequest.Operation
+	(*ProposeRequest)(nil),              // 1: outrigger.v1.ProposeRequest
+	(*ProposeResponse)(nil),             // 2: outrigger.v1.ProposeResponse
+	(*ApplyRequest)(nil),                // 3: outrigger.v1.ApplyRequest
+	(*AppHello)(nil),                    // 4: outrigger.v1.AppHello
+	(*Answers)(nil),                     // 5: outrigger.v1.Answers
+	(*Answer)(nil),                      // 6: outrigger.v1.Answer
+	(*StateDigest)(nil),                 // 7: outrigger.v1.StateDigest
+	(*ApplyResponse)(nil),               // 8: outrigger.v1.ApplyResponse
+	(*Welcome)(nil),                     // 9: outrigger.v1.Welcome
+	(*Commands)(nil),                    // 10: outrigger.v1.Commands
+	(*Command)(nil),                     // 11: outrigger.v1.Command
+	(*TakeDigest)(nil),                  // 12: outrigger.v1.TakeDigest
+	(*LoadSnapshot)(nil),                // 13: outrigger.v1.LoadSnapshot
+	(*TakeSnapshot)(nil),                // 14: outrigger.v1.TakeSnapshot
+	(*SaveSnapshotRequest)(nil),         // 15: outrigger.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),        // 16: outrigger.v1.SaveSnapshotResponse
+	(*ReportFailureRequest)(nil),        // 17: outrigger.v1.ReportFailureRequest
+	(*ReportFailureResponse)(nil),       // 18: outrigger.v1.ReportFailureResponse
+	(*ReadIndexRequest)(nil),            // 19: outrigger.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),           // 20: outrigger.v1.ReadIndexResponse
+	(*WatchRequest)(nil),                // 21: outrigger.v1.WatchRequest
+	(*WatchResponse)(nil),               // 22: outrigger.v1.WatchResponse
+	(*WatchedMember)(nil),               // 23: outrigger.v1.WatchedMember
 }
 var file_outrigger_v1_consensus_proto_depIdxs = []int32{
-	3,  // 0: outrigger.v1.ApplyRequest.hello:type_name -> outrigger.v1.AppHello
-	4,  // 1: outrigger.v1.ApplyRequest.answers:type_name -> outrigger.v1.Answers
-	5,  // 2: outrigger.v1.Answers.answers:type_name -> outrigger.v1.Answer
-	7,  // 3: outrigger.v1.ApplyResponse.welcome:type_name -> outrigger.v1.Welcome
-	8,  // 4: outrigger.v1.ApplyResponse.commands:type_name -> outrigger.v1.Commands
-	10, // 5: outrigger.v1.ApplyResponse.load_snapshot:type_name -> outrigger.v1.LoadSnapshot
-	11, // 6: outrigger.v1.ApplyResponse.take_snapshot:type_name -> outrigger.v1.TakeSnapshot
-	9,  // 7: outrigger.v1.Commands.commands:type_name -> outrigger.v1.Command
-	18, // 8: outrigger.v1.WatchResponse.members:type_name -> outrigger.v1.WatchedMember
-	0,  // 9: outrigger.v1.Consensus.Propose:input_type -> outrigger.v1.ProposeRequest
-	2,  // 10: outrigger.v1.Consensus.Apply:input_type -> outrigger.v1.ApplyRequest
-	12, // 11: outrigger.v1.Consensus.SaveSnapshot:input_type -> outrigger.v1.SaveSnapshotRequest
-	14, // 12: outrigger.v1.Consensus.ReadIndex:input_type -> outrigger.v1.ReadIndexRequest
-	16, // 13: outrigger.v1.Consensus.Watch:input_type -> outrigger.v1.WatchRequest
-	1,  // 14: outrigger.v1.Consensus.Propose:output_type -> outrigger.v1.ProposeResponse
-	6,  // 15: outrigger.v1.Consensus.Apply:output_type -> outrigger.v1.ApplyResponse
-	13, // 16: outrigger.v1.Consensus.SaveSnapshot:output_type -> outrigger.v1.SaveSnapshotResponse
-	15, // 17: outrigger.v1.Consensus.ReadIndex:output_type -> outrigger.v1.ReadIndexResponse
-	17, // 18: outrigger.v1.Consensus.Watch:output_type -> outrigger.v1.WatchResponse
-	14, // [14:19] is the sub-list for method output_type
-	9,  // [9:14] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	4,  // 0: outrigger.v1.ApplyRequest.hello:type_name -> outrigger.v1.AppHello
+	5,  // 1: outrigger.v1.ApplyRequest.answers:type_name -> outrigger.v1.Answers
+	7,  // 2: outrigger.v1.ApplyRequest.digest:type_name -> outrigger.v1.StateDigest
+	6,  // 3: outrigger.v1.Answers.answers:type_name -> outrigger.v1.Answer
+	9,  // 4: outrigger.v1.ApplyResponse.welcome:type_name -> outrigger.v1.Welcome
+	10, // 5: outrigger.v1.ApplyResponse.commands:type_name -> outrigger.v1.Commands
+	13, // 6: outrigger.v1.ApplyResponse.load_snapshot:type_name -> outrigger.v1.LoadSnapshot
+	14, // 7: outrigger.v1.ApplyResponse.take_snapshot:type_name -> outrigger.v1.TakeSnapshot
+	12, // 8: outrigger.v1.ApplyResponse.take_digest:type_name -> outrigger.v1.TakeDigest
+	11, // 9: outrigger.v1.Commands.commands:type_name -> outrigger.v1.Command
+	0,  // 10: outrigger.v1.ReportFailureRequest.operation:type_name -> outrigger.v1.ReportFailureRequest.Operation
+	23, // 11: outrigger.v1.WatchResponse.members:type_name -> outrigger.v1.WatchedMember
+	1,  // 12: outrigger.v1.Consensus.Propose:input_type -> outrigger.v1.ProposeRequest
+	3,  // 13: outrigger.v1.Consensus.Apply:input_type -> outrigger.v1.ApplyRequest
+	15, // 14: outrigger.v1.Consensus.SaveSnapshot:input_type -> outrigger.v1.SaveSnapshotRequest
+	19, // 15: outrigger.v1.Consensus.ReadIndex:input_type -> outrigger.v1.ReadIndexRequest
+	21, // 16: outrigger.v1.Consensus.Watch:input_type -> outrigger.v1.WatchRequest
+	17, // 17: outrigger.v1.Consensus.ReportFailure:input_type -> outrigger.v1.ReportFailureRequest
+	2,  // 18: outrigger.v1.Consensus.Propose:output_type -> outrigger.v1.ProposeResponse
+	8,  // 19: outrigger.v1.Consensus.Apply:output_type -> outrigger.v1.ApplyResponse
+	16, // 20: outrigger.v1.Consensus.SaveSnapshot:output_type -> outrigger.v1.SaveSnapshotResponse
+	20, // 21: outrigger.v1.Consensus.ReadIndex:output_type -> outrigger.v1.ReadIndexResponse
+	22, // 22: outrigger.v1.Consensus.Watch:output_type -> outrigger.v1.WatchResponse
+	18, // 23: outrigger.v1.Consensus.ReportFailure:output_type -> outrigger.v1.ReportFailureResponse
+	18, // [18:24] is the sub-list for method output_type
+	12, // [12:18] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_outrigger_v1_consensus_proto_init() }
@@ -1342,28 +1756,33 @@ func file_outrigger_v1_consensus_proto_init() {
 	if File_outrigger_v1_consensus_proto != nil {
 		return
 	}
+	file_outrigger_v1_consensus_proto_msgTypes[1].OneofWrappers = []any{}
 	file_outrigger_v1_consensus_proto_msgTypes[2].OneofWrappers = []any{
 		(*ApplyRequest_Hello)(nil),
 		(*ApplyRequest_Answers)(nil),
+		(*ApplyRequest_Digest)(nil),
 	}
-	file_outrigger_v1_consensus_proto_msgTypes[6].OneofWrappers = []any{
+	file_outrigger_v1_consensus_proto_msgTypes[4].OneofWrappers = []any{}
+	file_outrigger_v1_consensus_proto_msgTypes[7].OneofWrappers = []any{
 		(*ApplyResponse_Welcome)(nil),
 		(*ApplyResponse_Commands)(nil),
 		(*ApplyResponse_LoadSnapshot)(nil),
 		(*ApplyResponse_TakeSnapshot)(nil),
+		(*ApplyResponse_TakeDigest)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_outrigger_v1_consensus_proto_rawDesc), len(file_outrigger_v1_consensus_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   19,
+			NumEnums:      1,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_outrigger_v1_consensus_proto_goTypes,
 		DependencyIndexes: file_outrigger_v1_consensus_proto_depIdxs,
+		EnumInfos:         file_outrigger_v1_consensus_proto_enumTypes,
 		MessageInfos:      file_outrigger_v1_consensus_proto_msgTypes,
 	}.Build()
 	File_outrigger_v1_consensus_proto = out.File

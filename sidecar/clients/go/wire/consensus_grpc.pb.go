@@ -19,11 +19,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Consensus_Propose_FullMethodName      = "/outrigger.v1.Consensus/Propose"
-	Consensus_Apply_FullMethodName        = "/outrigger.v1.Consensus/Apply"
-	Consensus_SaveSnapshot_FullMethodName = "/outrigger.v1.Consensus/SaveSnapshot"
-	Consensus_ReadIndex_FullMethodName    = "/outrigger.v1.Consensus/ReadIndex"
-	Consensus_Watch_FullMethodName        = "/outrigger.v1.Consensus/Watch"
+	Consensus_Propose_FullMethodName       = "/outrigger.v1.Consensus/Propose"
+	Consensus_Apply_FullMethodName         = "/outrigger.v1.Consensus/Apply"
+	Consensus_SaveSnapshot_FullMethodName  = "/outrigger.v1.Consensus/SaveSnapshot"
+	Consensus_ReadIndex_FullMethodName     = "/outrigger.v1.Consensus/ReadIndex"
+	Consensus_Watch_FullMethodName         = "/outrigger.v1.Consensus/Watch"
+	Consensus_ReportFailure_FullMethodName = "/outrigger.v1.Consensus/ReportFailure"
 )
 
 // ConsensusClient is the client API for Consensus service.
@@ -46,6 +47,8 @@ type ConsensusClient interface {
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
 	// Watch tells who leads and who the members are, now and after each change. It is a hint: by the time that it is read, another member may lead.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
+	// ReportFailure gives the member an error of the state machine, for its log and status. Older members respond with UNIMPLEMENTED.
+	ReportFailure(ctx context.Context, in *ReportFailureRequest, opts ...grpc.CallOption) (*ReportFailureResponse, error)
 }
 
 type consensusClient struct {
@@ -121,6 +124,16 @@ func (c *consensusClient) Watch(ctx context.Context, in *WatchRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Consensus_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
+func (c *consensusClient) ReportFailure(ctx context.Context, in *ReportFailureRequest, opts ...grpc.CallOption) (*ReportFailureResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportFailureResponse)
+	err := c.cc.Invoke(ctx, Consensus_ReportFailure_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ConsensusServer is the server API for Consensus service.
 // All implementations must embed UnimplementedConsensusServer
 // for forward compatibility.
@@ -141,6 +154,8 @@ type ConsensusServer interface {
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
 	// Watch tells who leads and who the members are, now and after each change. It is a hint: by the time that it is read, another member may lead.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
+	// ReportFailure gives the member an error of the state machine, for its log and status. Older members respond with UNIMPLEMENTED.
+	ReportFailure(context.Context, *ReportFailureRequest) (*ReportFailureResponse, error)
 	mustEmbedUnimplementedConsensusServer()
 }
 
@@ -165,6 +180,9 @@ func (UnimplementedConsensusServer) ReadIndex(context.Context, *ReadIndexRequest
 }
 func (UnimplementedConsensusServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedConsensusServer) ReportFailure(context.Context, *ReportFailureRequest) (*ReportFailureResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportFailure not implemented")
 }
 func (UnimplementedConsensusServer) mustEmbedUnimplementedConsensusServer() {}
 func (UnimplementedConsensusServer) testEmbeddedByValue()                   {}
@@ -248,6 +266,24 @@ func _Consensus_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Consensus_WatchServer = grpc.ServerStreamingServer[WatchResponse]
 
+func _Consensus_ReportFailure_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportFailureRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConsensusServer).ReportFailure(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Consensus_ReportFailure_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConsensusServer).ReportFailure(ctx, req.(*ReportFailureRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Consensus_ServiceDesc is the grpc.ServiceDesc for Consensus service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -262,6 +298,10 @@ var Consensus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadIndex",
 			Handler:    _Consensus_ReadIndex_Handler,
+		},
+		{
+			MethodName: "ReportFailure",
+			Handler:    _Consensus_ReportFailure_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

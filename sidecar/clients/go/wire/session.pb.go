@@ -85,7 +85,9 @@ type SessionCommand struct {
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Data     []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	// How many sessions had begun, as far as the client knew, when it proposed the command first. Since then the session may have been forgotten.
-	Begun         uint64 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"`
+	Begun uint64 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"`
+	// Opts in to Answer.key_reused: the first 8 bytes of the SHA-256 of `data`, little-endian, or 1 in place of 0.
+	Digest        uint64 `protobuf:"fixed64,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -144,6 +146,13 @@ func (x *SessionCommand) GetData() []byte {
 func (x *SessionCommand) GetBegun() uint64 {
 	if x != nil {
 		return x.Begun
+	}
+	return 0
+}
+
+func (x *SessionCommand) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
 	}
 	return 0
 }
@@ -283,7 +292,9 @@ type Session struct {
 	// Its number among all that have begun, from 1 on.
 	Begun uint64 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"`
 	// Its last command's number among all that were applied, from 1 on.
-	Applied       uint64 `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`
+	Applied uint64 `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`
+	// Its last command's digest, or 0. A repeated command whose digest differs, with neither being 0, sets Answer.key_reused and changes nothing else.
+	Digest        uint64 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -353,16 +364,24 @@ func (x *Session) GetApplied() uint64 {
 	return 0
 }
 
+func (x *Session) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
 var File_outrigger_v1_session_proto protoreflect.FileDescriptor
 
 const file_outrigger_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x1aoutrigger/v1/session.proto\x12\foutrigger.v1\"p\n" +
+	"\x1aoutrigger/v1/session.proto\x12\foutrigger.v1\"\x88\x01\n" +
 	"\x0eSessionCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05begun\x18\x04 \x01(\x04R\x05begun\"\xac\x01\n" +
+	"\x05begun\x18\x04 \x01(\x04R\x05begun\x12\x16\n" +
+	"\x06digest\x18\x05 \x01(\x06R\x06digest\"\xac\x01\n" +
 	"\rSessionResult\x12:\n" +
 	"\x06status\x18\x01 \x01(\x0e2\".outrigger.v1.SessionResult.StatusR\x06status\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"K\n" +
@@ -375,13 +394,14 @@ const file_outrigger_v1_session_proto_rawDesc = "" +
 	"\bsessions\x18\x01 \x03(\v2\x15.outrigger.v1.SessionR\bsessions\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
 	"\x05begun\x18\x03 \x01(\x04R\x05begun\x12\x18\n" +
-	"\aapplied\x18\x04 \x01(\x04R\aapplied\"\x97\x01\n" +
+	"\aapplied\x18\x04 \x01(\x04R\aapplied\"\xaf\x01\n" +
 	"\aSession\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x1b\n" +
 	"\x06result\x18\x03 \x01(\fH\x00R\x06result\x88\x01\x01\x12\x14\n" +
 	"\x05begun\x18\x04 \x01(\x04R\x05begun\x12\x18\n" +
-	"\aapplied\x18\x05 \x01(\x04R\aappliedB\t\n" +
+	"\aapplied\x18\x05 \x01(\x04R\aapplied\x12\x16\n" +
+	"\x06digest\x18\x06 \x01(\x06R\x06digestB\t\n" +
 	"\a_resultb\x06proto3"
 
 var (

@@ -1,0 +1,107 @@
+package outrigger
+
+import (
+	"cmp"
+	"io"
+	"math/rand/v2"
+	"reflect"
+	"time"
+
+	"outrigger.dev/client/wire"
+)
+
+const maxMachineNameBytes = 256
+
+// StateMachine is what an application replicates. It is called by one goroutine at a time.
+type StateMachine interface {
+	// Apply applies a command and returns its result, of at most 512 KiB. Reject a bad command with a result: a panic ends every replica.
+	Apply(command []byte) []byte
+	// Save returns the whole state. Another process, perhaps of another version, loads it.
+	Save() []byte
+	// Load replaces the whole state; nil is the empty one.
+	Load(state []byte) error
+}
+
+// Durable is a StateMachine whose state is on disk, so that a new process resumes from the last Commit.
+type Durable interface {
+	StateMachine
+	// Commit atomically persists all changes since the last Commit together with these records. A nil value deletes one; isNew deletes all others.
+	Commit(records map[string][]byte, isNew bool) error
+	// Records returns all records.
+	Records() (map[string][]byte, error)
+}
+
+// ContextApplier is an optional interface of a [StateMachine] that needs a clock or random numbers.
+type ContextApplier interface {
+	// ApplyWithContext is called instead of Apply.
+	ApplyWithContext(c ApplyContext, command []byte) []byte
+}
+
+// ApplyContext describes a command. It is the same on every replica and in every replay.
+type ApplyContext struct {
+	// Number is the command's position in the log, from 1. Retried and skipped commands leave gaps.
+	Number uint64
+	// Time is in UTC, has millisecond precision and never decreases. It is the Unix epoch for commands from before feature level 2.
+	Time time.Time
+	// Seed is random, but not secret. It equals Number for commands from before feature level 2.
+	Seed uint64
+}
+
+// Rand returns a new generator that is seeded with Seed. Its sequence is specific to Go; replicas in several languages must use Seed directly.
+func (c ApplyContext) Rand() *rand.Rand {
+	return rand.New(rand.NewPCG(c.Seed, 0))
+}
+
+// Digester is an optional interface of a [StateMachine]. The members compare digests to detect states that differ although all results agree.
+type Digester interface {
+	// Digest returns the same bytes for equal states, on every replica and after a load. Commands and reads wait while it runs. An empty digest is not
+	// compared; one of more than 1 KiB is replaced by its SHA-256.
+	Digest() []byte
+}
+
+// StreamSaver is an optional interface of a [StateMachine] with a large state.
+//
+// The library buffers the state in an unlinked file in [os.TempDir], or in memory if it cannot write there. In a pod with a read-only root filesystem,
+// mount an emptyDir at /tmp. Garbage from commands can still double the heap unless GOGC or GOMEMLIMIT is set.
+type StreamSaver interface {
+	// SaveTo is called instead of Save and writes the same format. Commands and reads wait while it runs, but not during the upload. w is buffered.
+	SaveTo(w io.Writer) error
+}
+
+// StreamLoader is an optional interface of a [StateMachine] with a large state. The state is buffered as for a [StreamSaver].
+type StreamLoader interface {
+	// LoadFrom is called instead of Load once the whole state has arrived. The library first calls Load(nil) to free the old state. r is buffered.
+	LoadFrom(r io.Reader) error
+}
+
+type wrapper interface {
+	Unwrap() StateMachine
+}
+
+// optional finds the outermost implementation of T among a state machine and those that it wraps.
+func optional[T any](machine StateMachine) (T, bool) {
+	for {
+		found, isFound := machine.(T)
+		outer, isWrapper := machine.(wrapper)
+		if isFound || !isWrapper {
+			return found, isFound
+		}
+		machine = outer.Unwrap()
+	}
+}
+
+// machineName is the innermost state machine's type name, without its package. It is empty for an unnamed type.
+func machineName(machine StateMachine) string {
+	if outer, isWrapper := machine.(wrapper); isWrapper {
+		return machineName(outer.Unwrap())
+	}
+	named := reflect.TypeOf(machine)
+	if named.Kind() == reflect.Pointer {
+		named = named.Elem()
+	}
+	return truncate(named.Name(), maxMachineNameBytes)
+}
+
+func contextOf(command *wire.Command) ApplyContext {
+	return ApplyContext{Number: command.Number, Time: time.UnixMilli(int64(command.TimeMillis)).UTC(), Seed: cmp.Or(command.Seed, command.Number)}
+}

@@ -1,0 +1,175 @@
+package outrigger
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"outrigger.dev/client/wire"
+)
+
+const maxCommandBytes = 1 << 20
+
+// ProposeOptions changes how one command is proposed.
+type ProposeOptions struct {
+	// Key is an idempotency key of up to 256 bytes, as for [Client.ProposeAs]. Empty means none.
+	Key string
+	// CheckKey makes the call fail with [ErrKeyReused] if Key was first used for a different command. Both calls must set it. It has no effect without a
+	// Key, or with a sidecar or a replica that predates it.
+	CheckKey bool
+	// Shrinks marks a command that makes the state smaller. It may use a reserve when the state has outgrown its limit and other commands are rejected.
+	// It needs feature level 2.
+	Shrinks bool
+}
+
+// Propose replicates a command and returns the result from this pod's state machine. It retries until the context ends, and the command is applied at
+// most once.
+func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
+	return c.ProposeWith(ctx, command, ProposeOptions{})
+}
+
+// ProposeAs is Propose with an idempotency key of 1 to 256 bytes. A later call with the same key, on any member, returns the first result.
+func (c *Client) ProposeAs(ctx context.Context, key string, command []byte) ([]byte, error) {
+	if key == "" {
+		return nil, badKey(key)
+	}
+	return c.ProposeWith(ctx, command, ProposeOptions{Key: key})
+}
+
+// ProposeWith is Propose with options.
+func (c *Client) ProposeWith(ctx context.Context, command []byte, options ProposeOptions) ([]byte, error) {
+	if isInCallback(c.address) {
+		return nil, ErrReentrant
+	}
+	if len(options.Key) > maxNameBytes {
+		return nil, badKey(options.Key)
+	}
+	hasKey := options.Key != ""
+	wrapped := &wire.SessionCommand{Session: []byte(options.Key), Sequence: 1, Data: command}
+	if !hasKey {
+		wrapped.Session, wrapped.Sequence = c.takeSession()
+	} else if options.CheckKey {
+		wrapped.Digest = commandDigest(command)
+	}
+	for isRetry := false; ; isRetry = true {
+		result, err := c.proposeInSession(ctx, wrapped, options.Shrinks)
+		if err != nil {
+			return nil, err
+		}
+		if result.Status != wire.SessionResult_EXPIRED {
+			if !hasKey {
+				c.idle.Store(string(wrapped.Session), wrapped.Sequence)
+			}
+			if result.Status != wire.SessionResult_APPLIED {
+				return nil, ErrResultLost
+			}
+			return result.Data, nil
+		}
+		// The command was certainly not applied, so it may begin a new session with a newer count.
+		if !hasKey {
+			wrapped.Session, wrapped.Sequence = []byte(rand.Text()), 1
+		}
+		if isRetry {
+			if err := c.rest(ctx); err != nil {
+				return nil, fmt.Errorf("nothing was proposed in time: so many others propose that this session is forgotten again and again: %w", err)
+			}
+		}
+	}
+}
+
+func badKey(key string) error {
+	return fmt.Errorf("%w: a key has 1 to %d bytes, and this one %d", ErrRefused, maxNameBytes, len(key))
+}
+
+// takeSession returns an idle session and its next sequence number, or a new session.
+func (c *Client) takeSession() (name []byte, sequence uint64) {
+	for idle := range c.idle.Range {
+		// Range's value may be stale: another call may have used the session since.
+		if last, isMine := c.idle.LoadAndDelete(idle); isMine {
+			return []byte(idle.(string)), last.(uint64) + 1
+		}
+	}
+	return []byte(rand.Text()), 1
+}
+
+// proposeInSession sets the command's Begun and proposes it. A result of EXPIRED means that the command was certainly not applied.
+func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionCommand, shrinks bool) (*wire.SessionResult, error) {
+	hasReplica, err := c.admit(ctx)
+	if err != nil {
+		return nil, err
+	}
+	command.Begun = c.begun.Load()
+	encoded, err := proto.Marshal(command)
+	if err != nil {
+		return nil, err
+	}
+	if len(encoded) > maxCommandBytes {
+		return nil, fmt.Errorf("%w: a command has at most 1 MiB with its key, and this one %d bytes", ErrRefused, len(encoded))
+	}
+	response, mayBeApplied, err := c.send(ctx, &wire.ProposeRequest{Command: encoded, Shrinks: shrinks})
+	if err != nil {
+		return nil, err
+	}
+	if response.SessionsBegun != nil && !hasReplica {
+		c.begun.Store(*response.SessionsBegun)
+	}
+	if response.KeyReused {
+		return nil, ErrKeyReused
+	}
+	if response.ResultTooLarge {
+		return nil, ErrResultLost
+	}
+	var result wire.SessionResult
+	if err := proto.Unmarshal(response.Result, &result); err != nil {
+		return nil, fmt.Errorf("%w: the pod's state machine does not use a client library: %w", ErrResultLost, err)
+	}
+	if result.Status == wire.SessionResult_EXPIRED {
+		if mayBeApplied {
+			return nil, fmt.Errorf("%w: so many others have proposed since that nobody remembers", ErrUnknown)
+		}
+		if command.Sequence == 1 && response.SessionsBegun == nil && !hasReplica {
+			return nil, errNoSessionCount
+		}
+	}
+	return &result, nil
+}
+
+// send repeats the same request until it gets a response. mayBeApplied says that an earlier try may have been applied.
+func (c *Client) send(ctx context.Context, request *wire.ProposeRequest) (response *wire.ProposeResponse, mayBeApplied bool, err error) {
+	for {
+		var trailer metadata.MD
+		var sentTo peer.Peer
+		response, err = c.member.Propose(ctx, request, grpc.Trailer(&trailer), grpc.Peer(&sentTo))
+		if err == nil {
+			return response, mayBeApplied, nil
+		}
+		// gRPC sets the peer once it has opened a stream. Without one, the request never left this process.
+		if sentTo.Addr != nil && !slices.Contains(trailer.Get("outrigger-outcome"), "not-proposed") {
+			mayBeApplied = true
+		}
+		code := status.Code(err)
+		isFinal := code == codes.InvalidArgument || code == codes.Unimplemented
+		var ended error
+		if !isFinal {
+			if ended = c.rest(ctx); ended == nil {
+				continue
+			}
+		}
+		switch {
+		case mayBeApplied:
+			return nil, true, fmt.Errorf("%w: %w", ErrUnknown, err)
+		case isFinal:
+			return nil, false, fmt.Errorf("%w: %w", ErrRefused, err)
+		default:
+			return nil, false, fmt.Errorf("nothing was proposed in time: %w (%w)", err, ended)
+		}
+	}
+}

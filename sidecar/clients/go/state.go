@@ -1,0 +1,176 @@
+package outrigger
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"outrigger.dev/client/wire"
+)
+
+const (
+	// tooLargeBytes is the length that a result is cut to, which the member reports as too large; a much longer one would end the stream.
+	tooLargeBytes  = 512<<10 + 1
+	maxDigestBytes = 1 << 10
+	// collectBytes is the size of a streamed state from which a load forces garbage collections. Left alone, the collector lets the heap double.
+	collectBytes = 16 << 20
+	// positionRecord has the cluster, and the number and the term of the last command.
+	positionRecord = "position"
+)
+
+// state is the state machine with its sessions and its position in the log.
+type state struct {
+	machine                 StateMachine
+	sessions                *sessions
+	cluster, position, term uint64
+	// applying is the number of the last command that apply began.
+	applying uint64
+	// replayUpTo is the last command that was committed when this process first connected; nil until then.
+	replayUpTo *uint64
+}
+
+func newState(machine StateMachine) (state, error) {
+	s := state{machine: machine, sessions: newSessions()}
+	durable, isDurable := machine.(Durable)
+	if !isDurable {
+		return s, nil
+	}
+	records, err := durable.Records()
+	if err != nil {
+		return s, fmt.Errorf("the state's records cannot be read: %w", err)
+	}
+	if position, isThere := records[positionRecord]; isThere {
+		if len(position) != 24 {
+			return s, errors.New("the record of the position is none of this library's")
+		}
+		s.cluster, s.position, s.term = binary.BigEndian.Uint64(position), binary.BigEndian.Uint64(position[8:]), binary.BigEndian.Uint64(position[16:])
+	}
+	s.sessions, err = sessionsIn(records)
+	return s, err
+}
+
+func (s *state) isReplayed() bool {
+	return s.replayUpTo != nil && *s.replayUpTo <= s.position
+}
+
+func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
+	contextual, takesContext := optional[ContextApplier](s.machine)
+	answers := make([]*wire.Answer, 0, len(commands))
+	for _, given := range commands {
+		var command wire.SessionCommand
+		if proto.Unmarshal(given.Data, &command) != nil {
+			// A command that no client library made is refused like one without a session. So is a skipped one, whose data is empty.
+			command = wire.SessionCommand{}
+		}
+		s.applying = given.Number
+		isKeyReused := s.sessions.isKeyReused(&command)
+		result, err := proto.Marshal(s.sessions.apply(&command, func(data []byte) []byte {
+			if takesContext {
+				return contextual.ApplyWithContext(contextOf(given), data)
+			}
+			return s.machine.Apply(data)
+		}))
+		if err != nil {
+			return nil, err
+		}
+		s.position, s.term = given.Number, given.Term
+		answers = append(answers, &wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused})
+	}
+	return answers, s.commit(false)
+}
+
+// digest returns nil if the state machine offers none.
+func (s *state) digest() []byte {
+	digester, isDigester := optional[Digester](s.machine)
+	if !isDigester {
+		return nil
+	}
+	digest := digester.Digest()
+	if len(digest) > maxDigestBytes {
+		sum := sha256.Sum256(digest)
+		return sum[:]
+	}
+	// It is used after the lock is released, and may point into the state.
+	return slices.Clone(digest)
+}
+
+// save writes the state machine's own state to data and returns a whole SessionState that reads from it. Later commands do not affect the result.
+func (s *state) save(data *spool) (saved io.Reader, size int64, err error) {
+	if saver, isSaver := optional[StreamSaver](s.machine); isSaver {
+		err = saver.SaveTo(data)
+	} else {
+		// The slice may point into the state, so it cannot be uploaded in place.
+		_, err = data.Write(s.machine.Save())
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	return frameState(s.sessions.export(), data.reader())
+}
+
+// load replaces the state by a SessionState.
+func (s *state) load(saved *io.SectionReader, position, term uint64) error {
+	envelope, data, err := splitState(saved)
+	if err != nil {
+		return fmt.Errorf("the saved state is not of a client library: %w", err)
+	}
+	if err := s.loadMachine(data); err != nil {
+		return fmt.Errorf("the application cannot load its saved state: %w", err)
+	}
+	s.sessions, s.position, s.term = sessionsOf(envelope), position, term
+	return s.commit(true)
+}
+
+func (s *state) loadMachine(data *io.SectionReader) error {
+	loader, isLoader := optional[StreamLoader](s.machine)
+	if !isLoader {
+		// It is not nil even if it is empty: nil stands for the initial state.
+		whole := make([]byte, data.Size())
+		if _, err := io.ReadFull(data, whole); err != nil {
+			return err
+		}
+		return s.machine.Load(whole)
+	}
+	if err := s.machine.Load(nil); err != nil {
+		return err
+	}
+	if data.Size() >= collectBytes {
+		debug.FreeOSMemory()
+	}
+	return loader.LoadFrom(bufio.NewReaderSize(data, 64<<10))
+}
+
+func (s *state) reset() error {
+	s.sessions, s.cluster, s.position, s.term, s.replayUpTo = newSessions(), 0, 0, 0, nil
+	if err := s.machine.Load(nil); err != nil {
+		return fmt.Errorf("the state cannot be emptied: %w", err)
+	}
+	return s.commit(true)
+}
+
+// commit persists a durable state machine's changes.
+func (s *state) commit(isNew bool) error {
+	durable, isDurable := s.machine.(Durable)
+	if !isDurable {
+		clear(s.sessions.changed)
+		return nil
+	}
+	records, err := s.sessions.records()
+	if err != nil {
+		return err
+	}
+	position := binary.BigEndian.AppendUint64(nil, s.cluster)
+	position = binary.BigEndian.AppendUint64(position, s.position)
+	records[positionRecord] = binary.BigEndian.AppendUint64(position, s.term)
+	if err := durable.Commit(records, isNew); err != nil {
+		return fmt.Errorf("the durable state cannot be committed: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,68 @@
+package store
+
+import (
+	"compress/gzip"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"outrigger.dev/client/internal/testhook"
+	"outrigger.dev/client/wire"
+)
+
+// journal appends every command to its state, and returns the state.
+type journal struct{ text []byte }
+
+func (j *journal) Apply(command []byte) []byte {
+	j.text = append(j.text, command...)
+	return j.text
+}
+
+func (j *journal) Save() []byte { return j.text }
+
+func (j *journal) Load(state []byte) error {
+	j.text = state
+	return nil
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// The fixture was written by release 696bd0b, after a journal had applied "a" and "b", each under a key of the same name.
+func TestAReleasedFileOpensAndThenKeepsKeyDigests(t *testing.T) {
+	fixture := must(os.Open("testdata/696bd0b.db.gz"))
+	defer fixture.Close()
+	path := filepath.Join(t.TempDir(), "state.db")
+	if err := os.WriteFile(path, must(io.ReadAll(must(gzip.NewReader(fixture)))), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	store := must(Open(path, &journal{}))
+	replica := must(testhook.NewReplica(store))
+	for i, step := range []struct{ key, result string }{{"a", "a"}, {"c", "abc"}} {
+		command := &wire.SessionCommand{Session: []byte(step.key), Sequence: 1, Data: []byte(step.key), Digest: 42}
+		var result wire.SessionResult
+		err := proto.Unmarshal(must(replica.Apply(&wire.Command{Number: uint64(3 + i), Data: must(proto.Marshal(command))})), &result)
+		if err != nil || string(result.Data) != step.result {
+			t.Fatalf("%s: %q, %v", step.key, result.Data, err)
+		}
+	}
+	if err := store.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	store = must(Open(path, &journal{}))
+	defer store.Close()
+	var state wire.SessionState
+	err := proto.Unmarshal(must(must(testhook.NewReplica(store)).Save()), &state)
+	if err != nil || string(state.Data) != "abc" || len(state.Sessions) != 3 || state.Sessions[0].Digest != 0 || state.Sessions[2].Digest != 42 {
+		t.Fatal(&state, err)
+	}
+}

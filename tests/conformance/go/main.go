@@ -1,0 +1,137 @@
+// The Go library's driver for the conformance suite. ../README.md has the contract.
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	outrigger "outrigger.dev/client"
+)
+
+type request struct {
+	ID                            uint64
+	Op, Command                   string
+	Key                           *string
+	Check, Shrinks, Local, Nested bool
+	Timeout                       float64
+}
+
+var (
+	machine = &Machine{}
+	// app is nil for a driver that only proposes.
+	app      *outrigger.Application
+	proposer interface {
+		ProposeAs(context.Context, string, []byte) ([]byte, error)
+		ProposeWith(context.Context, []byte, outrigger.ProposeOptions) ([]byte, error)
+	}
+	// started is closed once app and proposer are set.
+	started = make(chan struct{})
+)
+
+func main() {
+	if err := start(os.Getenv("DRIVER_MODE"), os.Getenv("OUTRIGGER_APP")); err != nil {
+		log.Fatal(err)
+	}
+	close(started)
+	requests, responses := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	var writing sync.Mutex
+	for {
+		var next request
+		if err := requests.Decode(&next); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		go func() {
+			result, err := serve(next)
+			response := map[string]any{"id": next.ID, "result": string(result)}
+			if err != nil {
+				response = map[string]any{"id": next.ID, "error": kindOf(err), "message": err.Error()}
+			}
+			writing.Lock()
+			defer writing.Unlock()
+			if err := responses.Encode(response); err != nil {
+				log.Fatal(err)
+			}
+		}()
+	}
+}
+
+func start(mode, address string) (err error) {
+	if mode == "client" {
+		proposer, err = outrigger.Connect(address)
+		return err
+	}
+	chosen, isKnown := map[string]outrigger.StateMachine{"bytes": machine, "stream": streamingMachine{machine}, "other": OtherMachine{machine}}[mode]
+	if !isKnown {
+		return fmt.Errorf("unknown DRIVER_MODE %q", mode)
+	}
+	app, err = outrigger.Start(address, chosen)
+	proposer = app
+	return err
+}
+
+func serve(r request) (result []byte, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(cmp.Or(r.Timeout, 10)*float64(time.Second)))
+	defer cancel()
+	switch r.Op {
+	case "propose":
+		options := outrigger.ProposeOptions{CheckKey: r.Check, Shrinks: r.Shrinks}
+		if r.Key != nil {
+			if !r.Check && !r.Shrinks {
+				return proposer.ProposeAs(ctx, *r.Key, []byte(r.Command))
+			}
+			options.Key = *r.Key
+		}
+		return proposer.ProposeWith(ctx, []byte(r.Command), options)
+	case "read":
+		read := app.Read
+		if r.Local {
+			read = app.ReadLocal
+		}
+		err := read(ctx, func() {
+			if result = machine.summary(); r.Nested {
+				result = []byte(nestedPropose())
+			}
+		})
+		return result, err
+	case "wait_ready":
+		return nil, app.WaitReady(ctx)
+	case "calls":
+		return fmt.Appendf(nil, "%d %d", saves.Load(), loads.Load()), nil
+	}
+	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+func kindOf(err error) string {
+	if err == nil {
+		return "ok"
+	}
+	// An error can match several of these; the most specific one comes first.
+	for _, known := range []struct {
+		err  error
+		kind string
+	}{
+		{outrigger.ErrUnknown, "unknown"},
+		{outrigger.ErrResultLost, "result_lost"},
+		{outrigger.ErrKeyReused, "key_reused"},
+		{errors.ErrUnsupported, "unsupported"},
+		{outrigger.ErrRefused, "refused"},
+		{outrigger.ErrAlreadyConnected, "second_replica"},
+		{outrigger.ErrReentrant, "misuse"},
+		{context.DeadlineExceeded, "timeout"},
+	} {
+		if errors.Is(err, known.err) {
+			return known.kind
+		}
+	}
+	return "other"
+}
