@@ -27,6 +27,7 @@ pub struct Lookup {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a box would cost each range an allocation")]
 enum Source {
     /// The row of a single key, looked up at once: it keeps no view alive.
     Row(Option<Row>),
