@@ -76,15 +76,6 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         Ok(v1::Role::Learner) => RaftRole::Learner,
         Ok(v1::Role::Unspecified) | Err(_) => RaftRole::None,
     };
-    let fault_kind = match v1::FaultKind::try_from(status.fault_kind) {
-        Ok(v1::FaultKind::Damaged) => FaultKind::Damaged,
-        Ok(v1::FaultKind::Identity) => FaultKind::Identity,
-        Ok(v1::FaultKind::RolledBack) => FaultKind::RolledBack,
-        Ok(v1::FaultKind::Diverged) => FaultKind::Diverged,
-        Ok(v1::FaultKind::Undecodable) => FaultKind::Undecodable,
-        // An older sidecar names no kind, and a newer one may name an unknown kind: neither proves that the volume is worthless.
-        Ok(v1::FaultKind::Unspecified) | Err(_) => FaultKind::Unknown,
-    };
     let leads = role == RaftRole::Leader;
     Ok(Report {
         phase,
@@ -118,11 +109,23 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         application: status.application.map(application),
         waiting_for: status.waiting_for,
         fault: status.fault,
-        fault_kind,
+        fault_kind: fault_kind(status.fault_kind),
         tls_problem: status.client_tls.map(|tls| tls.problem).unwrap_or_default(),
         staged: status.staged.and_then(staged),
         previous: status.previous.and_then(previous),
     })
+}
+
+fn fault_kind(kind: i32) -> FaultKind {
+    match v1::FaultKind::try_from(kind) {
+        Ok(v1::FaultKind::Damaged) => FaultKind::Damaged,
+        Ok(v1::FaultKind::Identity) => FaultKind::Identity,
+        Ok(v1::FaultKind::RolledBack) => FaultKind::RolledBack,
+        Ok(v1::FaultKind::Diverged) => FaultKind::Diverged,
+        Ok(v1::FaultKind::Undecodable) => FaultKind::Undecodable,
+        // An older sidecar names no kind, and a newer one may name an unknown kind: neither proves that the volume is worthless.
+        Ok(v1::FaultKind::Unspecified) | Err(_) => FaultKind::Unknown,
+    }
 }
 
 fn previous(previous: v1::Previous) -> Option<Previous> {
