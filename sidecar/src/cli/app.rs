@@ -30,8 +30,8 @@ pub(super) async fn run(endpoints: &Endpoints, verb: AppVerb, output: &mut Outpu
     match verb {
         AppVerb::Show { number, file } => show(endpoints, number.unwrap_or(0), file.as_deref(), output).await,
         AppVerb::Skip { number, keep_hold: true, .. } => {
-            let response = attempt(endpoints, number, true).await?;
-            print_skip(number, &response, output)
+            let (response, message) = attempt(endpoints, number, true).await?;
+            print_skip(number, &response, &message, output)
         }
         AppVerb::Skip { number, wait, keep_hold: false } => skip(endpoints, number, wait, output).await,
         AppVerb::Save { wait } => save(endpoints, wait, output).await,
@@ -118,23 +118,37 @@ async fn skip(
     // A wrong endpoint fails at once, and is not retried until the deadline.
     endpoints.admin().await?;
     loop {
-        let keep_hold = started.elapsed() < wait;
-        let waiting = match attempt(endpoints, number, keep_hold).await {
-            Ok(response) if response.skipped => return print_skip(number, &response, output),
-            Ok(response) => describe_skip(number, &response),
-            Err(error) if keep_hold && error.is_temporary() => format!("retrying: {error}"),
-            Err(error) => return Err(error),
-        };
-        if waiting != last_note {
-            note(&waiting);
-            last_note = waiting;
+        let (response, message) = attempt(endpoints, number, started.elapsed() < wait).await?;
+        if response.skipped {
+            return print_skip(number, &response, &message, output);
+        }
+        if message != last_note {
+            note(&message);
+            last_note = message;
         }
         tokio::time::sleep(ATTEMPT_PAUSE).await;
     }
 }
 
-/// Succeeds if the command is skipped, or is still held for another attempt.
+/// Succeeds if the command is skipped, or if `keep_hold` is set and another attempt may skip it. Also returns a line for people.
 async fn attempt(
+    endpoints: &Endpoints,
+    number: u64,
+    keep_hold: bool,
+) -> Result<(v1::SkipCommandResponse, String), CliError> {
+    match request_skip(endpoints, number, keep_hold).await {
+        Ok(response) => {
+            let message = describe_skip(number, &response);
+            Ok((response, message))
+        }
+        Err(error) if keep_hold && error.is_temporary() => {
+            Ok((v1::SkipCommandResponse::default(), format!("retrying: {error}")))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn request_skip(
     endpoints: &Endpoints,
     number: u64,
     keep_hold: bool,
@@ -164,13 +178,17 @@ fn describe_skip(number: u64, response: &v1::SkipCommandResponse) -> String {
     }
 }
 
-fn print_skip(number: u64, response: &v1::SkipCommandResponse, output: &mut Output) -> Result<(), CliError> {
-    let message = describe_skip(number, response);
+fn print_skip(
+    number: u64,
+    response: &v1::SkipCommandResponse,
+    message: &str,
+    output: &mut Output,
+) -> Result<(), CliError> {
     match output.format() {
         Format::Json => output.json(
             &json!({ "number": number, "skipped": response.skipped, "copies": response.copies, "message": message }),
         )?,
-        Format::Table => output.line(&message)?,
+        Format::Table => output.line(message)?,
     }
     Ok(())
 }
