@@ -33,10 +33,10 @@ impl<const HAS_DIGEST: bool> StateMachine for Words<HAS_DIGEST> {
             b"unsaved" => return vec![self.unsaved],
             b"count" => self.unsaved += 1,
             b"clock" => {
-                drop(self.words.insert(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs().to_string()))
+                _ = self.words.insert(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs().to_string());
             }
             b"panic" => panic!("bad command"),
-            word => drop(self.words.insert(String::from_utf8_lossy(word).into_owned())),
+            word => _ = self.words.insert(String::from_utf8_lossy(word).into_owned()),
         }
         Vec::new()
     }
