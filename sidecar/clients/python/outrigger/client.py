@@ -15,6 +15,7 @@ def connect(address: str | None = None) -> Client:
     """Returns a client that only proposes, to the member at `address` (default: OUTRIGGER_APP, or 127.0.0.1:2382).
 
     Results come from the one process in the pod that called `start`. The client connects on first use, and threads and forked children may share it.
+    Do not fork while another thread is in a call or a watch: gRPC can crash the child.
     """
     return Client(address or default_address())
 
