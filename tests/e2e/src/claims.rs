@@ -63,6 +63,20 @@ pub(crate) async fn until_all(
     .await
 }
 
+/// Waits until a StatefulSet's claim templates request these sizes. It is absent for a moment, while the operator recreates it.
+///
+/// # Errors
+/// They do not within the time for a change.
+pub(crate) async fn until_templates(kubectl: &Kubectl, set: &str, sizes: &str) -> Result<()> {
+    let path = "jsonpath={.spec.volumeClaimTemplates[*].spec.resources.requests.storage}";
+    wait::until_ok(&format!("claim templates of {sizes} in {set}"), CHANGE, async || {
+        let found = kubectl.run(&["get", "statefulset", set, "-o", path]).await?;
+        ensure!(found == sizes, "{found}");
+        anyhow::Ok(())
+    })
+    .await
+}
+
 /// Writes each pod's name to `/data/owner`.
 ///
 /// # Errors

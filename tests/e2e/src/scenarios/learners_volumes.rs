@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::in_place::OTHER_IMAGE;
 use super::learners::kill_operators;
 use super::storage_class::create_class;
-use crate::claims::{ensure_names, field, mounting, template, until_all, write_names};
+use crate::claims::{ensure_names, field, mounting, template, until_all, until_templates, write_names};
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
 use crate::subject::Subject;
@@ -33,9 +33,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     until_all(kubectl, "data-", 4, "/status/capacity/storage", "2Gi").await?;
     db.ready().await?;
     containers().await?.ensure_updated_in_place(&before, OTHER_IMAGE)?;
-    let sizes = "jsonpath={.spec.volumeClaimTemplates[*].spec.resources.requests.storage}";
-    let sizes = kubectl.run(&["get", "statefulset/db-learners", "-o", sizes]).await?;
-    ensure!(sizes == "1Gi 2Gi", "the learners' claim templates have {sizes}");
+    until_templates(kubectl, "db-learners", "1Gi 2Gi").await?;
     seen("its volume grows and its sidecar is updated, without a restart of its application");
 
     let old = kubectl.run(&["get", "pvc/data-db-0", "-o", "jsonpath={.spec.storageClassName}"]).await?;

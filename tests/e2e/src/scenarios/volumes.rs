@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::claims::{ensure_names, field, mounting, template, until_all, write_names};
+use crate::claims::{ensure_names, field, mounting, template, until_all, until_templates, write_names};
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
 use crate::scenarios::learners::kill_operators;
@@ -68,9 +68,7 @@ async fn growth(db: &Subject) -> Result<()> {
     kill_operators().await?;
     db.ready().await?;
     until_all(kubectl, "data-", 3, "/status/capacity/storage", "2Gi").await?;
-    let sizes = "jsonpath={.spec.volumeClaimTemplates[*].spec.resources.requests.storage}";
-    let sizes = kubectl.run(&["get", "statefulset/db", "-o", sizes]).await?;
-    ensure!(sizes == "1Gi 2Gi", "the StatefulSet's templates have {sizes}");
+    until_templates(kubectl, "db", "1Gi 2Gi").await?;
     Containers::of(kubectl, "db").await?.ensure_same_apps(&before)?;
     seen("the PVCs and the template grow without a restart, with the operator killed on the way");
     Ok(())
