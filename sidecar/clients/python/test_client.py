@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -160,6 +161,12 @@ class ProposeTest(MemberTest):
         self.member.lost_responses = 2
         self.assertEqual(self.connect().propose(b"5", shrinks=True), b"5")
         self.assertEqual([proposal.shrinks for proposal in self.member.proposals], [True] * 3)
+
+    def test_a_proposal_that_never_reached_the_member_is_a_timeout(self) -> None:
+        with socket.socket() as not_listening:
+            not_listening.bind(("127.0.0.1", 0))
+            with outrigger.connect(f"127.0.0.1:{not_listening.getsockname()[1]}") as client:
+                self.assertRaisesRegex(TimeoutError, "nothing was proposed", client.propose, b"5", timeout=1)
 
     def test_a_reused_key_is_refused_only_on_request(self) -> None:
         application = self.start(Counter)

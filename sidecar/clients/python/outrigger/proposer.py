@@ -91,7 +91,7 @@ class Proposer:
                     raise OutcomeUnknown("the connection was closed by `stop` or `close`") from error
                 raise
             except grpc.RpcError as error:
-                may_be_applied = may_be_applied or trailer(error, "outrigger-outcome") != "not-proposed"
+                may_be_applied = may_be_applied or not _is_not_proposed(error)
                 is_final = error.code() in FINAL
                 if is_final and not may_be_applied:
                     raise ValueError(f"the member refuses: {error.details()}") from error
@@ -110,3 +110,9 @@ class Proposer:
         if result.status == SessionResult.EXPIRED and may_be_applied:
             raise OutcomeUnknown("the session expired while the command was retried")
         return response, result
+
+
+def _is_not_proposed(error: Any) -> bool:
+    # Only the text tells that gRPC had no connection to send on. If it changes, the outcome counts as unknown, which is safe.
+    was_not_sent = error.code() == grpc.StatusCode.UNAVAILABLE and (error.details() or "").startswith("failed to connect to all addresses")
+    return was_not_sent or trailer(error, "outrigger-outcome") == "not-proposed"
