@@ -31,7 +31,7 @@
 //	go mod edit -replace outrigger.dev/client=../outrigger/sidecar/clients/go
 //	go mod edit -replace outrigger.dev/client=HOST/OWNER/outrigger.git/sidecar/clients/go@main
 //
-// Then run "go mod tidy", with GOPRIVATE=HOST/OWNER if the repository is private.
+// On github.com, omit ".git". Then run "go mod tidy", with GOPRIVATE=HOST/OWNER if the repository is private.
 package outrigger
 
 // Version is the version of this library.

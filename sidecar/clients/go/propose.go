@@ -25,7 +25,7 @@ type ProposeOptions struct {
 	// CheckKey makes the call fail with [ErrKeyReused] if Key was first used for a different command. Both calls must set it. It has no effect without a
 	// Key, or with a sidecar or a replica that predates it.
 	CheckKey bool
-	// Shrinks marks a command that makes the state smaller. It may use a reserve when the state has outgrown its limit and other commands are rejected.
+	// Shrinks marks a command that makes the state smaller. It may use a reserve when the state has outgrown its limit and the log is full.
 	// It needs feature level 2.
 	Shrinks bool
 }
