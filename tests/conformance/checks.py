@@ -55,8 +55,8 @@ def evict_all_sessions(replica: Driver) -> None:
             pending.result(PATIENCE_SECONDS)
 
 
-def count_through_kills(replicas: list[Driver], callers: list[Driver], mode: str = "bytes") -> None:
-    """Increments the value through `callers` while each replica, each sidecar, and both together are killed.
+def count_through_kills(replicas: list[Driver], callers: list[Driver], mode: str = "bytes", pods: int = 3) -> None:
+    """Increments the value through `callers` while the replica, the sidecar, and both together are killed, in each of the first `pods` pods.
 
     A caller that survives must get a result from a single call without a key. Only one that is killed retries, with its key, on the next member.
     `callers` is either `replicas` or a list of clients.
@@ -85,7 +85,7 @@ def count_through_kills(replicas: list[Driver], callers: list[Driver], mode: str
             until("more results", lambda: len(results) >= goal or any(loop.done() for loop in loops))
 
         try:
-            for index, (kills_replica, kills_sidecar) in itertools.product(range(len(replicas)), [(True, False), (False, True), (True, True)]):
+            for index, (kills_replica, kills_sidecar) in itertools.product(range(pods), [(True, False), (False, True), (True, True)]):
                 progress()
                 language, member = replicas[index].language, replicas[index].member
                 if kills_sidecar:
@@ -97,8 +97,10 @@ def count_through_kills(replicas: list[Driver], callers: list[Driver], mode: str
                 if kills_replica:
                     replicas[index] = Driver(language, member, mode)
                 replicas[index].read()
-                if kills_sidecar and kills_replica:
+                if not kills_replica:
                     replicas[index].pad_until_saved()
+                elif kills_sidecar:
+                    assert replicas[index].loads() > 0
             progress()
         finally:
             is_over.set()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from checks import assert_agreement, fails, start_replicas
+from checks import assert_agreement, start_replicas
 from cluster import Member
 from driver import LANGUAGES, PADDING, Driver, Failed
 from processes import PATIENCE_SECONDS, until
@@ -71,8 +71,10 @@ def test_outgrown_state_can_be_shrunk(language: str, proposer_mode: str, member:
     for padding in PADDING, PADDING[:3000]:
         while (status := member.application())["limit_bytes"] - status["commands_bytes"] > len(padding) + 200:
             proposer.propose(padding)
-    fails("timeout", proposer.propose, clear, timeout=0.5)
-    assert member.application()["snapshot_command"] == 0
+    # The outcome is unknown if the deadline passes during an attempt.
+    with pytest.raises(Failed, match="^(timeout|unknown):"):
+        proposer.propose(clear, timeout=0.5)
+    assert (replica.read(), member.application()["snapshot_command"]) == (f"1 0 {2 << 20}", 0)
 
     assert proposer.propose(clear, shrinks=True) == "0"
     assert proposer.propose(PADDING) == "bad"

@@ -66,7 +66,6 @@ def test_released_and_current_replicas_agree_and_exchange_states(language: str, 
 def test_current_libraries_apply_commands_once_on_the_released_sidecar(mode: str, released_sidecar: str, start_cluster) -> None:
     replicas = start_replicas(LANGUAGES, start_cluster(3, program=released_sidecar), mode)
     count_through_kills(replicas, replicas, mode)
-    assert replicas[-1].loads() > 0
 
 
 def test_new_features_degrade_on_the_released_sidecar(language: str, released_sidecar: str, start_cluster) -> None:

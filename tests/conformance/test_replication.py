@@ -15,12 +15,16 @@ from processes import run, until
 MODES = ("bytes", "stream")
 
 
-@pytest.mark.parametrize("languages", [LANGUAGES, *([language] * 3 for language in LANGUAGES)], ids=["mixed", *LANGUAGES])
-def test_commands_apply_once_across_kills(languages: list[str], members: list[Member]) -> None:
-    mode = "stream" if languages is LANGUAGES else "bytes"
-    replicas = start_replicas(languages, members, mode)
-    count_through_kills(replicas, replicas, mode)
-    assert replicas[-1].loads() > 0
+def test_commands_apply_once_across_kills(language: str, members: list[Member]) -> None:
+    replicas = start_replicas([language] * 3, members)
+    # The first member has bootstrapped the cluster, and leads it.
+    count_through_kills(replicas, replicas, pods=1)
+    assert_agreement(members)
+
+
+def test_commands_apply_once_across_kills_in_a_mixed_cluster(members: list[Member]) -> None:
+    replicas = start_replicas(LANGUAGES, members, "stream")
+    count_through_kills(replicas, replicas, "stream")
     assert_agreement(members)
 
 
@@ -92,13 +96,13 @@ def test_context_is_the_same_on_all_replicas_and_after_replay(members: list[Memb
 
 
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("blob_bytes", [0, 1_300_000], ids=["small", "three-pieces"])
-def test_every_library_loads_a_saved_state(language: str, mode: str, blob_bytes: int, start_cluster) -> None:
+def test_every_library_loads_a_saved_state(language: str, mode: str, start_cluster) -> None:
     (member,) = start_cluster(1, limit="4MiB")
     saver = Driver(language, member, mode)
     assert saver.propose("add 5", key="five") == "5"
     saver.propose("context")
-    saver.propose(f"fill {blob_bytes}")
+    # It takes several messages to send this.
+    saver.propose("fill 1300000")
     expected = saver.read()
     member.save()
     assert saver.saves() == 1

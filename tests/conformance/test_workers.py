@@ -52,7 +52,8 @@ def test_clients_work_after_their_sessions_are_evicted(start_cluster) -> None:
 
 
 def test_second_state_machine_is_told_and_takes_over(language: str, member: Member) -> None:
-    first = Driver(language, member).ready()
+    first = Driver(language, member)
+    assert first.propose("add 1") == "1"
     second, other = Driver(language, member), Driver(language, member, "other")
     first_pid = str(first.process.child.pid)
     for refused in second, other:
@@ -60,12 +61,12 @@ def test_second_state_machine_is_told_and_takes_over(language: str, member: Memb
         fails("second_replica", refused.read)
         fails("second_replica", refused.read, local=True)
         assert first_pid in refused.process.log()
-    assert second.propose("add 1") == "1"
+    assert second.propose("add 1") == "2"
     fails("second_replica", other.propose, "add 1")
-    assert first.value() == 1
+    assert first.value() == 2
 
     other.process.kill()
     first.process.kill()
     until("the takeover", lambda: second.send("read").exception(PATIENCE_SECONDS) is None)
-    assert second.ready().propose("add 1") == "2"
-    assert second.value() == 2
+    assert second.ready().propose("add 1") == "3"
+    assert second.value() == 3
