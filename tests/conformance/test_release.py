@@ -76,7 +76,8 @@ def test_new_features_degrade_on_the_released_sidecar(language: str, released_si
     assert replica.propose("add 1", key="key", check=True, shrinks=True) == "1"
     assert replica.propose("add 2", key="key", check=True) == "1"
     fails("second_replica", Driver(language, member).ready)
-    until("a failed save", lambda: replica.propose(PADDING) and replica.saves())
+    replica.propose(PADDING * 2)
+    until("a failed save", lambda: "disk on fire" in replica.process.log())
     assert replica.value() == replica.value(local=True) == 1
 
 
