@@ -4,7 +4,7 @@
 //! interrupted anywhere: it leaves at most a hold, which the leader releases.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures::future::join_all;
 use outrigger_core::app_log::{Hold, SkipRefusal};
@@ -59,8 +59,7 @@ pub(super) async fn attempt(
         ));
     }
     let copies = node.app_log().borrow().copies(number);
-    let now =
-        SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0));
+    let now = context.metrics.cluster_time_millis(&status);
     propose(context, &node, SkipApp::skip(hold.id, now))
         .await?
         .map_err(|refusal| refused(number, refusal))?;
