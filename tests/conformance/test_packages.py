@@ -50,7 +50,7 @@ def without_protoc(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 def test_python(source: str, repository: Path, tmp_path: Path, member: Member) -> None:
     run([sys.executable, "-m", "venv", tmp_path / "venv"])
     python = tmp_path / "venv/bin/python"
-    requirement = f"outrigger-client @ git+{repository.as_uri()}#subdirectory=sidecar/clients/python"
+    requirement = f"git+{repository.as_uri()}#subdirectory=sidecar/clients/python"
     if source == "package":
         # This builds the wheel from the sdist, so both must be complete.
         run([sys.executable, "-m", "build", "--outdir", tmp_path / "dist", repository / "sidecar/clients/python"], tmp_path)
