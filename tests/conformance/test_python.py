@@ -132,8 +132,10 @@ def counting(add: Callable[[str], int]) -> Iterator[tuple[list[int], Callable[[]
 
 
 def kill_each_worker(server: Container, wait_for_more: Callable[[], None]) -> None:
-    for worker in until("four workers", lambda: len(workers := server.workers()) == 4 and workers):
-        os.kill(worker, signal.SIGKILL)
+    remaining = set(until("four workers", lambda: len(workers := server.workers()) == 4 and workers))
+    # The server may have replaced a worker by itself, and its process ID may be in use again.
+    while remaining := remaining.intersection(server.workers()):
+        os.kill(remaining.pop(), signal.SIGKILL)
         wait_for_more()
 
 
