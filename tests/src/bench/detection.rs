@@ -17,6 +17,7 @@ use crate::load::{Action, Batches, Meters};
 const CLIENTS: u32 = 64;
 /// About a tenth of a second.
 const BATCH_COMMANDS: u32 = 1_280;
+const QUICK_BATCH_COMMANDS: u32 = 2 * CLIENTS;
 const PAIRS_PER_REPETITION: u32 = 4;
 /// With this limit, every second's commands are saved and dropped, so both clusters drop about as many.
 const LIMIT: &str = "--app-limit-bytes=32MiB";
@@ -26,6 +27,7 @@ const COMPARED: &str = r#"outrigger_app_compared_command{kind="result"}"#;
 struct Measured {
     detects: bool,
     clients: Batches,
+    batch_commands: u32,
     commands: u32,
     loaded: Duration,
     _apps: Applications,
@@ -38,7 +40,8 @@ pub(super) async fn detection(run: &Run, sides: &[Side]) -> Result<Table> {
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("detection is measured on outrigger: add it to --systems")?;
     let mut percents = Vec::new();
-    for pair in 0..PAIRS_PER_REPETITION * run.options.repetitions {
+    let pairs = if run.options.quick { 2 } else { PAIRS_PER_REPETITION * run.options.repetitions };
+    for pair in 0..pairs {
         // Which one starts first and has the first turn alternates.
         let detects = pair.is_multiple_of(2);
         let first = Measured::start(&mut run, side, detects).await?;
@@ -100,14 +103,23 @@ impl Measured {
         let flags = [LIMIT.to_owned(), format!("--app-detect-divergence={detects}")];
         let (system, apps) = with_apps(side, &run.fresh_folder(), Language::Rust, &flags).await?;
         let clients = Batches::connect(&plan(run, &system, Action::Command, CLIENTS).await?)?;
-        Ok(Self { detects, clients, commands: 0, loaded: Duration::ZERO, _apps: apps, system })
+        let batch_commands = if run.options.quick { QUICK_BATCH_COMMANDS } else { BATCH_COMMANDS };
+        Ok(Self {
+            detects,
+            clients,
+            batch_commands,
+            commands: 0,
+            loaded: Duration::ZERO,
+            _apps: apps,
+            system,
+        })
     }
 
     async fn send_batch(&mut self) -> Result<()> {
         let start = Instant::now();
-        self.clients.send(BATCH_COMMANDS).await?;
+        self.clients.send(self.batch_commands).await?;
         self.loaded += start.elapsed();
-        self.commands += BATCH_COMMANDS;
+        self.commands += self.batch_commands;
         Ok(())
     }
 
