@@ -60,6 +60,10 @@ impl Callback {
 
     fn logged(&self, error: String) -> ReportFailureRequest {
         tracing::error!(number = self.number, error, "the state machine failed in {}", self.name());
+        self.failure(error)
+    }
+
+    pub(crate) fn failure(&self, error: String) -> ReportFailureRequest {
         ReportFailureRequest { operation: self.operation.into(), number: self.number, error }
     }
 

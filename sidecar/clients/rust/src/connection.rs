@@ -95,6 +95,8 @@ pub(crate) async fn keep_running<M: StateMachine>(shared: Arc<Shared<M>>) {
                 "{}; this one takes over when the other ends",
                 Error::already_connected(status.message())
             );
+        } else if is_new && status.code() == Code::DataLoss {
+            tracing::error!("{}; retrying", status.message());
         } else if is_new {
             tracing::warn!(code = ?status.code(), error = status.message(), "not connected to the member, retrying");
         }
@@ -213,7 +215,8 @@ impl<'a, M: StateMachine> Stream<'a, M> {
         forwarded?;
         if let Err(error) = loaded {
             let status = Status::data_loss(format!("the application cannot load its saved state: {error}"));
-            callback.report(error).await;
+            // `keep_running` logs it, once for all retries.
+            self.shared.member.report(callback.failure(error)).await;
             return Err(status);
         }
         self.answer(vec![Answer { number: position.number, ..Answer::default() }]).await
