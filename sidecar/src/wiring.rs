@@ -140,8 +140,9 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
             config.max_request_bytes,
         ));
     }
+    // Also without an application port: any member may lead while a command is held.
+    tokio::spawn(app_hold::run(services.member.clone()));
     if config.listen_app.is_some() {
-        tokio::spawn(app_hold::run(services.member.clone()));
         tokio::spawn(app_limit::run(services.member.clone(), config.app_limit_bytes));
     }
     let open = services.open().await?;
