@@ -6,6 +6,7 @@ use outrigger_core::app_log::AppLog;
 use outrigger_core::status::NodeStatus;
 use outrigger_proto::v1;
 use outrigger_proto::v1::apply_response::Kind;
+use outrigger_proto::v1::report_failure_request::Operation;
 use outrigger_shell::app_divergence::ClusterView;
 use outrigger_shell::app_feed::AppFeed;
 use outrigger_shell::app_saver;
@@ -13,13 +14,14 @@ use outrigger_shell::digest_pace::DigestPace;
 use tonic::Status;
 
 use super::outgoing::Outgoing;
-use crate::metrics::DivergenceMonitor;
+use crate::metrics::{ApplicationMetrics, DivergenceMonitor};
 
 /// Stands for the results that no caller gets, which therefore need not be equal: those of skipped commands, and those that are too large.
 const IGNORED: &[u8] = b"the result is ignored";
 
 /// The digests of one stream.
 pub(super) struct Digests<'a> {
+    metrics: &'a ApplicationMetrics,
     monitor: &'a DivergenceMonitor,
     /// `None` if the replica offers no state digest, or detection is off.
     pace: Option<DigestPace>,
@@ -27,10 +29,11 @@ pub(super) struct Digests<'a> {
 }
 
 impl<'a> Digests<'a> {
-    pub(super) fn connected(monitor: &'a DivergenceMonitor, hello: &v1::AppHello) -> Self {
+    pub(super) fn connected(metrics: &'a ApplicationMetrics, hello: &v1::AppHello) -> Self {
+        let monitor = metrics.divergence();
         let is_enabled = monitor.with(|detector| detector.connected(hello.position)).is_some();
         let pace = (is_enabled && hello.offers_digest).then(DigestPace::default);
-        Self { monitor, pace, started: Instant::now() }
+        Self { metrics, monitor, pace, started: Instant::now() }
     }
 
     /// The replica is given the saved state after command `number`.
@@ -95,6 +98,7 @@ impl<'a> Digests<'a> {
             )));
         }
         self.monitor.with(|detector| detector.state_digest(asked, &state.digest));
+        self.metrics.succeeded(Operation::Digest);
         Ok(())
     }
 

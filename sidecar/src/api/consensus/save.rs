@@ -164,6 +164,8 @@ async fn take(
             }
         }
         if message.last {
+            // The replica may have been outvoted during the upload.
+            divergence.check_save().map_err(Status::failed_precondition)?;
             step(context, save, SaveStep::End(place)).await?;
             context.metrics.application().saved();
             divergence.with(|detector| detector.saved(number));

@@ -94,7 +94,7 @@ pub(super) async fn run(
     let (mut outgoing, mut sessions_begun) = (Outgoing::new(welcome), None);
     let mut saver = AppSaver::early(context.save_after_commands, &log.borrow());
     let (started, mut looks) = (Instant::now(), tokio::time::interval(LOOK));
-    let mut digests = Digests::connected(context.metrics.application().divergence(), &hello);
+    let mut digests = Digests::connected(context.metrics.application(), &hello);
     // This process may run another node afterwards, of another member.
     let mut ended = std::pin::pin!(ended(node.status_changes()));
     loop {
