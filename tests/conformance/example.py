@@ -68,4 +68,6 @@ def assert_works(program: Program, member: Member) -> None:
     for key in "a", "b", "a":
         example.add(key)
     member.save()
-    assert example.restarted().count() == 2
+    example = example.restarted()
+    example.add("b")
+    assert example.count() == 2
