@@ -116,7 +116,8 @@ mod tests {
         let session = Session { session: "a".into(), sequence: 300, digest: 7, ..Session::default() };
         SessionState {
             sessions: vec![session; 2],
-            data: vec![b'x'; data_bytes].into(),
+            // As a key this byte has an invalid wire type, so data that is mistaken for fields fails.
+            data: vec![b'o'; data_bytes].into(),
             begun: 2,
             applied: 1 << 40,
         }
