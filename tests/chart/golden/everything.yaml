@@ -837,6 +837,16 @@ spec:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has lost acknowledged writes, which one member may still have"
             description: "Delete no volume. The member: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#preserve-a-volume
+        - alert: OutriggerStateMachineDiverged
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition{condition="StateMachineDiverged"}) == 1
+            unless on (namespace, name) outrigger:hibernated
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: replicas of the application's state machine differ"
+            description: "The pods and the first differing command: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#replicas-have-diverged
         - alert: OutriggerVolumesTerminating
           expr: |
             max by (namespace, name) (outrigger_operator_condition{condition="VolumesTerminating"}) == 1
