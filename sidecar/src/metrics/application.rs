@@ -138,6 +138,10 @@ impl ApplicationMetrics {
             (seen.instance, seen.since) = (Some(problems::instance_name(instance)), Instant::now());
             (seen.answered, seen.sent, seen.waits_since) = (*position, *position, None);
             problems::prefix(machine, MAX_MACHINE_BYTES).clone_into(&mut seen.machine);
+            if !hello.offers_digest {
+                // This version is never asked for a digest, so nothing else would clear the failure.
+                seen.problems.succeeded(Operation::Digest);
+            }
         }
         seen.as_ref().map_or(0..0, |seen| seen.suspects.clone())
     }
@@ -388,6 +392,21 @@ mod tests {
         assert_eq!((status.instance.as_str(), status.position, status.last_command), ("counter", 3, 3));
         metrics.ended();
         assert_eq!(state(&metrics, Duration::ZERO, &log), State::Absent);
+    }
+
+    #[test]
+    fn a_digest_failure_clears_when_a_version_without_digests_connects() {
+        let (metrics, log) = (ApplicationMetrics::default(), log(1, 1));
+        metrics.expected();
+        metrics.failed(ReportFailureRequest {
+            operation: Operation::Digest.into(),
+            number: 1,
+            error: "no".to_owned(),
+        });
+        for (offers_digest, failure) in [(true, "digest failed: no"), (false, "")] {
+            metrics.connected(&AppHello { offers_digest, ..hello("counter") });
+            assert_eq!(metrics.status(&log).unwrap().failure, failure);
+        }
     }
 
     #[test]
