@@ -58,7 +58,7 @@ func (j *journal) Load(state []byte) error {
 
 type streamingJournal struct{ *journal }
 
-func (j streamingJournal) SaveTo(w io.Writer) error {
+func (j streamingJournal) SaveStateTo(w io.Writer) error {
 	if len(j.text) == 0 {
 		return errors.New("nothing to save")
 	}
@@ -66,8 +66,8 @@ func (j streamingJournal) SaveTo(w io.Writer) error {
 	return err
 }
 
-// LoadFrom appends, so it relies on the Load(nil) before it.
-func (j streamingJournal) LoadFrom(r io.Reader) error {
+// LoadStateFrom appends, so it relies on the Load(nil) before it.
+func (j streamingJournal) LoadStateFrom(r io.Reader) error {
 	text, err := io.ReadAll(r)
 	j.text = append(j.text, text...)
 	return err

@@ -23,19 +23,19 @@ func (b *blob) Apply([]byte) []byte {
 	return nil
 }
 
-func (b *blob) Save() []byte { panic("SaveTo is called instead") }
+func (b *blob) Save() []byte { panic("SaveStateTo is called instead") }
 
 func (b *blob) Load(state []byte) error {
 	b.data = state
 	return nil
 }
 
-func (b *blob) SaveTo(w io.Writer) error {
+func (b *blob) SaveStateTo(w io.Writer) error {
 	_, err := w.Write(b.data)
 	return err
 }
 
-func (b *blob) LoadFrom(r io.Reader) error {
+func (b *blob) LoadStateFrom(r io.Reader) error {
 	b.data = make([]byte, blobBytes)
 	_, err := io.ReadFull(r, b.data)
 	return err

@@ -104,7 +104,7 @@ func (s *state) digest() []byte {
 // save writes the state machine's own state to data and returns a whole SessionState that reads from it. Later commands do not affect the result.
 func (s *state) save(data *spool) (saved io.Reader, size int64, err error) {
 	if saver, isSaver := optional[StreamSaver](s.machine); isSaver {
-		err = saver.SaveTo(data)
+		err = saver.SaveStateTo(data)
 	} else {
 		// The slice may point into the state, so it cannot be uploaded in place.
 		_, err = data.Write(s.machine.Save())
@@ -144,7 +144,7 @@ func (s *state) loadMachine(data *io.SectionReader) error {
 	if data.Size() >= collectBytes {
 		debug.FreeOSMemory()
 	}
-	return loader.LoadFrom(bufio.NewReaderSize(data, 64<<10))
+	return loader.LoadStateFrom(bufio.NewReaderSize(data, 64<<10))
 }
 
 func (s *state) reset() error {

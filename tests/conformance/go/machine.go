@@ -113,9 +113,9 @@ func (m *Machine) Load(state []byte) error {
 	return m.read(bytes.NewReader(state))
 }
 
-func (m streamingMachine) SaveTo(w io.Writer) error       { return m.write(w) }
-func (m streamingMachine) LoadFrom(r io.Reader) error     { return m.read(r) }
-func (m streamingMachine) Unwrap() outrigger.StateMachine { return m.Machine }
+func (m streamingMachine) SaveStateTo(w io.Writer) error   { return m.write(w) }
+func (m streamingMachine) LoadStateFrom(r io.Reader) error { return m.read(r) }
+func (m streamingMachine) Unwrap() outrigger.StateMachine  { return m.Machine }
 
 func (m *Machine) write(w io.Writer) error {
 	saves.Add(1)

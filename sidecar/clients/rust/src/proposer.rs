@@ -196,8 +196,9 @@ fn decode(
     if response.result_too_large {
         return Err(Error::ResultLost);
     }
+    // A replica without a client library may answer anything, but it has applied the command.
     let result = SessionResult::decode(response.result.clone());
-    let result = result.map_err(|error| Error::Refused(Status::data_loss(error.to_string())))?;
+    let result = result.map_err(|_| Error::ResultLost)?;
     if result.status() == Outcome::Expired && may_be_applied {
         return Err(Error::OutcomeUnknown("its session expired before a retry was answered".to_owned()));
     }

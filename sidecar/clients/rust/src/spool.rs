@@ -17,14 +17,19 @@ pub(crate) struct Spool {
     directory: Option<PathBuf>,
     memory: Vec<u8>,
     file: Option<File>,
+    /// The first failed write. `save_to` may not see it, as when its own `BufWriter` flushes on drop.
+    failure: Option<io::Error>,
 }
 
 impl Spool {
     pub(crate) const fn new(directory: PathBuf) -> Self {
-        Self { directory: Some(directory), memory: Vec::new(), file: None }
+        Self { directory: Some(directory), memory: Vec::new(), file: None, failure: None }
     }
 
     pub(crate) fn finish(self) -> io::Result<Saved> {
+        if let Some(failure) = self.failure {
+            return Err(failure);
+        }
         let Some(mut file) = self.file else { return Ok(self.memory.into()) };
         let total_bytes = file.stream_position()?;
         file.rewind()?;
@@ -52,8 +57,9 @@ impl Write for Spool {
             self.spill();
         }
         let Some(file) = &mut self.file else { return self.memory.write(bytes) };
-        file.write(bytes).map_err(|error| {
+        file.write_all(bytes).map(|()| bytes.len()).map_err(|error| {
             let text = format!("cannot write the state to a temporary file: {error}; set TMPDIR to a volume with enough space");
+            self.failure.get_or_insert_with(|| io::Error::new(error.kind(), text.clone()));
             io::Error::new(error.kind(), text)
         })
     }
@@ -66,6 +72,14 @@ impl Write for Spool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_write_fails_the_save_even_if_the_application_ignores_it() {
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        let mut spool = Spool { file: Some(full), ..Spool::new(PathBuf::new()) };
+        assert!(spool.write_all(b"state").is_err());
+        assert_eq!(spool.finish().err().map(|error| error.kind()), Some(io::ErrorKind::StorageFull));
+    }
 
     #[test]
     fn a_large_state_goes_to_an_unlinked_file_or_else_to_memory() {
