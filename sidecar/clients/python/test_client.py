@@ -8,6 +8,7 @@ import socket
 import sqlite3
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import unittest
@@ -18,7 +19,7 @@ from unittest import mock
 
 import outrigger
 from fake_member import PATIENCE_SECONDS, FakeMember
-from outrigger.sessions import MAX_SESSIONS, Sessions, SessionState
+from outrigger.sessions import MAX_SESSIONS, SessionCommand, Sessions, SessionState
 
 logging.getLogger("outrigger").addHandler(logging.NullHandler())
 
@@ -85,6 +86,47 @@ class StartTest(MemberTest):
 
     def test_released_names_are_importable(self) -> None:
         self.assertEqual([name for name in outrigger.application.__all__ if not hasattr(outrigger.application, name)], [])
+
+
+class ImportAndStopTest(MemberTest):
+    def test_a_module_may_start_a_machine_that_imports_it(self) -> None:
+        module = f"""
+import pickle, outrigger, test_client
+class Row: pass
+class Rows(test_client.Counter):
+    def __init__(self): self.empty = pickle.dumps(Row())
+print(outrigger.start(Rows, {self.member.address!r}).propose(b"5"))
+"""
+        with tempfile.TemporaryDirectory() as folder:
+            Path(folder, "service.py").write_text(module)
+            ran = self.run_program(f"import sys; sys.path.append({folder!r}); import service")
+        self.assertEqual(ran.stdout, "b'5'\n", ran.stderr)
+
+    def test_stop_returns_after_a_durable_machine_has_committed_its_batch(self) -> None:
+        applying, committed, started = threading.Event(), [], []
+
+        class Ledger(Counter, outrigger.Durable):
+            def apply(self, command: bytes) -> bytes:
+                applying.set()
+                while not started[0]._feed._connection.is_closed:
+                    time.sleep(0.01)
+                return super().apply(command)
+
+            def records(self) -> dict[bytes, bytes]:
+                return {}
+
+            def commit(self, records: Any, is_new: bool) -> None:
+                committed.append(self.value)
+
+            def reset(self) -> None:
+                self.value = 0
+
+        started.append(self.start(Ledger))
+        wrapped = [SessionCommand(session=b"s", sequence=number, data=b"1").SerializeToString() for number in (1, 2)]
+        self.member.send(commands={"commands": [{"number": number, "term": 1, "data": data} for number, data in enumerate(wrapped, 1)]})
+        self.assertTrue(applying.wait(PATIENCE_SECONDS))
+        started[0].stop()
+        self.assertEqual(committed[-1:], [2])
 
 
 class ReadTest(MemberTest):

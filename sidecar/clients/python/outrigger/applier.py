@@ -68,8 +68,12 @@ class Applier:
         self._answer([], send)
 
     def apply(self, commands: Any, send: Send) -> None:
-        answers, size = [], 0
+        answers: list[dict[str, Any]] = []
+        size = 0
         for count, command in enumerate(commands, 1):
+            # Only between commits: a durable machine must not be left with an open transaction.
+            if not answers:
+                self._connection.check_open()
             with self._changing("APPLY", command.number):
                 result, is_key_reused = self.replica.apply(command)
                 result = result.SerializeToString()[:TOO_LARGE_BYTES]
@@ -82,11 +86,13 @@ class Applier:
             answers, size = [], 0
 
     def load(self, saved: Spool, last_piece: Any, send: Send) -> None:
+        self._connection.check_open()
         with self._changing("LOAD", last_piece.number):
             self.replica.load(saved, last_piece.number, last_piece.term)
         self._answer([{"number": last_piece.number}], send)
 
     def reset(self) -> None:
+        self._connection.check_open()
         with self._changing("LOAD", 0):
             self.is_replayed, self._replay_up_to = False, None
             self.replica.reset()
@@ -111,7 +117,6 @@ class Applier:
     def _changing(self, operation: str, number: int) -> Iterator[None]:
         """Ends the process on failure. The lock stays held, so no read sees a half-changed state."""
         with self.lock, self._connection.blocking(f"`{operation.lower()}`"):
-            self._connection.check_open()
             try:
                 yield
             except BaseException as error:

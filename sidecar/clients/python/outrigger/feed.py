@@ -10,6 +10,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
+from concurrent.futures import wait
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -25,6 +26,7 @@ log = logging.getLogger("outrigger")
 
 # A restarted process may be refused briefly, until the member notices that its predecessor is gone.
 REFUSAL_GRACE_SECONDS = 1.0
+IMPORT_WAIT_SECONDS = 0.5
 REMEDY = "Call outrigger.start in one process of the pod, and outrigger.connect in worker processes"
 
 
@@ -45,7 +47,7 @@ class Feed:
         self.refusal: Refusal | None = None
         self.thread = MachineThread()
         try:
-            self.applier = self.thread.submit(partial(contextvars.copy_context().run, Applier, new, self._connection)).result()
+            self.applier = self._create(partial(Applier, new, self._connection))
         except BaseException:
             self.thread.stop()
             raise
@@ -58,6 +60,22 @@ class Feed:
     def stop(self) -> None:
         self._connection.close()
         self.thread.stop()
+        # The caller may reopen the machine's files next.
+        if self.applier.replica.is_durable:
+            self.thread.join()
+
+    def _create(self, create: Callable[[], Applier]) -> Applier:
+        """Creates the machine on its thread, or on this one if that would deadlock.
+
+        A module that calls `start` holds its own import lock, which another thread needs to import the module or to pickle its classes.
+        """
+        created = self.thread.submit(partial(contextvars.copy_context().run, create))
+        while not wait([created], IMPORT_WAIT_SECONDS).done:
+            if self.thread.waits_for_import():
+                self.thread.stop()
+                self.thread = MachineThread()
+                return create()
+        return created.result()
 
     def _exit_on_error(self, job: Callable[[], None]) -> None:
         """A replica that stopped applying must not keep running. This includes SystemExit, which would end only the thread."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import queue
+import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -21,7 +22,8 @@ class MachineThread:
         # Bounded by the member's window of unanswered commands and by the number of waiting readers.
         self._jobs: queue.SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = queue.SimpleQueue()
         self._submitting, self._is_stopped = threading.Lock(), False
-        threading.Thread(target=self._run, name="outrigger", daemon=True).start()
+        self._thread = threading.Thread(target=self._run, name="outrigger", daemon=True)
+        self._thread.start()
 
     def submit(self, job: Callable[[], T]) -> Future[T]:
         future: Future[T] = Future()
@@ -36,6 +38,16 @@ class MachineThread:
         with self._submitting:
             self._is_stopped = True
             self._jobs.put(None)
+
+    def join(self) -> None:
+        """Waits for the thread to end, unless a job calls this."""
+        if threading.current_thread() is not self._thread:
+            self._thread.join()
+
+    def waits_for_import(self) -> bool:
+        """Whether the current job waits for a module that another thread is importing."""
+        frame = sys._current_frames().get(self._thread.ident or 0)
+        return frame is not None and frame.f_code.co_name == "acquire" and "importlib._bootstrap" in frame.f_code.co_filename
 
     def _run(self) -> None:
         for future, job in iter(self._jobs.get, None):

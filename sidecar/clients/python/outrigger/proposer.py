@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import grpc
+from google.protobuf.message import DecodeError
 
 from .connection import Connection, trailer
 from .errors import KeyReused, OutcomeUnknown, ResultLost, Unsupported
@@ -106,7 +107,10 @@ class Proposer:
             raise KeyReused("this key was first used for a different command, so this one was not applied: use a new key")
         if response.result_too_large:
             raise ResultLost("the result has more than 512 KiB")
-        result = SessionResult.FromString(response.result)
+        try:
+            result = SessionResult.FromString(response.result)
+        except DecodeError as error:
+            raise ResultLost("the command was applied by a replica that does not use the client libraries' result format") from error
         if result.status == SessionResult.EXPIRED and may_be_applied:
             raise OutcomeUnknown("the session expired while the command was retried")
         return response, result
