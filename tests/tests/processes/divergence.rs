@@ -114,7 +114,7 @@ async fn an_outvoted_leader_is_named_and_saves_nothing_until_its_replica_is_rebu
     saved(&cluster, first).await?;
     let found = reported(&cluster, odd, Side::Minority, 2).await?;
     ensure!((found.command, found.in_state) == (first, false), "{found:?}");
-    ensure!(reported(&cluster, other, Side::Majority, 1).await?.peers == [name.clone()]);
+    ensure!(reported(&cluster, other, Side::Majority, 1).await?.peers == [name.as_str()]);
     let series = format!("outrigger_app_diverged_command{{peer=\"{name}\"}}");
     ensure!(cluster.member(other)?.metric(&series).await? == first);
     ensure!(cluster.member(odd)?.metric("outrigger_app_outvoted").await? == 1);

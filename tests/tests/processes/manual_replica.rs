@@ -63,7 +63,11 @@ impl Replica {
     pub(crate) async fn command(&mut self) -> Result<v1::Command> {
         match self.next().await? {
             Kind::Commands(v1::Commands { mut commands }) if commands.len() == 1 => Ok(commands.remove(0)),
-            other => bail!("expected one command, got {other:?}"),
+            other @ (Kind::Welcome(_)
+            | Kind::Commands(_)
+            | Kind::LoadSnapshot(_)
+            | Kind::TakeSnapshot(_)
+            | Kind::TakeDigest(_)) => bail!("expected one command, got {other:?}"),
         }
     }
 
