@@ -58,6 +58,7 @@ async fn with_the_deployment_away(kubectl: &Kubectl, operator: &Path, kubeconfig
         kubectl.run(&["scale", "raftcluster/mortal", &format!("--replicas={replicas}")]).await?;
         mortal.until(&format!("a scale to {replicas}"), |status| status.voters == replicas).await?;
     }
+    mortal.until_seen("the deletion of two pods", async |_| pods_run(kubectl, FIRST_IMAGE).await).await?;
     let containers = Containers::of(kubectl, "mortal").await?;
     subject.patch(&json!({"sidecar": {"image": OTHER_IMAGE}})).await?;
     mortal.until_seen("an in-place update", async |_| pods_run(kubectl, OTHER_IMAGE).await).await?;
