@@ -48,6 +48,10 @@ impl Probes {
         self.lease_lost_at
     }
 
+    pub(super) fn is_active(&self) -> bool {
+        !self.connections.is_empty()
+    }
+
     pub(super) fn not_served_since(&self, since: Time) -> Vec<(u8, Service)> {
         self.served.iter().filter(|(_, at)| **at < since).map(|(late, _)| *late).collect()
     }

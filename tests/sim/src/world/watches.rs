@@ -278,7 +278,8 @@ impl World {
         watching.is_turn_due = true;
         let is_reading = watching.requests.is_empty() && watching.changes.is_empty();
         let longest = match () {
-            () if watching.random.chance(50) => TURN_LATE_AFTER,
+            // A probe could not tell this delay from the one that it looks for.
+            () if watching.random.chance(50) && !self.probes.is_active() => TURN_LATE_AFTER,
             // Nothing else keeps a member busy at the end of a run.
             () if is_reading && !self.watchers.is_calm() => watching.read_again_after,
             () => TURN_AFTER,
