@@ -84,3 +84,8 @@ class Connection:
 def trailer(error: Any, name: str) -> Any:
     """A trailer of a failed call, or None."""
     return dict(error.trailing_metadata() or ()).get(name)
+
+
+def reason(error: Any, earlier: str) -> str:
+    """Why a call failed. The last retry often just runs out of time, and then the error before it is the cause."""
+    return earlier if earlier and error.code() == grpc.StatusCode.DEADLINE_EXCEEDED else str(error.details())

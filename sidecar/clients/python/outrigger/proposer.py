@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 from google.protobuf.message import DecodeError
 
-from .connection import Connection, trailer
+from .connection import Connection, reason, trailer
 from .errors import KeyReused, OutcomeUnknown, ResultLost, Unsupported
 from .protocol import message
 from .sessions import MAX_NAME_BYTES, SessionCommand, SessionResult, command_digest
@@ -82,7 +82,7 @@ class Proposer:
         """Sends the same bytes until there is a response. Returns it with its SessionResult, which is EXPIRED only if no try was applied."""
         if len(command) > MAX_COMMAND_BYTES:
             raise ValueError(f"a command has at most 1 MiB with its key, and this one {len(command)} bytes")
-        request, may_be_applied = message("ProposeRequest")(command=command, shrinks=shrinks), False
+        request, may_be_applied, why = message("ProposeRequest")(command=command, shrinks=shrinks), False, ""
         while True:
             try:
                 response = yield Call(self._connection.stub().Propose, request, deadline.seconds_left())
@@ -93,13 +93,13 @@ class Proposer:
                 raise
             except grpc.RpcError as error:
                 may_be_applied = may_be_applied or not _is_not_proposed(error)
-                is_final = error.code() in FINAL
+                is_final, why = error.code() in FINAL, reason(error, why)
                 if is_final and not may_be_applied:
                     raise ValueError(f"the member refuses: {error.details()}") from error
                 if is_final or not deadline.allows_retry():
                     if may_be_applied:
-                        raise OutcomeUnknown(f"the time is over: {error.details()}") from error
-                    raise TimeoutError(f"nothing was proposed in time: {error.details()}") from error
+                        raise OutcomeUnknown(f"the time is over: {why}") from error
+                    raise TimeoutError(f"nothing was proposed in time: {why}") from error
             yield Pause()
         if response.HasField("sessions_begun"):
             self._reported_begun = response.sessions_begun

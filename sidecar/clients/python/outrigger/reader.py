@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import grpc
 
-from .connection import Connection
+from .connection import Connection, reason
 from .errors import AlreadyConnected
 from .feed import REMEDY, Feed
 from .protocol import message
@@ -43,12 +43,13 @@ class Reader:
     def read(self, look: Callable[[Any], Any], timeout: float | None) -> Steps[Outcome]:
         self._connection.check_not_reentrant("read")
         deadline = Deadline(timeout)
+        outcome: Outcome | str = ""
         while True:
             self._check_replica(may_stand_by=not deadline.is_finite)
             try:
                 index = yield Call(self._connection.stub().ReadIndex, message("ReadIndexRequest")(), deadline.seconds_left())
             except grpc.RpcError as error:
-                outcome = error.details()
+                outcome = reason(error, str(outcome))
             else:
                 outcome = yield from self._look(look, partial(self._why_behind, index.number), deadline)
             if isinstance(outcome, Outcome):
