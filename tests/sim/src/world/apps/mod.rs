@@ -52,6 +52,8 @@ pub(super) struct Apps {
     /// By command, what it was proposed with at feature level 2.
     proposed_stamps: BTreeMap<u64, Stamp>,
     proposed_reserves: BTreeMap<u64, ReserveUse>,
+    /// The state that each save uploads.
+    uploads: BTreeMap<u64, Vec<u8>>,
     skips: Skips,
     comparisons: Comparisons,
     seen: BTreeSet<u64>,
@@ -98,6 +100,7 @@ impl Apps {
             contexts: Vec::new(),
             proposed_stamps: BTreeMap::new(),
             proposed_reserves: BTreeMap::new(),
+            uploads: BTreeMap::new(),
             skips: Skips::default(),
             comparisons: Comparisons::new(seed),
             seen: BTreeSet::new(),

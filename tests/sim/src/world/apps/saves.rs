@@ -77,6 +77,7 @@ impl World {
             let applied = usize::try_from(number).ok().and_then(|count| self.apps.sequence.get(..count));
             let state = applied.map(state_of).unwrap_or_default();
             let save = self.apps.random.id();
+            self.apps.uploads.insert(save, state.clone());
             app.save = Some(Save { save, number, state, seen: log.progress(), sent: None });
         }
         let Some(save) = &mut app.save else { return };
@@ -112,6 +113,18 @@ impl World {
             let what =
                 format!("all up to {dropped} are dropped, and the others take {used} of {limit} bytes");
             self.broken("commands since the former saved state are kept", what);
+        }
+        for (stored, is_whole) in [(log.saving(), false), (log.snapshot(), true)] {
+            let Some(stored) = stored else { continue };
+            let (bytes, uploaded) = (stored.pieces().concat(), self.apps.uploads.get(&stored.save));
+            if uploaded
+                .is_some_and(|state| if is_whole { *state != bytes } else { !state.starts_with(&bytes) })
+            {
+                self.broken(
+                    "a save stores what was uploaded",
+                    format!("{:016x} has other bytes", stored.save),
+                );
+            }
         }
         let save = log.progress().save;
         if self.apps.stale_saves.contains(&save) {
