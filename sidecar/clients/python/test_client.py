@@ -305,17 +305,22 @@ print(proposer.propose(b"1").decode())
         ran = self.run_program("proposer = outrigger.connect(address); proposer.propose(b'1'); in_child = proposer.close" + self.CHILDREN)
         self.assertEqual(ran.stdout, "17\n", ran.stderr)
 
-    def test_children_propose_through_the_parents_replica_and_cannot_read(self) -> None:
-        setup = """
+    # The replica's stream is open during the fork, so gRPC is unusable in the child, and its fork handlers may crash there.
+    @mock.patch.dict("os.environ", GRPC_ENABLE_FORK_SUPPORT="0")
+    def test_a_child_can_neither_read_nor_stop_its_parents_replica(self) -> None:
+        program = """
 import unittest
-proposer = outrigger.start(Counter, address)
-proposer.propose(b"1")
-def in_child():
-    unittest.TestCase().assertRaisesRegex(outrigger.AlreadyConnected, "forked", proposer.read, id)
-    proposer.stop()
+replica = outrigger.start(Counter, address)
+replica.propose(b"1")
+if (child := os.fork()) == 0:
+    unittest.TestCase().assertRaisesRegex(outrigger.AlreadyConnected, "forked", replica.read, id)
+    replica.stop()
+    os._exit(0)
+assert os.waitpid(child, 0)[1] == 0
+print(replica.propose(b"1").decode())
 """
-        ran = self.run_program(setup + self.CHILDREN)
-        self.assertEqual(ran.stdout, "17\n", ran.stderr)
+        ran = self.run_program(program)
+        self.assertEqual(ran.stdout, "2\n", ran.stderr)
 
 
 class AsyncioTest(MemberTest):
