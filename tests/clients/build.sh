@@ -14,6 +14,7 @@ venv() { # FOLDER: the Python that has what its requirements.txt pins
   venv=$(installed "$1" requirements.txt)
   if [[ ! -e $venv/done ]]; then
     rm -rf "$venv"
+    bash "$root/tests/deps.sh" venv >&2
     python3 -m venv "$venv" >&2
     "$venv/bin/pip" install --quiet --disable-pip-version-check -r "$here/$1/requirements.txt" >&2
     touch "$venv/done"

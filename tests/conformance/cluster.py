@@ -114,6 +114,8 @@ class Cluster:
     def wait_ready(self) -> None:
         for member in self.members:
             until(f"{member.name} to be ready", lambda member=member: member.get("/readyz"))
+            # Proposals are refused until the leader has set the limit.
+            until(f"the limit on {member.name}", lambda member=member: member.application()["limit_bytes"])
 
     def close(self) -> None:
         for member in self.members:

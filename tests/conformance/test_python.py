@@ -62,7 +62,15 @@ class Container:
     def workers(self) -> list[int]:
         pid = self.process.child.pid
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        return [int(child) for child in children if b"resource_tracker" not in Path(f"/proc/{child}/cmdline").read_bytes()]
+        return [int(child) for child in children if is_worker(child)]
+
+
+def is_worker(pid: str) -> bool:
+    try:
+        return b"resource_tracker" not in Path(f"/proc/{pid}/cmdline").read_bytes()
+    except (FileNotFoundError, ProcessLookupError):
+        # The server has reaped it since it was listed.
+        return False
 
 
 @pytest.fixture
@@ -135,7 +143,8 @@ def kill_each_worker(server: Container, wait_for_more: Callable[[], None]) -> No
     remaining = set(until("four workers", lambda: len(workers := server.workers()) == 4 and workers))
     # The server may have replaced a worker by itself, and its process ID may be in use again.
     while remaining := remaining.intersection(server.workers()):
-        os.kill(remaining.pop(), signal.SIGKILL)
+        with suppress(ProcessLookupError):
+            os.kill(remaining.pop(), signal.SIGKILL)
         wait_for_more()
 
 

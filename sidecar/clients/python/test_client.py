@@ -50,6 +50,11 @@ def value(counter: Counter) -> int:
     return counter.value
 
 
+def time_is_over_after_a_retry() -> Any:
+    """Stands for a short timeout, which a slow machine could spend within one try."""
+    return mock.patch("outrigger.steps.Deadline.allows_retry", side_effect=[True, False])
+
+
 class MemberTest(unittest.TestCase):
     def setUp(self) -> None:
         self.member = FakeMember(self)
@@ -156,8 +161,8 @@ class ReadTest(MemberTest):
         application.propose(b"5")
         self.member.has_quorum = False
         self.assertEqual(application.read_local(value), 5)
-        with self.assertRaisesRegex(TimeoutError, "no quorum"):
-            application.read(value, timeout=0.5)
+        with time_is_over_after_a_retry(), self.assertRaisesRegex(TimeoutError, "no quorum"):
+            application.read(value)
 
     def test_a_local_read_waits_for_the_first_replay(self) -> None:
         self.member.last = 4
@@ -207,8 +212,8 @@ class ProposeTest(MemberTest):
     def test_a_proposal_that_never_reached_the_member_is_a_timeout(self) -> None:
         with socket.socket() as not_listening:
             not_listening.bind(("127.0.0.1", 0))
-            with outrigger.connect(f"127.0.0.1:{not_listening.getsockname()[1]}") as client:
-                self.assertRaisesRegex(TimeoutError, "nothing was proposed", client.propose, b"5", timeout=1)
+            with outrigger.connect(f"127.0.0.1:{not_listening.getsockname()[1]}") as client, time_is_over_after_a_retry():
+                self.assertRaisesRegex(TimeoutError, "nothing was proposed", client.propose, b"5")
 
     def test_a_reused_key_is_refused_only_on_request(self) -> None:
         application = self.start(Counter)
@@ -337,12 +342,19 @@ class AsyncioTest(MemberTest):
         asyncio.run(main())
 
     def test_a_busy_machine_blocks_neither_the_loop_nor_a_cancellation(self) -> None:
-        may_return = threading.Event()
-        application = self.start(type("Slow", (Counter,), {"apply": lambda _, command: may_return.wait(PATIENCE_SECONDS) and command}), outrigger.aio)
+        applying, may_return = threading.Event(), threading.Event()
+
+        class Slow(Counter):
+            def apply(self, command: bytes) -> bytes:
+                applying.set()
+                may_return.wait(PATIENCE_SECONDS)
+                return command
+
+        application = self.start(Slow, outrigger.aio)
 
         async def main() -> None:
             began, proposal = time.monotonic(), asyncio.create_task(application.propose(b"first", timeout=None))
-            await asyncio.to_thread(self.member.until, lambda: self.member.proposals)
+            self.assertTrue(await asyncio.to_thread(applying.wait, PATIENCE_SECONDS))
             with self.assertRaises(asyncio.TimeoutError):
                 await asyncio.wait_for(application.read(value, timeout=None), 0.1)
             with self.assertRaisesRegex(TimeoutError, "busy"):

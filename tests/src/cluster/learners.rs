@@ -29,6 +29,8 @@ impl Cluster {
 
     /// Waits until the leader's configuration has exactly these members as its learners, under their present ids.
     ///
+    /// A restarted learner may still be replaying its WAL then: [`Cluster::serving`] waits for that.
+    ///
     /// # Errors
     /// When that is not seen in time.
     pub async fn has_learners(&self, places: Range<usize>) -> Result<()> {

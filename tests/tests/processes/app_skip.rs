@@ -9,7 +9,9 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::auth::session;
-use super::manual_replica::{Proposal, Replica, fails, has_all, is_not_proposed, prints, start, until};
+use super::manual_replica::{
+    Proposal, Replica, disconnected, fails, has_all, is_not_proposed, prints, start, until,
+};
 
 const POISON: &[u8] = b"poison\xff";
 
@@ -50,10 +52,11 @@ async fn a_crashing_command_is_shown_and_skipped_once_voters_and_learners_confir
     let hung = replicas.remove(2);
     drop(replicas);
     cluster.kill(3)?;
-    let status = until(&cluster, 0, |status| status.next == 2 && !status.failure.is_empty()).await?;
+    let status = disconnected(&cluster, 0).await?;
     let parts = ["apply failed on command 2: bad byte", "`outrigger app show 2`", "`outrigger app skip 2`"];
-    ensure!(status.state() == State::Crashing && has_all(&status.message, &parts), "{status:?}");
-    until(&cluster, 1, |status| status.state() == State::Absent).await?;
+    ensure!(status.state() == State::Crashing && status.next == 2, "{status:?}");
+    ensure!(has_all(&status.message, &parts), "{status:?}");
+    disconnected(&cluster, 1).await?;
 
     let file = folder.path().join("command");
     let show = ["show", "--file", file.to_str().context("a path")?];
@@ -70,7 +73,7 @@ async fn a_crashing_command_is_shown_and_skipped_once_voters_and_learners_confir
         fails(admin, &once, &[&silent, &applying, &line(&cluster, 3, "the member cannot be asked")?]).await?;
     ensure!(!refusal.contains(&line(&cluster, 0, "")?), "a reported crash confirms: {refusal}");
     cluster.spawn(3)?;
-    cluster.has_learners(3..4).await?;
+    cluster.serving().await?;
     fails(admin, &once, &[&line(&cluster, 3, "no replica has connected")?]).await?;
     for place in 1..4 {
         until(&cluster, place, |status| !status.message.contains("is held")).await?;

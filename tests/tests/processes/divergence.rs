@@ -120,7 +120,9 @@ async fn an_outvoted_leader_is_named_and_saves_nothing_until_its_replica_is_rebu
     ensure!(cluster.member(odd)?.metric("outrigger_app_outvoted").await? == 1);
     let line =
         format!("has diverged: this replica differs from {name}, first in the result of command {first}");
-    ensure!(cluster.member_mut(other)?.process()?.log().contains(&line));
+    // The status may show a report before it is logged.
+    let process = cluster.member(other)?.process.as_ref().context("the member is down")?;
+    cluster.seen(&line, async || process.log().contains(&line).then_some(()).context("not logged")).await?;
 
     let asked = replicas[odd].asked_to_save();
     let last = propose(&cluster, other, &vec![0; LARGE_BYTES]).await?;

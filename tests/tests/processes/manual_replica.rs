@@ -35,7 +35,7 @@ pub(crate) struct Replica {
 impl Replica {
     /// Connects with an empty state.
     pub(crate) async fn empty(member: SocketAddr) -> Result<Self> {
-        Self::connect(member, v1::AppHello::default()).await
+        Self::connect(member, v1::AppHello { instance: "manual".into(), ..Default::default() }).await
     }
 
     /// Connects as soon as the member accepts a replica.
@@ -157,6 +157,11 @@ pub(crate) async fn until(
     let status =
         cluster.until(place, what, |status| status.application.as_ref().is_some_and(&wanted)).await?;
     status.application.context("no application")
+}
+
+/// Waits until a member has noticed that its [`Replica::empty`] is gone.
+pub(crate) async fn disconnected(cluster: &Cluster, place: usize) -> Result<v1::ApplicationStatus> {
+    until(cluster, place, |status| status.instance.is_empty()).await
 }
 
 /// Runs `outrigger app` against a member. Returns its standard output, or its standard error if it exits with 1.

@@ -102,9 +102,10 @@ class Feed:
         is_news, self.problem = error.details() != self.problem, error.details()
         if error.code() == grpc.StatusCode.ALREADY_EXISTS:
             is_same_machine = trailer(error, "outrigger-machine-bin") == self.applier.machine_name.encode()
-            self.refusal = Refusal(self.refusal.since if self.refusal else time.monotonic(), error.details(), is_same_machine)
+            # Logged first, because a caller that sees the refusal may end the process.
             if is_news:
                 log.error("this state machine is on standby until the other one ends: %s. %s", self.problem, REMEDY)
+            self.refusal = Refusal(self.refusal.since if self.refusal else time.monotonic(), error.details(), is_same_machine)
             return
         self.refusal = None
         if is_news:

@@ -63,9 +63,10 @@ impl Drop for Present<'_> {
     fn drop(&mut self) {
         self.0.position.send_replace(None);
         self.0.asked.clear();
-        self.0.metrics.application().ended();
         self.0.replica.evidence().disconnected();
         self.0.replica.demand.disconnected();
+        // Last, so that a skip or a save that follows this status also finds the replica gone.
+        self.0.metrics.application().ended();
     }
 }
 
