@@ -7,7 +7,12 @@ use tonic_prost_build::Config;
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let own = ["admin", "consensus", "peer", "session"]
         .map(|name| PathBuf::from(format!("proto/outrigger/v1/{name}.proto")));
-    tonic_prost_build::configure().bytes(".").compile_protos(&own, &["proto".into()])?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        // Programs may name the library's watch types through either crate, so both must have the same ones.
+        .extern_path(".outrigger.v1.WatchResponse", "::outrigger_client::WatchResponse")
+        .extern_path(".outrigger.v1.WatchedMember", "::outrigger_client::WatchedMember")
+        .compile_protos(&own, &["proto".into()])?;
 
     // The Rust client library checks this in, so that it needs neither this crate nor protoc.
     let library = PathBuf::from(std::env::var("OUT_DIR")?).join("library");

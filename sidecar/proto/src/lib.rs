@@ -26,6 +26,8 @@ pub const CLIENT_LIBRARY_CODE: &str = include_str!(concat!(env!("OUT_DIR"), "/li
 mod generated {
     /// `outrigger.v1`: the protocol between members, and between members and the operator.
     pub mod v1 {
+        pub use outrigger_client::{WatchResponse, WatchedMember};
+
         tonic::include_proto!("outrigger.v1");
     }
 

@@ -355,7 +355,7 @@ async fn a_watch_names_no_leader_once_the_local_member_is_gone() -> Result<()> {
     }
     drop(cluster);
     let after = next().await?;
-    ensure!(after == outrigger_client::WatchResponse { leader_id: 0, ..before }, "{after:?}");
+    ensure!(after == v1::WatchResponse { leader_id: 0, ..before }, "{after:?}");
     Ok(())
 }
 
