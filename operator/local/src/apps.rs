@@ -6,7 +6,7 @@ use std::sync::Arc;
 use outrigger_operator::cluster::ids::Ordinal;
 use outrigger_operator::cluster::status::Context;
 use outrigger_operator::crd::conditions::{self, Verdict};
-use outrigger_operator::crd::{ApplicationState, RaftClusterStatus};
+use outrigger_operator::crd::{ApplicationState, Phase, RaftClusterStatus};
 
 use crate::loopback::APP_PORT;
 use crate::manifest::Manifest;
@@ -55,7 +55,7 @@ impl Runner {
         }
     }
 
-    /// Sets `AppNotReady` for applications that exit, and words the remedy for a crashing command without kubectl.
+    /// Sets `AppNotReady` for applications that exit, the phase `Degraded` if all do, and words the remedy for a crashing command without kubectl.
     pub(crate) fn note_apps(&self, status: &mut RaftClusterStatus, context: Context<'_>) {
         let name = &self.manifest.wanted.name;
         for condition in
@@ -78,6 +78,9 @@ impl Runner {
         let Some((pod, exit)) = pods.first().zip(exits.first()) else {
             return conditions::remove(&mut status.conditions, conditions::APP_NOT_READY);
         };
+        if pods.len() == self.apps.len() && status.phase == Some(Phase::Healthy) {
+            status.phase = Some(Phase::Degraded);
+        }
         let log = self.ground.layout.log(&format!("{pod}-app"));
         let message =
             format!("the application of {} exits; {pod}: {exit}; see {}", pods.join(", "), log.display());

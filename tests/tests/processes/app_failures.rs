@@ -107,14 +107,19 @@ async fn outrigger_local_names_an_exit_saves_early_and_skips() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/counter/counter.yaml");
     let runner = LocalRunner::start_with(&manifest, folder.path(), &["--app", "no-such-program"])?;
-    runner.settled(3).await?;
+    wait::until_ok("ready members without an application", STEP, async || {
+        let status = runner.view().await?.status;
+        ensure!((status.phase.as_str(), status.ready_replicas) == ("Degraded", 3), "{status:?}");
+        Ok(())
+    })
+    .await?;
     condition(&runner, "AppNotReady", &["exit status: 127", "no-such-program", "counter-0-app.log"]).await?;
 
-    let leader = runner.view().await?.status.members.iter().position(|member| member.role == "Leader");
     let mut replicas = Vec::new();
     for endpoint in runner.endpoints(3) {
         replicas.push(Replica::empty(SocketAddr::new(endpoint.ip(), 2382)).await?);
     }
+    let leader = runner.settled(3).await?.status.members.iter().position(|member| member.role == "Leader");
     replicas.swap(0, leader.context("no leader")?);
     condition(&runner, "AppNotReady", &[]).await?;
     for _ in 0..3 {
