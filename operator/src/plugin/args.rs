@@ -101,7 +101,7 @@ pub(super) enum AppVerb {
         #[arg(value_parser = name)]
         name: String,
         /// The command's number [default: the one that the pod's replica is stuck on].
-        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_parser = outrigger_text::at_least::<u64, 1>)]
         number: Option<u64>,
         /// Also write the bytes that `apply` receives to this new file on this machine.
         #[arg(long, value_name = "FILE")]
@@ -113,7 +113,7 @@ pub(super) enum AppVerb {
         #[arg(value_parser = name)]
         name: String,
         /// The command's number.
-        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_parser = outrigger_text::at_least::<u64, 1>)]
         number: u64,
         /// How long to wait for all members to confirm; CrashLoopBackOff delays a restart by up to 300 s.
         #[arg(long = "wait-seconds", default_value_t = 360, value_name = "SECONDS")]

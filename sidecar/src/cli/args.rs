@@ -326,7 +326,7 @@ pub(super) struct WatchArgs {
     #[command(flatten)]
     pub(super) keys: KeyArgs,
     /// Begin with the writes of this revision; 0 for those from now on
-    #[arg(long, value_name = "REVISION", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "REVISION", default_value_t = 0, value_parser = outrigger_text::at_least::<i64, 0>)]
     pub(super) rev: i64,
     /// Show the pair that stood before, too
     #[arg(long)]

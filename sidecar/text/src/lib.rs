@@ -1,8 +1,10 @@
 //! Errors and names as people read them, in logs and on terminals, and text files as they save them.
 
 mod file;
+mod number;
 
 pub use file::read_text;
+pub use number::at_least;
 
 /// The error and its causes in one line, from the outside in. A cause that repeats what is there already is left out: some libraries
 /// print their cause's text within their own.

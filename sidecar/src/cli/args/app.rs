@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Subcommand, value_parser};
+use clap::Subcommand;
+use outrigger_text::at_least;
 
 use crate::config::parse;
 
@@ -12,7 +13,7 @@ pub(in crate::cli) enum AppVerb {
     /// Print a command of the application
     Show {
         /// The command's number [default: the one that this member's replica is stuck on]
-        #[arg(value_parser = value_parser!(u64).range(1..))]
+        #[arg(value_parser = at_least::<u64, 1>)]
         number: Option<u64>,
         /// Also write the bytes that `apply` receives to this new file
         #[arg(long, value_name = "FILE")]
@@ -21,7 +22,7 @@ pub(in crate::cli) enum AppVerb {
     /// Skip a command permanently, if every member confirms that its replica has not applied it
     Skip {
         /// The command's number
-        #[arg(value_parser = value_parser!(u64).range(1..))]
+        #[arg(value_parser = at_least::<u64, 1>)]
         number: u64,
         /// How long to wait for all members to confirm; CrashLoopBackOff delays a restart by up to 5m
         #[arg(long, value_name = "DURATION", default_value = "6m", value_parser = duration)]

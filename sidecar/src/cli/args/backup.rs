@@ -102,7 +102,7 @@ pub(in crate::cli) struct SaveArgs {
     pub(in crate::cli) stale: bool,
     /// With --scheduled: keep so many of the schedule's newest files; without this and --keep-days all stay
     #[arg(long, value_name = "N", env = "OUTRIGGER_KEEP_LAST")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(value_parser = outrigger_text::at_least::<u32, 1>)]
     pub(in crate::cli) keep_last: Option<u32>,
     /// With --scheduled: keep all of the schedule's files that are younger than so many days, too
     #[arg(long, value_name = "N", env = "OUTRIGGER_KEEP_DAYS")]
