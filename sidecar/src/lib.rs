@@ -6,6 +6,7 @@ pub mod config;
 pub mod etcd_file;
 pub mod handle;
 pub mod lifecycle;
+pub mod memory;
 pub mod metrics;
 pub mod net;
 pub mod process;

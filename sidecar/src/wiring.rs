@@ -32,7 +32,7 @@ use crate::process::stop_signal::told_to_stop;
 use crate::runtime::disk::RememberOnDisk;
 use crate::runtime::transport::dial::Dialer;
 use crate::runtime::transport::receiver::PeerService;
-use crate::runtime::{app_hold, app_limit, compactor};
+use crate::runtime::{app_hold, app_limit, compactor, memory_log};
 
 /// The peer port of a seed that DNS names without one.
 const DEFAULT_PEER_PORT: u16 = 2380;
@@ -98,6 +98,8 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
     }
     let config = Arc::new(config);
     let metrics = Arc::new(Metrics::new());
+    memory_log::announce(&config.memory, &config.capacity);
+    metrics.set_memory_budget(&config.memory);
     let tls = peer_tls(&config, &metrics).await?;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
     let (fresh, boot_nonce) = (MemberId(draw()), draw());

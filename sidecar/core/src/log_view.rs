@@ -1,7 +1,7 @@
 //! The log as raft-rs sees it: `raft::Storage` over what is in memory, with older entries fetched asynchronously.
 //!
 //! Two things are always in memory: the entries that were not handed to the applier, and the terms of the whole log. Building a
-//! Ready and campaigning need them at once; raft-rs panics if they have to wait for a fetch. Up to [`CACHE_BYTES`] of newer
+//! Ready and campaigning need them at once; raft-rs panics if they have to wait for a fetch. A limited number of newer
 //! entries stay cached beyond that. Older entries are needed only to send appends; raft-rs asks for them with a context that
 //! allows "temporarily unavailable".
 
@@ -19,8 +19,6 @@ use crate::raft_types;
 use crate::snapshot::SnapshotHeader;
 use crate::types::{FetchId, Index, MemberId, Term};
 
-/// Applied entries kept in memory for followers that are slightly behind.
-const CACHE_BYTES: usize = 8 << 20;
 /// Largest fetch, in bytes; an append is no larger either.
 const FETCH_BYTES: usize = 1 << 20;
 /// The log writes in units of this size (`wal-format.md`): an entry that is written alone takes a whole unit.
@@ -134,9 +132,9 @@ impl LogView {
         }
     }
 
-    /// Drops entries up to `handed_over` from memory while there are more than [`CACHE_BYTES`].
-    pub(crate) fn evict(&mut self, handed_over: Index) {
-        while self.window_bytes > CACHE_BYTES {
+    /// Drops entries up to `handed_over` from memory while there are more than `cache_bytes`.
+    pub(crate) fn evict(&mut self, handed_over: Index, cache_bytes: usize) {
+        while self.window_bytes > cache_bytes {
             match self.window.front() {
                 Some(entry) if entry.index <= handed_over => {
                     self.window_bytes -= entry.weight();

@@ -206,7 +206,7 @@ mod tests {
     use std::sync::Arc;
 
     use outrigger_core::level::Level;
-    use outrigger_core::node::NodeConfig;
+    use outrigger_core::node::{Buffers, NodeConfig};
     use outrigger_core::roster::{RosterEntry, Route};
     use outrigger_core::snapshot::SavedState;
     use outrigger_core::types::ClusterId;
@@ -324,6 +324,7 @@ mod tests {
             ticks_per_second: 10,
             raise_level_after_ticks: 100,
             trailing_bytes: 1 << 20,
+            buffers: Buffers::FULL,
         };
         let options = WalOptions { segment_size_bytes: 1 << 20, ..WalOptions::new(cluster, member) };
         recover(Arc::clone(fs), dir, options, config).unwrap()

@@ -8,7 +8,7 @@ use outrigger_core::error::Fatal;
 use outrigger_core::level::Level;
 use outrigger_core::log::{Recovered as RecoveredLog, Seed};
 use outrigger_core::mvcc::KeySpace;
-use outrigger_core::node::{Node, NodeConfig};
+use outrigger_core::node::{Buffers, Node, NodeConfig};
 use outrigger_core::rebuild::{Rebuild, forms};
 use outrigger_core::roster::Route;
 use outrigger_core::types::Index;
@@ -205,6 +205,7 @@ fn replay_offline(
         understands: Level::UNDERSTOOD,
         raise_level_after_ticks: 0,
         trailing_bytes: 0,
+        buffers: Buffers::FULL,
     };
     let (_, applier) = replay(&mut opened, &SnapshotStore::new(fs, dir, cluster), config)?;
     Ok(applier)

@@ -34,6 +34,7 @@ impl std::fmt::Display for Source {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layers {
     values: BTreeMap<&'static str, (String, Source)>,
+    cgroup_limit_bytes: Option<u64>,
 }
 
 impl Layers {
@@ -76,7 +77,17 @@ impl Layers {
                 values.insert(flag, found);
             }
         }
-        Ok(Self { values })
+        Ok(Self { values, cgroup_limit_bytes: None })
+    }
+
+    /// The same settings for a process whose cgroup has this memory limit, which is the default of `--memory-limit`.
+    #[must_use]
+    pub fn in_cgroup(self, cgroup_limit_bytes: Option<u64>) -> Self {
+        Self { cgroup_limit_bytes, ..self }
+    }
+
+    pub(super) const fn cgroup_limit_bytes(&self) -> Option<u64> {
+        self.cgroup_limit_bytes
     }
 
     /// A setting's value and its source.

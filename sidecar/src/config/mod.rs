@@ -24,6 +24,7 @@ pub use settings::{SETTINGS, Setting};
 use crate::api::auth::AuthSettings;
 use crate::api::etcd::{Capacity, GatewaySettings};
 use crate::api::{Changes, Identity};
+use crate::memory::{Budget, Cgroup};
 use crate::net::admin_socket;
 use crate::net::tls::ClientTlsSettings;
 
@@ -58,6 +59,8 @@ pub struct Config {
     pub auth: AuthSettings,
     /// Limits and intervals of the client port.
     pub capacity: Capacity,
+    /// The sizes of the buffers and of the value cache.
+    pub memory: Budget,
     /// Which HTTP requests the client port accepts.
     pub gateway: GatewaySettings,
     /// The file with the token that allows changes on the HTTP port; without a file, no change is allowed there.
@@ -122,7 +125,7 @@ impl Config {
     /// All invalid settings, not only the first, each with its source, its value and the fix.
     pub fn load(args: &RunArgs) -> Result<Self, ConfigErrors> {
         let layers = Layers::read(args, |name| std::env::var(name).ok())?;
-        Self::from_layers(&layers)
+        Self::from_layers(&layers.in_cgroup(Cgroup::own().and_then(|cgroup| cgroup.limit_bytes())))
     }
 
     /// The request timeout in ticks.

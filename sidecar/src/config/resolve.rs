@@ -5,6 +5,7 @@ mod auth;
 mod capacity;
 mod client_tls;
 mod gateway;
+mod memory;
 mod retirement;
 
 use std::path::PathBuf;
@@ -123,7 +124,8 @@ impl Config {
         let dns_server = reader.optional("dns-server", |text| parse::server(text, 53));
         let peer_tls = peer_tls(&mut reader);
         let auth = auth::read(&mut reader);
-        let capacity = capacity::read(&mut reader);
+        let mut capacity = capacity::read(&mut reader);
+        let memory = memory::read(&mut reader, &sizes, ports.app.is_some(), &mut capacity);
         let gateway = gateway::read(&mut reader);
         let http_token_file =
             reader.optional("http-token-file", |text| path(text, "/etc/outrigger/http-token"));
@@ -151,6 +153,7 @@ impl Config {
             client_tls,
             auth,
             capacity,
+            memory,
             gateway,
             http_token_file,
             cluster_size: founding.cluster_size,

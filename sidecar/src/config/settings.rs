@@ -208,7 +208,7 @@ pub static SETTINGS: &[Setting] = &[
         "max-client-connections",
         "N",
         Some("16384"),
-        "Most connections to the client port, 1 to 1000000; fewer if the process may not open enough files",
+        "Most connections to the client port, 1 to 1000000; fewer if the process may not open enough files. A low memory limit lowers the default",
     ),
     setting(
         "max-concurrent-streams",
@@ -220,7 +220,7 @@ pub static SETTINGS: &[Setting] = &[
         "max-watch-streams",
         "N",
         Some("40000"),
-        "Most watch streams on this member, and as many lease keepalive streams, 1 to 10000000. One connection gets up to 7/16 of them",
+        "Most watch streams on this member, and as many lease keepalive streams, 1 to 10000000. One connection gets up to 7/16 of them. A low memory limit lowers the default",
     ),
     setting(
         "http-token-file",
@@ -320,6 +320,13 @@ pub static SETTINGS: &[Setting] = &[
         Some("0"),
         "How large the key space may grow, with its history, 32KiB to 64GiB: beyond it only reads, deletes and compactions \
          are served; 0 for 2GiB",
+    ),
+    setting(
+        "memory-limit",
+        "BYTES",
+        None,
+        "Memory that the buffers and the value cache are sized for, at least 128MiB under load; 0 for no limit. Defaults to the \
+         limit of the process's cgroup",
     ),
     setting(
         "app-limit-bytes",

@@ -17,6 +17,7 @@ use outrigger_core::mvcc::View;
 use outrigger_core::types::{Index, Revision};
 use tokio::sync::{Notify, watch};
 
+use crate::memory::WatchBuffers;
 pub use feed::Feed;
 
 /// A published state of the state machine.
@@ -63,7 +64,7 @@ impl Summary {
 }
 
 /// Where the applier publishes and readers read: see the module.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Publication {
     /// `None` before the first publication, and while the applier has taken the view back.
     view: ArcSwapOption<Published>,
@@ -75,6 +76,7 @@ pub struct Publication {
     has_state: AtomicBool,
     published: Notify,
     feed: Feed,
+    watch_buffers: WatchBuffers,
     /// The application's commands. Apart from the view, so that an application that reads them does not keep it published.
     app_log: watch::Sender<AppLog>,
     /// The users and roles. Apart from the view, so that checking a write does not keep the view published.
@@ -82,7 +84,36 @@ pub struct Publication {
     auth_changes: watch::Sender<()>,
 }
 
+impl Default for Publication {
+    fn default() -> Self {
+        Self::new(WatchBuffers::FULL)
+    }
+}
+
 impl Publication {
+    /// A publication without a state, whose watches have these buffers.
+    #[must_use]
+    pub fn new(watch_buffers: WatchBuffers) -> Self {
+        Self {
+            view: <_>::default(),
+            summary: <_>::default(),
+            is_read: <_>::default(),
+            has_state: <_>::default(),
+            published: <_>::default(),
+            app_log: <_>::default(),
+            auth: <_>::default(),
+            auth_changes: <_>::default(),
+            feed: Feed::new(watch_buffers.feed_bytes),
+            watch_buffers,
+        }
+    }
+
+    /// The sizes of the watches' buffers.
+    #[must_use]
+    pub const fn watch_buffers(&self) -> WatchBuffers {
+        self.watch_buffers
+    }
+
     /// The newest published view, or `None` before the first publication.
     ///
     /// If the applier has taken the view back, this waits until the batch is applied.

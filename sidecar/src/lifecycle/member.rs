@@ -156,6 +156,7 @@ impl Lifecycle {
             ticks_per_second: self.config.ticks_per_second(),
             raise_level_after_ticks: self.config.raise_level_after_ticks,
             trailing_bytes: TRAILING_BYTES,
+            buffers: self.config.memory.node,
         };
         let (fs, path) = (Arc::clone(&self.fs), self.path());
         Ok(tokio::task::spawn_blocking(move || recovery::recover(fs, &path, options, config)).await?)
@@ -191,7 +192,7 @@ impl Lifecycle {
         let (inputs, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (answers, events) = mpsc::unbounded_channel();
         let (status, statuses) = watch::channel(Arc::new(node.status()));
-        let published = Arc::new(Publication::default());
+        let published = Arc::new(Publication::new(self.config.memory.watches));
         let (watch_thread, watches) = WatchThread::start(Arc::clone(&published), self.metrics.watches())
             .map_err(LifecycleError::Thread)?;
         let handle = NodeHandle::new(inputs, Arc::clone(&published), statuses).with_watches(watches);
@@ -219,6 +220,7 @@ impl Lifecycle {
             boot: Boot { count: self.identity().boot, nonce: self.boot_nonce },
             node: handle.clone(),
             pokes: Pokes::default(),
+            outgoing_bytes: self.config.memory.peers.outgoing_bytes,
             metrics: Arc::clone(&self.metrics),
         };
         let transport =

@@ -13,7 +13,7 @@ use outrigger_storage::fs::RealFs;
 use outrigger_storage::segment::{file_name, wal_dir};
 
 use crate::runtime::faulty_fs::FaultyFs;
-use outrigger_core::node::NodeConfig;
+use outrigger_core::node::{Buffers, NodeConfig};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::Index;
 use outrigger_shell::founding::{Ground, found};
@@ -72,6 +72,7 @@ fn recover_from(fs: &FaultyFs, dir: &Path) -> Result<Recovered, RecoveryError> {
         ticks_per_second: 10,
         raise_level_after_ticks: 100,
         trailing_bytes: 0,
+        buffers: Buffers::FULL,
     };
     let options =
         WalOptions { segment_size_bytes: 1 << 20, must_exist: true, ..WalOptions::new(CLUSTER, MemberId(1)) };

@@ -10,6 +10,7 @@ mod divergence;
 mod etcd;
 mod grpc;
 mod leases;
+mod memory;
 mod peers;
 mod process;
 mod refresh;
@@ -59,6 +60,7 @@ pub struct Metrics {
     watches: WatchMetrics,
     application: ApplicationMetrics,
     leases: leases::LeaseMetrics,
+    memory: memory::MemoryMetrics,
     tls: TlsMetrics,
     client_tls: ClientTlsMetrics,
     raft: RaftMetrics,

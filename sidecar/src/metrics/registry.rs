@@ -9,6 +9,7 @@ use super::client_tls::ClientTlsMetrics;
 use super::etcd::{EtcdMetrics, register_aliases};
 use super::grpc::GrpcMetrics;
 use super::leases::LeaseMetrics;
+use super::memory::MemoryMetrics;
 use super::peers::Peers;
 use super::process::ProcessMetrics;
 use super::{
@@ -52,7 +53,7 @@ pub(super) fn build() -> Metrics {
     };
     let (raft, tls) = (RaftMetrics::default(), TlsMetrics::default());
     let (process, watches) = (ProcessMetrics::default(), WatchMetrics::default());
-    let leases = LeaseMetrics::default();
+    let (leases, memory) = (LeaseMetrics::default(), MemoryMetrics::default());
 
     let mut registry = Registry::default();
     let ours = registry.sub_registry_with_prefix("outrigger");
@@ -60,6 +61,7 @@ pub(super) fn build() -> Metrics {
     register_doors(ours, &services, &raft);
     watches.register(ours);
     leases.register(ours);
+    memory.register(ours);
     let application = ApplicationMetrics::default();
     application.register(ours);
     register_tls(ours, &tls);
@@ -83,6 +85,7 @@ pub(super) fn build() -> Metrics {
         watches,
         application,
         leases,
+        memory,
         tls,
         client_tls,
         raft,

@@ -29,6 +29,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
+use crate::memory::ClientBuffers;
 use authority::Authorities;
 pub use bind::{available, bind};
 use bursts::Bursts;
@@ -40,8 +41,6 @@ pub use unread::{Call, Load, Unread};
 
 /// Connections that the peer port and the HTTP port each serve at once, if the process may open enough files.
 const MAX_CONNECTIONS: usize = 1024;
-/// Memory for the calls of one port and their unread answers: 8,192 small calls (docs/reference/limits.md).
-const CALL_BYTES: usize = 64 << 20;
 /// Files that are left to the log, the snapshots and the connections to peers.
 const RESERVED_FILES: usize = 256;
 /// The peer port and the HTTP port each get at most one in this many of the remaining files. The client port gets the rest.
@@ -87,7 +86,7 @@ impl Default for Limits {
             keepalive_interval: Duration::from_secs(60),
             keepalive_timeout: Duration::from_secs(30),
             unread: Duration::from_secs(30),
-            call_bytes: CALL_BYTES,
+            call_bytes: ClientBuffers::FULL.call_bytes,
             protection: Protection { after_request: Duration::from_secs(1), local_first: true },
         }
     }
@@ -108,10 +107,10 @@ impl Limits {
         Self { protection: Protection { after_request: Duration::MAX, local_first: false }, ..self }
     }
 
-    /// The limits of the peer port and of the HTTP port.
+    /// The limits of the peer port and of the HTTP port: `most` connections, or fewer if the process may not open enough files.
     #[must_use]
-    pub fn of_process() -> Self {
-        Self { connections: connections(open_files()), ..Self::default() }
+    pub fn of_process(most: usize) -> Self {
+        Self { connections: connections(open_files()).min(most), ..Self::default() }
     }
 
     /// The limits of the client port: `connections`, or fewer if the process may not open enough files.

@@ -35,9 +35,6 @@ use crate::runtime::transport::receiver::PeerService;
 /// An append holds 1 MiB, or one larger entry, up to the highest `--max-request-bytes` that any member may have. The
 /// message at the end of a snapshot carries the snapshot's header.
 const MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + (8 << 20);
-/// How much a peer may send before this member has read it: frames are large and few.
-const PEER_STREAM_WINDOW_BYTES: u32 = 8 << 20;
-const PEER_CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Concurrent calls on one connection: a peer has its stream and a snapshot, the operator a call or two.
 const PEER_STREAMS_PER_CONNECTION: u32 = 64;
 const PEER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -125,12 +122,13 @@ impl Services {
             Some(tls) => GateLayer::guarded(tls.own().clone(), Arc::clone(&self.metrics)),
             None => GateLayer::open(),
         };
+        let window_bytes = u32::try_from(self.config.memory.peers.incoming_bytes).unwrap_or(u32::MAX);
         let peer_server = Server::builder()
             .layer(gate)
             .max_concurrent_streams(PEER_STREAMS_PER_CONNECTION)
             .http2_max_pending_accept_reset_streams(Some(listener::MAX_PENDING_RESETS))
-            .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES)
+            .initial_stream_window_size(window_bytes / 2)
+            .initial_connection_window_size(window_bytes)
             .http2_keepalive_interval(Some(PEER_KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(PEER_KEEPALIVE_INTERVAL))
             .add_service(peer_service)
@@ -190,12 +188,14 @@ impl Services {
         let socket_routes = admin_routes(http_door.clone(), admin_door.clone());
         let mut servers = JoinSet::new();
         admin_socket::serve(&mut servers, &self.config.data_dir, socket_routes, self.stop.clone());
-        let limits = Limits::of_process();
+        let limits = Limits::of_process(self.config.memory.other_connections);
         let client_port = ClientPort { stop: self.stop.child_token(), closed: CancellationToken::new() };
         let ClientPort { stop, closed } = client_port.clone();
         let context = client_door.clone();
-        let client_limits =
-            Limits::of_clients(context.capacity.connections, context.capacity.concurrent_streams);
+        let client_limits = Limits {
+            call_bytes: context.capacity.buffers.call_bytes,
+            ..Limits::of_clients(context.capacity.connections, context.capacity.concurrent_streams)
+        };
         servers.spawn(async move {
             serve_clients(clients, client_limits, context, stop.cancelled_owned()).await;
             closed.cancel();

@@ -38,12 +38,13 @@ fn what_a_snapshot_is_due_for_is_what_the_log_takes_on_the_disk() {
 
 #[test]
 fn eviction_spares_what_is_not_handed_over_and_asks_for_the_rest_by_fetch() {
+    const CACHE_BYTES: usize = 8 << 20;
     let mut log = view();
     let big: Vec<Entry> = (2..40).map(|index| entry(index, 1, 1 << 20)).collect();
     log.append(&big);
-    log.evict(Index(1));
+    log.evict(Index(1), CACHE_BYTES);
     assert_eq!(log.window_first(), Index(2));
-    log.evict(Index(39));
+    log.evict(Index(39), CACHE_BYTES);
     assert!(log.window_bytes <= CACHE_BYTES);
     let sync = log.entries(2, 5, None, GetEntriesContext::empty(false));
     assert!(sync.is_err());

@@ -10,8 +10,6 @@ use raft::eraftpb::Entry;
 
 use crate::types::{Index, InstallEpoch, Term};
 
-/// Bytes of committed entries that may wait for the applier before appends and proposals are refused.
-pub(super) const MAX_BACKLOG_BYTES: u64 = 64 << 20;
 /// Committed entries that may wait for the applier before this member refuses its own clients' proposals.
 pub(super) const MAX_BACKLOG_ENTRIES: u64 = 16 * 1024;
 
@@ -30,11 +28,13 @@ pub(super) struct Applying {
     waiting_bytes: u64,
     /// Bytes of the appends that were accepted since the last flush, before any of them is handed over.
     taken_in_bytes: u64,
+    /// Bytes that may wait for the applier before appends and proposals are refused.
+    limit_bytes: u64,
 }
 
 impl Applying {
     /// The state after a start: everything up to `applied` is applied.
-    pub(super) fn new(applied: Index) -> Self {
+    pub(super) fn new(applied: Index, limit_bytes: u64) -> Self {
         Self {
             epoch: InstallEpoch::default(),
             handed: applied,
@@ -44,6 +44,7 @@ impl Applying {
             tasks: VecDeque::new(),
             waiting_bytes: 0,
             taken_in_bytes: 0,
+            limit_bytes,
         }
     }
 
@@ -99,9 +100,9 @@ impl Applying {
         self.term_start.take_if(|(_, start)| *start <= index).map(|(term, _)| term)
     }
 
-    /// Whether the entries that wait for the applier, with those just accepted, exceed [`MAX_BACKLOG_BYTES`].
+    /// Whether the entries that wait for the applier, with those just accepted, exceed the limit.
     pub(super) fn is_behind(&self) -> bool {
-        self.waiting_bytes + self.taken_in_bytes > MAX_BACKLOG_BYTES
+        self.waiting_bytes + self.taken_in_bytes > self.limit_bytes
     }
 
     /// Whether more entries than [`MAX_BACKLOG_ENTRIES`] wait.
@@ -123,6 +124,8 @@ impl Applying {
 mod tests {
     use super::*;
 
+    const LIMIT_BYTES: u64 = 64 << 20;
+
     fn task(applying: &mut Applying, last: u64, bytes: u64) {
         applying.hand(Index(last), Term(1));
         applying.task(bytes);
@@ -130,8 +133,8 @@ mod tests {
 
     #[test]
     fn the_backlog_is_what_was_handed_over_and_not_applied() {
-        let mut applying = Applying::new(Index(0));
-        task(&mut applying, 3, MAX_BACKLOG_BYTES);
+        let mut applying = Applying::new(Index(0), LIMIT_BYTES);
+        task(&mut applying, 3, LIMIT_BYTES);
         assert!(!applying.is_behind());
         task(&mut applying, 5, 1);
         assert!(applying.is_behind());
@@ -145,7 +148,7 @@ mod tests {
 
     #[test]
     fn appends_of_one_turn_count_before_any_of_them_is_committed() {
-        let mut applying = Applying::new(Index(0));
+        let mut applying = Applying::new(Index(0), LIMIT_BYTES);
         let entry = Entry { data: vec![0; 1 << 20], ..Entry::default() };
         let taken = (0..300).take_while(|_| {
             let has_room = !applying.is_behind();
@@ -159,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_term_is_told_once_when_its_first_entry_is_applied() {
-        let mut applying = Applying::new(Index(4));
+        let mut applying = Applying::new(Index(4), LIMIT_BYTES);
         for (index, term) in [(5, 2), (6, 2), (7, 3), (8, 3)] {
             applying.hand(Index(index), Term(term));
         }
@@ -169,8 +172,8 @@ mod tests {
 
     #[test]
     fn an_installed_snapshot_leaves_nothing_waiting() {
-        let mut applying = Applying::new(Index(0));
-        task(&mut applying, 3, 2 * MAX_BACKLOG_BYTES);
+        let mut applying = Applying::new(Index(0), LIMIT_BYTES);
+        task(&mut applying, 3, 2 * LIMIT_BYTES);
         assert_eq!(applying.install(Index(9), Term(2)), InstallEpoch(1));
         assert!(!applying.is_behind());
         assert_eq!((applying.handed(), applying.applied()), (Index(9), Index(0)));

@@ -3,6 +3,7 @@
 use outrigger_mutants::mutant;
 use raft::ReadOnlyOption;
 
+use super::buffers::Buffers;
 use crate::level::Level;
 use crate::log::{ConfState, HardState};
 use crate::log_view::LogView;
@@ -14,8 +15,6 @@ use crate::types::{Boot, ClusterId, Index};
 pub(super) const MAX_APPEND_BYTES: u64 = 1 << 20;
 /// Largest number of unanswered appends to one peer.
 pub(super) const MAX_INFLIGHT_APPENDS: usize = 256;
-/// Largest sum of uncommitted entries, in bytes; beyond it proposals are refused.
-const MAX_UNCOMMITTED_BYTES: u64 = 64 << 20;
 /// Largest sum of committed entries in one Ready, in bytes: what one flush hands to the applier.
 const MAX_COMMITTED_BYTES: u64 = 8 << 20;
 
@@ -48,6 +47,8 @@ pub struct NodeConfig {
     pub raise_level_after_ticks: u64,
     /// Entries kept below a snapshot for followers that are slightly late, in bytes.
     pub trailing_bytes: usize,
+    /// How many bytes of entries may be in memory.
+    pub buffers: Buffers,
 }
 
 /// The state that recovery hands to the node.
@@ -85,8 +86,8 @@ impl NodeConfig {
             // The node broadcasts a new commit index itself, once a flush, unless entries carry it anyway.
             skip_bcast_commit: true,
             batch_append: true,
-            max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
-            max_committed_size_per_ready: MAX_COMMITTED_BYTES,
+            max_uncommitted_size: self.buffers.uncommitted_bytes,
+            max_committed_size_per_ready: MAX_COMMITTED_BYTES.min(self.buffers.backlog_bytes / 2),
             ..raft::Config::default()
         }
     }

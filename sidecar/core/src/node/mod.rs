@@ -12,6 +12,7 @@
 
 mod admin;
 mod applying;
+mod buffers;
 mod candidates;
 pub(crate) mod committed;
 mod config;
@@ -48,6 +49,7 @@ use raft::{RawNode, StateRole};
 
 use admin::{Admin, Answer, Origin};
 use applying::Applying;
+pub use buffers::Buffers;
 pub use config::NodeConfig;
 pub(crate) use config::Start;
 use durability::Durability;
@@ -118,10 +120,10 @@ impl Node {
             members: Members::new(config.own.id, membership, conf_state),
             elections: Elections::new(config.election_ticks, hard_state.term),
             peers: Peers::default(),
-            applying: Applying::new(applied),
+            applying: Applying::new(applied, config.buffers.backlog_bytes),
             space: Space::default(),
-            stalls: Stalls::new(config.stall_ticks()),
-            proposals: Proposals::new(config.max_pending),
+            stalls: Stalls::new(config.stall_ticks(), config.buffers.backlog_bytes),
+            proposals: Proposals::new(config.max_pending, config.buffers.pending_bytes),
             reads: Reads::new(config.max_pending, config.nonce),
             lease_calls: LeaseCalls::new(config.max_pending, config.nonce),
             lessor: Lessor::default(),

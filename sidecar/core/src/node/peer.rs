@@ -27,8 +27,6 @@ use crate::wire::{
 ///
 /// A forward that is larger than a peer accepts would break the stream. A part that the log has no room for is refused alone.
 const MAX_PART_BYTES: usize = 1 << 20;
-/// Largest sum of forwarded proposals that the leader has not answered, in bytes: transport's queue to a peer holds more.
-const MAX_FORWARDED_BYTES: usize = 24 << 20;
 
 /// The class for transport's queues: only a heartbeat without a read's context may be superseded by a newer one.
 pub(super) fn class_of(message: &Message) -> MessageClass {
@@ -199,7 +197,7 @@ impl Node {
             }
         }
         if !append.entries.is_empty() {
-            if self.applying.is_behind() || self.space.shortage().log {
+            if self.applying.is_behind() || self.stalls.is_wal_queue_full() || self.space.shortage().log {
                 return false;
             }
             self.applying.taken_in(&append.entries);
@@ -372,7 +370,7 @@ impl Node {
             }
         }
         let Some(leader) = self.leader() else { return };
-        let window_bytes = if self.is_leader() { usize::MAX } else { MAX_FORWARDED_BYTES };
+        let window_bytes = if self.is_leader() { usize::MAX } else { self.config.buffers.forwarded_bytes };
         let bounds = Bounds { part_bytes: MAX_PART_BYTES, window_bytes };
         while let Some((attempt, entries)) = self.proposals.take_queued(term, bounds) {
             if !self.is_leader() {

@@ -46,9 +46,6 @@ pub(crate) struct Refused<'a> {
     pub(crate) sequences: &'a [u64],
 }
 
-/// Largest sum of all pending proposals, in bytes; over the limit, a client is told to try again.
-const MAX_PENDING_BYTES: usize = 64 << 20;
-
 /// Largest number of forwarded proposals in one flush; beyond it they are refused.
 const MAX_FORWARDED: usize = 16_384;
 
@@ -74,6 +71,8 @@ pub(crate) struct Proposals {
     forwarded: Vec<Forwarded>,
     attempts: u64,
     max_pending: usize,
+    /// Largest sum of all pending proposals, in bytes; over the limit, a client is told to try again.
+    max_pending_bytes: usize,
     /// The size of all pending proposals.
     size_bytes: usize,
     /// The size of the proposals that were handed over and are not answered.
@@ -90,7 +89,7 @@ pub(crate) struct Bounds {
 }
 
 impl Proposals {
-    pub(crate) fn new(max_pending: usize) -> Self {
+    pub(crate) fn new(max_pending: usize, max_pending_bytes: usize) -> Self {
         let max_pending = max_pending.min(crate::dedup_windows::WINDOW / 2);
         Self {
             by_sequence: BTreeMap::new(),
@@ -99,6 +98,7 @@ impl Proposals {
             forwarded: Vec::new(),
             attempts: 0,
             max_pending,
+            max_pending_bytes,
             size_bytes: 0,
             sent_bytes: 0,
         }
@@ -133,7 +133,7 @@ impl Proposals {
     /// # Errors
     /// `TooManyRequests` at the bounds; the only pending proposal is accepted whatever its size, which another limit bounds.
     pub(crate) fn insert(&mut self, id: ProposalId, data: Vec<u8>, deadline: u64) -> Result<(), Refusal> {
-        let is_heavy = self.size_bytes + data.len() > MAX_PENDING_BYTES && !self.by_sequence.is_empty();
+        let is_heavy = self.size_bytes + data.len() > self.max_pending_bytes && !self.by_sequence.is_empty();
         if self.by_sequence.len() >= self.max_pending || is_heavy {
             return Err(Refusal::TooManyRequests);
         }

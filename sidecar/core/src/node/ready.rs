@@ -222,7 +222,7 @@ impl Node {
         }
         self.raw.advance_apply_to(last);
         self.applying.task(bytes);
-        self.raw.mut_store().evict(self.applying.handed());
+        self.raw.mut_store().evict(self.applying.handed(), self.config.buffers.cache_bytes);
         self.out.apply.push(ApplyTask::Entries { epoch: self.applying.epoch(), items });
         let countdown = self.begin_countdown();
         self.out.apply.extend(countdown);

@@ -14,10 +14,6 @@
 const RECOVERY_TIMEOUTS: u64 = 3;
 /// After this many stall timeouts without progress, a member is unhealthy even if its peers are no better.
 const HUNG_TIMEOUTS: u64 = 30;
-/// A follower stops sending early heartbeat responses when this many bytes were queued behind a WAL write.
-///
-/// Each response lets the leader send one more append, which waits in memory.
-const MAX_QUEUED_BYTES: u64 = 64 << 20;
 
 /// The progress of one component, in ticks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,13 +53,24 @@ pub(super) struct Stalls {
     applier: Progress,
     /// Bytes of entries given to the WAL since it last completed a write.
     queued_bytes: u64,
+    /// With this many bytes queued, a follower drops appends and stops sending early heartbeat responses.
+    ///
+    /// Each response lets the leader send one more append, which waits in memory.
+    max_queued_bytes: u64,
     has_heartbeat_this_tick: bool,
 }
 
 impl Stalls {
-    pub(super) fn new(timeout: u64) -> Self {
+    pub(super) fn new(timeout: u64, max_queued_bytes: u64) -> Self {
         let idle = Progress::default();
-        Self { timeout, wal: idle, applier: idle, queued_bytes: 0, has_heartbeat_this_tick: false }
+        Self {
+            timeout,
+            wal: idle,
+            applier: idle,
+            queued_bytes: 0,
+            max_queued_bytes,
+            has_heartbeat_this_tick: false,
+        }
     }
 
     pub(super) fn tick(&mut self, pending: Pending) {
@@ -106,7 +113,12 @@ impl Stalls {
 
     /// Whether a WAL write has taken a whole tick, with room left for more entries behind it.
     pub(super) fn is_wal_late_with_room(&self) -> bool {
-        self.wal.waited > 1 && self.queued_bytes < MAX_QUEUED_BYTES
+        self.wal.waited > 1 && !self.is_wal_queue_full()
+    }
+
+    /// Whether the entries that wait for the WAL have reached their limit.
+    pub(super) fn is_wal_queue_full(&self) -> bool {
+        self.queued_bytes >= self.max_queued_bytes
     }
 
     /// Records a heartbeat; true if it is not the first of this tick, and the current WAL write has exceeded the stall timeout.
@@ -118,6 +130,8 @@ impl Stalls {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const MAX_QUEUED_BYTES: u64 = 1 << 20;
 
     const IDLE: Pending = Pending { wal: false, applier: false };
     const WRITING: Pending = Pending { wal: true, applier: false };
@@ -138,7 +152,7 @@ mod tests {
             (301, true, true, true),
         ] {
             for pending in [WRITING, APPLYING] {
-                let mut stalls = Stalls::new(10);
+                let mut stalls = Stalls::new(10, MAX_QUEUED_BYTES);
                 wait(&mut stalls, pending, ticks);
                 assert_eq!((stalls.is_slow(), stalls.is_hung()), (slow, hung), "{ticks} {pending:?}");
                 assert_eq!(stalls.is_wal_stalled(), stalled && pending.wal, "{ticks} {pending:?}");
@@ -149,7 +163,7 @@ mod tests {
 
     #[test]
     fn busy_components_that_make_progress_are_not_slow() {
-        let mut stalls = Stalls::new(10);
+        let mut stalls = Stalls::new(10, MAX_QUEUED_BYTES);
         for _ in 0..100 {
             wait(&mut stalls, Pending { wal: true, applier: true }, 5);
             assert!(!stalls.is_slow());
@@ -160,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_stall_ends_only_after_three_timeouts_without_another_one() {
-        let mut stalls = Stalls::new(10);
+        let mut stalls = Stalls::new(10, MAX_QUEUED_BYTES);
         wait(&mut stalls, WRITING, 250);
         stalls.wal_progressed();
         for _ in 0..250 {
@@ -175,7 +189,7 @@ mod tests {
 
     #[test]
     fn the_queue_behind_a_late_write_is_bounded() {
-        let mut stalls = Stalls::new(10);
+        let mut stalls = Stalls::new(10, MAX_QUEUED_BYTES);
         wait(&mut stalls, WRITING, 2);
         stalls.wal_queued(MAX_QUEUED_BYTES - 1);
         assert!(stalls.is_wal_late_with_room());

@@ -198,6 +198,7 @@ fn config(own: Route, boot: u64) -> NodeConfig {
         ticks_per_second: 10,
         raise_level_after_ticks: 100,
         trailing_bytes: 1 << 10,
+        buffers: Buffers::FULL,
     }
 }
 

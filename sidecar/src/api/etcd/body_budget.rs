@@ -36,12 +36,8 @@ use super::methods::Form;
 use crate::api::MAX_REQUEST_BYTES;
 use crate::metrics::Metrics;
 
-/// All incomplete requests together: part of the memory that a member needs beside its key space (docs/reference/limits.md).
-const BYTES: usize = 32 << 20;
-/// The part of it for one connection's large requests, so that one connection cannot block the others.
-///
-/// It holds ten requests of 1.5 MiB, or one of the largest size with its overhead.
-const SHARE_BYTES: usize = MAX_REQUEST_BYTES + (256 << 10);
+/// What one connection may hold beyond half of the limit: the overhead of a request that has the size of that half.
+const SHARE_SLACK_BYTES: usize = 256 << 10;
 /// The largest JSON request: room for the largest value in base64, which is a third longer.
 pub(super) const MAX_JSON_BYTES: usize = 24 << 20;
 /// Up to this size, a request evicts others and ignores its connection's share.
@@ -73,9 +69,10 @@ pub(super) struct Limits {
     pub(super) within: Duration,
 }
 
-impl Default for Limits {
-    fn default() -> Self {
-        Self { bytes: BYTES, share_bytes: SHARE_BYTES, within: WITHIN }
+impl Limits {
+    /// The limits for `bytes` in total. One connection gets half, so that it cannot block the others.
+    pub(super) const fn new(bytes: usize) -> Self {
+        Self { bytes, share_bytes: bytes / 2 + SHARE_SLACK_BYTES, within: WITHIN }
     }
 }
 

@@ -77,11 +77,14 @@ pub(super) struct Dispatch {
 impl Dispatch {
     pub(super) fn new(context: ClientContext, load: Load) -> Self {
         let limit = context.max_request_bytes.saturating_add(DECODE_SLACK_BYTES);
-        let watch_streams = context.capacity.watch_streams;
+        let (watch_streams, buffers) = (context.capacity.watch_streams, context.capacity.buffers);
         let metrics = Arc::clone(&context.metrics);
         let ok = (0..=METHODS.len()).map(|slot| metrics.grpc_counter(methods::label(slot), "Ok")).collect();
         Self {
-            kv: Arc::new(KvService { context: context.clone(), answers: Answers::new(load.clone()) }),
+            kv: Arc::new(KvService {
+                context: context.clone(),
+                answers: Answers::new(load.clone(), &buffers),
+            }),
             watch: WatchService::new(context.clone()),
             lease: LeaseServer::new(LeaseService::new(context.clone()))
                 .max_decoding_message_size(limit)
@@ -99,9 +102,9 @@ impl Dispatch {
             standard: standard::routes(),
             context,
             limit,
-            unfinished: Budget::new(body_budget::Limits::default(), Arc::clone(&metrics)),
+            unfinished: Budget::new(body_budget::Limits::new(buffers.partial_bytes), Arc::clone(&metrics)),
             pacer: Pacer::default(),
-            streams: Streams::new(load),
+            streams: Streams::new(load, buffers.waiting_calls()),
             watches: Streams::of_watches(watch_streams),
             keepalives: Streams::of_keepalives(watch_streams),
             metrics,

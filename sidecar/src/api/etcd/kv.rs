@@ -16,12 +16,21 @@ use super::caller::Caller;
 use super::connection;
 use super::context::{ClientContext, header};
 use super::errors::ClientError;
+use super::settings::Capacity;
 use super::{methods, translate};
 use crate::handle::inbox::NodeHandle;
 use crate::handle::publication::Published;
 
 /// What an operation of a transaction takes until it is answered, beside its own bytes.
 const OPERATION_BYTES: usize = 320;
+
+impl Capacity {
+    /// The memory that the longest transaction holds beside its own bytes.
+    #[must_use]
+    pub fn operations_bytes(&self) -> usize {
+        translate::max_ops_in_all(self.max_txn_ops) * OPERATION_BYTES
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct KvService {

@@ -23,11 +23,6 @@ use super::unread;
 use crate::net::listener::{Call, Load, OpenStream, Requests};
 use places::{Place, Places};
 
-/// Streams at once, so that those which do nothing leave seven eighths of the memory for calls to others.
-const OPEN_AT_ONCE: usize = 1024;
-/// Calls of `Lock` and `Campaign` at once, which may wait for ever; three quarters of the memory for calls are left to others.
-const WAITING_AT_ONCE: usize = 1024;
-
 /// The streams of a port.
 #[derive(Clone, Debug)]
 pub(super) struct Streams {
@@ -48,8 +43,9 @@ enum Accounting {
 }
 
 impl Streams {
-    pub(super) fn new(load: Load) -> Self {
-        Self::with(OPEN_AT_ONCE, Accounting::Call(load))
+    /// The places of streams that count as calls.
+    pub(super) fn new(load: Load, limit: usize) -> Self {
+        Self::with(limit, Accounting::Call(load))
     }
 
     /// The places of watch streams.
@@ -63,8 +59,8 @@ impl Streams {
     }
 
     /// The places of calls with one answer, which may take as long as a stream.
-    pub(super) fn of_waiting_calls() -> Self {
-        Self::with(WAITING_AT_ONCE, Accounting::None)
+    pub(super) fn of_waiting_calls(limit: usize) -> Self {
+        Self::with(limit, Accounting::None)
     }
 
     fn with(limit: usize, accounting: Accounting) -> Self {
@@ -196,7 +192,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_stream_too_many_is_refused_until_another_has_ended() {
-        let streams = Streams::new(port().await.0.load());
+        let streams = Streams::new(port().await.0.load(), 1024);
         let mut open: Vec<Stream> = std::iter::from_fn(|| streams.open(None).ok()).collect();
         let next_server = streams.until(CancellationToken::new());
         assert!(next_server.open(None).is_err());
@@ -224,7 +220,7 @@ mod tests {
         let call = connection.requests().begin();
         let unread = connection.requests().answered(Limits::default().call_bytes);
         let response = Response::new(Body::new("an answer".to_owned()));
-        let streams = Streams::new(port.load());
+        let streams = Streams::new(port.load(), 1024);
         let keepalives = Response::new(Body::new("kept".to_owned()));
         let mut keepalives =
             Streams::of_keepalives(1).open(None).unwrap().answer(keepalives, None).into_body();

@@ -24,6 +24,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Capacity {
         concurrent_streams: reader.with("max-concurrent-streams", default.concurrent_streams, streams),
         watch_streams: reader
             .with("max-watch-streams", default.watch_streams, |text| count(text, 10_000_000)),
+        buffers: default.buffers,
     }
 }
 

@@ -1,6 +1,6 @@
 //! The way of the applier's changes to the watches.
 //!
-//! The applier never waits here. Over [`FEED_BYTES`], the oldest changes are dropped, and the watches read them from the log of the
+//! The applier never waits here. Over the limit, the oldest changes are dropped, and the watches read them from the log of the
 //! key space. While nobody watches, nothing is kept at all.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,9 +10,6 @@ use outrigger_core::watch::Changes;
 use outrigger_shell::change_queue::ChangeQueue;
 use tokio::sync::Notify;
 
-/// The memory of changes that wait (docs/reference/limits.md). Most of it is shared with the key space.
-const FEED_BYTES: usize = 16 << 20;
-
 /// Where the applier leaves its changes, and the watches take them.
 #[derive(Debug)]
 pub struct Feed {
@@ -21,14 +18,13 @@ pub struct Feed {
     news: Notify,
 }
 
-impl Default for Feed {
-    fn default() -> Self {
-        let waiting = Mutex::new(ChangeQueue::new(FEED_BYTES));
+impl Feed {
+    /// An empty feed for changes of up to `limit_bytes`.
+    pub(super) fn new(limit_bytes: usize) -> Self {
+        let waiting = Mutex::new(ChangeQueue::new(limit_bytes));
         Self { is_watched: AtomicBool::default(), waiting, news: Notify::default() }
     }
-}
 
-impl Feed {
     /// Whether changes must be handed over.
     ///
     /// The applier asks twice: before a batch, whether its events must be kept, and again after it has published the batch.

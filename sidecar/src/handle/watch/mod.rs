@@ -60,6 +60,7 @@ pub struct Watches {
     requests: mpsc::Sender<Request>,
     signals: mpsc::UnboundedSender<Signal>,
     handed_over: HandedOver,
+    ample_until_bytes: usize,
     last_stream: Arc<AtomicU64>,
 }
 
@@ -80,12 +81,19 @@ impl WatchThread {
         let (signals, signalled) = mpsc::unbounded_channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let stop = CancellationToken::new();
+        let ample_until_bytes = published.watch_buffers().handed_over_bytes;
         let worker = Worker::new(published, Box::new(metrics), asked, signalled);
         let stopped = stop.clone().cancelled_owned();
         let thread = std::thread::Builder::new().name("watch".to_string()).spawn(move || {
             runtime.block_on(worker.run(stopped));
         })?;
-        let watches = Watches { requests, signals, handed_over: Arc::default(), last_stream: Arc::default() };
+        let watches = Watches {
+            requests,
+            signals,
+            handed_over: Arc::default(),
+            ample_until_bytes,
+            last_stream: Arc::default(),
+        };
         Ok((Self { stop, thread }, watches))
     }
 
@@ -104,8 +112,12 @@ impl Watches {
     /// `Stopped` when the node has ended.
     pub async fn open(&self) -> Result<(Requests, Responses), Refusal> {
         let stream = StreamId(self.last_stream.fetch_add(1, Ordering::Relaxed));
-        let (outgoing, responses) =
-            stream::channel(stream, self.signals.clone(), Arc::clone(&self.handed_over));
+        let (outgoing, responses) = stream::channel(
+            stream,
+            self.signals.clone(),
+            Arc::clone(&self.handed_over),
+            self.ample_until_bytes,
+        );
         self.signals.send(Signal::Opened(stream, outgoing)).map_err(|_| Refusal::Stopped)?;
         Ok((Requests::new(stream, self.requests.clone()), responses))
     }

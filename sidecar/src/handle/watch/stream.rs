@@ -16,9 +16,8 @@ use super::{Request, Signal};
 
 /// How much is handed to a stream before its client has taken anything.
 const ROOM_BYTES: usize = 4 << 10;
-/// The same while all streams together hold less than [`AMPLE_UNTIL_BYTES`].
+/// The same while all streams together hold little.
 const AMPLE_ROOM_BYTES: usize = 512 << 10;
-const AMPLE_UNTIL_BYTES: usize = 8 << 20;
 
 /// What was handed to all streams and is not encoded yet, in bytes.
 pub(super) type HandedOver = Arc<AtomicUsize>;
@@ -28,6 +27,8 @@ pub(super) type HandedOver = Arc<AtomicUsize>;
 struct Untaken {
     bytes: AtomicUsize,
     all: HandedOver,
+    /// The stream has ample room while `all` is below this.
+    ample_until_bytes: usize,
     /// Whether the thread waits for room.
     is_awaited: AtomicBool,
     /// Whether nothing more can come, although the node goes on.
@@ -36,7 +37,7 @@ struct Untaken {
 
 impl Untaken {
     fn room(&self) -> usize {
-        let is_ample = self.all.load(Ordering::SeqCst) < AMPLE_UNTIL_BYTES;
+        let is_ample = self.all.load(Ordering::SeqCst) < self.ample_until_bytes;
         if is_ample { AMPLE_ROOM_BYTES } else { ROOM_BYTES }
     }
 }
@@ -52,10 +53,11 @@ pub(super) fn channel(
     stream: StreamId,
     signals: mpsc::UnboundedSender<Signal>,
     all: HandedOver,
+    ample_until_bytes: usize,
 ) -> (Outgoing, Responses) {
     let (sender, batches) = mpsc::unbounded_channel();
     let (bytes, is_awaited, is_complete) = Default::default();
-    let untaken = Arc::new(Untaken { bytes, all, is_awaited, is_complete });
+    let untaken = Arc::new(Untaken { bytes, all, ample_until_bytes, is_awaited, is_complete });
     let outgoing = Outgoing { batches: sender, untaken: Arc::clone(&untaken) };
     let batch = Vec::new().into_iter();
     (outgoing, Responses { stream, batches, batch, batch_bytes: 0, untaken, signals })

@@ -12,6 +12,7 @@ use super::pace::Pace;
 use super::stream::Outgoing;
 use super::{Recorder, Request, Signal};
 use crate::handle::publication::{Publication, Published};
+use crate::memory::WatchBuffers;
 
 /// The hub, and what connects it to the applier and the streams.
 #[derive(Debug)]
@@ -36,8 +37,9 @@ impl Worker {
         requests: mpsc::Receiver<Request>,
         signals: mpsc::UnboundedReceiver<Signal>,
     ) -> Self {
+        let WatchBuffers { watchers, ranges_bytes, queues_bytes, .. } = published.watch_buffers();
         Self {
-            watches: WatchLoop::new(Limits::default()),
+            watches: WatchLoop::new(Limits { watchers, ranges_bytes, queues_bytes, ..Limits::default() }),
             published,
             metrics,
             recorded: Counts::default(),

@@ -42,6 +42,8 @@ pub struct Local {
     pub node: NodeHandle,
     /// Ends the wait before the next dial to a peer that has just dialled this member.
     pub pokes: Pokes,
+    /// The capacity of the queue to each peer.
+    pub outgoing_bytes: usize,
     /// Where send failures are counted, with the last one's text.
     pub metrics: Arc<Metrics>,
 }
@@ -143,7 +145,7 @@ impl Transport {
             self.local.pokes.drop_peer(id);
         }
         for route in plan.dial {
-            let outbox = Arc::new(Outbox::default());
+            let outbox = Arc::new(Outbox::new(self.local.outgoing_bytes));
             let sender = sender::Sender {
                 route: route.clone(),
                 outbox: Arc::clone(&outbox),

@@ -14,8 +14,6 @@ use outrigger_proto::v1::{ExchangeRequest, Frame, Hello, exchange_request};
 
 /// Messages that may wait: at most a few hundred appends of raft, and forwarded requests.
 const CAPACITY_MESSAGES: usize = 8192;
-/// Bytes that may wait in the queue: a few times what raft has in flight to one peer.
-const CAPACITY_BYTES: usize = 32 << 20;
 /// A frame takes messages until it holds this many bytes; its last message may exceed the limit.
 pub const FRAME_BYTES: usize = 1 << 20;
 
@@ -40,8 +38,9 @@ pub struct Dropped {
 }
 
 /// The queue, which the driver fills and the stream's task drains.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Outbox {
+    capacity_bytes: usize,
     inner: Mutex<Inner>,
 }
 
@@ -56,6 +55,12 @@ struct Inner {
 }
 
 impl Outbox {
+    /// A closed queue for this many bytes, and one larger message.
+    #[must_use]
+    pub fn new(capacity_bytes: usize) -> Self {
+        Self { capacity_bytes, inner: Mutex::default() }
+    }
+
     /// Queues a message.
     pub fn push(&self, class: MessageClass, bytes: Bytes) -> Pushed {
         let mut inner = self.lock();
@@ -65,7 +70,9 @@ impl Outbox {
         if class == MessageClass::Heartbeat && inner.replace_heartbeat(&bytes) {
             return Pushed::Queued;
         }
-        if inner.items.len() >= CAPACITY_MESSAGES || inner.bytes + bytes.len() > CAPACITY_BYTES {
+        // A member with a larger `--max-request-bytes` may have proposed an entry that exceeds the whole capacity.
+        let counted = if bytes.len() > self.capacity_bytes { 0 } else { bytes.len() };
+        if inner.items.len() >= CAPACITY_MESSAGES || inner.bytes + counted > self.capacity_bytes {
             return Pushed::Full;
         }
         inner.bytes += bytes.len();
@@ -176,6 +183,8 @@ mod tests {
     use super::*;
     use futures::{FutureExt, StreamExt};
 
+    const CAPACITY_BYTES: usize = 4 << 20;
+
     fn next(frames: &mut Frames) -> Option<Option<Vec<Bytes>>> {
         frames.next().now_or_never().map(|item| {
             item.map(|request| match request.kind {
@@ -186,7 +195,7 @@ mod tests {
     }
 
     fn opened() -> (Arc<Outbox>, Frames) {
-        let outbox = Arc::new(Outbox::default());
+        let outbox = Arc::new(Outbox::new(CAPACITY_BYTES));
         let mut frames = outbox.open(Hello::default());
         assert_eq!(next(&mut frames), Some(Some(Vec::new())), "the hello comes first");
         (outbox, frames)
@@ -241,8 +250,19 @@ mod tests {
     }
 
     #[test]
+    fn one_message_may_exceed_the_capacity() {
+        let (outbox, mut frames) = opened();
+        let huge = Bytes::from(vec![0; CAPACITY_BYTES + 1]);
+        outbox.push(MessageClass::Heartbeat, Bytes::from_static(b"h"));
+        assert_eq!(outbox.push(MessageClass::Raft, huge.clone()), Pushed::Queued);
+        assert_eq!(outbox.push(MessageClass::Raft, huge.clone()), Pushed::Full);
+        assert!(next(&mut frames).is_some());
+        assert_eq!(outbox.push(MessageClass::Raft, huge), Pushed::Queued);
+    }
+
+    #[test]
     fn without_a_stream_nothing_is_kept() {
-        let outbox = Arc::new(Outbox::default());
+        let outbox = Arc::new(Outbox::new(CAPACITY_BYTES));
         assert_eq!(outbox.push(MessageClass::Raft, Bytes::from_static(b"r")), Pushed::Closed);
         let mut first = outbox.open(Hello::default());
         next(&mut first);

@@ -9,7 +9,7 @@ use outrigger_core::error::Fatal;
 use outrigger_core::event::Event;
 use outrigger_core::log::Batch;
 use outrigger_core::mvcc::{KeySpace, View};
-use outrigger_core::node::{Node, NodeConfig};
+use outrigger_core::node::{Buffers, Node, NodeConfig};
 use outrigger_core::roster::Route;
 use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::status::Shortage;
@@ -235,6 +235,7 @@ impl World {
             ticks_per_second: 10,
             raise_level_after_ticks: 100,
             trailing_bytes: TRAILING_BYTES,
+            buffers: Buffers::FULL,
         };
         let options = process.options(cluster);
         match recovery::recover(process.disk.shared(), &super::pods::data_dir(), options, config) {

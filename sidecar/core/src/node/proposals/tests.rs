@@ -1,5 +1,7 @@
 use super::*;
 
+const MAX_PENDING_BYTES: usize = 1 << 20;
+
 fn id(boot: u64, sequence: u64) -> ProposalId {
     ProposalId { member: MemberId(1), boot, nonce: 5, sequence }
 }
@@ -12,7 +14,7 @@ fn take(proposals: &mut Proposals, term: u64) -> (Attempt, Vec<Bytes>) {
 }
 
 fn proposals() -> Proposals {
-    let mut proposals = Proposals::new(10);
+    let mut proposals = Proposals::new(10, MAX_PENDING_BYTES);
     for sequence in 1..=3 {
         proposals.insert(id(2, sequence), vec![sequence as u8], 10).unwrap();
     }
@@ -41,7 +43,7 @@ fn only_what_was_sent_in_an_earlier_term_is_proposed_again() {
 
 #[test]
 fn what_waits_is_handed_over_in_pieces_of_their_own_attempt() {
-    let mut proposals = Proposals::new(10);
+    let mut proposals = Proposals::new(10, MAX_PENDING_BYTES);
     for (sequence, size) in [(1, 400), (2, 600), (3, 1), (4, 2_000), (5, 1)] {
         proposals.insert(id(2, sequence), vec![0; size], 10).unwrap();
     }
@@ -66,7 +68,7 @@ fn what_waits_is_handed_over_in_pieces_of_their_own_attempt() {
 
 #[test]
 fn what_timed_out_before_anybody_led_leaves_nothing_behind() {
-    let mut proposals = Proposals::new(10);
+    let mut proposals = Proposals::new(10, MAX_PENDING_BYTES);
     for sequence in 1..100 {
         proposals.insert(id(2, sequence), vec![0; 5], sequence).unwrap();
         assert_eq!(proposals.tick(sequence).len(), 1);
@@ -77,7 +79,7 @@ fn what_timed_out_before_anybody_led_leaves_nothing_behind() {
 /// Otherwise a burst would exceed transport's queue to the leader, and be dropped there.
 #[test]
 fn what_is_handed_over_and_not_answered_is_bounded() {
-    let mut proposals = Proposals::new(10);
+    let mut proposals = Proposals::new(10, MAX_PENDING_BYTES);
     for (sequence, size) in [(1, 900), (2, 100), (3, 100), (4, 5_000)] {
         proposals.insert(id(2, sequence), vec![0; size], 10).unwrap();
     }
@@ -108,7 +110,7 @@ fn what_is_handed_over_and_not_answered_is_bounded() {
 
 #[test]
 fn what_is_pending_is_bounded_in_bytes_and_what_ends_frees_them() {
-    let mut proposals = Proposals::new(10);
+    let mut proposals = Proposals::new(10, MAX_PENDING_BYTES);
     let half = || vec![0; MAX_PENDING_BYTES / 2];
     let large = vec![0; MAX_PENDING_BYTES + 1];
     proposals.insert(id(2, 1), large, 3).unwrap();
@@ -171,7 +173,7 @@ fn a_repeated_refusal_queues_once() {
 
 #[test]
 fn the_bound_refuses_and_a_deadline_frees_the_place() {
-    let mut proposals = Proposals::new(1);
+    let mut proposals = Proposals::new(1, MAX_PENDING_BYTES);
     proposals.insert(id(2, 1), Vec::new(), 3).unwrap();
     assert_eq!(proposals.insert(id(2, 2), Vec::new(), 3), Err(Refusal::TooManyRequests));
     assert!(proposals.tick(2).is_empty());

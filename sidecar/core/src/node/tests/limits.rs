@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::mvcc::{Command, Compact, DeleteRange, KeyRange, KvOp, Put, Txn, TxnOp, TxnOperation};
-use crate::node::applying::{MAX_BACKLOG_BYTES, MAX_BACKLOG_ENTRIES};
+use crate::node::applying::MAX_BACKLOG_ENTRIES;
 use crate::status::Shortage;
 
 const NONE: Shortage = Shortage { disk: false, quota: false, log: false };
@@ -232,7 +232,7 @@ fn a_follower_whose_applier_stands_still_takes_in_no_more_than_the_bound_and_sta
             .sum::<u64>()
     };
     let waiting = behind(&cluster) << 20;
-    assert!(waiting <= MAX_BACKLOG_BYTES + (4 << 20), "{waiting} bytes wait for the applier");
+    assert!(waiting <= Buffers::FULL.backlog_bytes + (4 << 20), "{waiting} bytes wait for the applier");
     let status = cluster.members[&MemberId(3)].node.status();
     assert_eq!((status.leader, status.campaigns), (Some(MemberId(1)), 0), "it heard its leader all along");
     let held = cluster.members.get_mut(&MemberId(3)).unwrap().stalled.take().unwrap();

@@ -1,7 +1,7 @@
 //! Answers whose size the client decides: other threads evaluate and encode them, and they are sent in pieces.
 //!
 //! The thread that serves connections also runs consensus, so it encodes only small answers. For the others,
-//! [`EVALUATED_AT_ONCE`] threads evaluate answers and as many encode pieces. At most [`STREAMED_AT_ONCE`] large answers
+//! [`EVALUATED_AT_ONCE`] threads evaluate answers and as many encode pieces. A limited number of large answers
 //! are under way, each with a few pieces of [`stream::PIECE_BYTES`] in memory. A request over that limit waits for a
 //! place, and is refused after [`ROOM_WITHIN`]. A command whose answer may be large gets its place before it is
 //! proposed, so that the answer to a committed command is never refused.
@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::errors::ClientError;
 use super::translate;
 use crate::handle::inbox::NodeHandle;
+use crate::memory::ClientBuffers;
 use crate::net::listener::Load;
 use chunks::Chunks;
 use message::Message;
@@ -32,12 +33,8 @@ const SMALL: Effort = Effort { rows: 64, bytes: 32 << 10 };
 const TINY: Effort = Effort { rows: 1, bytes: 1 << 10 };
 /// Answers evaluated at the same time, and pieces encoded at the same time; sorting takes 16 bytes a row.
 pub(super) const EVALUATED_AT_ONCE: usize = 2;
-/// Large answers under way, 40 MiB in total: each may hold three pieces of up to 80 KiB, and 400 KiB in the HTTP/2 transport.
-const STREAMED_AT_ONCE: usize = 64;
 /// How long a request waits for a place among the large answers.
 const ROOM_WITHIN: Duration = Duration::from_secs(5);
-/// Requests that may wait for a place; each of them stays in memory.
-const MAX_WAITING: usize = 1024;
 /// gRPC gives a message's length in 32 bits.
 const MAX_MESSAGE_BYTES: usize = u32::MAX as usize;
 
@@ -73,12 +70,12 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    pub(super) fn new(load: Load) -> Self {
+    pub(super) fn new(load: Load, buffers: &ClientBuffers) -> Self {
         Self {
             evaluating: Arc::new(Semaphore::new(EVALUATED_AT_ONCE)),
             encoding: Arc::new(Semaphore::new(EVALUATED_AT_ONCE)),
-            streaming: Arc::new(Semaphore::new(STREAMED_AT_ONCE)),
-            waiting: Arc::new(Semaphore::new(MAX_WAITING)),
+            streaming: Arc::new(Semaphore::new(buffers.large_responses)),
+            waiting: Arc::new(Semaphore::new(buffers.waiting_calls())),
             load,
         }
     }

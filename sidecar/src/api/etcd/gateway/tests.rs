@@ -153,7 +153,7 @@ fn stalled(frames: Vec<Bytes>) -> Body {
 #[tokio::test(start_paused = true)]
 async fn an_incomplete_body_has_the_budgets_limits_on_memory_and_time() {
     let context = testing::client_context();
-    let budget = Budget::new(Limits { bytes: 300 << 10, ..Limits::default() }, Arc::default());
+    let budget = Budget::new(Limits { bytes: 300 << 10, ..Limits::new(32 << 20) }, Arc::default());
     let grpc = Grpc::new(tower::service_fn(|_| std::future::pending()));
     let mut gateway = Gateway::new(grpc, context, budget);
     let mut post = || {

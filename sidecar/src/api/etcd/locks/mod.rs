@@ -54,7 +54,8 @@ impl Locks {
     pub(super) fn new(context: ClientContext, decoding_limit: usize) -> Self {
         let names = Arc::new(Semaphore::new(NAMES_BYTES));
         let looking = Arc::new(Semaphore::new(EVALUATED_AT_ONCE));
-        Self::with(Calls { context, places: Streams::of_waiting_calls(), names, looking }, decoding_limit)
+        let places = Streams::of_waiting_calls(context.capacity.buffers.waiting_calls());
+        Self::with(Calls { context, places, names, looking }, decoding_limit)
     }
 
     fn with(calls: Calls, decoding_limit: usize) -> Self {

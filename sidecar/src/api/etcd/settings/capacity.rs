@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use outrigger_core::mvcc::MAX_TXN_OPS;
 
+use crate::memory::ClientBuffers;
+
 const CONNECTIONS: usize = 16_384;
 /// More than one connection's share of the watch streams, so that its other calls do not wait behind them.
 const CONCURRENT_STREAMS: u32 = 32_768;
@@ -25,6 +27,8 @@ pub struct Capacity {
     pub concurrent_streams: u32,
     /// The most watch streams. Lease keepalive streams have a separate limit of the same size.
     pub watch_streams: usize,
+    /// The port's share of the memory budget.
+    pub buffers: ClientBuffers,
 }
 
 impl Default for Capacity {
@@ -35,6 +39,7 @@ impl Default for Capacity {
             connections: CONNECTIONS,
             concurrent_streams: CONCURRENT_STREAMS,
             watch_streams: WATCH_STREAMS,
+            buffers: ClientBuffers::FULL,
         }
     }
 }

@@ -28,12 +28,21 @@ use crate::handle::watch::Responses;
 const PIECE_BYTES: usize = 16 << 10;
 /// Pieces that the transport may hold.
 const UNWRITTEN_PIECES: u32 = 2;
-/// The size of a piece while the transport holds [`MUCH_BYTES`] for all clients.
+/// The size of a piece while the transport holds more than its limit for all clients.
 const SMALL_PIECE_BYTES: usize = 2 << 10;
-const MUCH_BYTES: usize = 16 << 20;
 
-/// What the transport holds for the clients of all watches, in bytes.
-pub(super) type Unwritten = Arc<AtomicUsize>;
+/// What the transport holds for the clients of all watches.
+#[derive(Debug)]
+pub(super) struct Unwritten {
+    bytes: AtomicUsize,
+    limit_bytes: usize,
+}
+
+impl Unwritten {
+    pub(super) fn new(limit_bytes: usize) -> Arc<Self> {
+        Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes })
+    }
+}
 
 pub(super) struct WatchBody {
     node: Arc<NodeHandle>,
@@ -46,7 +55,7 @@ pub(super) struct WatchBody {
     ended: Ended,
     /// Whether a piece was given to the transport since the requests were read.
     is_request_due: bool,
-    unwritten: Unwritten,
+    unwritten: Arc<Unwritten>,
     places: PollSemaphore,
     is_over: bool,
 }
@@ -54,20 +63,20 @@ pub(super) struct WatchBody {
 /// A piece, which the transport drops once it is written.
 struct Piece {
     bytes: BytesMut,
-    unwritten: Unwritten,
+    unwritten: Arc<Unwritten>,
     _place: OwnedSemaphorePermit,
 }
 
 impl Piece {
-    fn new(bytes: BytesMut, unwritten: Unwritten, place: OwnedSemaphorePermit) -> Self {
-        unwritten.fetch_add(bytes.len(), Ordering::Relaxed);
+    fn new(bytes: BytesMut, unwritten: Arc<Unwritten>, place: OwnedSemaphorePermit) -> Self {
+        unwritten.bytes.fetch_add(bytes.len(), Ordering::Relaxed);
         Self { bytes, unwritten, _place: place }
     }
 }
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.unwritten.fetch_sub(self.bytes.len(), Ordering::Relaxed);
+        self.unwritten.bytes.fetch_sub(self.bytes.len(), Ordering::Relaxed);
     }
 }
 
@@ -83,7 +92,7 @@ impl WatchBody {
         responses: Responses,
         guard: Arc<Guard>,
         ended: Ended,
-        unwritten: Unwritten,
+        unwritten: Arc<Unwritten>,
     ) -> Self {
         let places = PollSemaphore::new(Arc::new(Semaphore::new(UNWRITTEN_PIECES as usize)));
         let header = Header::new(node.status());
@@ -153,7 +162,7 @@ impl http_body::Body for WatchBody {
         if this.is_over {
             return Poll::Ready(None);
         }
-        let is_much = this.unwritten.load(Ordering::Relaxed) >= MUCH_BYTES;
+        let is_much = this.unwritten.bytes.load(Ordering::Relaxed) >= this.unwritten.limit_bytes;
         let (limit, places) = if is_much { (SMALL_PIECE_BYTES, UNWRITTEN_PIECES) } else { (PIECE_BYTES, 1) };
         // The semaphore is never closed.
         let Some(place) = ready!(this.places.poll_acquire_many(cx, places)) else { return Poll::Ready(None) };

@@ -35,12 +35,13 @@ const REQUESTS_AT_ONCE: u32 = 16;
 pub(super) struct WatchService {
     context: Arc<ClientContext>,
     /// What all streams have given to the transport.
-    unwritten: Unwritten,
+    unwritten: Arc<Unwritten>,
 }
 
 impl WatchService {
     pub(super) fn new(context: ClientContext) -> Self {
-        Self { context: Arc::new(context), unwritten: Unwritten::default() }
+        let unwritten = Unwritten::new(context.capacity.buffers.unread_watch_bytes);
+        Self { context: Arc::new(context), unwritten }
     }
 
     /// Opens a watch stream, and returns the body with its responses.
