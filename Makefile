@@ -8,7 +8,7 @@ CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e images cluster-parts cluster-up cluster-down cluster-status
-.PHONY: test-build test-integration test-upgrades test-packages test-cluster msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
+.PHONY: test-build test-integration test-upgrades test-packages test-cluster test-memory msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -78,6 +78,12 @@ test-cluster: cluster-parts ## Test the Kubernetes test cluster itself (as root)
 	cd tests/cluster/clusterctl && CGO_ENABLED=0 go test -trimpath ./...
 	trap 'bash tests/cluster/clusterctl.sh down' EXIT; bash tests/cluster/clusterctl.sh up; bash tests/cluster/smoke.sh
 
+test-memory: export DATA_MIB ?= 8192
+test-memory: export LIMIT_MIB ?= 512
+test-memory: override FILTER += --test-threads=1
+test-memory: deps ## Run members in cgroups with memory limits (as root; DATA_MIB=n of values in LIMIT_MIB=n, with four times that on disk)
+	@$(call test-processes,memory)
+
 msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (needs micromamba)
 	bin=$$(bash tests/conda.sh "rust=$$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"); \
 	PATH=$$bin:$$PATH cargo check --locked --quiet --target-dir target/msrv \
@@ -94,7 +100,7 @@ ci-chaos:
 ci-e2e:
 	@$(MAKE) e2e E2E_FLAGS="story replace backup roll rest"
 
-STAGES ?= build test-upgrades test-packages test-cluster e2e scale compat mutants msrv
+STAGES ?= build test-upgrades test-packages test-cluster test-memory e2e scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages $(STAGES)
 
@@ -139,7 +145,7 @@ lint: ## Lint the shell, Python and Go files
 verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	$(CARGO) clippy --workspace --test processes --test determinism --test recoveries --test stable --test upgrades --test patroni --test record_release --locked -- -D warnings
+	$(CARGO) clippy --workspace --test processes --test determinism --test recoveries --test stable --test upgrades --test memory --test patroni --test record_release --locked -- -D warnings
 	@# With fail-points the dependencies have the features that clippy has already checked them with.
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
 	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check

@@ -21,7 +21,7 @@ spec:
 
   sidecar:
     logLevel: info # error, warn, info, debug, trace
-    # resources:              # none unless given; a member needs up to 2 × quota + 776Mi of memory, and more for many clients
+    # resources:              # none unless given; a memory limit of 128Mi holds 25,000 keys, and 512Mi a million
     #   requests: {cpu: 100m, memory: 256Mi}
     #   limits: {memory: 1800Mi}
 

@@ -134,19 +134,7 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
         application: ApplicationAdmin::new(Dialer::new(Arc::clone(&discovery), tls.clone())),
         stop: CancellationToken::new(),
     };
-    if let Some(retention) = config.retention {
-        tokio::spawn(compactor::run(
-            services.member.clone(),
-            retention,
-            config.quota_bytes,
-            config.max_request_bytes,
-        ));
-    }
-    // Also without an application port: any member may lead while a command is held.
-    tokio::spawn(app_hold::run(services.member.clone()));
-    if config.listen_app.is_some() {
-        tokio::spawn(app_limit::run(services.member.clone(), config.app_limit_bytes));
-    }
+    spawn_background_tasks(&config, &services.member);
     let open = services.open().await?;
     let life = Lifecycle {
         dialer: Dialer::new(Arc::clone(&discovery), tls),
@@ -163,6 +151,21 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
     };
     let life = tokio::spawn(life.run(queue));
     live(open, life, &stop, config.exit_with_stdin).await
+}
+
+/// Starts the tasks that run for as long as the process does.
+fn spawn_background_tasks(config: &Config, member: &ProcessHandle) {
+    if let Some(retention) = config.retention {
+        tokio::spawn(compactor::run(member.clone(), retention, config.quota_bytes, config.max_request_bytes));
+    }
+    if let Some(limit_bytes) = config.memory.limit_bytes {
+        tokio::spawn(memory_log::watch_keyspace(member.clone(), limit_bytes));
+    }
+    // Also without an application port: any member may lead while a command is held.
+    tokio::spawn(app_hold::run(member.clone()));
+    if config.listen_app.is_some() {
+        tokio::spawn(app_limit::run(member.clone(), config.app_limit_bytes));
+    }
 }
 
 /// Runs the services without a member, to report that the disk's identity cannot be read.

@@ -1,19 +1,21 @@
 //! Attacks on a member by anybody who can reach its ports, and the memory that the member needs under them.
 
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use futures::stream;
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt as _, stream};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ClusterMember};
 use crate::etcd_wire::{
-    Client, PutRequest, RangeRequest, RangeResponse, RequestOp, RequestUnion, TxnRequest, prefix_end,
+    Client, PutRequest, RangeRequest, RangeResponse, RequestOp, RequestUnion, TxnRequest, WatchCreateRequest,
+    WatchRequest, WatchResponse, prefix_end,
 };
 
 /// Deadline of a call; generous, so that a loaded machine does not fail a test.
@@ -140,6 +142,88 @@ pub fn half_sent_puts(address: SocketAddr, calls: usize) -> Result<JoinSet<()>> 
         });
     }
     Ok(held)
+}
+
+/// Watches every key that begins with `k`; returns once the watcher is there.
+///
+/// # Errors
+/// When the member refuses the stream or the watcher.
+pub async fn watch(mut client: Client) -> Result<Streaming<WatchResponse>> {
+    let create =
+        WatchCreateRequest { key: "k".into(), range_end: prefix_end(b"k"), ..WatchCreateRequest::default() };
+    let request = WatchRequest { create: Some(create) };
+    let mut answers = client.watch(stream::iter([request]).chain(stream::pending())).await?;
+    let created = answers.message().await?.context("the stream ended")?;
+    ensure!(created.created && !created.canceled);
+    Ok(answers)
+}
+
+/// Reads until so many events have come.
+///
+/// # Errors
+/// When the stream ends or stalls, or more events come.
+pub async fn events(mut answers: Streaming<WatchResponse>, count: usize) -> Result<()> {
+    let mut come = 0;
+    while come < count {
+        let answer = tokio::time::timeout(WITHIN, answers.message()).await??.context("the stream ended")?;
+        come += answer.events.len();
+    }
+    ensure!(come == count, "{come} events instead of {count}");
+    Ok(())
+}
+
+/// The loads of this module, all on one member at once. They last until this is dropped.
+#[derive(Debug)]
+pub struct Overload {
+    calls: JoinSet<()>,
+    _half_sent: JoinSet<()>,
+    _unread: Vec<Streaming<RangeResponse>>,
+    _silent: [Vec<TcpStream>; 3],
+}
+
+impl Overload {
+    /// Starts the loads; they read the keys that [`fill`] writes.
+    ///
+    /// # Errors
+    /// When a port does not accept a connection.
+    pub async fn start(member: &ClusterMember) -> Result<Self> {
+        let client = member.client();
+        let half_sent = half_sent_puts(client, 60)?;
+        let mut calls = JoinSet::new();
+        for _ in 0..3 {
+            let (mut sorts, mut writes) = (member.etcd()?, member.etcd()?);
+            // The member may refuse the call, or close its connection for another one.
+            calls.spawn(async move { drop(sorts.range(everything_sorted(), WITHIN).await) });
+            calls.spawn(async move { drop(writes.txn(write_and_read(60), WITHIN).await) });
+        }
+        let mut large = JoinSet::new();
+        for _ in 0..20 {
+            let mut client = member.etcd()?;
+            large.spawn(async move { client.range_unread(everything()).await });
+        }
+        let mut unread: Vec<_> = large.join_all().await.into_iter().flatten().collect();
+        let small = RangeRequest { range_end: "k1".into(), limit: 60, ..everything() };
+        unread.extend(ask_and_read_nothing(client, 10, &small).await?);
+        let silent = [
+            strangers(client, PREFACE).await?,
+            strangers(member.peer(), PREFACE).await?,
+            strangers(member.http(), HALF_A_PROBE).await?,
+        ];
+        Ok(Self { calls, _half_sent: half_sent, _unread: unread, _silent: silent })
+    }
+
+    /// Waits for the end of the calls whose responses are read.
+    pub async fn answered(&mut self) {
+        std::mem::take(&mut self.calls).join_all().await;
+    }
+}
+
+/// Prints a measurement, also if the test passes.
+///
+/// # Errors
+/// When standard error is closed.
+pub fn report(line: &str) -> Result<()> {
+    Ok(writeln!(std::io::stderr(), "{line}")?)
 }
 
 /// Peak resident memory of each member's process, in bytes.

@@ -343,6 +343,8 @@ pub struct Report {
     pub disk_full: bool,
     /// The size of its keys with their history, and what it may grow to (0 if its version does not say), in bytes.
     pub space: (u64, u64),
+    /// The memory that its keyspace takes; 0 if its version does not say.
+    pub keyspace_memory_bytes: u64,
     /// How the application beside it does; `None` if it feeds none.
     pub application: Option<Application>,
     /// How that application differs from those of the voters; `None` if it does not.

@@ -11,15 +11,36 @@ const STREAM_PAIR_BYTES: u64 = 2 * (24 << 10);
 /// What nine members need more than three. It is always reserved, because scaling must not change the pod template.
 const MORE_MEMBERS_BYTES: u64 = 6 * (48 << 20);
 
-/// The most memory that a member's process needs, in bytes, for a key space of at most `quota_bytes` and an application's state of at most
-/// `application_bytes`, if it feeds one.
+/// The lowest memory limit that a spec may have.
+pub const MIN_LIMIT_BYTES: u64 = 128 << 20;
+
+/// The most memory that a member of three needs with its buffers at full size, whatever its keys and its version.
 ///
-/// The key space and a snapshot of it are in memory at once, beside requests, connections and the log (docs/reference/limits.md has the sum, for
-/// three members). A container with a lower limit is killed once the data has grown.
+/// The whole quota may be in memory, twice while a snapshot is installed. The pod template depends on this formula, so it must not change.
 #[must_use]
 pub fn needed_bytes(quota_bytes: u64, application_bytes: Option<u64>) -> u64 {
-    let application = application_bytes.map_or(0, |bytes| bytes.saturating_mul(7).saturating_add(80 << 20));
-    quota_bytes.saturating_mul(2).saturating_add(776 << 20).saturating_add(application)
+    quota_bytes.saturating_mul(2).saturating_add(776 << 20).saturating_add(of_application(application_bytes))
+}
+
+/// The limit that a member needs from feature level 2, when its keyspace takes `keyspace_bytes` of memory.
+///
+/// Such a member keeps its values on disk and sizes its buffers to its limit.
+#[must_use]
+pub fn budgeted_bytes(keyspace_bytes: u64, application_bytes: Option<u64>) -> u64 {
+    let own = keyspace_bytes.saturating_mul(2).saturating_add(120 << 20).max(MIN_LIMIT_BYTES);
+    own.saturating_add(of_application(application_bytes))
+}
+
+/// Whether the operator derives client limits from this memory limit. Otherwise the sidecar does, and may go lower.
+///
+/// These are the limits that 696bd0b accepted; their pod templates must not change.
+#[must_use]
+pub fn sets_client_limits(limit_bytes: u64, quota_bytes: u64) -> bool {
+    limit_bytes >= quota_bytes.saturating_mul(2).saturating_add(MIN_LIMIT_BYTES)
+}
+
+fn of_application(limit_bytes: Option<u64>) -> u64 {
+    limit_bytes.map_or(0, |bytes| bytes.saturating_mul(7).saturating_add(80 << 20))
 }
 
 /// The limits of the client port that a member's memory depends on.

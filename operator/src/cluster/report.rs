@@ -100,6 +100,7 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         writes_refused: status.writes_refused,
         disk_full: status.disk_full,
         space: (u64::try_from(status.db_size_bytes).unwrap_or(0), status.quota_bytes),
+        keyspace_memory_bytes: status.keyspace_memory_bytes,
         application_failure: status
             .application
             .as_ref()

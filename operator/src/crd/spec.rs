@@ -135,8 +135,8 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 12 × spec.application.limit + 512Mi: each snapshot has the application's state, too")
         .field_path(".storage.size")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new(format!("!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || {}", quantity::rule_at_least("self.sidecar.resources.limits.memory", &[(2, "self.consensus.quota")], 128 << 20)))
-        .message("spec.sidecar.resources.limits.memory must be at least 2 × spec.consensus.quota + 128Mi: the key space and a snapshot of it are in memory at once")
+    validation = Rule::new(format!("!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || {}", quantity::rule_at_least("self.sidecar.resources.limits.memory", &[], 128 << 20)))
+        .message("spec.sidecar.resources.limits.memory must be at least 128Mi: the sidecar needs that much under load")
         .field_path(".sidecar.resources.limits.memory")
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.auth) || !self.auth.enabled || (has(self.tls) && self.tls.mode == 'Required')")

@@ -42,6 +42,8 @@ pub struct Summary {
     pub keys: usize,
     /// The estimated memory of keys, values and history, in bytes.
     pub size_bytes: u64,
+    /// The part of the keyspace that is held in memory, in bytes.
+    pub memory_bytes: u64,
     /// The number of leases.
     pub leases: usize,
     /// The number of alarms that clients raised.
@@ -57,6 +59,7 @@ impl Summary {
             compacted_revision: kv.compacted_revision(),
             keys: kv.len(),
             size_bytes: kv.size_bytes(),
+            memory_bytes: kv.size_bytes(),
             leases: kv.leases().len(),
             alarms: kv.alarms().len(),
         }

@@ -8,7 +8,7 @@ use outrigger_core::node::Buffers;
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
-/// The smallest limit that holds the minimum buffers and some 30,000 small keys.
+/// The smallest limit that holds the minimum buffers and some 25,000 small keys.
 pub const MIN_LIMIT_BYTES: u64 = 128 << 20;
 /// What the full buffers of a member with two peers add up to.
 const FULL_BYTES: u64 = 776 << 20;
@@ -21,6 +21,14 @@ const COVERED_STREAMS: usize = 3072;
 /// The allowance for a further client connection, and for a further watch stream together with a keepalive stream.
 const CONNECTION_BYTES: u64 = 64 << 10;
 const STREAM_PAIR_BYTES: u64 = 48 << 10;
+
+/// The limit that a member needs for a keyspace that takes this much memory.
+///
+/// The keyspace counts twice, because the buffers grow with the limit too.
+#[must_use]
+pub fn needed_for_keyspace(keyspace_bytes: u64) -> u64 {
+    (2 * keyspace_bytes + (120 << 20)).max(MIN_LIMIT_BYTES)
+}
 
 /// The settings that the budget depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

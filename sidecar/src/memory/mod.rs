@@ -5,5 +5,7 @@
 mod budget;
 mod cgroup;
 
-pub use budget::{Budget, ClientBuffers, Demand, MIN_LIMIT_BYTES, PeerBuffers, WatchBuffers};
+pub use budget::{
+    Budget, ClientBuffers, Demand, MIN_LIMIT_BYTES, PeerBuffers, WatchBuffers, needed_for_keyspace,
+};
 pub use cgroup::{Cgroup, Version};

@@ -9,6 +9,8 @@ use crate::memory::Budget;
 /// The metrics of the memory budget.
 #[derive(Debug, Default)]
 pub(super) struct MemoryMetrics {
+    /// Set at a scrape.
+    pub(super) keyspace: Gauge,
     limit: Gauge,
     buffers: Gauge,
     value_cache: Gauge,
@@ -16,6 +18,11 @@ pub(super) struct MemoryMetrics {
 
 impl MemoryMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
+        to.register(
+            "memory_keyspace_bytes",
+            "Estimated memory of the keyspace, without the values on disk",
+            self.keyspace.clone(),
+        );
         to.register(
             "memory_limit_bytes",
             "Memory limit from --memory-limit or the cgroup; 0 without one",

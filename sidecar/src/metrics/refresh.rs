@@ -71,6 +71,7 @@ impl Metrics {
             raft.compacted_revision.set(published.compacted_revision.0);
             raft.keys.set(i64::try_from(published.keys).unwrap_or(i64::MAX));
             raft.kv_bytes.set(clamp(published.size_bytes));
+            self.memory.keyspace.set(clamp(published.memory_bytes));
             self.leases.standing.set(i64::try_from(published.leases).unwrap_or(i64::MAX));
             raft.alarms_raised.set(i64::try_from(published.alarms).unwrap_or(i64::MAX));
         }

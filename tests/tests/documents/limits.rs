@@ -4,13 +4,11 @@
 //! The constants are private, so their values are read from the source.
 
 use anyhow::{Context, Result, bail, ensure};
-use outrigger_operator::cluster::memory::{ClientLimits, needed_bytes};
+use outrigger_operator::cluster::memory::ClientLimits;
 use outrigger_sidecar::api::etcd::Capacity;
 
 use crate::page::Page;
-use crate::{generated, repository};
-
-const PAGE: &str = "docs/reference/limits.md";
+use crate::repository;
 
 #[test]
 fn documented_limits_equal_their_constants() -> Result<()> {
@@ -35,25 +33,6 @@ fn the_operator_knows_the_default_client_limits_of_the_sidecar() -> Result<()> {
         ClientLimits { connections: connections.try_into()?, watch_streams: watch_streams.try_into()? };
     assert_eq!(ClientLimits::DEFAULT, actual);
     Ok(())
-}
-
-#[test]
-fn the_memory_budget_adds_up_to_what_the_operator_requires() -> Result<()> {
-    let mut sum = 0;
-    for row in Page::read(PAGE)?.rows("Budget")? {
-        sum += quantity(row.first().context("empty row")?)?;
-    }
-    let fixed = needed_bytes(0, None);
-    ensure!(sum == fixed, "{PAGE} adds up to {} MiB, the operator requires {}", sum >> 20, fixed >> 20);
-    let application = needed_bytes(0, Some(0));
-    let formula = format!(
-        "**{} × `spec.consensus.quota` + {} MiB**. With `spec.application`, add {} × its `limit` + {} MiB.",
-        needed_bytes(1, None) - fixed,
-        fixed >> 20,
-        needed_bytes(0, Some(1)) - application,
-        (application - fixed) >> 20,
-    );
-    generated::check(PAGE, &formula)
 }
 
 /// Converts `1,024`, `64 MiB` or `30 s` to a count, bytes or seconds.

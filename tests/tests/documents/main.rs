@@ -10,6 +10,7 @@ mod etcd;
 mod generated;
 mod limits;
 mod links;
+mod memory;
 mod metrics;
 mod page;
 mod repository;

@@ -34,6 +34,7 @@ mod local_scale;
 mod local_verbs;
 mod lock;
 mod manual_replica;
+mod memory_budget;
 mod operator_users;
 mod range_stream;
 mod scale;

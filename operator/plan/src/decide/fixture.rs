@@ -67,6 +67,7 @@ pub fn empty(ordinal: u8) -> Report {
         divergence: None,
         application_failure: String::new(),
         space: (0, 0),
+        keyspace_memory_bytes: 0,
         waiting_for: String::new(),
         fault: String::new(),
         fault_kind: FaultKind::Unknown,

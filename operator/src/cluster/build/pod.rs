@@ -12,7 +12,9 @@ use super::{
     peer_tls_name,
 };
 use crate::cluster::ids::ClusterName;
-use crate::cluster::memory::{CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes};
+use crate::cluster::memory::{
+    CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes, sets_client_limits,
+};
 use crate::cluster::recovery::RETIRED_VARIABLE;
 use crate::crd::quantity;
 
@@ -237,7 +239,9 @@ fn client_limits(blueprint: Blueprint<'_>) -> Vec<Value> {
     let Blueprint { wanted, spec, .. } = blueprint;
     let resources = spec.sidecar.resources.as_ref();
     let memory = resources.and_then(|resources| resources.limits.as_ref()?.memory.as_deref());
-    let Some(memory) = memory.and_then(quantity::bytes) else { return Vec::new() };
+    let memory =
+        memory.and_then(quantity::bytes).filter(|bytes| sets_client_limits(*bytes, wanted.quota_bytes));
+    let Some(memory) = memory else { return Vec::new() };
     let spare = memory.saturating_sub(needed_bytes(wanted.quota_bytes, wanted.application_bytes));
     let clients = spec.clients.clone().unwrap_or_default();
     let [connections, streams] =

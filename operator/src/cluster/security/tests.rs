@@ -219,6 +219,7 @@ fn a_memory_limit_lowers_the_client_limits_that_the_spec_does_not_set() {
     let limited = |memory: &str, clients: Value| json!({"sidecar": {"resources": {"limits": {"memory": memory}}}, "clients": clients});
     for (spec, expected) in [
         (json!({}), vec![]),
+        (limited("1151Mi", json!({})), vec![]),
         (limited("1152Mi", json!({})), vec![(connections, "1024"), (streams, "3072")]),
         (limited("2Gi", json!({})), vec![(connections, "1024"), (streams, "3072")]),
         (limited("3Gi", json!({})), vec![(connections, "6640"), (streams, "16575")]),

@@ -10,7 +10,9 @@ use super::observe::Observed;
 use super::pod_status::{ended, statuses, waiting};
 use crate::cluster::build::SIDECAR;
 use crate::cluster::in_place::{Restart, patched_at, was_replaced};
-use crate::cluster::memory::{CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes};
+use crate::cluster::memory::{
+    CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, budgeted_bytes, needed_bytes,
+};
 use crate::cluster::status::Context;
 use crate::controller::objects::status::note;
 use crate::crd::RaftClusterStatus;
@@ -19,6 +21,8 @@ use crate::crd::quantity::bytes;
 
 /// How long a patched sidecar may take to start before it counts as failing without an Event.
 const STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
+/// The keyspace's memory is rounded up to this, which is what the lowest limit has room for.
+const KEYSPACE_STEP_BYTES: u64 = 4 << 20;
 
 /// What is wrong with a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,18 +32,24 @@ struct Trouble {
 }
 
 /// Says in the members' rows and in the conditions what is wrong with their containers.
-pub(crate) fn tell(status: &mut RaftClusterStatus, observed: &Observed, context: Context<'_>) {
+///
+/// `keyspace_bytes` is the most memory that a member reports for its keyspace.
+pub(crate) fn tell(
+    status: &mut RaftClusterStatus,
+    observed: &Observed,
+    keyspace_bytes: u64,
+    context: Context<'_>,
+) {
     let mut troubles = Vec::new();
     let mut out_of_memory = false;
     let mut small = Vec::new();
-    // Below level 2, a member may run an older sidecar, which has lower limits.
-    let defaults =
-        if status.feature_level >= Some(2) { ClientLimits::DEFAULT } else { ClientLimits::COVERED };
+    // Below level 2, all values are in memory, and a member may run an older sidecar without a memory budget.
+    let keyspace_bytes = (status.feature_level >= Some(2)).then_some(keyspace_bytes);
     for (observed, (ordinal, pod)) in
         observed.sets().flat_map(|set| set.pods.iter().map(move |pod| (set, pod)))
     {
         let name = pod.name_any();
-        small.extend(too_small(pod, defaults).map(|said| format!("{name}: {said}")));
+        small.extend(too_small(pod, keyspace_bytes).map(|said| format!("{name}: {said}")));
         let event = observed.kubelet_messages.get(ordinal).map(String::as_str);
         let Some(trouble) = trouble(pod, event, context.now.0) else { continue };
         if let Some(member) = status.members.iter_mut().find(|member| member.name == name) {
@@ -64,7 +74,7 @@ pub(crate) fn tell(status: &mut RaftClusterStatus, observed: &Observed, context:
     });
     note(status, conditions::CONTAINERS_FAILING, failing, context);
     let undersized = (!small.is_empty()).then(|| {
-        let fix = "it will be killed once the data has grown: set spec.sidecar.resources.limits.memory, without which a LimitRange of the \
+        let fix = "it may be OOM-killed under load or as the data grows: raise spec.sidecar.resources.limits.memory, without which a LimitRange of the \
                    namespace may give less";
         Verdict::yes("MemoryLimit", format!("{}; {fix}", small.join("; ")))
     });
@@ -109,8 +119,10 @@ fn not_restarted(pod: &KubePod, event: Option<&str>, now: Timestamp) -> Option<S
     Some(format!("container {SIDECAR} has not started with its new image: {why}"))
 }
 
-/// A message if the sidecar's memory limit is too low for the quota and the client limits that it was started with.
-fn too_small(pod: &KubePod, defaults: ClientLimits) -> Option<String> {
+/// A message if the sidecar's memory limit is too low for its data and the client limits that it was started with.
+///
+/// Without `keyspace_bytes`, the whole quota counts.
+fn too_small(pod: &KubePod, keyspace_bytes: Option<u64>) -> Option<String> {
     let sidecar = container(pod, SIDECAR)?;
     let limit = memory_limit(sidecar)?;
     let value =
@@ -119,15 +131,27 @@ fn too_small(pod: &KubePod, defaults: ClientLimits) -> Option<String> {
         let found = sidecar.env.iter().flatten().find(|variable| variable.name == name)?;
         found.value.as_ref()?.parse().ok()
     };
+    let (limit_bytes, application) = (bytes(limit)?, value("--app-limit-bytes="));
+    let worst_case = needed_bytes(value("--quota-bytes=")?, application);
+    let (data, cause, defaults) = match keyspace_bytes {
+        // The sidecar lowers its buffers and its default client limits to fit.
+        Some(keyspace) if limit_bytes < worst_case => {
+            // Rounded, so that the message does not change with every write.
+            let keyspace = keyspace.div_ceil(KEYSPACE_STEP_BYTES).saturating_mul(KEYSPACE_STEP_BYTES);
+            (budgeted_bytes(keyspace, application), "data", ClientLimits::COVERED)
+        }
+        Some(_) => (worst_case, "quota", ClientLimits::DEFAULT),
+        None => (worst_case, "quota", ClientLimits::COVERED),
+    };
     let setting = |flag, name, default: u64| value(flag).or_else(|| variable(name)).unwrap_or(default);
     let connections = setting("--max-client-connections=", CONNECTIONS_VARIABLE, defaults.connections);
     let watch_streams = setting("--max-watch-streams=", WATCH_STREAMS_VARIABLE, defaults.watch_streams);
     let clients = ClientLimits { connections, watch_streams }.extra_bytes();
-    let needed = needed_bytes(value("--quota-bytes=")?, value("--app-limit-bytes=")).saturating_add(clients);
-    (bytes(limit)? < needed).then(|| {
+    let needed = data.saturating_add(clients);
+    (limit_bytes < needed).then(|| {
         let limits = format!(", {connections} connections and {watch_streams} watch streams (spec.clients)");
         format!(
-            "the sidecar's memory limit is {limit}, and it may need {}Mi with its quota{}",
+            "the sidecar's memory limit is {limit}, and it may need {}Mi with its {cause}{}",
             needed.div_ceil(1 << 20),
             if clients > 0 { limits.as_str() } else { "" }
         )

@@ -458,7 +458,8 @@ impl Turn<'_> {
         status::note_obstacles(&mut made, obstacles, context);
         status::note_skipped_restore(&mut made, self.wanted.restores, context);
         status::note_apps(&mut made, &obstacles::unready_apps(observed), context);
-        containers::tell(&mut made, observed, context);
+        let keyspace_bytes = facts.all_reports().map(|(_, report)| report.keyspace_memory_bytes).max();
+        containers::tell(&mut made, observed, keyspace_bytes.unwrap_or(0), context);
         status::note(&mut made, conditions::QUORUM_ON_ONE_NODE, self.memory.placement.verdict(), context);
         status::note(&mut made, conditions::EVICTIONS_BLOCKED, self.memory.budgets.verdict(), context);
         status::note(

@@ -67,10 +67,10 @@ fn every_rule_names_its_field_and_what_stands_there() {
             "400ms",
         ),
         (
-            json!({"sidecar": {"resources": {"limits": {"memory": "1Gi"}}}}),
+            json!({"sidecar": {"resources": {"limits": {"memory": "64Mi"}}}}),
             "spec.sidecar.resources.limits.memory",
-            "2 × spec.consensus.quota + 128Mi",
-            "1Gi",
+            "at least 128Mi",
+            "64Mi",
         ),
         (json!({"sidecar": {"logLevel": "loud"}}), "spec.sidecar.logLevel", "one of error", "loud"),
         (json!({"repair": {"unhealthyAfter": "0s"}}), "spec.repair.unhealthyAfter", "1s to 24h", "0s"),
@@ -88,7 +88,7 @@ fn every_rule_names_its_field_and_what_stands_there() {
 fn edges_of_the_arithmetic_are_accepted() {
     let rows = [
         json!({"consensus": {"quota": "512Mi"}, "storage": {"size": "2560Mi"}}),
-        json!({"sidecar": {"resources": {"limits": {"memory": "1152Mi", "cpu": 2}}}}),
+        json!({"sidecar": {"resources": {"limits": {"memory": "128Mi", "cpu": 2}}}}),
         json!({"consensus": {"electionTimeout": "500ms", "heartbeatInterval": "100ms"}}),
         json!({"template": {"spec": {"containers": [{"name": "app", "image": "x"}]}}}),
         json!({"replicas": 9}),
@@ -124,7 +124,7 @@ fn one_below_the_edges_is_refused() {
     let rows = [
         json!({"storage": {"size": "2559Mi"}}),
         json!({"storage": {"size": 2_684_354_559_u64}}),
-        json!({"sidecar": {"resources": {"limits": {"memory": "1151Mi"}}}}),
+        json!({"sidecar": {"resources": {"limits": {"memory": "127Mi"}}}}),
         json!({"consensus": {"electionTimeout": "499ms"}}),
     ];
     for spec in rows {

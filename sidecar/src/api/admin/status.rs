@@ -27,6 +27,7 @@ pub(crate) async fn response(
         if let Some(published) = node.summary() {
             response.revision = published.revision.0;
             response.db_size_bytes = i64::try_from(published.size_bytes).unwrap_or(i64::MAX);
+            response.keyspace_memory_bytes = published.memory_bytes;
             (response.keys, response.leases) = (published.keys as u64, published.leases as u64);
         }
         response.application = metrics.application().status(&node.app_log().borrow());

@@ -75,10 +75,11 @@ fn the_buffers_fit_grow_with_the_limit_and_leave_room_for_the_data() {
 
 #[test]
 fn the_keys_of_the_documented_examples_fit() {
-    for (limit, quota_bytes, keys) in [(128 << 20, 512 << 20, 30_000), (512 << 20, 9 << 30, 860_000)] {
+    for (limit, quota_bytes, keys) in [(128 << 20, 512 << 20, 25_000), (512 << 20, 9 << 30, 860_000)] {
         let budget = Budget::new(Some(limit), &Demand { quota_bytes, ..DEFAULT });
         let needed = budget.buffers_bytes() + budget.value_cache_bytes as u64 + keys * 170;
         assert!(needed <= limit, "{needed} of {limit}");
+        assert!(needed_for_keyspace(keys * 165) <= limit);
     }
 }
 

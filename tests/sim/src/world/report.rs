@@ -76,6 +76,7 @@ fn of_disk(
         divergence: None,
         application_failure: String::new(),
         space: (0, 0),
+        keyspace_memory_bytes: 0,
         waiting_for: String::new(),
         fault: fault.map(|fault| fault.text.clone()).unwrap_or_default(),
         fault_kind: fault.map_or(FaultKind::Unknown, |fault| match fault.kind {

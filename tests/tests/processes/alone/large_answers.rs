@@ -6,12 +6,12 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use outrigger_operator::cluster::memory::needed_bytes;
 use outrigger_tests::attacks::{
-    HALF_A_PROBE, PREFACE, WITHIN, allow_many_files, ask_and_read_nothing, everything, everything_sorted,
-    fill, half_sent_puts, peak_bytes, put, strangers, write_and_read,
+    Overload, WITHIN, allow_many_files, ask_and_read_nothing, everything, everything_sorted, fill,
+    peak_bytes, put, write_and_read,
 };
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
-use outrigger_tests::etcd_wire::{Client, RangeRequest, RangeStreamResponse};
+use outrigger_tests::etcd_wire::{Client, RangeStreamResponse};
 use outrigger_tests::process::Process;
 use tokio::task::JoinSet;
 use tonic::Code;
@@ -170,31 +170,11 @@ async fn a_leader_under_all_attacks_at_once_keeps_its_term_and_its_memory_its_bo
         application.put(put(format!("kz{number}"), 1 << 20), WITHIN).await?;
     }
     let term = cluster.leader_status().await?.term;
-    let member = cluster.member(leader)?;
-    let (client, one_key) =
-        (member.client(), RangeRequest { range_end: "k1".into(), limit: 60, ..everything() });
-    let half_sent = half_sent_puts(client, 60)?;
-    let mut calls = JoinSet::new();
-    for _ in 0..3 {
-        let (mut sorts, mut writes) = (member.etcd()?, member.etcd()?);
-        // The member may refuse the call, or close its connection for another one.
-        calls.spawn(async move { drop(sorts.range(everything_sorted(), WITHIN).await) });
-        calls.spawn(async move { drop(writes.txn(write_and_read(60), WITHIN).await) });
-    }
-    let mut unread = Vec::new();
-    for _ in 0..20 {
-        unread.push(member.etcd()?.range_unread(everything()).await);
-    }
-    let small = ask_and_read_nothing(client, 10, &one_key).await?;
-    let silent = [
-        strangers(client, PREFACE).await?,
-        strangers(member.peer(), PREFACE).await?,
-        strangers(member.http(), HALF_A_PROBE).await?,
-    ];
+    let mut overload = Overload::start(cluster.member(leader)?).await?;
     application.put(put("other".to_owned(), 1), WITHIN).await?;
-    calls.join_all().await;
+    overload.answered().await;
     let peaks = peak_bytes(&mut cluster)?;
-    drop((half_sent, unread, small, silent));
+    drop(overload);
     ensure!(cluster.leader_status().await?.term == term, "the leader was deposed");
     let bound = needed_bytes(64 << 20, None);
     ensure!(peaks.iter().all(|peak| *peak < bound), "{peaks:?} bytes where {bound} are documented");

@@ -2,43 +2,18 @@
 
 use std::net::SocketAddr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use bytes::Bytes;
-use futures::{StreamExt, stream};
-use outrigger_tests::attacks::{WITHIN, allow_many_files, fill, peak_bytes, put};
+use outrigger_tests::attacks::{WITHIN, allow_many_files, events, fill, peak_bytes, put, watch};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
-use outrigger_tests::etcd_wire::{
-    Client, DeleteRangeRequest, WatchCreateRequest, WatchRequest, WatchResponse, prefix_end,
-};
+use outrigger_tests::etcd_wire::{Client, DeleteRangeRequest, WatchResponse, prefix_end};
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
 const LARGE_VALUE_BYTES: usize = 1 << 20;
 /// What the attack may cost each member: the streams and what waits for them (docs/reference/limits.md), the writes, and the allocator.
 const GROWTH_BYTES: u64 = 400 << 20;
-
-/// Watches every key that begins with `k`; returns once the watcher is there.
-async fn watch(mut client: Client) -> Result<Streaming<WatchResponse>> {
-    let create =
-        WatchCreateRequest { key: "k".into(), range_end: prefix_end(b"k"), ..WatchCreateRequest::default() };
-    let request = WatchRequest { create: Some(create) };
-    let mut answers = client.watch(stream::iter([request]).chain(stream::pending())).await?;
-    let created = answers.message().await?.context("the stream ended")?;
-    ensure!(created.created && !created.canceled);
-    Ok(answers)
-}
-
-/// Reads until so many events have come.
-async fn events(mut answers: Streaming<WatchResponse>, count: usize) -> Result<()> {
-    let mut come = 0;
-    while come < count {
-        let answer = tokio::time::timeout(WITHIN, answers.message()).await??.context("the stream ended")?;
-        come += answer.events.len();
-    }
-    ensure!(come == count, "{come} events instead of {count}");
-    Ok(())
-}
 
 /// Opens watchers on connections of their own, whose clients receive 16 KiB and read nothing.
 async fn unread(address: SocketAddr, count: usize) -> Result<Vec<Streaming<WatchResponse>>> {

@@ -84,13 +84,23 @@ fn an_init_container_that_is_done_is_no_trouble() {
 
 #[test]
 fn a_limit_below_the_need_is_told_before_anybody_is_killed() {
-    let limited =
-        |limit: &str| too_small(&pod(limit, &json!({"running": {}}), &json!({})), ClientLimits::COVERED);
+    let limited = |limit: &str| too_small(&pod(limit, &json!({"running": {}}), &json!({})), None);
     let said = limited("64Mi").unwrap();
     assert!(said.contains("is 64Mi") && said.contains("1800Mi"), "{said}");
     assert!(limited("1799Mi").is_some());
     assert_eq!(limited("1800Mi"), None);
     assert_eq!(limited("2Gi"), None);
+}
+
+#[test]
+fn from_level_2_the_limit_must_cover_the_keys_in_memory_and_not_the_quota() {
+    let limited = |limit: &str, keyspace_mib: u64| {
+        too_small(&pod(limit, &json!({"running": {}}), &json!({})), Some(keyspace_mib << 20))
+    };
+    assert_eq!((limited("128Mi", 0), limited("128Mi", 4), limited("512Mi", 196)), (None, None, None));
+    assert!(limited("64Mi", 0).unwrap().contains("is 64Mi, and it may need 128Mi with its data"));
+    assert!(limited("512Mi", 197).unwrap().contains("may need 520Mi"));
+    assert_eq!(limited("512Mi", 197), limited("512Mi", 200));
 }
 
 #[test]
@@ -110,7 +120,7 @@ fn the_memory_limit_must_cover_the_client_limits_that_the_sidecar_runs_with() {
         let args = ["--quota-bytes=536870912", flag];
         let sidecar = json!({"name": SIDECAR, "args": args, "env": variables, "resources": {"limits": {"memory": "2Gi"}}});
         let pod = serde_json::from_value(json!({"metadata": {}, "spec": {"containers": [sidecar]}})).unwrap();
-        let message = too_small(&pod, ClientLimits::DEFAULT);
+        let message = too_small(&pod, Some(0));
         assert_eq!(message.is_some(), expected.is_some(), "{message:?}");
         assert!(message.iter().zip(expected).all(|(message, part)| message.contains(part)), "{message:?}");
     }
@@ -133,15 +143,15 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     let observed = |pod: KubePod| Observed { pods: [(Ordinal(0), pod)].into(), ..Observed::default() };
     let mut status = RaftClusterStatus { members: vec![row(Some("no answer"))], ..previous.clone() };
     let killed = pod("64Mi", &json!({"running": {}}), &end(137, "OOMKilled", JUST_NOW));
-    tell(&mut status, &observed(killed), context);
+    tell(&mut status, &observed(killed), 0, context);
     let message = status.members[0].message.clone().unwrap();
     assert!(message.starts_with("no answer; container outrigger-sidecar was killed"), "{message}");
     let told: Vec<(&str, &str)> =
         status.conditions.iter().map(|found| (found.type_.as_str(), found.reason.as_str())).collect();
     assert_eq!(told, [("ContainersFailing", "OutOfMemory"), ("Undersized", "MemoryLimit")]);
-    tell(&mut status, &observed(pod("2Gi", &json!({"running": {}}), &json!({}))), context);
+    tell(&mut status, &observed(pod("2Gi", &json!({"running": {}}), &json!({}))), 0, context);
     assert!(status.conditions.is_empty(), "{:?}", status.conditions);
     status.feature_level = Some(2);
-    tell(&mut status, &observed(pod("2Gi", &json!({"running": {}}), &json!({}))), context);
+    tell(&mut status, &observed(pod("2Gi", &json!({"running": {}}), &json!({}))), 0, context);
     assert_eq!(status.conditions[0].type_, "Undersized", "the default client limits need more");
 }

@@ -207,3 +207,18 @@ fn released_versions_decode_the_report_of_a_slow_member() {
     let slow = wire::ReportWire { slow: true, ..report };
     assert_eq!(Released::decode(&*slow.encode_to_vec()).unwrap(), released);
 }
+
+#[test]
+fn a_follower_with_a_hung_wal_holds_no_more_than_its_own_budget() {
+    let mut cluster = three();
+    cluster.members.get_mut(&MemberId(3)).unwrap().node.stalls = Stalls::new(10, 4 << 20);
+    cluster.hang(3, Component::Wal);
+    let value = "x".repeat(1 << 20);
+    for _ in 0..20 {
+        cluster.put(1, &value).unwrap();
+    }
+    let unwritten = cluster.members[&MemberId(3)].unwritten.iter().flat_map(|batch| &batch.entries).count();
+    assert_eq!(unwritten, 4);
+    cluster.resume(3);
+    cluster.until("it catches up", |c| c.journal(3) == c.journal(1));
+}

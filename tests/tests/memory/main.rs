@@ -1,0 +1,7 @@
+//! Members under real memory limits: each runs in a cgroup of its own, where the kernel kills it if it exceeds its budget.
+//!
+//! Needs root (`make test-memory`). The tests run one at a time.
+
+mod cgroup;
+mod large_values;
+mod overload;

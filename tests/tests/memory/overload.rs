@@ -1,0 +1,102 @@
+//! Three members with 10,000 small keys survive every kind of overload in 128 MiB each.
+
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt as _, stream};
+use outrigger_tests::attacks::{
+    Overload, WITHIN, allow_many_files, events, fill, peak_bytes, put, report, watch,
+};
+use outrigger_tests::binaries;
+use outrigger_tests::cluster::Cluster;
+use outrigger_tests::etcd_wire::Client;
+use tokio::task::JoinSet;
+use tonic::Code;
+
+use crate::cgroup::Limited;
+
+const LIMIT_BYTES: u64 = 128 << 20;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_survive_overload_in_128_mib() -> Result<()> {
+    allow_many_files()?;
+    let cgroups = [Limited::new(LIMIT_BYTES)?, Limited::new(LIMIT_BYTES)?, Limited::new(LIMIT_BYTES)?];
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), 3).await?;
+    for (place, cgroup) in cgroups.iter().enumerate() {
+        cgroup.spawn_member(&mut cluster, place)?;
+    }
+    let outcome = overload(&mut cluster).await;
+    for cgroup in &cgroups {
+        cgroup.check_no_oom_kill().with_context(|| format!("{outcome:?}"))?;
+    }
+    outcome
+}
+
+async fn overload(cluster: &mut Cluster) -> Result<()> {
+    cluster.found_and_form().await?;
+    let leader = cluster.leader().await?;
+    let limit = cluster.member(leader)?.metric("outrigger_memory_limit_bytes").await?;
+    ensure!(limit == LIMIT_BYTES, "the member found a limit of {limit} bytes");
+    fill(&cluster.member(leader)?.etcd()?, 10_000).await?;
+    survived(cluster, "10,000 keys").await?;
+    for place in [leader, (leader + 1) % 3] {
+        let mut application = cluster.member(place)?.etcd()?;
+        application.probe().await?;
+        let mut overload = Overload::start(cluster.member(place)?).await?;
+        application.put(put("other".to_owned(), 1), WITHIN).await?;
+        overload.answered().await;
+        drop(overload);
+        survived(cluster, "unread responses, unfinished requests and idle connections").await?;
+        stalled_watchers(cluster, place).await?;
+        survived(cluster, "stalled watchers").await?;
+    }
+    for (writers, value_bytes, rounds) in [(100, 1_400_000, 5), (400, 30_000, 20)] {
+        flood(cluster, writers, value_bytes, rounds).await?;
+        survived(cluster, &format!("{writers} writers of {value_bytes} bytes")).await?;
+    }
+    Ok(())
+}
+
+async fn survived(cluster: &mut Cluster, what: &str) -> Result<()> {
+    cluster.serving().await.with_context(|| format!("after {what}"))?;
+    let peaks: Vec<u64> = peak_bytes(cluster)?.iter().map(|bytes| bytes >> 20).collect();
+    report(&format!("peak RSS after {what}: {peaks:?} MiB"))
+}
+
+/// Opens as many watch streams as the member accepts, none of which is read, and writes large values that they all watch.
+async fn stalled_watchers(cluster: &Cluster, place: usize) -> Result<()> {
+    const PUTS: usize = 50;
+    let member = cluster.member(place)?;
+    let mut writer = member.etcd()?;
+    let reader = tokio::spawn(events(watch(writer.clone()).await?, PUTS));
+    let connections = (0..400).map(|_| Client::with_window(member.client(), 16 << 10));
+    let connections = connections.collect::<Result<Vec<_>, _>>()?;
+    let opening = stream::iter(connections.into_iter().cycle().take(4000)).map(watch).buffer_unordered(32);
+    let (held, refused): (Vec<_>, Vec<_>) =
+        opening.collect::<Vec<_>>().await.into_iter().partition(Result::is_ok);
+    ensure!(held.len() >= 500 && !refused.is_empty(), "{} streams were accepted", held.len());
+    for number in 0..PUTS {
+        writer.put(put(format!("kz{number}"), 1 << 20), WITHIN).await?;
+    }
+    reader.await?
+}
+
+/// Writes through all members faster than they can commit. Every put succeeds or is rejected as too many.
+async fn flood(cluster: &Cluster, writers: usize, value_bytes: usize, rounds: usize) -> Result<()> {
+    let mut tasks = JoinSet::new();
+    for (number, member) in cluster.members.iter().cycle().take(writers).enumerate() {
+        let (mut client, request) = (member.etcd()?, put(format!("flood{number}"), value_bytes));
+        tasks.spawn(async move {
+            let mut written = 0_usize;
+            for _ in 0..rounds {
+                match client.put(request.clone(), WITHIN).await {
+                    Ok(_) => written += 1,
+                    Err(status) => ensure!(status.code() == Code::ResourceExhausted, "{status}"),
+                }
+            }
+            Ok(written)
+        });
+    }
+    let written = tasks.join_all().await.into_iter().sum::<Result<usize>>()?;
+    ensure!(written > 0, "every put was rejected");
+    Ok(())
+}
