@@ -9,6 +9,7 @@ use clap::{ArgAction, Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use k8s_openapi::jiff::SignedDuration;
 
 use crate::certificates::Lifetimes;
+use crate::completion::Shell;
 use crate::crd::AccessScope;
 
 /// Runs and looks after RaftClusters.
@@ -31,6 +32,11 @@ pub enum Command {
         /// The arguments of outrigger-local. The default command is `up`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
+    },
+    /// Print a shell completion script.
+    Completion {
+        /// The shell.
+        shell: Shell,
     },
 }
 

@@ -5,10 +5,12 @@ use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
+use clap::CommandFactory as _;
 use outrigger_text::error_chain;
 
 use crate::args::{Args, Command, LogFormat, Operate};
 use crate::cluster::build::Settings;
+use crate::completion;
 use crate::controller;
 use crate::output;
 
@@ -17,6 +19,10 @@ pub async fn execute(args: Args) -> ExitCode {
     match args.command {
         Command::Run(how) => run(*how).await,
         Command::Local { arguments } => exec_local(&arguments),
+        Command::Completion { shell } => {
+            output::line(&mut io::stdout(), &completion::script(shell, Args::command())).ok();
+            ExitCode::SUCCESS
+        }
     }
 }
 

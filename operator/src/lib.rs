@@ -12,6 +12,7 @@ pub mod certificates;
 pub mod cluster;
 #[cfg(feature = "kubernetes")]
 pub mod commands;
+pub mod completion;
 #[cfg(feature = "kubernetes")]
 pub mod controller;
 pub mod crd;

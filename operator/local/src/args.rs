@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use outrigger_operator::completion::Shell;
 
+use crate::layout::{DEFAULT_PARENT, Layout};
 use crate::loopback::Loopback;
 use crate::setup::Options;
 
@@ -15,6 +17,7 @@ Examples:
   outrigger-local up -f examples/counter/counter.yaml --app ./counter   an application beside each member
   outrigger-local scale orders --replicas 5            as kubectl scale would
   outrigger-local status orders -o json
+  outrigger-local logs orders --follow                 the logs of all members
   outrigger-local wipe orders 2                        orders-2 loses its volume
   eval \"$(outrigger-local env orders)\"                 then `outrigger status`, `etcdctl get …` reach it
   outrigger-local exec orders -- etcdctl member list   the same for one command
@@ -68,6 +71,19 @@ pub enum Command {
         #[arg(short, long, value_enum, default_value_t = Form::Table)]
         output: Form,
     },
+    /// List running and stopped clusters.
+    #[command(after_help = EXITS)]
+    List {
+        /// A cluster's data directory, or a directory of them.
+        #[arg(long, env = "OUTRIGGER_LOCAL_DATA_DIR", value_name = "DIR", default_value = DEFAULT_PARENT)]
+        data_dir: PathBuf,
+        /// The output format.
+        #[arg(short, long, value_enum, default_value_t = Form::Table)]
+        output: Form,
+    },
+    /// Print the logs of a running or stopped cluster.
+    #[command(after_help = EXITS)]
+    Logs(Logs),
     /// Print the variables with which `etcdctl` and `outrigger` reach the run, for a shell: eval "$(outrigger-local env NAME)".
     #[command(after_help = EXITS)]
     Env {
@@ -112,6 +128,35 @@ pub enum Command {
         #[arg(long)]
         force: bool,
     },
+    /// Print a shell completion script.
+    #[command(after_help = EXITS)]
+    Completion {
+        /// The shell.
+        shell: Shell,
+    },
+}
+
+/// Which logs to print.
+#[derive(ClapArgs, Debug)]
+pub struct Logs {
+    /// Which cluster.
+    #[command(flatten)]
+    pub target: Target,
+    /// Which member: 2 for orders-2 [default: all, with the member's name before each line].
+    #[arg(value_parser = ordinal)]
+    pub ordinal: Option<u8>,
+    /// Print the output of the `up --app` command instead of the sidecar's.
+    #[arg(long)]
+    pub app: bool,
+    /// Print the log of outrigger-local itself.
+    #[arg(long, conflicts_with_all = ["ordinal", "app"])]
+    pub runner: bool,
+    /// Keep printing new lines, until Ctrl-C.
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Start with this many lines from the end of each log [default: all].
+    #[arg(long, value_name = "LINES")]
+    pub tail: Option<usize>,
 }
 
 fn ordinal(text: &str) -> Result<u8, String> {
@@ -169,6 +214,14 @@ pub struct Target {
     /// The run's data directory [default: .outrigger/NAME].
     #[arg(long, env = "OUTRIGGER_LOCAL_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+}
+
+impl Target {
+    /// The run's files.
+    #[must_use]
+    pub fn layout(&self) -> Layout {
+        Layout::new(self.data_dir.clone().unwrap_or_else(|| Layout::default_root(&self.name)))
+    }
 }
 
 /// The output format.

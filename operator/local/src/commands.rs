@@ -1,20 +1,22 @@
 //! Carries out a command line and gives its exit code.
 
 use std::io::{self, IsTerminal as _, Write};
+use std::path::Path;
 use std::process::ExitCode;
 
-use outrigger_operator::output;
+use clap::CommandFactory as _;
+use k8s_openapi::jiff::Timestamp;
+use outrigger_operator::{completion, output};
 use outrigger_text::error_chain;
 
 use crate::args::{Args, Command, Form, Target};
 use crate::control::{Request, Response};
 use crate::environment;
 use crate::errors::LocalError;
-use crate::layout::Layout;
 use crate::runner::run;
 use crate::screen::{self, Screen};
 use crate::setup::Options;
-use crate::speak;
+use crate::{list, logs, speak};
 
 /// Carries out the command line; errors are printed on standard error.
 pub async fn execute(args: Args) -> ExitCode {
@@ -31,6 +33,16 @@ pub async fn execute(args: Args) -> ExitCode {
 async fn carry_out(command: Command) -> Result<ExitCode, LocalError> {
     let (target, request, form) = match command {
         Command::Up(up) => return start(up.options(io::stdout().is_terminal())).await,
+        Command::List { data_dir, output } => return print_list(&data_dir, output),
+        Command::Logs(how) => {
+            return logs::print(&how, &how.target.layout(), &mut io::stdout())
+                .await
+                .map(|()| ExitCode::SUCCESS);
+        }
+        Command::Completion { shell } => {
+            output::line(&mut io::stdout(), &completion::script(shell, Args::command())).ok();
+            return Ok(ExitCode::SUCCESS);
+        }
         Command::Env { target } => return reach(target, None).await,
         Command::Exec { target, command } => return reach(target, Some(&command)).await,
         Command::Scale { target, replicas } => (target, Request::Scale { replicas }, Form::Table),
@@ -50,9 +62,22 @@ async fn start(options: Options) -> Result<ExitCode, LocalError> {
 }
 
 async fn speak_to(target: Target, request: &Request) -> Result<Response, LocalError> {
-    let Target { name, data_dir } = target;
-    let root = data_dir.unwrap_or_else(|| Layout::default_root(&name));
-    speak::speak(&name, &Layout::new(root), request).await
+    speak::speak(&target.name, &target.layout(), request).await
+}
+
+fn print_list(directory: &Path, form: Form) -> Result<ExitCode, LocalError> {
+    let entries = list::find(directory, Timestamp::now().as_second())?;
+    let written = match form {
+        Form::Json => {
+            output::line(&mut io::stdout(), &serde_json::to_string_pretty(&entries).unwrap_or_default())
+        }
+        Form::Table if entries.is_empty() => {
+            output::line(&mut io::stderr(), &format!("No clusters found in {}.", directory.display()))
+        }
+        Form::Table => output::line(&mut io::stdout(), list::render(&entries).trim_end()),
+    };
+    written.ok();
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Prints the variables by which a run is reached, or replaces this process by a command that has them.

@@ -54,6 +54,12 @@ pub enum LocalError {
         /// What was asked for.
         asked: String,
     },
+    /// The selected log does not exist.
+    #[error("there is no log {}: check the name, the member's number and --data-dir (see `outrigger-local list`)", path.display())]
+    NoLog {
+        /// The file.
+        path: PathBuf,
+    },
     /// There is no sidecar to run.
     #[error("no sidecar at {}: build it with `cargo build -p outrigger-sidecar`, or name one with --sidecar PATH", path.display())]
     NoSidecar {
@@ -157,6 +163,7 @@ impl LocalError {
             | Self::Record(_)
             | Self::Control(_)
             | Self::NotUp { .. }
+            | Self::NoLog { .. }
             | Self::NoSidecar { .. }
             | Self::DataDirInUse { .. }
             | Self::PortTaken { .. }

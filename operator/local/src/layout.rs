@@ -24,6 +24,9 @@ use crate::file_lock::FileLock;
 /// The directories that a run creates below its root.
 const DIRECTORIES: [&str; 7] = ["volumes", "apps", "marks", "certificates", "authority", "removed", "logs"];
 
+/// The directory that holds each cluster's data by default.
+pub(crate) const DEFAULT_PARENT: &str = ".outrigger";
+
 /// The link to the current set of files, below a directory of certificates.
 pub(crate) const CURRENT: &str = "current";
 
@@ -37,7 +40,7 @@ impl Layout {
     /// The default place: `.outrigger/NAME` below the working directory.
     #[must_use]
     pub fn default_root(name: &str) -> PathBuf {
-        Path::new(".outrigger").join(name)
+        Path::new(DEFAULT_PARENT).join(name)
     }
 
     /// Below `root`; nothing is created yet.

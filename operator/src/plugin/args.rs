@@ -30,7 +30,23 @@ pub struct Args {
     pub(super) place: Place,
     /// What to do.
     #[command(subcommand)]
-    pub(super) verb: Verb,
+    pub(super) action: Action,
+}
+
+/// A command, which may not need Kubernetes.
+#[derive(Subcommand, Debug)]
+pub(super) enum Action {
+    #[command(flatten)]
+    Cluster(Verb),
+    /// Print the script that kubectl's shell completion runs: save it as an executable kubectl_complete-outrigger on the PATH.
+    Completion,
+    /// Print the candidates for the last word.
+    #[command(name = "__complete", hide = true)]
+    Complete {
+        /// The words after `kubectl outrigger`.
+        #[arg(last = true)]
+        words: Vec<String>,
+    },
 }
 
 /// Which cluster of Kubernetes, and where in it; named as kubectl names them.

@@ -10,7 +10,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::AttachParams;
 use outrigger_proto::status_json::StatusJson;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use outrigger_text::Progress;
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::errors::PluginError;
@@ -84,14 +85,11 @@ async fn exec(
     let (mut out, mut err) = (String::new(), String::new());
     let status = process.take_status();
     let (stdin, stdout, stderr) = (process.stdin(), process.stdout(), process.stderr());
+    let progress = input.map_or_else(Progress::default, |_| Progress::start("Uploading"));
     // Written and read at the same time: a full pipe would block the command, and so the other pipes.
     let write_in = async {
         let (Some(mut stdin), Some(path)) = (stdin, input) else { return Ok(()) };
-        let mut file = tokio::fs::File::open(path).await?;
-        // A command that ends early says why on standard error.
-        tokio::io::copy(&mut file, &mut stdin).await.ok();
-        stdin.shutdown().await.ok();
-        Ok(())
+        feed(path, &mut stdin, &progress).await
     };
     let read_out = async {
         match stdout {
@@ -121,5 +119,38 @@ async fn exec(
             let said = if own.is_empty() { words } else { own.to_owned() };
             Err(PluginError::Refused { pod: pod.to_owned(), said })
         }
+    }
+}
+
+/// Writes a file to a command's standard input, and closes it.
+async fn feed(
+    path: &Path,
+    stdin: &mut (impl AsyncWrite + Unpin),
+    progress: &Progress,
+) -> std::io::Result<()> {
+    let mut file = tokio::fs::File::open(path).await?;
+    progress.set_total(file.metadata().await?.len());
+    let mut chunk = Vec::with_capacity(64 << 10);
+    // A command that ends early says why on standard error.
+    while file.read_buf(&mut chunk).await? > 0 && stdin.write_all(&chunk).await.is_ok() {
+        progress.add(chunk.len());
+        chunk.clear();
+    }
+    stdin.shutdown().await.ok();
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_file_of_several_chunks_is_fed_whole() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let content: Vec<u8> = (0..50_000_u32).flat_map(u32::to_le_bytes).collect();
+        std::fs::write(file.path(), &content).unwrap();
+        let mut stdin = Vec::new();
+        feed(file.path(), &mut stdin, &Progress::default()).await.unwrap();
+        assert!(stdin == content, "{} bytes", stdin.len());
     }
 }

@@ -11,6 +11,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{AttachParams, DeleteParams, PostParams};
 use kube::{Api, ResourceExt as _};
+use outrigger_text::Progress;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
@@ -153,7 +154,9 @@ fn pod(name: &str, claim: &str, template: &Value) -> Value {
 
 /// Waits for the pod, runs the export in it, and writes the file beside its final name until it is whole.
 async fn receive(api: &Api<Pod>, worker: &str, file: &Path) -> Result<u64, PluginError> {
+    let progress = Progress::start("Waiting for the export pod");
     started(api, worker).await?;
+    drop(progress);
     let how = AttachParams::default().container(WORKER).stdin(false).stdout(true).stderr(true);
     let mut process = match api.exec(worker, EXPORT_COMMAND, &how).await {
         Ok(process) => process,
@@ -231,12 +234,14 @@ async fn save(
     let mut target =
         options.write(true).create(true).truncate(true).mode(0o600).open(&draft).await.map_err(failed)?;
     let (mut checked, mut bytes, mut buffer) = (Checked::default(), 0_u64, vec![0; 64 << 10]);
+    let progress = Progress::start("Exporting");
     loop {
         let read = from.read(&mut buffer).await;
         let read = read.map_err(|source| PluginError::Broken { pod: worker.to_owned(), source })?;
         let Some(part) = buffer.get(..read).filter(|part| !part.is_empty()) else { break };
         target.write_all(part).await.map_err(failed)?;
         checked.add(part);
+        progress.add(part.len());
         bytes += part.len() as u64;
     }
     target.sync_all().await.map_err(failed)?;

@@ -10,6 +10,7 @@ mod args;
 mod ask;
 mod backup;
 mod cluster_reader;
+mod complete;
 mod errors;
 mod export;
 mod kubeconfig;

@@ -9,12 +9,12 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Client, ResourceExt as _};
 use outrigger_text::error_chain;
 
-use super::args::{Args, Form, Place, Status, Verb};
+use super::args::{Action, Args, Form, Place, Status, Verb};
 use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
-use super::{app, ask, backup, errors, export, kubeconfig, quorum, recover, report, upload};
+use super::{app, ask, backup, complete, errors, export, kubeconfig, quorum, recover, report, upload};
 use crate::deadline::with_deadline;
 use crate::output::{self, CLEAR};
 
@@ -23,7 +23,14 @@ const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
 
 /// Runs the command; errors are printed on standard error.
 pub async fn execute(args: Args) -> ExitCode {
-    match dispatch(args).await {
+    let print =
+        |text: &str| output::line(&mut io::stdout(), text).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    let verb = match args.action {
+        Action::Cluster(verb) => verb,
+        Action::Completion => return print(complete::SCRIPT),
+        Action::Complete { words } => return print(&complete::respond(&words)),
+    };
+    match dispatch(&args.place, verb).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(&error);
@@ -37,9 +44,9 @@ fn complain(error: &PluginError) {
     output::line(&mut io::stderr(), &format!("kubectl outrigger: {}", error_chain(error))).ok();
 }
 
-async fn dispatch(args: Args) -> Result<(), PluginError> {
-    let (client, namespace) = connect(&args.place).await?;
-    match args.verb {
+async fn dispatch(place: &Place, verb: Verb) -> Result<(), PluginError> {
+    let (client, namespace) = connect(place).await?;
+    match verb {
         Verb::Status(how) => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
             if how.watch { watch(&reader, &how).await } else { once(&reader, &how).await }

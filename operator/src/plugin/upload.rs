@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
+use outrigger_text::Progress;
 use tokio::time::{Instant, sleep};
 
 use super::args::Upload;
@@ -61,6 +62,7 @@ fn waits(cluster: &RaftCluster) -> bool {
 
 /// Waits until the pod's member answers with an empty disk.
 async fn is_empty(api: &Api<Pod>, pod: &str) -> Result<(), PluginError> {
+    let _progress = Progress::start("Waiting for the first pod");
     let begun = Instant::now();
     loop {
         match ask::status(api, pod).await {

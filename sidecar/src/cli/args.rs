@@ -37,6 +37,12 @@ pub(super) enum Verb {
     /// Run a member until it is told to stop
     #[command(after_help = "Precedence: flags, then environment variables, then the file, then defaults.")]
     Run(RunArgs),
+    /// Print a shell completion script
+    #[command(after_help = "Example: source <(outrigger completion bash)")]
+    Completion {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
     #[command(flatten)]
     Ask(AskVerb),
 }
@@ -96,6 +102,14 @@ pub(super) enum AskVerb {
 }
 
 impl AskVerb {
+    /// Whether it matters which member gets the command.
+    pub(super) const fn needs_one_member(&self) -> bool {
+        matches!(
+            self,
+            Self::Drain | Self::App(_) | Self::Snapshot(SnapshotVerb::Save { .. } | SnapshotVerb::Stage(_))
+        )
+    }
+
     pub(super) const fn uses_client_port(&self) -> bool {
         matches!(
             self,

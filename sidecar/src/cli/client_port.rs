@@ -16,6 +16,7 @@ use tonic::{Request, Status};
 
 use super::args::client::ClientArgs;
 use super::error::CliError;
+use super::failover;
 
 /// How often a connection is checked during a call; etcd closes those that are checked more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,8 +56,19 @@ impl ClientPort {
         Self { args, is_https, timeout, token: Arc::default() }
     }
 
-    /// Connects, and authenticates if there is a user and no token yet.
-    pub(super) async fn connect(&self, address: &str) -> Result<ClientChannel, CliError> {
+    /// Connects to one of `addresses`, and authenticates if there is a user and no token yet.
+    pub(super) async fn connect<'a>(
+        &self,
+        addresses: &'a [String],
+    ) -> Result<(&'a str, ClientChannel), CliError> {
+        let (address, channel) =
+            failover::connect(addresses, self.timeout, |address| self.open(address)).await?;
+        let token =
+            self.authenticate(&channel).await.map_err(|status| CliError::refused(address, &status, false))?;
+        Ok((address, InterceptedService::new(channel, Token(token))))
+    }
+
+    async fn open(&self, address: &str) -> Result<Channel, CliError> {
         let unreachable =
             |source| CliError::Unreachable { endpoint: address.to_owned(), flag: "--endpoint", source };
         let endpoint = endpoint(address, self.timeout).map_err(unreachable)?;
@@ -72,10 +84,7 @@ impl ClientPort {
                 endpoint.origin(origin).connect_with_connector(connect).await
             }
         };
-        let channel = connected.map_err(unreachable)?;
-        let token =
-            self.authenticate(&channel).await.map_err(|status| CliError::refused(address, &status, false))?;
-        Ok(InterceptedService::new(channel, Token(token)))
+        connected.map_err(unreachable)
     }
 
     /// As in etcdctl, a user is ignored while authentication is not enabled.

@@ -16,6 +16,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use super::args::endpoints::EndpointArgs;
 use super::client_port::{self, ClientChannel, ClientPort};
 use super::error::CliError;
+use super::failover;
 use crate::config::parse;
 use crate::net::admin_socket;
 use crate::net::tls::{PeerTls, TlsError};
@@ -28,7 +29,7 @@ const MAX_ANSWER_BYTES: usize = 1 << 30;
 #[derive(Clone, Debug)]
 pub(super) struct Endpoints {
     /// `None` if it cannot be derived from the other endpoint.
-    client: Option<String>,
+    client: Option<Vec<String>>,
     client_port: ClientPort,
     admin: Option<Admin>,
     /// The certificate for the admin port, if one was given.
@@ -39,8 +40,8 @@ pub(super) struct Endpoints {
 /// Where the admin service is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Admin {
-    /// The admin port.
-    Port(String),
+    /// The admin port of any of these members.
+    Ports(Vec<String>),
     /// The admin socket.
     Socket(PathBuf),
 }
@@ -92,26 +93,37 @@ impl Endpoints {
         let timeout = parse::duration(&args.timeout).map_err(|found| {
             CliError::Usage(format!("--timeout {:?}: {}; {}", args.timeout, found.problem, found.fix))
         })?;
-        let client = args.endpoint.as_deref().map(|text| host_port("--endpoint", text)).transpose()?;
-        let scheme = args.endpoint.as_deref().and_then(|text| text.split_once("://"));
-        let is_https = scheme.map(|(scheme, _)| scheme == "https");
+        let (client, is_https) = client_ports("--endpoint", &args.endpoint)?;
         let named = args.admin_endpoint.as_deref().and_then(|text| text.strip_prefix("unix:"));
         let own = || data_dir.map(|dir| dir.join(admin_socket::NAME)).filter(|path| path.exists());
         let (socket, admin) = match (named, &args.admin_endpoint) {
             (Some(path), _) => (Some(PathBuf::from(path)), None),
-            (None, None) if client.is_none() => (own(), None),
+            (None, None) if client.is_empty() => (own(), None),
             (None, text) => {
                 (None, text.as_deref().map(|text| address("--admin-endpoint", text)).transpose()?)
             }
         };
-        let port = || admin.clone().or_else(|| beside(client.as_ref(), CLIENT_PORT, ADMIN_PORT));
+        let admin = Vec::from_iter(admin);
+        let ports = given_or_beside(&admin, &client, CLIENT_PORT, ADMIN_PORT);
         Ok(Self {
-            admin: socket.map(Admin::Socket).or_else(|| port().map(Admin::Port)),
-            client: client.clone().or_else(|| beside(admin.as_ref(), ADMIN_PORT, CLIENT_PORT)),
+            admin: socket.map(Admin::Socket).or(ports.map(Admin::Ports)),
+            client: given_or_beside(&client, &admin, ADMIN_PORT, CLIENT_PORT),
             client_port: ClientPort::new(args.client.clone(), is_https, timeout),
             tls: args.tls_dir.clone().map(|directory| Source { directory, name: args.tls_name.clone() }),
             timeout,
         })
+    }
+
+    /// # Errors
+    /// `Usage` if the admin service may be that of several members.
+    pub(super) fn ensure_one_member(&self) -> Result<(), CliError> {
+        match &self.admin {
+            Some(Admin::Ports(addresses)) if addresses.len() > 1 => Err(CliError::Usage(format!(
+                "this command acts on one member, but --endpoint lists {}: name only one",
+                addresses.len()
+            ))),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// The same endpoints, for an admin request that may take this long even if `--timeout` is shorter.
@@ -139,9 +151,9 @@ impl Endpoints {
     }
 
     async fn client_port<C>(&self, client: impl FnOnce(ClientChannel) -> C) -> Result<Asked<C>, CliError> {
-        let address = named(self.client.as_ref(), "the client port", "--endpoint", "--admin-endpoint")?;
-        let channel = self.client_port.connect(address).await?;
-        Ok(Asked { client: client(channel), within: Within(self.timeout), endpoint: address.clone() })
+        let addresses = named(self.client.as_ref(), "the client port", "--endpoint", "--admin-endpoint")?;
+        let (address, channel) = self.client_port.connect(addresses).await?;
+        Ok(Asked { client: client(channel), within: Within(self.timeout), endpoint: address.to_owned() })
     }
 
     /// Makes the next connection to the client port authenticate again.
@@ -151,18 +163,18 @@ impl Endpoints {
 
     /// What is wrong with TLS on the client port, if anything.
     pub(super) async fn diagnose(&self) -> Option<CliError> {
-        self.client_port.diagnose(self.client.as_ref()?).await
+        let each = self.client.as_ref()?.iter().map(|address| self.client_port.diagnose(address));
+        futures::future::join_all(each).await.into_iter().flatten().next()
     }
 
     pub(super) async fn admin(&self) -> Result<Asked<AdminClient<Channel>>, CliError> {
         let admin = named(self.admin.as_ref(), "the admin port", "--admin-endpoint", "--endpoint")?;
-        let (channel, endpoint) = match (admin, &self.tls) {
-            (Admin::Socket(path), _) => {
-                (self.connect_socket(path).await?, format!("unix:{}", path.display()))
-            }
-            (Admin::Port(address), None) => (self.connect_plaintext(address).await?, address.clone()),
-            (Admin::Port(address), Some(source)) => {
-                (self.connect_named(address, source).await?, address.clone())
+        let (channel, endpoint) = match admin {
+            Admin::Socket(path) => (self.connect_socket(path).await?, format!("unix:{}", path.display())),
+            Admin::Ports(addresses) => {
+                let open = |address| self.connect_port(address);
+                let (address, channel) = failover::connect(addresses, self.timeout, open).await?;
+                (channel, address.to_owned())
             }
         };
         Ok(Asked { client: AdminClient::new(channel), within: Within(self.timeout), endpoint })
@@ -183,6 +195,13 @@ impl Endpoints {
         };
         let within = Within(within.unwrap_or(self.timeout));
         Ok(Asked { client: AdminClient::new(channel), within, endpoint: address.to_owned() })
+    }
+
+    async fn connect_port(&self, address: &str) -> Result<Channel, CliError> {
+        match &self.tls {
+            Some(source) => self.connect_named(address, source).await,
+            None => self.connect_plaintext(address).await,
+        }
     }
 
     async fn connect_socket(&self, path: &Path) -> Result<Channel, CliError> {
@@ -235,12 +254,45 @@ impl Endpoints {
     }
 }
 
+/// Takes the endpoints from the value of `ETCDCTL_ENDPOINTS`, unless a member is already named.
+pub(super) fn default_to_etcdctl(args: &mut EndpointArgs, list: Option<&str>) -> Result<(), CliError> {
+    let is_unnamed = args.endpoint.is_empty() && args.admin_endpoint.is_none();
+    if let Some(list) = list.filter(|list| is_unnamed && !list.is_empty()) {
+        args.endpoint = list.split(',').map(str::to_owned).collect();
+        client_ports("ETCDCTL_ENDPOINTS", &args.endpoint)?;
+    }
+    Ok(())
+}
+
+/// The addresses of a list of endpoints, and whether their scheme, if they have one, is `https`.
+fn client_ports(flag: &str, given: &[String]) -> Result<(Vec<String>, Option<bool>), CliError> {
+    let addresses = given.iter().map(|text| host_port(flag, text.trim())).collect::<Result<_, _>>()?;
+    let mut schemes =
+        given.iter().map(|text| text.trim().split_once("://").map(|(scheme, _)| scheme == "https"));
+    let is_https = schemes.next().flatten();
+    if schemes.any(|other| other != is_https) {
+        return Err(CliError::Usage(format!(
+            "{flag} {:?}: use the same scheme for every endpoint",
+            given.join(",")
+        )));
+    }
+    Ok((addresses, is_https))
+}
+
+/// The `given` addresses, or else one [`beside`] each of the `other` port's.
+fn given_or_beside(given: &[String], other: &[String], known: u16, wanted: u16) -> Option<Vec<String>> {
+    match (given, other) {
+        ([], []) => Some(vec![format!("127.0.0.1:{wanted}")]),
+        ([], _) => other.iter().map(|named| beside(named, known, wanted)).collect(),
+        _ => Some(given.to_vec()),
+    }
+}
+
 /// The endpoint that was not given, derived from the one that was.
 ///
 /// `known` is the default port of the given endpoint, and `wanted` that of the other. If the given port is one of them,
-/// the other endpoint is on the same host; else it is unknown. If none was given, it is on this machine.
-fn beside(named: Option<&String>, known: u16, wanted: u16) -> Option<String> {
-    let Some(named) = named else { return Some(format!("127.0.0.1:{wanted}")) };
+/// the other endpoint is on the same host; else it is unknown.
+fn beside(named: &str, known: u16, wanted: u16) -> Option<String> {
     let (host, port) = named.rsplit_once(':')?;
     let port: u16 = port.parse().ok()?;
     (port == known || port == wanted).then(|| format!("{host}:{wanted}"))
@@ -282,9 +334,13 @@ fn host_port(flag: &str, given: &str) -> Result<String, CliError> {
 mod tests {
     use super::*;
 
+    fn list(text: &str) -> Vec<String> {
+        text.split(',').map(str::to_owned).collect()
+    }
+
     fn args(endpoint: Option<&str>, admin_endpoint: Option<&str>) -> EndpointArgs {
         EndpointArgs {
-            endpoint: endpoint.map(Into::into),
+            endpoint: endpoint.map(list).unwrap_or_default(),
             admin_endpoint: admin_endpoint.map(Into::into),
             tls_dir: None,
             tls_name: "tls".into(),
@@ -307,9 +363,9 @@ mod tests {
         let own = folder.path().join(admin_socket::NAME);
         let asked = |endpoint, admin_endpoint| {
             let endpoints = Endpoints::new(&args(endpoint, admin_endpoint), Some(folder.path())).unwrap();
-            (endpoints.client.unwrap(), endpoints.admin.unwrap())
+            (endpoints.client.unwrap().join(","), endpoints.admin.unwrap())
         };
-        let port = |text: &str| Admin::Port(text.to_owned());
+        let port = |text: &str| Admin::Ports(list(text));
         let here = "127.0.0.1:2379".to_owned();
         assert_eq!(asked(None, None), (here.clone(), port("127.0.0.1:2380")), "there is no socket");
         std::fs::write(&own, "").unwrap();
@@ -332,15 +388,35 @@ mod tests {
             (None, Some("10.0.0.7:9001"), None, Some("10.0.0.7:9001")),
             (Some("a:1"), Some("b:2"), Some("a:1"), Some("b:2")),
             (Some("https://a:2379"), None, Some("a:2379"), Some("a:2380")),
+            (Some("a:2379, b:2379"), None, Some("a:2379,b:2379"), Some("a:2380,b:2380")),
+            (Some("a:2379,b:9000"), None, Some("a:2379,b:9000"), None),
         ];
         for (endpoint, admin_endpoint, client, admin) in table {
             let endpoints = Endpoints::new(&args(endpoint, admin_endpoint), None).unwrap();
-            let admin = admin.map(|admin| Admin::Port(admin.to_owned()));
-            let found = (endpoints.client.as_deref(), endpoints.admin);
-            assert_eq!(found, (client, admin), "{endpoint:?} {admin_endpoint:?}");
+            let admin = admin.map(|admin| Admin::Ports(list(admin)));
+            let found = (endpoints.client, endpoints.admin);
+            assert_eq!(found, (client.map(list), admin), "{endpoint:?} {admin_endpoint:?}");
         }
         let error = named::<String>(None, "the admin port", "--admin-endpoint", "--endpoint").unwrap_err();
         assert!(error.exit_code() == 2 && error.to_string().contains("with --admin-endpoint"), "{error}");
+    }
+
+    #[test]
+    fn the_variable_of_etcdctl_applies_only_if_no_member_is_named() {
+        for (endpoint, admin_endpoint, variable, expected) in [
+            (None, None, "a:1,b:1", "a:1,b:1"),
+            (None, None, "", ""),
+            (Some("c:1"), None, "invalid", "c:1"),
+            (None, Some("c:2"), "a:1", ""),
+        ] {
+            let mut args = args(endpoint, admin_endpoint);
+            default_to_etcdctl(&mut args, Some(variable)).unwrap();
+            assert_eq!(args.endpoint.join(","), expected);
+        }
+        for invalid in ["a", "a:1,", "https://a:1,http://b:1", "https://a:1,b:1"] {
+            let error = default_to_etcdctl(&mut args(None, None), Some(invalid)).unwrap_err();
+            assert!(error.to_string().starts_with("ETCDCTL_ENDPOINTS "), "{error}");
+        }
     }
 
     #[test]

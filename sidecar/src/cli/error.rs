@@ -35,6 +35,9 @@ pub(super) enum CliError {
         #[source]
         source: tonic::transport::Error,
     },
+    /// Every endpoint of a list has failed.
+    #[error("no endpoint is reachable:\n  {}", problems.join("\n  "))]
+    NoEndpoint { problems: Vec<String> },
     /// There is no secure connection to the admin port.
     #[error(
         "{endpoint} is not reached under the certificate of --tls-dir: {problem}; check that a member of that cluster runs there, and that this is its admin port (2380)"
@@ -215,6 +218,7 @@ impl CliError {
         match self {
             Self::Usage(_) | Self::Config(_) | Self::Name(_) => 2,
             Self::Unreachable { .. }
+            | Self::NoEndpoint { .. }
             | Self::Silent { .. }
             | Self::Store(_)
             | Self::NoSnapshot { .. }
@@ -251,6 +255,7 @@ impl CliError {
         match self {
             Self::Store(error) => error.is_temporary(),
             Self::Unreachable { .. }
+            | Self::NoEndpoint { .. }
             | Self::Unbelieved { .. }
             | Self::Silent { .. }
             | Self::CutShort { .. }
@@ -294,7 +299,10 @@ impl CliError {
 
     /// Whether there was no connection, or it broke.
     pub(super) const fn is_transport(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::Refused { is_transport: true, .. })
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::NoEndpoint { .. } | Self::Refused { is_transport: true, .. }
+        )
     }
 
     /// Whether authenticating again may help.

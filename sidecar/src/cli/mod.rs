@@ -10,6 +10,7 @@ mod client_port;
 mod connect;
 mod error;
 mod export;
+mod failover;
 mod kv;
 mod lease;
 mod member;
@@ -27,11 +28,13 @@ mod txn_syntax;
 mod wal_dump;
 mod watch;
 
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 pub use args::Cli;
 use args::{AskVerb, MemberVerb, MetadataVerb, RetiredVerb, SnapshotVerb, Verb, WalVerb};
+use clap::CommandFactory as _;
 use connect::Endpoints;
 use error::CliError;
 
@@ -43,12 +46,19 @@ pub fn main(cli: Cli) -> ExitCode {
     let Cli { mut endpoints, format, verb } = cli;
     let done = match verb {
         Verb::Run(args) => run::run(&args),
+        Verb::Completion { shell } => completion(shell),
         Verb::Ask(verb) => {
             let mut output = Output::stdout(format);
             // `run` reads the same variable, so that a command in its container needs no address.
             let data_dir = std::env::var_os("OUTRIGGER_DATA_DIR").map(PathBuf::from);
-            let completed =
-                if verb.uses_client_port() { password::complete(&mut endpoints.client) } else { Ok(()) };
+            let completed = if verb.uses_client_port() {
+                // In a member's own container, that member remains the default.
+                let list = std::env::var("ETCDCTL_ENDPOINTS").ok().filter(|_| data_dir.is_none());
+                connect::default_to_etcdctl(&mut endpoints, list.as_deref())
+                    .and_then(|()| password::complete(&mut endpoints.client))
+            } else {
+                Ok(())
+            };
             completed
                 .and_then(|()| Endpoints::new(&endpoints, data_dir.as_deref()))
                 .and_then(|endpoints| ask(&endpoints, verb, &mut output))
@@ -65,6 +75,13 @@ pub fn main(cli: Cli) -> ExitCode {
     }
 }
 
+fn completion(shell: clap_complete::Shell) -> Result<(), CliError> {
+    // The generator panics if a write fails, so it does not get standard output.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "outrigger", &mut script);
+    std::io::stdout().write_all(&script).map_err(CliError::Output)
+}
+
 /// A command against a running member, on a runtime of one thread.
 fn ask(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> Result<(), CliError> {
     let runtime =
@@ -73,6 +90,9 @@ fn ask(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> Result<(), 
 }
 
 async fn dispatch(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> Result<(), CliError> {
+    if verb.needs_one_member() {
+        endpoints.ensure_one_member()?;
+    }
     let uses_client_port = verb.uses_client_port();
     match execute(endpoints, verb, output).await {
         Err(error) if uses_client_port && error.is_transport() => {

@@ -15,6 +15,7 @@ use outrigger_shell::recovery;
 use outrigger_storage::WalOptions;
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::identity::DataDir;
+use outrigger_text::Progress;
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -42,6 +43,7 @@ pub(super) async fn receive(
     request: v1::SnapshotRequest,
     path: &Path,
 ) -> Result<u64, CliError> {
+    let progress = Progress::start("Saving the snapshot");
     let answer = asked.within.answer(asked.client.snapshot(request)).await;
     let mut stream = answer.map_err(|status| asked.refused_read(&status))?.into_inner();
     let mut draft = Draft::create(path)?;
@@ -51,6 +53,8 @@ pub(super) async fn receive(
     {
         total = part.total_bytes;
         draft.write(&part.chunk)?;
+        progress.set_total(total);
+        progress.add(part.chunk.len());
         if draft.written > total {
             return Err(CliError::Overlong { path: path.to_owned(), total });
         }
@@ -61,6 +65,7 @@ pub(super) async fn receive(
 pub(super) fn export(dir: &Path, path: &Path, output: &mut Output) -> Result<(), CliError> {
     let fs = RealFs::shared();
     let owner = owner(dir)?;
+    let progress = Progress::start("Exporting");
     // Opening the directory locks it, so that no member runs on it meanwhile.
     let opened = DataDir::open(Arc::clone(&fs), dir, MemberId(draw()))?;
     let options = WalOptions { must_exist: true, ..WalOptions::new(owner.cluster, owner.member) };
@@ -74,6 +79,7 @@ pub(super) fn export(dir: &Path, path: &Path, output: &mut Output) -> Result<(),
     let written = draft.written;
     draft.finish(written)?;
     drop(opened);
+    drop(progress);
     let (keys, revision, index) = (saved.view.len(), saved.view.revision().0, origin.applied.0);
     match output.format() {
         Format::Json => {

@@ -54,7 +54,7 @@ fn what_is_written_wrong_is_bad_usage() {
 #[test]
 fn flags_for_every_command_may_stand_behind_it() {
     let cli = Cli::try_parse_from(["outrigger", "get", "a", "-o", "json", "--endpoint", "b:1"]).unwrap();
-    assert_eq!((cli.format, cli.endpoints.endpoint.as_deref()), (Format::Json, Some("b:1")));
+    assert_eq!((cli.format, cli.endpoints.endpoint), (Format::Json, vec!["b:1".to_owned()]));
     let cli = Cli::try_parse_from(["outrigger", "run", "--name", "a", "--found"]).unwrap();
     let Verb::Run(args) = cli.verb else { panic!("not run") };
     assert_eq!(args.flags.get("found").map(String::as_str), Some("true"));

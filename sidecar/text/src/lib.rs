@@ -2,9 +2,11 @@
 
 mod file;
 mod number;
+mod progress;
 
 pub use file::read_text;
 pub use number::at_least;
+pub use progress::Progress;
 
 /// The error and its causes in one line, from the outside in. A cause that repeats what is there already is left out: some libraries
 /// print their cause's text within their own.

@@ -6,6 +6,7 @@
 mod admin_socket;
 mod backup_retry;
 mod certificates;
+mod command_line;
 mod compressed;
 mod diverged;
 mod fixture;

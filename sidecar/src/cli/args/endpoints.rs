@@ -11,9 +11,11 @@ pub(super) const ASKING: &str = "Asking a member";
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct EndpointArgs {
-    /// The member's client port, for keys: HOST:PORT, with or without http:// or https:// [default: port 2379 of --admin-endpoint's host, or of 127.0.0.1]
+    /// The member's client port, for keys: HOST:PORT, with or without http:// or https:// [default: port 2379 of --admin-endpoint's host, or of 127.0.0.1].
+    /// As with etcdctl's --endpoints, a comma-separated list uses the first member that responds
     #[arg(long, value_name = "HOST:PORT", global = true, help_heading = ASKING, env = "OUTRIGGER_ENDPOINT")]
-    pub(in crate::cli) endpoint: Option<String>,
+    #[arg(visible_alias = "endpoints", value_delimiter = ',')]
+    pub(in crate::cli) endpoint: Vec<String>,
 
     /// Where members, status, metadata and snapshots are asked for: the member's admin port, or unix:PATH of its admin socket
     /// [default: port 2380 of --endpoint's host; without --endpoint the socket in $OUTRIGGER_DATA_DIR if there is one, else port

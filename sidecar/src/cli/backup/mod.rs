@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use outrigger_backup::name::{self, Home};
 use outrigger_backup::{ConnectRetry, Credentials, Proxies, S3, Store, StoreError, Stored};
+use outrigger_text::Progress;
 use ring::digest;
 use serde_json::json;
 pub(super) use stage::transmit;
@@ -150,7 +151,9 @@ async fn download(
     let mut checksum = digest::Context::new(&digest::SHA256);
     // The member takes no longer one either.
     let limit_bytes = etcd_file::longest(quota_bytes);
+    let progress = Progress::start("Downloading");
     let read = store.read(key, |piece| {
+        progress.add(piece.len());
         checksum.update(piece);
         draft.append(piece)?;
         if draft.written() > limit_bytes {

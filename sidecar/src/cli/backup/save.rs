@@ -7,7 +7,7 @@ use outrigger_backup::Store;
 use outrigger_backup::name::{self, Home};
 use outrigger_backup::retention::{self, Keep};
 use outrigger_proto::v1;
-use outrigger_text::error_chain;
+use outrigger_text::{Progress, error_chain};
 use ring::digest;
 use serde::Serialize;
 
@@ -122,9 +122,13 @@ async fn take(
 async fn send(store: &Store, key: &str, from: &Path) -> Result<digest::Digest, CliError> {
     let failed = |source| CliError::File { path: from.to_owned(), done: "read", source };
     let expected = etcd_file::checksum(std::fs::File::open(from).map_err(failed)?).map_err(failed)?;
+    let progress = Progress::start("Uploading");
     store.put(key, from).await?;
+    drop(progress);
+    let progress = Progress::start("Verifying the upload");
     let mut checksum = digest::Context::new(&digest::SHA256);
     let read = store.read(key, |piece| {
+        progress.add(piece.len());
         checksum.update(piece);
         Ok(())
     });

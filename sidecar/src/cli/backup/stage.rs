@@ -3,12 +3,14 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use outrigger_backup::{Store, name};
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{StageRequest, Staged};
+use outrigger_text::Progress;
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -155,6 +157,9 @@ pub(in crate::cli) async fn transmit(
 ) -> Result<Staged, CliError> {
     let failed = |source| CliError::File { path: from.to_owned(), done: "read", source };
     let (requests, taken) = mpsc::channel(2);
+    let progress = Arc::new(Progress::start("Staging the snapshot"));
+    progress.set_total(first.total_bytes);
+    let sent = Arc::clone(&progress);
     let read = tokio::task::spawn_blocking(move || {
         let mut request = first;
         // The member has ended the call: its answer says why.
@@ -163,6 +168,7 @@ pub(in crate::cli) async fn transmit(
             if Read::by_ref(&mut file).take(CHUNK_BYTES).read_to_end(&mut chunk)? == 0 {
                 break;
             }
+            sent.add(chunk.len());
             request = StageRequest { chunk: chunk.into(), ..StageRequest::default() };
         }
         Ok(())
