@@ -52,11 +52,14 @@ pub fn client(member: SocketAddr) -> Result<ConsensusClient<Channel>> {
 /// # Errors
 /// When one has none in time.
 pub async fn connected(cluster: &Cluster) -> Result<()> {
-    for member in &cluster.members {
-        let mut client = client(member.app())?;
+    for (place, member) in cluster.members.iter().enumerate() {
+        let client = client(member.app())?;
         let read = async || client.clone().read_index(v1::ReadIndexRequest {}).await.map(drop);
         wait::until_ok("an application that is connected", STEP, read).await?;
-        client.read_index(v1::ReadIndexRequest {}).await?;
+        // Proposals are refused until the leader has set the limit.
+        let has_limit =
+            |status: &v1::StatusResponse| status.application.as_ref().is_some_and(|app| app.limit_bytes > 0);
+        cluster.until(place, "a limit for commands", has_limit).await?;
     }
     Ok(())
 }
