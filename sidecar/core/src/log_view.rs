@@ -2,7 +2,7 @@
 //!
 //! Two things are always in memory: the entries that were not handed to the applier, and the terms of the whole log. Building a
 //! Ready and campaigning need them at once; raft-rs panics if they have to wait for a fetch. A limited number of newer
-//! entries stay cached beyond that. Older entries are needed only to send appends; raft-rs asks for them with a context that
+//! entries stay cached beyond that while a follower lacks them. Older entries are needed only to send appends; raft-rs asks for them with a context that
 //! allows "temporarily unavailable".
 
 use outrigger_mutants::mutant;
@@ -19,6 +19,8 @@ use crate::raft_types;
 use crate::snapshot::SnapshotHeader;
 use crate::types::{FetchId, Index, MemberId, Term};
 
+/// Entries that stay in memory although no follower needs them, in bytes: the next leader sends them without a fetch.
+const RECENT_BYTES: usize = 512 << 10;
 /// Largest fetch, in bytes; an append is no larger either.
 const FETCH_BYTES: usize = 1 << 20;
 /// The log writes in units of this size (`wal-format.md`): an entry that is written alone takes a whole unit.
@@ -50,6 +52,11 @@ pub(crate) struct LogView {
     /// The entries in memory: contiguous, ending at `last`.
     window: VecDeque<Entry>,
     window_bytes: usize,
+    /// The weights of the entries just before the window that were dropped early, oldest first, and their sum.
+    ///
+    /// They count as cached, so that the log that is kept below a snapshot does not depend on the followers' progress.
+    dropped: VecDeque<u32>,
+    dropped_bytes: usize,
     /// The disk space of the entries that were appended since the last snapshot; it decides when the next one is due.
     pub(crate) bytes_since_snapshot: u64,
     initial: (HardState, ConfState),
@@ -76,6 +83,8 @@ impl LogView {
             last,
             window: tail.into(),
             window_bytes,
+            dropped: VecDeque::new(),
+            dropped_bytes: 0,
             bytes_since_snapshot: 0,
             initial,
             snapshot: None,
@@ -134,6 +143,7 @@ impl LogView {
 
     /// Drops entries up to `handed_over` from memory while there are more than `cache_bytes`.
     pub(crate) fn evict(&mut self, handed_over: Index, cache_bytes: usize) {
+        while self.window_bytes + self.dropped_bytes > cache_bytes && self.forget_dropped() {}
         while self.window_bytes > cache_bytes {
             match self.window.front() {
                 Some(entry) if entry.index <= handed_over => {
@@ -143,6 +153,29 @@ impl LogView {
                 Some(_) | None => break,
             }
         }
+    }
+
+    /// Drops entries up to `unneeded` from memory while there are more than [`RECENT_BYTES`].
+    pub(crate) fn evict_unneeded(&mut self, unneeded: Index) {
+        while self.window_bytes > RECENT_BYTES
+            && self.window_first() <= unneeded
+            && let Some(entry) = self.window.pop_front()
+        {
+            let weight = u32::try_from(entry.weight()).unwrap_or(u32::MAX);
+            self.window_bytes -= entry.weight();
+            self.dropped.push_back(weight);
+            self.dropped_bytes += weight as usize;
+        }
+    }
+
+    /// Forgets the oldest weight of a dropped entry; false if there is none.
+    fn forget_dropped(&mut self) -> bool {
+        self.dropped.pop_front().inspect(|weight| self.dropped_bytes -= *weight as usize).is_some()
+    }
+
+    /// The first index whose weight is known.
+    fn first_weighed(&self) -> Index {
+        Index(self.window_first().0 - self.dropped.len() as u64)
     }
 
     /// Drops the log up to and including `index`.
@@ -160,6 +193,7 @@ impl LogView {
         {
             *start = index.next();
         }
+        while self.first_weighed() <= index && self.forget_dropped() {}
         while self.window.front().is_some_and(|entry| entry.index <= index) {
             if let Some(entry) = self.window.pop_front() {
                 self.window_bytes -= entry.weight();
@@ -173,6 +207,8 @@ impl LogView {
         self.runs.clear();
         self.window.clear();
         self.window_bytes = 0;
+        self.dropped.clear();
+        self.dropped_bytes = 0;
         self.bytes_since_snapshot = 0;
         self.last = header.index;
         self.snapshot = Some(header);
@@ -181,16 +217,19 @@ impl LogView {
         fetches.unsent.clear();
     }
 
-    /// The index to truncate the log to, so that at most `bytes` of entries up to `below` stay; only entries in memory can stay.
+    /// The index to truncate the log to, so that at most `bytes` of entries up to `below` stay; only entries of known weight can stay.
     pub(crate) fn trailing(&self, below: Index, bytes: usize) -> Index {
         let mut sum = 0;
-        for entry in self.window.iter().rev().skip_while(|entry| entry.index > below) {
-            sum += entry.weight();
+        let weights =
+            self.dropped.iter().map(|weight| *weight as usize).chain(self.window.iter().map(Entry::weight));
+        let newest_first = (0..=self.last.0).rev().map(Index).zip(weights.rev());
+        for (index, weight) in newest_first.skip_while(|(index, _)| *index > below) {
+            sum += weight;
             if sum > bytes {
-                return entry.index;
+                return index;
             }
         }
-        self.window_first().previous().max(self.truncated.0).min(below)
+        self.first_weighed().previous().max(self.truncated.0).min(below)
     }
 
     fn term_of(&self, index: Index) -> Option<Term> {

@@ -35,6 +35,8 @@ use crate::runtime::transport::receiver::PeerService;
 /// An append holds 1 MiB, or one larger entry, up to the highest `--max-request-bytes` that any member may have. The
 /// message at the end of a snapshot carries the snapshot's header.
 const MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + (8 << 20);
+/// Each HTTP/2 frame costs its sender a system call; the default of 16 KiB would split most batches.
+const PEER_FRAME_BYTES: u32 = 64 << 10;
 /// Concurrent calls on one connection: a peer has its stream and a snapshot, the operator a call or two.
 const PEER_STREAMS_PER_CONNECTION: u32 = 64;
 const PEER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -129,6 +131,7 @@ impl Services {
             .http2_max_pending_accept_reset_streams(Some(listener::MAX_PENDING_RESETS))
             .initial_stream_window_size(window_bytes / 2)
             .initial_connection_window_size(window_bytes)
+            .max_frame_size(PEER_FRAME_BYTES)
             .http2_keepalive_interval(Some(PEER_KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(PEER_KEEPALIVE_INTERVAL))
             .add_service(peer_service)

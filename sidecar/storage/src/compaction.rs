@@ -13,6 +13,9 @@ use crate::writer::{WriteError, Writer};
 /// How far ahead of the log's end the segment in use is kept zeroed.
 const ZERO_AHEAD_BYTES: u64 = 16 << 20;
 
+/// Nothing is zeroed while the average frame is larger: writing its blocks twice costs more than the sync saves.
+const LARGE_FRAME_BYTES: u64 = 128 << 10;
+
 /// Whether preparing is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preparation {
@@ -92,12 +95,13 @@ impl Writer {
 
     fn prepare_step(&mut self) -> Result<Preparation, WriteError> {
         let end = self.end.end;
-        let mut wants_zeroed_spare = true;
-        if let Some(active) = &mut self.active {
+        let wants_zeros = self.mean_frame_bytes <= LARGE_FRAME_BYTES;
+        let mut wants_zeroed_spare = wants_zeros;
+        if wants_zeros && let Some(active) = &mut self.active {
             // Nothing is written after the end yet, so zeros there cannot damage anything.
             let zeroed = active.zeroed_until.max(end);
             if zeroed < active.size && zeroed - end < ZERO_AHEAD_BYTES {
-                active.zeroed_until = zero(&*active.file, &active.path, zeroed, active.size)?;
+                active.zeroed_until = zero(&active.file, &active.path, zeroed, active.size)?;
                 return Ok(Preparation::More);
             }
             wants_zeroed_spare = end > active.size / 2;

@@ -6,6 +6,7 @@
 
 mod codec;
 mod compaction;
+mod direct_io;
 pub mod dump;
 pub mod fail_point;
 pub mod fs;

@@ -67,6 +67,34 @@ fn entries_that_are_in_memory_are_not_asked_of_the_disk_which_may_not_have_them_
 }
 
 #[test]
+fn dropping_unneeded_entries_frees_memory_and_keeps_as_much_log_below_a_snapshot() {
+    const CACHE_BYTES: usize = 2 << 20;
+    let (mut cached, mut dropped) = (view(), view());
+    for index in 2..200 {
+        for log in [&mut cached, &mut dropped] {
+            log.append(&[entry(index, 1, 1000 * (index as usize % 70))]);
+            log.evict(Index(index - 1), CACHE_BYTES);
+            if index % 90 == 0 {
+                log.truncate_to(Index(index - 30));
+            }
+        }
+        dropped.evict_unneeded(Index(index - 2));
+        assert!(dropped.window_bytes <= RECENT_BYTES);
+        for (below, bytes) in
+            [(index, 100_000), (index - 1, 1 << 20), (index / 2, 1 << 20), (index, usize::MAX)]
+        {
+            assert_eq!(
+                dropped.trailing(Index(below), bytes),
+                cached.trailing(Index(below), bytes),
+                "{index}"
+            );
+        }
+    }
+    cached.evict_unneeded(Index(170));
+    assert_eq!(cached.window_first(), Index(171), "a follower needs the rest");
+}
+
+#[test]
 fn truncation_keeps_the_term_of_the_entry_before_the_first() {
     let mut log = view();
     log.append(&[entry(2, 1, 1), entry(3, 2, 1), entry(4, 2, 1), entry(5, 3, 1)]);

@@ -8,7 +8,7 @@
 //! (what waits for the applier), `space` (shortages and snapshots), `stalls` (progress), `lessor` (the time of leases), `proposals`, `reads`,
 //! `lease_calls` and `admin` (requests that wait for an answer). The node gives the parts the facts from raft-rs, and carries out
 //! their verdicts: here for clients' requests, in `peer` for messages, in `lead` and `hand_over` for time and leadership, in `leases` for leases,
-//! in `health` for stalls, in `learners` for permanent learners, in `ready` for raft-rs's Ready; `replies` has the answers.
+//! in `health` for stalls, in `learners` for permanent learners, in `rounds` for batching, in `ready` for raft-rs's Ready; `replies` has the answers.
 
 mod admin;
 mod applying;
@@ -35,6 +35,7 @@ mod proposals;
 mod reads;
 mod ready;
 mod replies;
+mod rounds;
 mod space;
 mod split_appends;
 mod stalls;
@@ -61,6 +62,8 @@ use members::Members;
 use peers::Peers;
 use proposals::Proposals;
 use reads::Reads;
+pub use rounds::Backlog;
+use rounds::Rounds;
 use space::Space;
 use stalls::Stalls;
 
@@ -92,6 +95,7 @@ pub struct Node {
     space: Space,
     stalls: Stalls,
     proposals: Proposals,
+    rounds: Rounds,
     reads: Reads,
     lease_calls: LeaseCalls,
     lessor: Lessor,
@@ -126,6 +130,7 @@ impl Node {
             proposals: Proposals::new(config.max_pending, config.buffers.pending_bytes),
             reads: Reads::new(config.max_pending, config.nonce),
             lease_calls: LeaseCalls::new(config.max_pending, config.nonce),
+            rounds: Rounds::default(),
             lessor: Lessor::default(),
             admin: Admin::new(config.nonce),
             config,
@@ -179,7 +184,7 @@ impl Node {
     pub fn flush(&mut self) -> Result<Effects, Fatal> {
         if !self.members.is_removed() {
             self.elections.judge_disk(self.config.boot)?;
-            self.pump_proposals();
+            self.start_round();
             self.pump_leases();
             self.end_due_leases();
             self.pump_reads();

@@ -163,9 +163,7 @@ impl Node {
             // With this planted bug, raft-rs finds that the entry before the append matches.
             message.log_term = held;
         }
-        // An error means that the sender has no progress here any more, or that a proposal was dropped, which peers never send as
-        // raft messages. Neither needs any action.
-        let _stepped = self.raw.step(message);
+        self.step_raft(message);
         self.leader_may_have_changed();
     }
 

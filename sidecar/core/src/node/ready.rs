@@ -6,8 +6,7 @@
 
 use bytes::Bytes;
 use outrigger_mutants::mutant;
-use raft::eraftpb;
-use raft::{SnapshotStatus, StateRole};
+use raft::{SnapshotStatus, eraftpb};
 
 use super::config::MAX_APPEND_BYTES;
 use super::durability::{Held, Then};
@@ -223,6 +222,8 @@ impl Node {
         self.raw.advance_apply_to(last);
         self.applying.task(bytes);
         self.raw.mut_store().evict(self.applying.handed(), self.config.buffers.cache_bytes);
+        let unneeded = self.applying.handed().min(self.replicated_everywhere());
+        self.raw.mut_store().evict_unneeded(unneeded);
         self.out.apply.push(ApplyTask::Entries { epoch: self.applying.epoch(), items });
         let countdown = self.begin_countdown();
         self.out.apply.extend(countdown);
@@ -355,13 +356,5 @@ impl Node {
             Delivery::Broken | Delivery::NoFile => SnapshotStatus::Failure,
         };
         self.raw.report_snapshot(to.0, status);
-    }
-
-    /// Tells the followers a new commit index once in each flush, not with each answer, unless entries have carried it.
-    pub(super) fn broadcast_commit(&mut self) {
-        let is_news = self.peers.tell_commit(Index(self.raw.raft.raft_log.committed));
-        if is_news && self.raw.raft.state == StateRole::Leader {
-            self.raw.raft.bcast_append();
-        }
     }
 }

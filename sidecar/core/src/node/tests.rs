@@ -14,6 +14,7 @@ mod levels;
 mod limits;
 mod membership;
 mod replication;
+mod rounds;
 mod safety;
 mod stalls;
 mod strangers;

@@ -137,6 +137,24 @@ fn the_largest_entry_that_fits_is_written_alone() {
 }
 
 #[test]
+fn nothing_is_zeroed_while_frames_are_large() {
+    let fs = SimFs::new();
+    let options = WalOptions { segment_size_bytes: 8 << 20, ..WalOptions::new(CLUSTER, MEMBER) };
+    let mut writer = Wal::open(fs.shared(), &data_dir(), options).unwrap().writer;
+    let mut writes_after = |numbers: std::ops::Range<u64>, bytes| {
+        for number in numbers {
+            writer.append(&[batch(number, number..number + 1, 1, bytes)]).unwrap();
+        }
+        let before = fs.counts().writes;
+        prepare_all(&mut writer);
+        assert!(writer.usage().is_reserve_complete);
+        fs.counts().writes - before
+    };
+    assert_eq!(writes_after(1..11, 500_000), 0);
+    assert!(writes_after(11..31, 100) > 0);
+}
+
+#[test]
 fn a_full_disk_is_met_by_the_spares_and_told_as_such() {
     let fs = SimFs::new();
     let mut opened = open(&fs).unwrap();
