@@ -124,8 +124,7 @@ impl Config {
         let dns_server = reader.optional("dns-server", |text| parse::server(text, 53));
         let peer_tls = peer_tls(&mut reader);
         let auth = auth::read(&mut reader);
-        let mut capacity = capacity::read(&mut reader);
-        let memory = memory::read(&mut reader, &sizes, ports.app.is_some(), &mut capacity);
+        let (memory, capacity) = memory::read(&mut reader, &sizes, ports.app.is_some());
         let gateway = gateway::read(&mut reader);
         let http_token_file =
             reader.optional("http-token-file", |text| path(text, "/etc/outrigger/http-token"));

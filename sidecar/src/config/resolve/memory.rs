@@ -1,13 +1,14 @@
 //! Reads the memory limit and derives the budget from it.
 
-use super::{MIB, Reader, Sizes};
+use super::{MIB, Reader, Sizes, capacity};
 use crate::api::etcd::Capacity;
 use crate::config::Source;
 use crate::config::parse::{self, problem};
 use crate::memory::{Budget, Demand};
 
-/// Returns the budget, and gives `capacity` its share. Client limits that were set explicitly are kept.
-pub(super) fn read(reader: &mut Reader<'_>, sizes: &Sizes, has_app: bool, capacity: &mut Capacity) -> Budget {
+/// Returns the budget and the limits of the client port within it. Client limits that were set explicitly are kept.
+pub(super) fn read(reader: &mut Reader<'_>, sizes: &Sizes, has_app: bool) -> (Budget, Capacity) {
+    let mut capacity = capacity::read(reader);
     let layers = reader.layers;
     let is_default = |flag| layers.get(flag).is_none_or(|(_, source)| *source == Source::Default);
     let limit = reader.optional("memory-limit", |text| match parse::bytes(text)? {
@@ -34,7 +35,7 @@ pub(super) fn read(reader: &mut Reader<'_>, sizes: &Sizes, has_app: bool, capaci
     if is_default("max-watch-streams") {
         capacity.watch_streams = budget.watch_streams;
     }
-    budget
+    (budget, capacity)
 }
 
 #[cfg(test)]
