@@ -8,7 +8,7 @@ CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e images cluster-parts cluster-up cluster-down cluster-status
-.PHONY: test-build test-integration test-upgrades test-packages test-cluster test-memory msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
+.PHONY: deploy dist test-dist test-build test-integration test-upgrades test-packages test-cluster test-memory msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -40,6 +40,12 @@ e2e: deps ## Run the scenarios on a real Kubernetes (E2E_FLAGS="story roll" for 
 
 images: ## Build both container images into target/images (buildah, or docker)
 	@bash tests/images.sh
+
+deploy: ## Build the images with Docker, install the operator and start a cluster (CONTEXT=kind-kind; other clusters need REGISTRY)
+	@bash scripts/deploy.sh "$${CONTEXT:-}"
+
+dist: ## Build the files of a release into target/dist (docs/internals/releasing.md)
+	@bash scripts/dist.sh $(PARTS)
 
 cluster-status: ## Its nodes, the health of its components, where the logs are
 	@bash tests/cluster/clusterctl.sh status
@@ -74,6 +80,11 @@ test-upgrades: deps ## Build each release from git, and upgrade a cluster from i
 test-packages: deps ## Install each state machine library from a package and from git, and run its example (needs Go)
 	@$(call test-libraries,packages)
 
+test-dist: ## Run a cluster from the release archive, from cargo install, and from the packaged chart (as root)
+	@bash tests/deps.sh cluster
+	@OUT=target/test-dist REGISTRY= bash scripts/dist.sh
+	@OUT=target/test-dist bash tests/dist.sh
+
 test-cluster: cluster-parts ## Test the Kubernetes test cluster itself (as root)
 	cd tests/cluster/clusterctl && CGO_ENABLED=0 go test -trimpath ./...
 	trap 'bash tests/cluster/clusterctl.sh down' EXIT; bash tests/cluster/clusterctl.sh up; bash tests/cluster/smoke.sh
@@ -100,7 +111,7 @@ ci-chaos:
 ci-e2e:
 	@$(MAKE) e2e E2E_FLAGS="story replace backup roll rest"
 
-STAGES ?= build test-upgrades test-packages test-cluster test-memory e2e scale compat mutants msrv
+STAGES ?= build test-dist test-upgrades test-packages test-cluster test-memory e2e scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages $(STAGES)
 
@@ -138,7 +149,7 @@ bench: build etcd ## Compare with etcd 3.7.3 in one table (BENCH_FLAGS="--quick"
 	$(CARGO) run --profile load --locked -p outrigger-tests --bin bench -- \
 	  --outrigger target/release/outrigger --etcd $(CACHE)/etcd-3.7.3/etcd $(BENCH_FLAGS)
 
-lint: ## Lint the shell, Python and Go files
+lint: ## Lint the shell, Python and Go files, and the workflows
 	@bash tests/deps.sh lint
 	@bash tests/lint/run.sh
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lints every shell, Python and Go file that exempt.txt does not list. Python outside of tests is also type-checked.
+# Lints every shell, Python and Go file that exempt.txt does not list, and the workflows. Python outside of tests is also type-checked.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 here=tests/lint
@@ -20,6 +20,8 @@ done <<<"$all"
 
 failed=0
 shellcheck --external-sources "${shell[@]}" || failed=1
+actionlint=$(command -v actionlint) || actionlint=$(bash tests/conda.sh actionlint=1.7.12)/actionlint
+"$actionlint" || failed=1
 if ((${#python[@]})); then
   interpreter=$(bash tests/clients/build.sh lint)
   "$interpreter" -m ruff check --quiet --no-cache --select=E4,E7,E9,F,B,I "${python[@]}" || failed=1

@@ -1,0 +1,37 @@
+# Both images, built from source for the target platform (linux/amd64 or linux/arm64):
+#
+#   docker build --target outrigger --tag outrigger:0.1.0 .
+#   docker build --target outrigger-operator --tag outrigger-operator:0.1.0 .
+#
+# With BINARIES=prebuilt nothing is compiled: the context has a directory of files for each image (tests/images.sh).
+ARG BINARIES=source
+
+FROM docker.io/library/rust:1.95-bookworm AS source
+RUN apt-get update && apt-get install --yes --no-install-recommends protobuf-compiler libprotobuf-dev
+WORKDIR /src
+COPY . .
+ARG TARGETARCH
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,target=/src/target,id=outrigger-$TARGETARCH,sharing=locked \
+    CARGO_PROFILE_RELEASE_DEBUG=false bash tests/release.sh && \
+    for name in outrigger outrigger-operator; do \
+      install -D --strip "target/release/$name" "/images/$name/$name" || exit; \
+    done
+
+FROM scratch AS prebuilt
+COPY . /images
+
+FROM ${BINARIES} AS binaries
+
+FROM scratch AS outrigger-operator
+COPY --from=binaries /images/outrigger-operator/ /
+USER 65532:65532
+ENTRYPOINT ["/outrigger-operator"]
+CMD ["run"]
+
+FROM scratch AS outrigger
+COPY --from=binaries /images/outrigger/ /
+USER 65532:65532
+EXPOSE 2379 2380 2381
+ENTRYPOINT ["/outrigger"]
+CMD ["run"]

@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# Builds the images with Docker, installs the operator, and waits until examples/orders.yaml is Healthy: scripts/deploy.sh CONTEXT
+#
+# A kind cluster gets the images loaded. Any other needs REGISTRY, to which they are pushed. BUILD=0 uses the images that the chart
+# names instead, and CHART selects a packaged chart. Keep this script compatible with the bash 3.2 and BSD tools of macOS.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/.." && pwd)
+context=${1:-}
+registry=${REGISTRY:+${REGISTRY%/}/}
+namespace=outrigger-demo
+
+die() {
+  echo "deploy: $*" >&2
+  exit 2
+}
+need() { type -P "$1" >/dev/null || die "$1 is not on the PATH: install it"; }
+kubectl() { command kubectl --context "$context" "$@"; }
+
+# publish IMAGE VALUE: builds an image, makes it available to the nodes, and sets the chart's VALUE to it.
+publish() {
+  local image=$registry$1 tag
+  docker build --platform "linux/$architecture" --provenance=false --target "$1" --tag "$image:dev" "$root"
+  # A tag that follows the content restarts the pods only if the image has changed.
+  tag=dev-$(docker image inspect --format '{{.Id}}' "$image:dev" | cut -c 8-19)
+  docker tag "$image:dev" "$image:$tag"
+  if [[ -n $registry ]]; then docker push "$image:$tag"; else kind load docker-image --name "${context#kind-}" "$image:$tag"; fi
+  flags+=(--set "$2.repository=$image,$2.tag=$tag,$2.digest=")
+}
+
+need kubectl
+need helm
+[[ -n $context ]] || die "name a kube context, as in \`make deploy CONTEXT=kind-kind\`; \`kubectl config get-contexts\` lists them"
+architecture=$(kubectl get nodes --output 'jsonpath={.items[0].status.nodeInfo.architecture}')
+flags=(--kube-context "$context" --namespace outrigger-system --create-namespace --reset-then-reuse-values --wait --hide-notes)
+if [[ ${BUILD:-1} != 0 ]]; then
+  need docker
+  if [[ -z $registry ]]; then
+    [[ $context == kind-* ]] || die "$context is not a kind cluster: set REGISTRY to a registry that its nodes can pull from"
+    need kind
+  fi
+  publish outrigger sidecar.image
+  publish outrigger-operator image
+fi
+
+helm upgrade --install outrigger "${CHART:-$root/charts/outrigger}" "${flags[@]}"
+kubectl create namespace "$namespace" --dry-run=client --output yaml | kubectl apply --filename -
+kubectl apply --namespace "$namespace" --filename - <"$root/examples/orders.yaml"
+if ! kubectl wait --namespace "$namespace" '--for=jsonpath={.status.phase}=Healthy' raftcluster/orders --timeout=5m; then
+  kubectl describe --namespace "$namespace" raftcluster/orders >&2
+  exit 1
+fi
+kubectl get --namespace "$namespace" raftcluster/orders
+echo "Try: kubectl --context $context -n $namespace exec orders-0 -c outrigger-sidecar -- /outrigger put hello world"

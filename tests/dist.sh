@@ -1,0 +1,130 @@
+#!/usr/bin/env bash
+# Installs Outrigger outside the checkout, as a user would: tests/dist.sh [archive|cargo-install|kubernetes]...
+#
+# `archive` and `kubernetes` use the files of `make dist` in OUT. `kubernetes` starts the test cluster, and stops it unless KEEP=1.
+# `cargo-install` installs the last commit. It shares the dependencies in CARGO_TARGET_DIR with the release build, or with the test
+# build if PROFILE=dev.
+# shellcheck disable=SC2030,SC2031 # Each part has its own PATH.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/.." && pwd)
+cd "$root"
+version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+dist=$(realpath -m "${OUT:-target/dist}")
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+cache=${OUTRIGGER_CACHE:-$root/.cache}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+
+fail() {
+  echo "FAILED: $*" >&2
+  exit 1
+}
+
+# eventually COMMAND...: retries for a minute.
+eventually() {
+  local deadline=$((SECONDS + 60))
+  until "$@" >"$work/attempt" 2>&1; do
+    ((SECONDS < deadline)) || fail "$*: $(cat "$work/attempt")"
+    sleep 0.2
+  done
+}
+
+is_healthy() { outrigger-local list | grep -E '^orders +3/3 .* Healthy '; }
+
+# three_members BIN MANIFEST: writes to a local cluster, and reads from each member.
+three_members() (
+  cd "$(mktemp -d -p "$work")"
+  unset "${!OUTRIGGER_@}" "${!ETCDCTL_@}"
+  PATH=$1:/usr/bin:/bin
+  outrigger-local up -f "$2" >up.log 2>&1 &
+  runner=$!
+  trap 'status=$?; kill "$runner" || true; wait "$runner" || true; ((status == 0)) || tail -n 30 up.log >&2' EXIT
+  eventually is_healthy
+  eval "$(outrigger-local env orders)"
+  eventually outrigger put hello world
+  IFS=, read -ra members <<<"$ETCDCTL_ENDPOINTS"
+  ((${#members[@]} == 3)) || fail "the members are $ETCDCTL_ENDPOINTS"
+  for member in "${members[@]}"; do
+    [[ $(outrigger get hello --print-value-only --endpoints "$member") == world ]] || fail "$member does not have the key"
+  done
+  outrigger-local list
+)
+
+unpack() {
+  (cd "$dist" && sha256sum --check --quiet --strict SHA256SUMS)
+  case $(uname -m) in
+  aarch64) platform=linux-arm64 ;;
+  *) platform=linux-amd64 ;;
+  esac
+  unpacked=$work/outrigger-$version-$platform
+  tar --extract --file "$dist/${unpacked##*/}.tar.gz"
+}
+
+archive() {
+  local program checksum
+  unpack
+  for program in outrigger outrigger-local outrigger-operator kubectl-outrigger; do
+    [[ $("$unpacked/bin/$program" --version) == *" $version" ]] || fail "$program is not version $version"
+    if [[ ${PROFILE:-release} == release && $(readelf --dynamic "$unpacked/bin/$program") == *NEEDED* ]]; then
+      fail "$program is linked dynamically"
+    fi
+  done
+  checksum=$(sha256sum <"$dist/${unpacked##*/}.tar.gz")
+  grep -q "sha256: \"${checksum%% *}\"" "$dist/outrigger.yaml" || fail "the krew manifest has another checksum"
+  three_members "$unpacked/bin" "$unpacked/examples/orders.yaml"
+}
+
+cargo_install() {
+  local install=(cargo install --locked --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)" --root "$work/cargo")
+  install+=(--target-dir "$target" outrigger-sidecar outrigger-local)
+  if [[ ${PROFILE:-release} == dev ]]; then
+    "${install[@]}" --debug
+    # The test build's binaries have been replaced by ones without test hooks. Its next run links them again.
+    rm -f "$target/debug/outrigger" "$target/debug/outrigger-local"
+  else
+    RUSTFLAGS="-C target-feature=+crt-static" "${install[@]}" --target "$(rustc -vV | sed -n 's/^host: //p')"
+  fi
+  cp "$root/examples/orders.yaml" "$work"
+  three_members "$work/cargo/bin" "$work/orders.yaml"
+}
+
+kubernetes() (
+  unpack
+  bash "$root/tests/deps.sh" cluster
+  bash "$root/tests/cluster/build.sh"
+  trap '[[ ${KEEP:-} == 1 ]] || bash "$root/tests/cluster/clusterctl.sh" down' EXIT
+  bash "$root/tests/cluster/clusterctl.sh" up
+  "$root/tests/cluster/load-image" "$dist"/*-image-"$version-$platform".tar
+  PATH=$cache/cluster/bin:$unpacked/bin:$PATH
+
+  echo "--- the packaged chart"
+  BUILD=0 CHART=$dist/outrigger-$version.tgz bash "$root/scripts/deploy.sh" "$(kubectl config current-context)"
+  kubectl exec -n outrigger-demo orders-0 -c outrigger-sidecar -- /outrigger put hello world
+  eventually plugin_reports_healthy outrigger-demo
+  kubectl-outrigger completion >"$unpacked/bin/kubectl_complete-outrigger"
+  chmod +x "$unpacked/bin/kubectl_complete-outrigger"
+  [[ $(kubectl __complete outrigger quo) == quorum* ]] || fail "kubectl does not complete the plugin's commands"
+
+  echo "--- install.yaml"
+  helm uninstall outrigger -n outrigger-system --wait
+  # The chart has left its CRDs.
+  kubectl apply --server-side --force-conflicts -f - <"$dist/install.yaml"
+  kubectl create namespace outrigger-plain
+  kubectl apply -n outrigger-plain -f - <"$unpacked/examples/orders.yaml"
+  kubectl wait -n outrigger-plain '--for=jsonpath={.status.phase}=Healthy' raftcluster/orders --timeout=5m
+)
+
+plugin_reports_healthy() { kubectl outrigger status orders -n "$1" | grep -x "RaftCluster $1/orders: Healthy"; }
+
+(($#)) || set -- archive cargo-install kubernetes
+for part; do
+  echo "=== $part"
+  case $part in
+  archive) archive ;;
+  cargo-install) cargo_install ;;
+  kubernetes) kubernetes ;;
+  *) fail "invalid part \"$part\": expected archive, cargo-install or kubernetes" ;;
+  esac
+done
+echo "passed: $*"
