@@ -15,6 +15,7 @@ use crate::mvcc::Answer;
 use crate::snapshot::SnapshotHeader;
 use crate::state_machine::{ChunkSource, RestoreError, StateMachine};
 use crate::types::{ClusterId, Index, InstallEpoch, ProposalId, Term};
+use crate::values::Values;
 
 /// A task for the applier; tasks run in order.
 #[derive(Clone, Debug)]
@@ -218,12 +219,23 @@ impl<S: StateMachine> Applier<S> {
     /// # Errors
     /// When the header's parts or a chunk do not decode, or the source of the chunks fails.
     pub fn restore(header: &SnapshotHeader, chunks: ChunkSource<'_>) -> Result<Self, RestoreError> {
+        Self::restore_with(header, chunks, Values::default())
+    }
+
+    /// As [`Applier::restore`], with the member's value files.
+    ///
+    /// # Errors
+    /// As [`Applier::restore`].
+    pub fn restore_with(
+        header: &SnapshotHeader,
+        chunks: ChunkSource<'_>,
+        values: Values,
+    ) -> Result<Self, RestoreError> {
         let malformed = |reason: &str| RestoreError::Malformed { chunk: 0, reason: reason.to_string() };
         let membership =
             Membership::decode(&header.membership).ok_or_else(|| malformed("the header's membership"))?;
         let windows = Windows::decode(&header.windows).ok_or_else(|| malformed("the header's windows"))?;
-        let mut state = S::restore(chunks)?;
-        state.set_level(membership.level);
+        let state = S::restore_with(chunks, membership.level, values)?;
         Ok(Self {
             state,
             index: header.index,

@@ -28,5 +28,6 @@ pub mod state_machine;
 pub mod status;
 mod tree;
 pub mod types;
+pub mod values;
 pub mod watch;
 mod wire;

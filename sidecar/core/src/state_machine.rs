@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::lease::{Grant, LeaseChange};
 use crate::level::Level;
 use crate::types::{Index, Term};
+use crate::values::Values;
 
 /// Why a snapshot could not be restored.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +86,16 @@ pub trait StateMachine: Sized + Send + 'static {
     /// # Errors
     /// When a chunk does not decode, or its source fails.
     fn restore(chunks: ChunkSource<'_>) -> Result<Self, RestoreError>;
+
+    /// As [`StateMachine::restore`], at the snapshot's feature level and with the member's value files.
+    ///
+    /// # Errors
+    /// As [`StateMachine::restore`].
+    fn restore_with(chunks: ChunkSource<'_>, level: Level, _values: Values) -> Result<Self, RestoreError> {
+        let mut state = Self::restore(chunks)?;
+        state.set_level(level);
+        Ok(state)
+    }
 
     /// A digest of the state: equal applied index ⇒ equal digest on every member.
     fn digest(view: &Self::View) -> u64;

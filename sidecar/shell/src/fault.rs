@@ -91,9 +91,10 @@ fn of_snapshot(error: &SnapshotError) -> FaultKind {
 const fn of_file(error: &StoreError) -> FaultKind {
     match error {
         // If the file holds another snapshot than its name says, the disk wrote it to the wrong place.
-        StoreError::NotFound { .. } | StoreError::Damaged { .. } | StoreError::OtherSnapshot { .. } => {
-            FaultKind::Damaged
-        }
+        StoreError::NotFound { .. }
+        | StoreError::Damaged { .. }
+        | StoreError::DamagedValues { .. }
+        | StoreError::OtherSnapshot { .. } => FaultKind::Damaged,
         StoreError::OtherCluster { .. } => FaultKind::Identity,
         StoreError::Version { .. }
         | StoreError::PartSize { .. }

@@ -25,4 +25,5 @@ pub mod retired;
 pub mod save_pace;
 pub mod snapshot_pace;
 pub mod snapshots;
+pub mod value_garbage;
 pub mod watch_loop;

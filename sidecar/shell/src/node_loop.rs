@@ -332,7 +332,7 @@ mod tests {
             buffers: Buffers::FULL,
         };
         let options = WalOptions { segment_size_bytes: 1 << 20, ..WalOptions::new(cluster, member) };
-        recover(Arc::clone(fs), dir, options, config).unwrap()
+        recover(Arc::clone(fs), dir, options, config, Default::default()).unwrap()
     }
 
     const fn kind(work: &Work<Numbered>) -> &'static str {

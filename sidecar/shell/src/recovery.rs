@@ -13,7 +13,7 @@ use outrigger_core::rebuild::{Rebuild, forms};
 use outrigger_core::roster::Route;
 use outrigger_core::types::Index;
 use outrigger_storage::fs::FileSystem;
-use outrigger_storage::snapshot_store::SnapshotStore;
+use outrigger_storage::snapshot_store::{SnapshotStore, ValueOptions};
 use outrigger_storage::{LogReader, OpenError, OpenReport, Opened, ReadError, Wal, WalOptions, Writer};
 
 use crate::snapshots::{SnapshotError, Snapshots};
@@ -96,10 +96,11 @@ pub fn recover(
     dir: &Path,
     options: WalOptions,
     config: NodeConfig,
+    values: ValueOptions,
 ) -> Result<Recovered, RecoveryError> {
     let cluster = options.cluster;
     let mut opened = Wal::open(Arc::clone(&fs), dir, options)?;
-    let store = SnapshotStore::new(fs, dir, cluster);
+    let store = SnapshotStore::new(fs, dir, cluster).with_values(values);
     store.discard_unmarked(opened.recovered.snapshot.as_ref()).map_err(SnapshotError::from)?;
     let log = opened.recovered.clone();
     let seeds = log.seeds.clone();
@@ -167,7 +168,10 @@ pub fn last_state(
     let last = opened.recovered.last_index;
     let commit = &mut opened.recovered.hard_state.commit;
     *commit = last.max(*commit);
-    replay_offline(fs, dir, &options, opened)
+    let store = SnapshotStore::new(fs, dir, options.cluster);
+    let state = replay_offline(&store, &options, opened)?;
+    store.values().verify(&state.view()).map_err(SnapshotError::from)?;
+    Ok(state)
 }
 
 /// What the log holds, and the state at its persisted commit index. Blocks.
@@ -180,12 +184,14 @@ pub fn committed_state(
     options: WalOptions,
 ) -> Result<(RecoveredLog, Applier<KeySpace>), RecoveryError> {
     let opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
-    Ok((opened.recovered.clone(), replay_offline(fs, dir, &options, opened)?))
+    Ok((
+        opened.recovered.clone(),
+        replay_offline(&SnapshotStore::new(fs, dir, options.cluster), &options, opened)?,
+    ))
 }
 
 fn replay_offline(
-    fs: Arc<dyn FileSystem>,
-    dir: &Path,
+    store: &SnapshotStore,
     options: &WalOptions,
     mut opened: Opened,
 ) -> Result<Applier<KeySpace>, RecoveryError> {
@@ -207,7 +213,7 @@ fn replay_offline(
         trailing_bytes: 0,
         buffers: Buffers::FULL,
     };
-    let (_, applier) = replay(&mut opened, &SnapshotStore::new(fs, dir, cluster), config)?;
+    let (_, applier) = replay(&mut opened, store, config)?;
     Ok(applier)
 }
 

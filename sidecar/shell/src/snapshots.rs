@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use outrigger_core::applier::Applier;
+use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::{HeaderError, SnapshotHeader};
 use outrigger_core::state_machine::{RestoreError, StateMachine};
-use outrigger_storage::snapshot_store::{SnapshotId, SnapshotStore, SnapshotWriter, StoreError};
+use outrigger_storage::snapshot_store::{SnapshotId, SnapshotStore, SnapshotWriter, StoreError, ValueList};
 
 /// The time between two attempts to write a snapshot on a full disk; until one succeeds, the log releases nothing.
 pub const RETRY: Duration = Duration::from_secs(10);
+
+/// Room in the reserve for a snapshot's framing, and for values that a full disk did not take.
+const MARGIN_BYTES: u64 = 1 << 20;
 
 /// Why a snapshot could not be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +41,7 @@ impl SnapshotError {
             Self::Store(
                 StoreError::NotFound { .. }
                 | StoreError::Damaged { .. }
+                | StoreError::DamagedValues { .. }
                 | StoreError::Version { .. }
                 | StoreError::OtherCluster { .. }
                 | StoreError::OtherSnapshot { .. }
@@ -78,7 +83,7 @@ impl Snapshots {
         Self(store)
     }
 
-    /// Writes a snapshot, makes it durable, and returns the file's length.
+    /// Writes a self-contained snapshot, makes it durable, and returns the file's length.
     ///
     /// Blocks. The snapshot is used once the log has its mark. On a full disk it is written again into the reserved
     /// space, and `chunks` is called a second time.
@@ -90,18 +95,34 @@ impl Snapshots {
         header: &SnapshotHeader,
         chunks: impl Fn() -> C,
     ) -> Result<u64, SnapshotError> {
-        self.write_while(header, chunks, |_| Ok(()))
+        self.write_while(header, &ValueList::default(), chunks, |_| Ok(()))
     }
 
-    /// As [`Snapshots::write`], but calls `go_on` before each chunk and before the file gets its name.
+    /// As [`Snapshots::write`], for a member's own state: stored values stay in their files, and sparse value files are emptied.
+    ///
+    /// `go_on` is called without a file after each moved value, then before each chunk and before the file gets its name.
     ///
     /// `go_on` may sync the file, pause, or stop the snapshot with [`SnapshotError::CutOff`].
     ///
     /// # Errors
     /// Those of `go_on` and of [`Snapshots::write`].
-    pub fn write_while<C: Iterator<Item = Bytes>>(
+    pub fn write_view(
         &self,
         header: &SnapshotHeader,
+        view: &View,
+        mut go_on: impl FnMut(Option<&mut SnapshotWriter>) -> Result<(), SnapshotError>,
+    ) -> Result<u64, SnapshotError> {
+        let file_bytes = view.size_bytes() - view.stored_bytes() + view.app_log().total_bytes();
+        let kept_bytes = file_bytes + header.encode().len() as u64 + MARGIN_BYTES;
+        let values = self.0.prepare_values(view, kept_bytes, || go_on(None))?;
+        let chunks = || view.chunks_referring(|file, extent| values.covers(file, extent));
+        self.write_while(header, &values, chunks, |file| go_on(Some(file)))
+    }
+
+    fn write_while<C: Iterator<Item = Bytes>>(
+        &self,
+        header: &SnapshotHeader,
+        values: &ValueList,
         chunks: impl Fn() -> C,
         mut go_on: impl FnMut(&mut SnapshotWriter) -> Result<(), SnapshotError>,
     ) -> Result<u64, SnapshotError> {
@@ -115,14 +136,14 @@ impl Snapshots {
             go_on(&mut file)?;
             Ok(file.finish()?.len)
         };
-        let mut written = fill(self.0.begin(id, &encoded));
+        let mut written = fill(self.0.begin_with(id, &encoded, values));
         if written.as_ref().is_err_and(SnapshotError::is_no_space) && self.0.discard_transfers(id)? > 0 {
-            written = fill(self.0.begin(id, &encoded));
+            written = fill(self.0.begin_with(id, &encoded, values));
         }
         let written = match written {
             Err(error) if error.is_no_space() => {
                 self.0.discard_unfinished(id)?;
-                match fill(self.0.begin_in_reserve(id, &encoded)) {
+                match fill(self.0.begin_in_reserve(id, &encoded, values)) {
                     Err(SnapshotError::Store(StoreError::NotFound { .. })) => Err(error),
                     Err(too_large) => {
                         // Else the log takes the space, and no snapshot of a leader fits either.
@@ -158,7 +179,7 @@ impl Snapshots {
         let mut chunks = file
             .chunks()
             .map(|chunk| chunk.map_err(|error| Box::new(error) as Box<dyn std::error::Error + Send + Sync>));
-        let applier = Applier::restore(header, &mut chunks)?;
+        let applier = Applier::restore_with(header, &mut chunks, self.0.values_of(&file)?)?;
         // Read to the end, even if the state machine stops earlier: the last item tells whether the whole file
         // validates.
         for rest in chunks {

@@ -79,7 +79,7 @@ impl LiveKeys {
             if is_live {
                 let ((revision, sub, _), kv) = (revision_of(key)?, decode(value)?);
                 let mvccpb::KeyValue { create_revision, version, lease, .. } = kv;
-                let content = Content { create_revision, version, lease, value: &kv.value };
+                let content = Content { create_revision, version, lease, value: kv.value[..].into() };
                 take(&Version { revision, sub, key: &kv.key, content: Some(content) })?;
             }
             Ok(())

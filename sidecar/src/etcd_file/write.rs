@@ -185,7 +185,7 @@ pub(super) fn write<W: Write + Seek>(state: &SavedState, origin: Origin, out: W)
 
 /// Encodes a version as `mvccpb.KeyValue`, without a copy of its key and value in between: there may be millions.
 fn pair(version: &Version<'_>) -> (Vec<u8>, Vec<u8>) {
-    let value = version.content.map_or(&[][..], |content| content.value);
+    let value = version.content.as_ref().map_or(&[][..], |content| &content.value);
     let mut pair = Vec::with_capacity(version.key.len() + value.len() + FIELDS_BYTES);
     let bytes = |number, bytes: &[u8], pair: &mut Vec<u8>| {
         if !bytes.is_empty() {
@@ -221,7 +221,7 @@ mod tests {
 
         let [key, value] = [&b"key"[..], &[7; 300]];
         for (value, lease) in [(value, -5), (&[][..], 0)] {
-            let content = Content { create_revision: 3, version: 2, lease, value };
+            let content = Content { create_revision: 3, version: 2, lease, value: value.into() };
             let version = Version { revision: 500, sub: 1, key, content: Some(content) };
             let (key, value) = (Bytes::from_static(key), Bytes::copy_from_slice(value));
             let expected = KeyValue { key, create_revision: 3, mod_revision: 500, version: 2, value, lease };

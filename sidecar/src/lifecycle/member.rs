@@ -15,6 +15,7 @@ use outrigger_shell::fault;
 use outrigger_shell::node_loop::NodeLoop;
 use outrigger_shell::recovery::{self, Recovered, RecoveryError};
 use outrigger_storage::identity::Fault;
+use outrigger_storage::snapshot_store::ValueOptions;
 use outrigger_storage::{TornTail, WalOptions};
 use outrigger_text::error_chain;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -46,6 +47,8 @@ const MAX_PENDING: usize = INBOX_CAPACITY;
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 /// Entries kept below a snapshot: a follower that was away for seconds needs no snapshot.
 const TRAILING_BYTES: usize = 16 << 20;
+/// Value files are at least so large that this many hold the quota, because each stays open.
+const VALUE_FILES_PER_QUOTA: u64 = 128;
 /// How often a member checks whether it has been without a leader for so long that it must ask DNS.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -158,8 +161,17 @@ impl Lifecycle {
             trailing_bytes: TRAILING_BYTES,
             buffers: self.config.memory.node,
         };
-        let (fs, path) = (Arc::clone(&self.fs), self.path());
-        Ok(tokio::task::spawn_blocking(move || recovery::recover(fs, &path, options, config)).await?)
+        let (fs, path, values) = (Arc::clone(&self.fs), self.path(), self.value_options());
+        Ok(tokio::task::spawn_blocking(move || recovery::recover(fs, &path, options, config, values)).await?)
+    }
+
+    fn value_options(&self) -> ValueOptions {
+        ValueOptions {
+            file_bytes: self.config.wal_segment_bytes.max(self.config.quota_bytes / VALUE_FILES_PER_QUOTA),
+            cache_bytes: self.config.memory.value_cache_bytes as u64,
+            fail: |error| crate::process::fatal::exit("a value file cannot be used", error),
+            ..ValueOptions::default()
+        }
     }
 
     fn wal_options(&self, cluster: ClusterId, member: MemberId) -> WalOptions {

@@ -76,7 +76,7 @@ fn recover_from(fs: &FaultyFs, dir: &Path) -> Result<Recovered, RecoveryError> {
     };
     let options =
         WalOptions { segment_size_bytes: 1 << 20, must_exist: true, ..WalOptions::new(CLUSTER, MemberId(1)) };
-    recover(Arc::new(fs.clone()), dir, options, config)
+    recover(Arc::new(fs.clone()), dir, options, config, Default::default())
 }
 
 /// A log of three frames.

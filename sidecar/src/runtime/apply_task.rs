@@ -6,6 +6,7 @@ mod cpu_time;
 mod snapshot_taker;
 #[cfg(test)]
 mod tests;
+mod value_keeper;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -29,6 +30,7 @@ use crate::runtime::snapshots::Snapshots;
 use crate::runtime::space::Space;
 use cpu_time::CpuTime;
 use snapshot_taker::SnapshotTaker;
+use value_keeper::ValueKeeper;
 
 /// What connects the applier's thread to the rest of the member.
 #[derive(Clone, Debug)]
@@ -108,6 +110,7 @@ impl ApplyThread {
         });
         let mut worker = Worker {
             applier,
+            values: ValueKeeper::start(wiring.clone())?,
             wiring,
             queue,
             snapshots,
@@ -124,7 +127,7 @@ impl ApplyThread {
         Ok((Self { requests, thread }, handle))
     }
 
-    /// Applies what is queued, cancels the running snapshot and joins both threads.
+    /// Applies what is queued, cancels the running snapshot and joins all threads.
     pub fn stop(self) {
         drop(self.requests.send(Request::Stop));
         drop(self.thread.join());
@@ -138,6 +141,7 @@ impl Audience for ApplyWiring {
 
     fn publish(&mut self, applied: Index, kv: View) {
         self.space.state_measured(kv.size_bytes());
+        self.space.stored_measured(kv.stored_bytes());
         self.space.app_log_measured(kv.app_log().total_bytes());
         self.published.publish(Published { applied, kv });
     }
@@ -152,6 +156,7 @@ struct Worker<S: StateMachine> {
     wiring: ApplyWiring,
     queue: mpsc::Receiver<Request>,
     snapshots: SnapshotTaker,
+    values: ValueKeeper,
     /// When a snapshot that could not be taken is tried again.
     snapshot_at: Option<Instant>,
     /// The epoch of the newest install that was announced.
@@ -177,7 +182,10 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>> Wo
                         let at = Instant::now() + after;
                         self.snapshot_at = Some(self.snapshot_at.map_or(at, |earlier| earlier.min(at)));
                     }
-                    Request::Stop => return self.snapshots.stop(),
+                    Request::Stop => {
+                        self.snapshots.stop();
+                        return self.values.stop();
+                    }
                 }
             }
         }
@@ -239,6 +247,9 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>> Wo
         self.wiring.metrics.applied(count, started.elapsed());
         self.wiring.metrics.leases_changed(&applied.leases);
         self.answer(Event::Applied(applied));
+        if self.wiring.snapshots.store().values().is_sync_due() {
+            self.values.wake();
+        }
         next
     }
 

@@ -1,10 +1,12 @@
 //! Sends and receives snapshot files, with all disk access on blocking threads.
 
+use std::sync::{Arc, Mutex, PoisonError};
+
 use bytes::Bytes;
 use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::types::{Index, Term};
 pub use outrigger_shell::snapshots::{SnapshotError, Snapshots, id_of};
-use outrigger_storage::snapshot_store::{Incoming, SnapshotId, SnapshotReader, StoreError, Transfer};
+use outrigger_storage::snapshot_store::{Incoming, Outgoing, SnapshotId, StoreError, Transfer};
 
 /// Why a snapshot could not be read or received.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +31,9 @@ impl From<StoreError> for AccessError {
 /// When the file is missing or damaged.
 pub async fn open(files: &Snapshots, index: Index, term: Term) -> Result<OpenSnapshot, AccessError> {
     let store = files.store().clone();
-    let open = tokio::task::spawn_blocking(move || store.open(SnapshotId { index, term }));
-    Ok(OpenSnapshot(open.await??))
+    let open = tokio::task::spawn_blocking(move || store.outgoing(SnapshotId { index, term }));
+    let file = open.await??;
+    Ok(OpenSnapshot { transfer: file.info().into(), file: Arc::new(Mutex::new(file)) })
 }
 
 /// How many bytes of a transfer are on this disk already.
@@ -59,13 +62,16 @@ pub async fn receive(files: &Snapshots, transfer: Transfer) -> Result<Receiving,
 
 /// An open snapshot, which stays readable if it is purged meanwhile.
 #[derive(Clone, Debug)]
-pub struct OpenSnapshot(SnapshotReader);
+pub struct OpenSnapshot {
+    transfer: Transfer,
+    file: Arc<Mutex<Outgoing>>,
+}
 
 impl OpenSnapshot {
     /// The transfer to announce to the peer.
     #[must_use]
     pub fn transfer(&self) -> Transfer {
-        self.0.info().into()
+        self.transfer
     }
 
     /// Reads at most `max_bytes` from `offset` on.
@@ -73,8 +79,9 @@ impl OpenSnapshot {
     /// # Errors
     /// When the disk fails.
     pub async fn read(&self, offset: u64, max_bytes: usize) -> Result<Bytes, AccessError> {
-        let file = self.0.clone();
-        Ok(tokio::task::spawn_blocking(move || file.read_range(offset, max_bytes)).await??)
+        let file = Arc::clone(&self.file);
+        let read = move || file.lock().unwrap_or_else(PoisonError::into_inner).read_range(offset, max_bytes);
+        Ok(tokio::task::spawn_blocking(read).await??)
     }
 }
 
@@ -118,7 +125,6 @@ impl Receiving {
 #[cfg(test)]
 pub(crate) mod tests {
     use std::path::Path;
-    use std::sync::Arc;
 
     use outrigger_core::types::ClusterId;
     use outrigger_storage::fs::RealFs;

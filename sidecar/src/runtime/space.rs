@@ -9,6 +9,7 @@ use outrigger_core::status::Shortage;
 pub struct Space {
     quota_bytes: u64,
     state_bytes: AtomicU64,
+    stored_bytes: AtomicU64,
     app_log_bytes: AtomicU64,
     disk_full: AtomicBool,
     log_full: AtomicBool,
@@ -23,6 +24,7 @@ impl Space {
         Self {
             quota_bytes,
             state_bytes: AtomicU64::new(0),
+            stored_bytes: AtomicU64::new(0),
             app_log_bytes: AtomicU64::new(0),
             disk_full: AtomicBool::new(false),
             log_full: AtomicBool::new(false),
@@ -34,6 +36,17 @@ impl Space {
     /// The applier published a state of this size.
     pub fn state_measured(&self, bytes: u64) {
         self.state_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// This much of that state is in value files.
+    pub fn stored_measured(&self, bytes: u64) {
+        self.stored_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// What [`Space::stored_measured`] was told last.
+    #[must_use]
+    pub fn stored_bytes(&self) -> u64 {
+        self.stored_bytes.load(Ordering::Relaxed)
     }
 
     /// The application's commands take this much; they have a limit of their own.
@@ -48,7 +61,7 @@ impl Space {
         self.log_full.store(is_log_full, Ordering::Relaxed);
     }
 
-    /// The disk is full and the log uses its reserve: only a snapshot frees that space again.
+    /// Only a snapshot frees the space of the WAL or of value files, and that space is needed.
     pub fn snapshot_is_due(&self) {
         self.snapshot_due.store(true, Ordering::Relaxed);
     }

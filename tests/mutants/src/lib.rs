@@ -78,6 +78,14 @@ mutants! {
     AppliedTwice = "applied-twice",
     /// a snapshot's file is not synced before it is named
     SnapshotNotSynced = "snapshot-not-synced",
+    /// a snapshot refers to values that are not synced
+    ValuesNotSynced = "values-not-synced",
+    /// a value file is deleted while the snapshot on disk still refers to it
+    ValueFilesNotPinned = "value-files-not-pinned",
+    /// a value is served without a look at its checksum
+    ValueChecksumIgnored = "value-checksum-ignored",
+    /// values go to files while a rollback to feature level 1 is still possible
+    ValuesStoredBelowLevel = "values-stored-below-level",
     /// a vote is not written down
     VoteNotDurable = "vote-not-durable",
     /// a log that is damaged in its middle is cut there

@@ -95,7 +95,26 @@ impl OpAnswer {
         }
     }
 
-    /// As [`Answer::whole`].
+    /// As [`OpAnswer::whole`], unless a value would have to be read from the disk.
+    #[must_use]
+    pub fn try_whole(&self) -> Option<OpResponse> {
+        Some(match self {
+            Self::Done => OpResponse::Done,
+            Self::Accepted(at) => OpResponse::Accepted(*at),
+            Self::Range(lookup) => OpResponse::Range(lookup.try_whole()?),
+            Self::Put { before } => OpResponse::Put { prev_kv: before.clone().try_whole()?.kvs.pop() },
+            Self::DeleteRange { deleted, before } => {
+                OpResponse::DeleteRange { deleted: *deleted, prev_kvs: before.clone().try_whole()?.kvs }
+            }
+            Self::Txn { succeeded, answers } => {
+                let responses =
+                    answers.iter().map(|(revision, answer)| Some((*revision, answer.try_whole()?)));
+                OpResponse::Txn { succeeded: *succeeded, responses: responses.collect::<Option<_>>()? }
+            }
+        })
+    }
+
+    /// As [`Answer::whole`]. May block.
     #[must_use]
     pub fn whole(self) -> OpResponse {
         match self {

@@ -12,7 +12,6 @@ use outrigger_mutants::mutant;
 use super::response::KvRefusal;
 use super::row::{Mark, Row};
 use super::view::View;
-use super::write::cost_bytes;
 
 impl View {
     /// Makes `revision` the oldest that can be read.
@@ -65,7 +64,7 @@ impl Sweeper {
             if mark.revision < view.compacted {
                 view.log.remove(|logged| logged.0.mark().cmp(&mark));
                 if row.is_tombstone() {
-                    view.size_bytes = view.size_bytes.saturating_sub(cost_bytes(&row));
+                    view.size.remove(&row);
                 }
             }
         }

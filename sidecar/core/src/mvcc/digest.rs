@@ -45,14 +45,14 @@ pub(super) fn digest(view: &View) -> u64 {
         digest.stamps_and_skips(&view.app_log);
     }
     for current in view.current.iter() {
-        digest.bytes(current.row.as_ref());
+        digest.bytes(&current.row.self_contained());
     }
     let keys = view.current.iter().chain(view.gone.iter());
     let ended = keys.flat_map(|key| key.history.iter());
     for old in ended.filter(|old| old.end.revision > view.compacted) {
         digest.number(old.end.revision);
         digest.number(i64::from(old.end.sub));
-        digest.bytes(old.row.as_ref());
+        digest.bytes(&old.row.self_contained());
     }
     for row in rows_since(view) {
         digest.number(row.mark().revision);

@@ -61,7 +61,7 @@ impl Event {
     /// The pair before is missing if the revision before the event is compacted.
     pub(crate) fn of(view: &View, row: &Row) -> Self {
         let revision = row.mark().revision;
-        let is_creation = row.content().0.create_revision == revision;
+        let is_creation = row.meta().create_revision == revision;
         let is_readable = revision > view.compacted_revision().0;
         let before =
             if is_creation || !is_readable { None } else { view.row_at(row.key(), revision - 1).cloned() };

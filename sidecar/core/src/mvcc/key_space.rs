@@ -14,6 +14,7 @@ use super::event::Event;
 use super::response::KvRefusal;
 use super::row::Mark;
 use super::snapshot;
+use super::spill::Spill;
 use super::txn::{Path, check_put, check_txn, do_delete, do_put, do_txn};
 use super::view::View;
 use super::write::Writer;
@@ -22,6 +23,7 @@ use crate::lease::{Grant, Lease, LeaseChange};
 use crate::level::Level;
 use crate::state_machine::{ChunkSource, RestoreError, StateMachine};
 use crate::types::{Index, LeaseId, Term};
+use crate::values::Values;
 
 /// Writes that each command sweeps besides its own work, in less than 0.1 ms.
 ///
@@ -43,6 +45,7 @@ pub struct KeySpace {
     /// That entry's term.
     term: Term,
     sweeper: Sweeper,
+    spill: Spill,
     /// What was written since the owner took the events last; `None` while nobody watches.
     events: Option<Vec<Event>>,
     /// What became of leases since the owner took the changes last.
@@ -63,13 +66,14 @@ impl KeySpace {
         Answer { revision: self.state.revision, result }
     }
 
-    /// Drops up to `budget` rows that a compaction has left behind, about 2 µs each, and says whether more remain.
+    /// Drops up to `budget` rows that a compaction has left behind, about 2 µs each, moves as many values to files, and says whether more remain.
     ///
     /// Each command does this, too; the owner may call it at any time.
     pub fn sweep(&mut self, budget: usize) -> bool {
         self.sweeper.sweep(&mut self.state, budget);
+        self.spill.step(&mut self.state, budget);
         let has_commands = self.state.app_log.sweep(budget);
-        self.sweeper.has_work() || has_commands
+        self.sweeper.has_work() || self.spill.has_work() || has_commands
     }
 
     /// Keeps the events of the writes from this one on, if somebody watches.
@@ -96,13 +100,13 @@ impl KeySpace {
         match op {
             KvOp::Put(put) => {
                 check_put(state, put)?;
-                Ok(do_put(&mut Writer::new(state), put))
+                Ok(do_put(&mut Writer::new(state, &mut self.spill), put))
             }
-            KvOp::DeleteRange(delete) => Ok(do_delete(&mut Writer::new(state), delete)),
+            KvOp::DeleteRange(delete) => Ok(do_delete(&mut Writer::new(state, &mut self.spill), delete)),
             KvOp::Txn(txn) => {
                 let path = Path::decide(state, txn)?;
                 check_txn(state, txn, &path)?;
-                Ok(do_txn(&mut Writer::new(state), txn, &path))
+                Ok(do_txn(&mut Writer::new(state, &mut self.spill), txn, &path))
             }
             KvOp::Compact(compact) => {
                 state.compact(compact.revision)?;
@@ -148,7 +152,7 @@ impl KeySpace {
     /// Ends a lease and deletes its keys in one revision; false if there is none.
     fn end(&mut self, id: LeaseId, why: fn(Grant) -> LeaseChange) -> bool {
         let Some(lease) = self.state.leases.revoke(id) else { return false };
-        Writer::new(&mut self.state).delete_attached(id);
+        Writer::new(&mut self.state, &mut self.spill).delete_attached(id);
         self.lease_changes.push(why(lease.grant()));
         true
     }
@@ -171,6 +175,7 @@ impl StateMachine for KeySpace {
 
     fn set_level(&mut self, level: Level) {
         self.state.level = level;
+        self.spill.set_level(level);
     }
 
     /// Each lease that has keys gets a revision of its own. What would delete more than `MAX_EXPIRED_KEYS` keys together
@@ -216,12 +221,18 @@ impl StateMachine for KeySpace {
     }
 
     fn snapshot_chunks(view: &View) -> Box<dyn Iterator<Item = Bytes> + Send + '_> {
-        Box::new(snapshot::chunks(view))
+        Box::new(view.chunks_referring(|_, _| false))
     }
 
     fn restore(chunks: ChunkSource<'_>) -> Result<Self, RestoreError> {
+        Self::restore_with(chunks, Level::FIRST, Values::default())
+    }
+
+    fn restore_with(chunks: ChunkSource<'_>, level: Level, values: Values) -> Result<Self, RestoreError> {
+        let mut spill = Spill::new(values.store, level);
+        let state = snapshot::restore(chunks, &values.files, &mut spill)?;
         // Nothing is left to sweep: a snapshot carries only what can still be read.
-        Ok(Self { state: snapshot::restore(chunks)?, ..Self::default() })
+        Ok(Self { state: View { level, ..state }, spill, ..Self::default() })
     }
 
     fn digest(view: &View) -> u64 {

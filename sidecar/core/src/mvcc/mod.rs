@@ -6,7 +6,7 @@
 //! The modules: `command` and `app_command` (commands), `response` (unpacked answers), `check` (refusals that need no state), `span` (ranges of
 //! keys), `row` (a version of a key in one allocation), `view` (the state), `range`, `selection`, `pair` and `answer` (reading),
 //! `write` (the one place that changes rows), `txn`, `compaction`, `alarms`, `rights` (which permissions a command needs), `key_space` (which command goes where), `snapshot`, `digest`, `versions`
-//! (for files of another format), `auto_compact` and `summary` (what an automatic compaction remembers for watches).
+//! (for files of another format), `spill` and `stored` (values in files), `auto_compact` and `summary` (what an automatic compaction remembers for watches).
 
 mod alarm_command;
 mod alarms;
@@ -26,8 +26,11 @@ mod response;
 mod rights;
 mod row;
 mod selection;
+mod size;
 mod snapshot;
 mod span;
+mod spill;
+mod stored;
 mod summary;
 mod txn;
 mod versions;
@@ -50,7 +53,9 @@ pub use range::Lookup;
 pub use response::*;
 pub(crate) use row::Mark;
 pub use selection::{Paused, Selection};
+pub use snapshot::ExpandedChunk;
 pub(crate) use span::Span;
+pub use stored::StoredValue;
 pub use summary::MAX_SUMMARY_BYTES;
 pub use txn::MAX_COMPARED_KEYS;
 pub use versions::{Content, Import, ImportCheck, ImportError, Version};

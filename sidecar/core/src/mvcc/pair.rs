@@ -3,12 +3,15 @@
 //! In the encoding the value comes last, so that a large one can be sent from the memory of the key space. Decoders accept fields
 //! in any order.
 
+use std::cell::OnceCell;
+
 use bytes::{Bytes, BytesMut};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use super::command::{Range, SortTarget};
 use super::response::KeyValue;
 use super::row::{Meta, Row};
+use crate::values::Value;
 
 /// Fields of [`KeyValue`].
 const KEY: u32 = 1;
@@ -35,29 +38,32 @@ impl Fields {
     }
 }
 
-/// A pair of an answer, which borrows from its row.
+/// A pair of an answer, which borrows from its row. A stored value is read when it is first asked for.
 #[derive(Debug)]
 pub struct Pair<'a> {
     row: &'a Row,
     key: &'a [u8],
     meta: Meta,
-    value: &'a [u8],
+    value_len: usize,
+    value: OnceCell<Value<'a>>,
     encoded_len: usize,
 }
 
 impl<'a> Pair<'a> {
     pub(super) fn of(row: &'a Row, fields: Fields) -> Self {
-        let (key, mut meta, mut value) = row.unpack();
-        if fields != Fields::All {
-            value = &[];
-        }
+        let (key, mut meta) = (row.key(), row.meta());
+        let (value_len, value) = if fields == Fields::All {
+            (row.value_len(), OnceCell::new())
+        } else {
+            (0, OnceCell::from(Value::Inline(&[])))
+        };
         if fields == Fields::NoValueNoLease {
             meta.lease = 0;
         }
-        let mut pair = Self { row, key, meta, value, encoded_len: 0 };
+        let mut pair = Self { row, key, meta, value_len, value, encoded_len: 0 };
         let numbers = pair.numbers().into_iter().filter(|(_, number)| *number != 0);
         let numbers = numbers.map(|(field, number)| key_len(field) + encoded_len_varint(number));
-        pair.encoded_len = bytes_len(KEY, key) + bytes_len(VALUE, value) + numbers.sum::<usize>();
+        pair.encoded_len = bytes_len(KEY, key.len()) + bytes_len(VALUE, value_len) + numbers.sum::<usize>();
         pair
     }
 
@@ -76,48 +82,63 @@ impl<'a> Pair<'a> {
 
     /// Appends the encoded pair up to [`Pair::value`], whose bytes are the rest.
     pub fn encode_up_to_value(&self, out: &mut BytesMut) {
-        let bytes = |field, bytes: &[u8], out: &mut BytesMut| {
-            if !bytes.is_empty() {
+        let bytes = |field, len: usize, out: &mut BytesMut| {
+            if len > 0 {
                 encode_key(field, WireType::LengthDelimited, out);
-                encode_varint(bytes.len() as u64, out);
+                encode_varint(len as u64, out);
             }
         };
-        bytes(KEY, self.key, out);
+        bytes(KEY, self.key.len(), out);
         out.extend_from_slice(self.key);
         for (field, number) in self.numbers().into_iter().filter(|(_, number)| *number != 0) {
             encode_key(field, WireType::Varint, out);
             encode_varint(number, out);
         }
-        bytes(VALUE, self.value, out);
+        bytes(VALUE, self.value_len, out);
     }
 
-    /// The value; empty if the request did not want it.
+    /// Reads the value unless that would block, and returns whether the pair has it now.
     #[must_use]
-    pub const fn value(&self) -> &'a [u8] {
-        self.value
+    pub fn try_load(&self) -> bool {
+        self.value.get().is_some() || self.row.try_value().is_some_and(|value| self.value.set(value).is_ok())
     }
 
-    /// The value in the memory of the key space, which it keeps alive.
+    fn loaded(&self) -> &Value<'a> {
+        self.value.get_or_init(|| self.row.value())
+    }
+
+    /// The value; empty if the request did not want it. May block, unless [`Pair::try_load`] succeeded.
+    #[must_use]
+    pub fn value(&self) -> &[u8] {
+        self.loaded()
+    }
+
+    /// As [`Pair::value`], without a copy.
     #[must_use]
     pub fn shared_value(&self) -> Bytes {
-        Bytes::from_owner(self.row.clone()).slice_ref(self.value)
+        match self.loaded() {
+            Value::Inline(value) => Bytes::from_owner(self.row.clone()).slice_ref(value),
+            Value::Read(value) => value.clone(),
+        }
     }
 
-    /// The pair, unpacked. Key and value share the row's bytes; without a value the key is copied.
+    /// The pair, unpacked. An inline value and its key share the row's bytes. May block like [`Pair::value`].
     #[must_use]
     pub fn to_key_value(&self) -> KeyValue {
-        let (key, value) = if self.value.is_empty() {
-            (Bytes::copy_from_slice(self.key), Bytes::new())
-        } else {
-            let shared = Bytes::from_owner(self.row.clone());
-            (shared.slice_ref(self.key), shared.slice_ref(self.value))
+        let (key, value) = match self.loaded() {
+            Value::Inline([]) => (Bytes::copy_from_slice(self.key), Bytes::new()),
+            Value::Inline(value) => {
+                let shared = Bytes::from_owner(self.row.clone());
+                (shared.slice_ref(self.key), shared.slice_ref(value))
+            }
+            Value::Read(value) => (Bytes::copy_from_slice(self.key), value.clone()),
         };
         let Meta { create_revision, version, lease } = self.meta;
         KeyValue { key, create_revision, mod_revision: self.row.mark().revision, version, value, lease }
     }
 }
 
-/// The length of a field with these bytes, which is left out if there are none.
-fn bytes_len(field: u32, bytes: &[u8]) -> usize {
-    if bytes.is_empty() { 0 } else { key_len(field) + encoded_len_varint(bytes.len() as u64) + bytes.len() }
+/// The length of a field with `len` bytes, which is left out if there are none.
+fn bytes_len(field: u32, len: usize) -> usize {
+    if len == 0 { 0 } else { key_len(field) + encoded_len_varint(len as u64) + len }
 }

@@ -103,7 +103,14 @@ impl Lookup {
         !self.request.count_only && Sort::of(&self.request).is_some()
     }
 
-    /// Evaluates the range.
+    /// The whole answer, unless it may need the disk.
+    pub(super) fn try_whole(&self) -> Option<RangeResponse> {
+        let sorts_values =
+            self.request.target() == SortTarget::Value && matches!(self.source, Source::View(_));
+        if sorts_values { None } else { self.clone().select().try_whole() }
+    }
+
+    /// Evaluates the range. A sort by value may block.
     #[must_use]
     pub fn select(self) -> Selection {
         let Self { source, request, at } = self;
@@ -189,13 +196,12 @@ impl Sort {
     }
 
     fn compare(&self, a: &Row, b: &Row) -> Ordering {
-        let ((meta_a, value_a), (meta_b, value_b)) = (a.content(), b.content());
         let order = match self.target {
             SortTarget::Key => a.key().cmp(b.key()),
-            SortTarget::Version => meta_a.version.cmp(&meta_b.version),
-            SortTarget::Create => meta_a.create_revision.cmp(&meta_b.create_revision),
+            SortTarget::Version => a.meta().version.cmp(&b.meta().version),
+            SortTarget::Create => a.meta().create_revision.cmp(&b.meta().create_revision),
             SortTarget::Mod => a.mark().revision.cmp(&b.mark().revision),
-            SortTarget::Value => value_a.cmp(value_b),
+            SortTarget::Value => a.value().cmp(&b.value()),
         };
         let order = if self.descending { order.reverse() } else { order };
         order.then_with(|| a.key().cmp(b.key()))

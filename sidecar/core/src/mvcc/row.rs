@@ -1,20 +1,33 @@
 //! One version of one key, packed into a single shared allocation.
 //!
-//! A key with a value of 256 bytes costs one allocation of about 300: no separate key, value and metadata, whose
-//! headers would add a quarter. Rows are made by copying, never from a receive buffer, which they would keep alive.
+//! Key, metadata and value are not allocated separately, because their headers would add a quarter.
+//! Rows are made by copying, never from a receive buffer, which they would keep alive.
 //! The packed form is also the snapshot's form, so its layout is fixed:
 //! `mod revision: i64 LE | sub: u32 LE | flags: u8 | varint key length | key`, and in a put
 //! `| varint (mod - create) | varint version | varint lease (if flagged) | value`.
+//!
+//! A *stored* row has `value length: u32 LE | value CRC-32C: u32 LE` in place of the value, which is in a file. In a snapshot these are
+//! followed by `file ID: u64 LE | offset: u32 LE`.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
+use triomphe::ThinArc;
+
+use crate::values::{Extent, Place, Value, ValueFile, ValueFiles};
 
 const FIXED_BYTES: usize = 13;
 const TOMBSTONE: u8 = 1;
 const LEASED: u8 = 2;
+const STORED: u8 = 4;
+/// The length and checksum of a stored value.
+const DESCRIPTOR_BYTES: usize = 8;
+/// The file ID and offset of a stored value.
+pub(super) const PLACE_BYTES: usize = 12;
 
 /// A place in the order of all writes: the revision, and the write's number within it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,37 +52,65 @@ pub(crate) struct Meta {
 }
 
 /// A version of a key, or a tombstone. Cloning shares it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row(Arc<[u8]>);
+///
+/// Only the place of a stored value can change, when the value is copied to another file.
+#[derive(Clone)]
+pub(crate) struct Row(ThinArc<Mutex<Option<Place>>, u8>);
 
 impl AsRef<[u8]> for Row {
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        &self.0.slice
     }
 }
 
+impl fmt::Debug for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Row").field(&self.as_ref()).finish()
+    }
+}
+
+impl PartialEq for Row {
+    fn eq(&self, other: &Self) -> bool {
+        self.self_contained() == other.self_contained()
+    }
+}
+
+impl Eq for Row {}
+
 impl Row {
-    /// Packs a put.
-    pub(crate) fn put(mark: Mark, key: &[u8], meta: Meta, value: &[u8]) -> Self {
+    fn new(packed: &[u8], place: Option<Place>) -> Self {
+        Self(ThinArc::from_header_and_slice(Mutex::new(place), packed))
+    }
+
+    /// Packs a put. `place` is where the value was stored, if it was.
+    pub(crate) fn put(mark: Mark, key: &[u8], meta: Meta, value: &[u8], place: Option<Place>) -> Self {
         let age = to_unsigned(mark.revision.saturating_sub(meta.create_revision));
         let version = to_unsigned(meta.version);
         // A lease is any 64 bits, so it is carried as they are.
         let lease = meta.lease.cast_unsigned();
         let lease_bytes = if meta.lease == 0 { 0 } else { encoded_len_varint(lease) };
-        let rest = encoded_len_varint(age) + encoded_len_varint(version) + lease_bytes + value.len();
-        let mut out = Self::head(mark, if meta.lease == 0 { 0 } else { LEASED }, key, rest);
+        let (stored, value_bytes) =
+            if place.is_some() { (STORED, DESCRIPTOR_BYTES) } else { (0, value.len()) };
+        let rest = encoded_len_varint(age) + encoded_len_varint(version) + lease_bytes + value_bytes;
+        let mut out = Self::head(mark, stored | if meta.lease == 0 { 0 } else { LEASED }, key, rest);
         encode_varint(age, &mut out);
         encode_varint(version, &mut out);
         if meta.lease != 0 {
             encode_varint(lease, &mut out);
         }
-        out.put_slice(value);
-        Self(out.into())
+        if place.is_some() {
+            // A value comes with one request, which the API bounds far below 4 GiB.
+            out.put_u32_le(u32::try_from(value.len()).unwrap_or(u32::MAX));
+            out.put_u32_le(crc32c::crc32c(value));
+        } else {
+            out.put_slice(value);
+        }
+        Self::new(&out, place)
     }
 
     /// Packs a deletion.
     pub(crate) fn tombstone(mark: Mark, key: &[u8]) -> Self {
-        Self(Self::head(mark, TOMBSTONE, key, 0).into())
+        Self::new(&Self::head(mark, TOMBSTONE, key, 0), None)
     }
 
     fn head(mark: Mark, flags: u8, key: &[u8], rest: usize) -> Vec<u8> {
@@ -83,17 +124,26 @@ impl Row {
         out
     }
 
-    /// Takes a packed row from a snapshot; `None` if it is malformed.
-    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        let row = Self(bytes.into());
+    /// Takes a packed row from a snapshot; `None` if it is malformed, or its value is in a file that is not in `files`.
+    pub(crate) fn parse(bytes: &[u8], files: &ValueFiles) -> Option<Self> {
         let flags = *bytes.get(FIXED_BYTES - 1)?;
+        let row = if flags & STORED == 0 {
+            Self::new(bytes, None)
+        } else {
+            let (packed, mut place) = bytes.split_at_checked(bytes.len().checked_sub(PLACE_BYTES)?)?;
+            let file = Arc::clone(files.get(&place.get_u64_le())?);
+            Self::new(packed, Some(Place { file, offset: place.get_u32_le() }))
+        };
         let (key, mut rest) = row.split()?;
         let is_sound = match flags {
             TOMBSTONE => rest.is_empty(),
-            0 | LEASED => {
+            _ if flags & !(LEASED | STORED) == 0 => {
                 let age = decode_varint(&mut rest).ok()?;
                 let version = decode_varint(&mut rest).ok()?;
-                let lease_is_sound = flags == 0 || decode_varint(&mut rest).ok()? != 0;
+                let lease_is_sound = flags & LEASED == 0 || decode_varint(&mut rest).ok()? != 0;
+                if flags & STORED != 0 && rest.len() != DESCRIPTOR_BYTES {
+                    return None;
+                }
                 let revision = to_unsigned(row.mark().revision);
                 age < revision && version > 0 && version < i64::MAX.cast_unsigned() && lease_is_sound
             }
@@ -106,7 +156,7 @@ impl Row {
 
     /// The key, and what follows it.
     fn split(&self) -> Option<(&[u8], &[u8])> {
-        let mut rest = self.0.get(FIXED_BYTES..)?;
+        let mut rest = self.as_ref().get(FIXED_BYTES..)?;
         // Nearly all keys are below 128 bytes, so their length takes one byte; a search compares many keys, so this case is fast.
         let len = match rest.split_first() {
             Some((len, after)) if *len < 0x80 => {
@@ -120,7 +170,7 @@ impl Row {
 
     /// The row's place in the order of writes.
     pub(crate) fn mark(&self) -> Mark {
-        let mut fixed = self.0.as_ref();
+        let mut fixed = self.as_ref();
         assert!(fixed.len() >= FIXED_BYTES, "a row is only made with its fixed part");
         Mark { revision: fixed.get_i64_le(), sub: fixed.get_u32_le() }
     }
@@ -130,22 +180,30 @@ impl Row {
         self.split().map_or(&[], |(key, _)| key)
     }
 
+    fn flags(&self) -> u8 {
+        self.as_ref().get(FIXED_BYTES - 1).copied().unwrap_or(TOMBSTONE)
+    }
+
     /// Whether the row is a deletion.
     pub(crate) fn is_tombstone(&self) -> bool {
-        self.0.get(FIXED_BYTES - 1).is_some_and(|flags| flags & TOMBSTONE != 0)
+        self.flags() & TOMBSTONE != 0
     }
 
-    /// The metadata and the value; all zero and empty in a tombstone.
-    pub(crate) fn content(&self) -> (Meta, &[u8]) {
-        let (_, meta, value) = self.unpack();
-        (meta, value)
+    /// Whether the value is in a file.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.flags() & STORED != 0
     }
 
-    /// The key, and what [`Row::content`] gives.
-    pub(crate) fn unpack(&self) -> (&[u8], Meta, &[u8]) {
+    /// The metadata; all zero in a tombstone.
+    pub(crate) fn meta(&self) -> Meta {
+        self.unpack().1
+    }
+
+    /// The key, the metadata, and the value or its descriptor.
+    fn unpack(&self) -> (&[u8], Meta, &[u8]) {
         let none = Meta { create_revision: 0, version: 0, lease: 0 };
         let Some((key, mut rest)) = self.split() else { return (&[], none, &[]) };
-        let flags = self.0.get(FIXED_BYTES - 1).copied().unwrap_or(TOMBSTONE);
+        let flags = self.flags();
         if flags & TOMBSTONE != 0 {
             return (key, none, &[]);
         }
@@ -157,9 +215,84 @@ impl Row {
         (key, Meta { create_revision, version, lease }, rest)
     }
 
-    /// The bytes of the row itself.
+    /// The length and checksum of a stored value.
+    fn descriptor(&self) -> Option<(u32, u32)> {
+        let mut descriptor = self.as_ref().last_chunk::<DESCRIPTOR_BYTES>()?.as_slice();
+        self.is_stored().then(|| (descriptor.get_u32_le(), descriptor.get_u32_le()))
+    }
+
+    fn place(&self) -> MutexGuard<'_, Option<Place>> {
+        self.0.header.header.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Calls `with` on the file of a stored value, while the value cannot move.
+    fn with_file<T>(&self, with: impl FnOnce(&Arc<ValueFile>) -> T) -> Option<(T, Extent)> {
+        let (len, crc) = self.descriptor()?;
+        self.place().as_ref().map(|place| (with(&place.file), Extent { offset: place.offset, len, crc }))
+    }
+
+    /// The file ID and the extent of a stored value.
+    pub(crate) fn location(&self) -> Option<(u64, Extent)> {
+        self.with_file(|file| file.id)
+    }
+
+    /// Points a stored row to a copy of its value.
+    pub(crate) fn move_to(&self, place: Place) {
+        *self.place() = Some(place);
+    }
+
+    /// The value; empty in a tombstone. May block.
+    pub(crate) fn value(&self) -> Value<'_> {
+        match self.with_file(Arc::clone) {
+            Some((file, extent)) => Value::Read(file.source.read(extent)),
+            None => Value::Inline(self.unpack().2),
+        }
+    }
+
+    /// The value, unless that would block.
+    pub(crate) fn try_value(&self) -> Option<Value<'_>> {
+        match self.with_file(Arc::clone) {
+            Some((file, extent)) => file.source.try_read(extent).map(Value::Read),
+            None => Some(Value::Inline(self.unpack().2)),
+        }
+    }
+
+    /// The value, for a pass over all rows. May block.
+    pub(crate) fn value_once(&self) -> Cow<'_, [u8]> {
+        match self.with_file(Arc::clone) {
+            Some((file, extent)) => Cow::Owned(file.source.read_once(extent).into()),
+            None => Cow::Borrowed(self.unpack().2),
+        }
+    }
+
+    /// The length of the value.
+    pub(crate) fn value_len(&self) -> usize {
+        self.descriptor().map_or_else(|| self.unpack().2.len(), |(len, _)| len as usize)
+    }
+
+    /// The bytes of the row that are in a file.
+    pub(crate) fn stored_len(&self) -> usize {
+        self.descriptor().map_or(0, |(len, _)| len as usize)
+    }
+
+    /// The packed row with its value in it. May block.
+    pub(crate) fn self_contained(&self) -> Cow<'_, [u8]> {
+        let packed = self.as_ref();
+        let Some((head, _)) = packed.split_last_chunk::<DESCRIPTOR_BYTES>().filter(|_| self.is_stored())
+        else {
+            return Cow::Borrowed(packed);
+        };
+        let mut packed = [head, &self.value_once()].concat();
+        if let Some(flags) = packed.get_mut(FIXED_BYTES - 1) {
+            *flags &= !STORED;
+        }
+        Cow::Owned(packed)
+    }
+
+    /// The length of [`Row::self_contained`].
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        let packed = self.as_ref().len();
+        self.descriptor().map_or(packed, |(len, _)| packed - DESCRIPTOR_BYTES + len as usize)
     }
 
     /// How the row's key compares with another key.

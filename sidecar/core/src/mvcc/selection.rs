@@ -147,6 +147,20 @@ impl Selection {
         RangeResponse { kvs, more: self.more, count: self.count }
     }
 
+    /// As [`Selection::whole`], unless a value would have to be read from the disk.
+    pub(super) fn try_whole(mut self) -> Option<RangeResponse> {
+        let (mut kvs, mut is_loaded) = (Vec::new(), true);
+        self.next(|pair| {
+            is_loaded = pair.try_load();
+            if !is_loaded {
+                return ControlFlow::Break(());
+            }
+            kvs.push(pair.to_key_value());
+            ControlFlow::Continue(())
+        });
+        is_loaded.then_some(RangeResponse { kvs, more: self.more, count: self.count })
+    }
+
     /// Lets go of the state that the pairs are looked up in.
     #[must_use]
     pub fn pause(mut self) -> Paused {
@@ -194,7 +208,7 @@ pub(super) fn passes(request: &Range, row: &Row) -> bool {
         return true;
     }
     let modified = row.mark().revision;
-    let created = row.content().0.create_revision;
+    let created = row.meta().create_revision;
     (request.min_mod_revision == 0 || modified >= request.min_mod_revision)
         && (request.max_mod_revision == 0 || modified <= request.max_mod_revision)
         && (request.min_create_revision == 0 || created >= request.min_create_revision)

@@ -12,5 +12,6 @@ mod model;
 mod properties;
 mod reads;
 mod snapshots;
+mod stored;
 mod txns;
 mod writes;

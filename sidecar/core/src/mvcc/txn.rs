@@ -10,6 +10,7 @@ use super::command::{Compare, CompareResult, CompareTarget, DeleteRange, Put, Tx
 use super::response::KvRefusal;
 use super::row::Row;
 use super::span::Span;
+use super::spill::Spill;
 use super::view::View;
 use super::write::Writer;
 use crate::level::Level;
@@ -70,15 +71,15 @@ fn holds(view: &View, compare: &Compare, keys_left: &mut usize) -> Result<bool, 
     // etcd's wire format names the target in an enum and in a oneof; without the oneof, it is a version of 0.
     let target = compare.target.as_ref().unwrap_or(&CompareTarget::Version(0));
     let relates = |row: Option<&Row>| {
-        let (meta, value) = row.map(Row::content).unzip();
+        let meta = row.map(Row::meta);
         let meta = |of: fn(&super::row::Meta) -> i64| meta.as_ref().map_or(0, of);
         let order = match target {
             CompareTarget::Version(given) => meta(|meta| meta.version).cmp(given),
             CompareTarget::CreateRevision(given) => meta(|meta| meta.create_revision).cmp(given),
             CompareTarget::ModRevision(given) => row.map_or(0, |row| row.mark().revision).cmp(given),
             CompareTarget::Lease(given) => meta(|meta| meta.lease).cmp(given),
-            CompareTarget::Value(given) => match value {
-                Some(value) => value.cmp(given),
+            CompareTarget::Value(given) => match row {
+                Some(row) => (*row.value()).cmp(given),
                 None => return false,
             },
         };
@@ -100,8 +101,7 @@ fn holds(view: &View, compare: &Compare, keys_left: &mut usize) -> Result<bool, 
         return Ok(relates(None));
     }
     for row in rows {
-        let compared_bytes =
-            if matches!(target, CompareTarget::Value(_)) { row.content().1.len() } else { 0 };
+        let compared_bytes = if matches!(target, CompareTarget::Value(_)) { row.value_len() } else { 0 };
         let cost = 1 + compared_bytes / COMPARED_BYTES_A_KEY;
         *keys_left = keys_left.checked_sub(cost).ok_or(KvRefusal::ComparesTooMuch)?;
         if !relates(Some(row)) {
@@ -121,7 +121,7 @@ impl View {
     pub fn txn(&self, txn: &Txn) -> Result<OpAnswer, KvRefusal> {
         let path = Path::decide(self, txn)?;
         check_txn(self, txn, &path)?;
-        Ok(do_txn(&mut Writer::new(&mut self.clone()), txn, &path))
+        Ok(do_txn(&mut Writer::new(&mut self.clone(), &mut Spill::default()), txn, &path))
     }
 }
 
@@ -171,9 +171,9 @@ fn check_revision(view: &View, revision: i64) -> Result<(), KvRefusal> {
 /// Does a put that was checked.
 pub(super) fn do_put(writer: &mut Writer<'_>, put: &Put) -> OpAnswer {
     let kept = (put.ignore_value || put.ignore_lease).then(|| writer.view().row(&put.key).cloned()).flatten();
-    let kept = kept.as_ref().map(Row::content);
-    let value = if put.ignore_value { kept.map_or(&[][..], |(_, value)| value) } else { &put.value };
-    let lease = if put.ignore_lease { kept.map_or(0, |(meta, _)| meta.lease) } else { put.lease };
+    let kept_value = kept.as_ref().filter(|_| put.ignore_value).map(Row::value);
+    let value = if put.ignore_value { kept_value.as_deref().unwrap_or_default() } else { &put.value };
+    let lease = if put.ignore_lease { kept.as_ref().map_or(0, |row| row.meta().lease) } else { put.lease };
     let before = writer.put(&put.key, value, lease);
     OpAnswer::Put { before: before.filter(|_| put.prev_kv).into() }
 }

@@ -1,15 +1,17 @@
 //! The key space as a list of versions: for files of another format, and from them.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::row::{Mark, Meta, Row};
+use super::size::cost_bytes;
 use super::view::View;
-use super::write::cost_bytes;
 use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
 use crate::types::LeaseId;
+use crate::values::ValueFiles;
 
 /// One write of one key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version<'a> {
     /// The revision of the write.
     pub revision: i64,
@@ -22,7 +24,7 @@ pub struct Version<'a> {
 }
 
 /// What a put wrote.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content<'a> {
     /// The revision at which the key came into being.
     pub create_revision: i64,
@@ -31,7 +33,7 @@ pub struct Content<'a> {
     /// Its lease; 0 for none.
     pub lease: i64,
     /// Its value.
-    pub value: &'a [u8],
+    pub value: Cow<'a, [u8]>,
 }
 
 /// Why versions make no key space.
@@ -54,7 +56,7 @@ pub enum ImportError {
 }
 
 impl View {
-    /// Every version that can still be read, and every write since the compacted revision, in the order of the writes.
+    /// Every version that can still be read, and every write since the compacted revision, in the order of the writes. May block.
     pub fn versions(&self) -> impl Iterator<Item = Version<'_>> + Send {
         // The marks beside the rows, which are all over the memory.
         let mut before: Vec<_> = super::snapshot::rows_before(self).map(|row| (row.mark(), row)).collect();
@@ -147,7 +149,7 @@ impl ImportCheck {
         let row = next_row(&mut self.last, version, |lease| self.leases.contains(&lease));
         let row = row.ok_or_else(|| invalid(version))?;
         self.size_bytes += cost_bytes(&row);
-        if row.content().0.lease != 0 {
+        if row.meta().lease != 0 {
             self.size_bytes += ATTACHMENT_BYTES + version.key.len() as u64;
         }
         Ok(())
@@ -166,23 +168,23 @@ fn invalid(version: &Version<'_>) -> ImportError {
 }
 
 fn version(row: &Row) -> Version<'_> {
-    let (key, Meta { create_revision, version, lease }, value) = row.unpack();
-    let content = Content { create_revision, version, lease, value };
+    let (key, Meta { create_revision, version, lease }) = (row.key(), row.meta());
+    let content = Content { create_revision, version, lease, value: row.value_once() };
     let Mark { revision, sub } = row.mark();
     Version { revision, sub, key, content: (!row.is_tombstone()).then_some(content) }
 }
 
 /// The row of a put that follows `last`; `None` if no put could have written it.
 fn next_row(last: &mut Mark, version: &Version<'_>, is_granted: impl Fn(LeaseId) -> bool) -> Option<Row> {
-    let Content { create_revision, version: number, lease, value } = version.content?;
+    let Content { create_revision, version: number, lease, ref value } = *version.content.as_ref()?;
     let mark = Mark { revision: version.revision, sub: version.sub };
     if create_revision > version.revision || mark <= *last {
         return None;
     }
     *last = mark;
     let lease = if is_granted(LeaseId(lease)) { lease } else { 0 };
-    let row = Row::put(mark, version.key, Meta { create_revision, version: number, lease }, value);
-    Row::parse(row.as_ref())
+    let row = Row::put(mark, version.key, Meta { create_revision, version: number, lease }, value, None);
+    Row::parse(row.as_ref(), &ValueFiles::new())
 }
 
 #[cfg(test)]
@@ -224,7 +226,9 @@ mod tests {
         ];
         let view = space(ops).view();
         let text = |found: Version<'_>| {
-            let value = found.content.map_or("gone".into(), |content| String::from_utf8_lossy(content.value));
+            let value = found
+                .content
+                .map_or("gone".into(), |content| String::from_utf8_lossy(&content.value).into_owned());
             format!("{} {} {value}", found.revision, String::from_utf8_lossy(found.key))
         };
         let listed: Vec<_> = view.versions().map(text).collect();
@@ -250,15 +254,21 @@ mod tests {
 
     #[test]
     fn versions_that_nothing_could_have_written_are_refused() {
-        let content = Content { create_revision: 2, version: 1, lease: 0, value: b"v" };
-        let good = Version { revision: 3, sub: 0, key: b"k", content: Some(content) };
+        let content = Content { create_revision: 2, version: 1, lease: 0, value: b"v".into() };
+        let good = Version { revision: 3, sub: 0, key: b"k", content: Some(content.clone()) };
         let refused = |versions: Vec<Version<'static>>| View::of_versions(9, [], versions).is_err();
-        assert!(!refused(vec![good]));
-        assert!(refused(vec![good, Version { revision: 4, ..good }]), "one key twice");
-        assert!(refused(vec![Version { revision: 10, ..good }]), "beyond the revision");
-        assert!(refused(vec![Version { content: None, ..good }]));
-        assert!(refused(vec![Version { key: b"", ..good }]));
-        assert!(refused(vec![Version { content: Some(Content { create_revision: 4, ..content }), ..good }]));
-        assert!(refused(vec![Version { content: Some(Content { version: 0, ..content }), ..good }]));
+        assert!(!refused(vec![good.clone()]));
+        assert!(refused(vec![good.clone(), Version { revision: 4, ..good.clone() }]), "one key twice");
+        assert!(refused(vec![Version { revision: 10, ..good.clone() }]), "beyond the revision");
+        assert!(refused(vec![Version { content: None, ..good.clone() }]));
+        assert!(refused(vec![Version { key: b"", ..good.clone() }]));
+        assert!(refused(vec![Version {
+            content: Some(Content { create_revision: 4, ..content.clone() }),
+            ..good.clone()
+        }]));
+        assert!(refused(vec![Version {
+            content: Some(Content { version: 0, ..content.clone() }),
+            ..good.clone()
+        }]));
     }
 }

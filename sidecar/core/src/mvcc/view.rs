@@ -18,6 +18,7 @@ use super::alarms::Alarms;
 use super::auto_compact_command::HistorySummary;
 use super::response::KvRefusal;
 use super::row::{Mark, Row};
+use super::size::Size;
 use super::span::Span;
 use crate::app_log::AppLog;
 use crate::auth::Auth;
@@ -51,7 +52,7 @@ pub(super) struct Logged(pub(super) Row);
 
 impl Key {
     /// The row as it stood after the revision, which must not be compacted.
-    fn row_at(&self, at: i64) -> Option<&Row> {
+    pub(super) fn row_at(&self, at: i64) -> Option<&Row> {
         if self.row.mark().revision <= at {
             return (!self.row.is_tombstone()).then_some(&self.row);
         }
@@ -104,7 +105,7 @@ pub struct View {
     pub(super) compacted: i64,
     /// Covers the writes below `compacted`; `None` unless the last compaction left a summary.
     pub(super) summary: Option<Arc<HistorySummary>>,
-    pub(super) size_bytes: u64,
+    pub(super) size: Size,
     /// The cluster's feature level. A snapshot stores it in the membership, not in the chunks.
     pub(super) level: Level,
 }
@@ -122,7 +123,7 @@ impl Default for View {
             revision: 1,
             compacted: NEVER_COMPACTED,
             summary: None,
-            size_bytes: 0,
+            size: Size::default(),
             level: Level::FIRST,
         }
     }
@@ -153,12 +154,24 @@ impl View {
         self.len() == 0
     }
 
-    /// The estimated memory of keys, values and their history, leases, users and roles, in bytes.
+    /// The size of keys, values and their history, leases, users and roles, in bytes, wherever they are stored. The quota limits it.
     ///
     /// It is for reports and alarms, never for deciding an apply: members sweep at different times, so they differ in it.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.size_bytes + self.leases.size_bytes() + self.auth.size_bytes()
+        self.size.bytes + self.leases.size_bytes() + self.auth.size_bytes()
+    }
+
+    /// The part of [`View::size_bytes`] that is in value files.
+    #[must_use]
+    pub const fn stored_bytes(&self) -> u64 {
+        self.size.stored_bytes
+    }
+
+    /// The estimated memory of what [`View::size_bytes`] counts.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.size_bytes() - self.size.stored_bytes + self.size.uncounted_memory_bytes()
     }
 
     /// How many superseded versions are kept.

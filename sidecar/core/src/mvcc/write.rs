@@ -4,18 +4,13 @@
 //! restored store equals a replayed one.
 
 use super::row::{Mark, Meta, Row};
+use super::size::Size;
 use super::span::Span;
+use super::spill::Spill;
 use super::view::{Key, Logged, Superseded, View};
 use crate::tree::Tree;
 use crate::types::LeaseId;
 use outrigger_mutants::mutant;
-
-/// What a row costs besides its bytes, in bytes: the allocation's header and rounding, and its places in the trees.
-const ROW_OVERHEAD_BYTES: u64 = 80;
-
-pub(super) fn cost_bytes(row: &Row) -> u64 {
-    row.len() as u64 + ROW_OVERHEAD_BYTES
-}
 
 impl View {
     /// Puts a row (a version or a tombstone) into the trees, and the row that it replaces into the history.
@@ -38,7 +33,7 @@ impl View {
         let (row, before) = if let Some(known) = self.current.get_mut(is_key) {
             let row = make(Some(&known.row));
             let before = std::mem::replace(&mut known.row, row.clone());
-            retire(&mut known.history, &mut self.size_bytes, &before, row.mark());
+            retire(&mut known.history, &mut self.size, &before, row.mark());
             (row, Some(before))
         } else {
             let row = make(None);
@@ -54,7 +49,7 @@ impl View {
     fn bury(&mut self, tombstone: &Row) -> Option<Row> {
         let living = self.current.remove(|known| known.row.order_key(tombstone.key()));
         let before = living.map(|Key { row, mut history }| {
-            retire(&mut history, &mut self.size_bytes, &row, tombstone.mark());
+            retire(&mut history, &mut self.size, &row, tombstone.mark());
             if history.len() > 0 {
                 self.gone.insert(Key { row: tombstone.clone(), history });
             }
@@ -65,14 +60,36 @@ impl View {
     }
 
     fn account(&mut self, row: &Row, before: Option<&Row>) {
-        let lease_of = |row: &Row| LeaseId(row.content().0.lease);
+        let lease_of = |row: &Row| LeaseId(row.meta().lease);
         if self.revision > row.mark().revision && mutant!(LeasesNotRestored) {
             // A command's row is of the newest revision, a snapshot's mostly of an older one.
-            self.size_bytes += cost_bytes(row);
+            self.size.add(row);
             return;
         }
         self.leases.reattach(row.key(), before.map_or(LeaseId(0), lease_of), lease_of(row));
-        self.size_bytes += cost_bytes(row);
+        self.size.add(row);
+    }
+
+    /// Replaces a version with an equal one, whose value is stored elsewhere.
+    pub(super) fn substitute(&mut self, row: Row) {
+        let (mark, is_key) = (row.mark(), |known: &Key| known.row.order_key(row.key()));
+        let keys = if self.current.get(is_key).is_some() { &mut self.current } else { &mut self.gone };
+        let slot = keys.get_mut(is_key).and_then(|known| {
+            if known.row.mark() == mark {
+                return Some(&mut known.row);
+            }
+            let ended = known.history.iter_from(|old| old.end <= mark).next();
+            let end = ended.filter(|old| old.row.mark() == mark)?.end;
+            known.history.get_mut(|old| old.end.cmp(&end)).map(|old| &mut old.row)
+        });
+        if let Some(slot) = slot {
+            self.size.remove(slot);
+            self.size.add(&row);
+            *slot = row.clone();
+        }
+        if let Some(logged) = self.log.get_mut(|logged| logged.0.mark().cmp(&mark)) {
+            logged.0 = row;
+        }
     }
 
     /// Drops the version of the key that the write at `end` ended, if it is still there, and the key with its last one.
@@ -86,7 +103,7 @@ impl View {
         }
         let Some(known) = keys.get_mut(is_key) else { return };
         if let Some(ended) = known.history.remove(is_end) {
-            self.size_bytes = self.size_bytes.saturating_sub(cost_bytes(&ended.row));
+            self.size.remove(&ended.row);
         }
         if known.row.is_tombstone() && known.history.len() == 0 {
             self.gone.remove(is_key);
@@ -96,9 +113,9 @@ impl View {
 
 /// Keeps a replaced row for reads below `end`; a row that began and ended within one revision is dropped, because no read finds
 /// it.
-fn retire(history: &mut Tree<Superseded>, size_bytes: &mut u64, row: &Row, end: Mark) {
+fn retire(history: &mut Tree<Superseded>, size: &mut Size, row: &Row, end: Mark) {
     if row.mark().revision == end.revision {
-        *size_bytes = size_bytes.saturating_sub(cost_bytes(row));
+        size.remove(row);
     } else {
         history.insert(Superseded { row: row.clone(), end });
     }
@@ -108,14 +125,15 @@ fn retire(history: &mut Tree<Superseded>, size_bytes: &mut u64, row: &Row, end: 
 #[derive(Debug)]
 pub(super) struct Writer<'a> {
     view: &'a mut View,
+    spill: &'a mut Spill,
     next: Mark,
 }
 
 impl<'a> Writer<'a> {
     /// Begins a command's writes; the revision grows with the first.
-    pub(super) fn new(view: &'a mut View) -> Self {
+    pub(super) fn new(view: &'a mut View, spill: &'a mut Spill) -> Self {
         let next = Mark::start_of(view.revision + 1);
-        Self { view, next }
+        Self { view, spill, next }
     }
 
     /// The state with this command's writes in it so far.
@@ -137,13 +155,14 @@ impl<'a> Writer<'a> {
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], lease: i64) -> Option<Row> {
         let mark = self.mark();
         let first = Meta { create_revision: mark.revision, version: 1, lease };
+        let place = self.spill.place(value);
         let (row, before) = self.view.replace(key, |before| {
-            let meta = before.map(|row| row.content().0).map_or(first, |before| Meta {
+            let meta = before.map(Row::meta).map_or(first, |before| Meta {
                 create_revision: before.create_revision,
                 version: before.version + 1,
                 lease,
             });
-            Row::put(mark, key, meta, value)
+            Row::put(mark, key, meta, value, place)
         });
         self.view.log.insert(Logged(row));
         before

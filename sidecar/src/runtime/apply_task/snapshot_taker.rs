@@ -52,10 +52,17 @@ impl SnapshotTaker {
         let write = move || {
             let started = Instant::now();
             let mut pace = SnapshotPace::new(wiring.metrics.wal_written_bytes());
-            let go_on = |file: &mut SnapshotWriter| {
+            let go_on = |file: Option<&mut SnapshotWriter>| {
                 if is_stopped.load(Ordering::Acquire) {
                     return Err(SnapshotError::CutOff);
                 }
+                let Some(file) = file else {
+                    let values = wiring.snapshots.store().values();
+                    if values.is_sync_due() {
+                        values.sync();
+                    }
+                    return Ok(());
+                };
                 // On a full disk, writes are refused until this snapshot has released the WAL.
                 if !wiring.space.shortage().disk
                     && pace.is_sync_due(started.elapsed(), file.bytes(), wiring.metrics.wal_written_bytes())
@@ -65,7 +72,7 @@ impl SnapshotTaker {
                 }
                 Ok(())
             };
-            let written = wiring.snapshots.write_while(&header, || S::snapshot_chunks(&view), go_on);
+            let written = wiring.snapshots.write_view(&header, &view, go_on);
             is_taking.store(false, Ordering::Release);
             match written {
                 Ok(size_bytes) => {

@@ -145,7 +145,7 @@ fn a_snapshot_that_failed_has_its_reserve_looked_at_anew() {
     let mut bench = Bench::new();
     assert_eq!(bench.idle(), Prepared::Done);
     let id = outrigger_storage::snapshot_store::SnapshotId { index: Index(1), term: Term(1) };
-    drop(bench.log.snapshots.begin_in_reserve(id, b"h").unwrap());
+    drop(bench.log.snapshots.begin_in_reserve(id, b"h", &Default::default()).unwrap());
     bench.log.snapshots.discard_unfinished(id).unwrap();
     bench.space.snapshot_failed();
     assert_eq!(bench.idle(), Prepared::Done);

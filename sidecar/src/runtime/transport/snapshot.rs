@@ -173,6 +173,8 @@ impl Job {
             .offset
             .min(file.transfer().len);
         *reached = offset.max(*reached);
+        // Seeking may read all values before the offset, which must not count against the receiver's deadline.
+        file.read(offset, 1).await?;
         let (chunks, queue) = mpsc::channel(2);
         let answer = client.send_snapshot(ReceiverStream::new(queue));
         let fill = self.fill(target, file, offset, chunks);

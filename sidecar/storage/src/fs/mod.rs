@@ -24,6 +24,11 @@ pub trait File: Send + Sync + fmt::Debug {
     /// When the disk fails.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// Fills all of `buffer` from the page cache. Returns false instead of waiting for the disk, and on any error.
+    fn try_read_at(&self, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
+
     /// Writes all of `bytes` at `offset`, extending the file when needed; not durable before a sync.
     ///
     /// # Errors

@@ -127,7 +127,7 @@ fn a_torn_tail_is_sealed_off_on_a_full_disk_in_the_room_that_a_snapshot_has() {
         store.reserve(2 * SEGMENT_BYTES).unwrap();
         if is_being_written {
             let unfinished = SnapshotId { index: Index(2), term: Term(1) };
-            drop(store.begin_in_reserve(unfinished, b"h").unwrap());
+            drop(store.begin_in_reserve(unfinished, b"h", &Default::default()).unwrap());
         }
         fill_up(&fs, 3);
         let opened = open(&fs).unwrap();

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | preface | 8 | magic `ORSNAPSH` |
 //! | | 4 | CRC-32C of the preface from here on and of the header |
-//! | | 4 | format version, 1 |
+//! | | 4 | format version, 1 or 2 |
 //! | | 8+8+8 | cluster id, index, term |
 //! | | 4+4 | header length, 0 |
 //! | header | … | opaque |
@@ -17,13 +17,16 @@
 //! | | 4 | 0 |
 //!
 //! The CRC-32C of the whole file, which peers compare, follows from the trailer, without reading the file.
+//!
+//! A file of version 1 is self-contained. Version 2 needs feature level 2, and refers to value files. Its first chunk lists them: repeated
+//! ID `u64` and needed length `u64`. It is never sent to a peer.
 
 use bytes::BufMut;
 use outrigger_core::types::{ClusterId, Index, Term};
 
 use crate::codec::{Fields, len32};
 
-use super::SnapshotId;
+use super::{SnapshotId, ValueList};
 
 /// The largest chunk and the largest header, which bounds the memory for reading one.
 ///
@@ -36,24 +39,31 @@ pub(super) const TRAILER_BYTES: usize = 32;
 
 const MAGIC: &[u8; 8] = b"ORSNAPSH";
 const END_MAGIC: &[u8; 4] = b"OREN";
-const VERSION: u32 = 1;
+pub(super) const SELF_CONTAINED: u32 = 1;
+pub(super) const WITH_VALUE_FILES: u32 = 2;
 
 /// The fixed start of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Preface {
     pub(super) crc: u32,
     /// In every version the preface has this form, and its checksum covers the header.
-    version: u32,
+    pub(super) version: u32,
     pub(super) cluster: ClusterId,
     pub(super) id: SnapshotId,
     pub(super) header_bytes: usize,
 }
 
-pub(super) fn put_preface(buffer: &mut Vec<u8>, cluster: ClusterId, id: SnapshotId, header: &[u8]) {
+pub(super) fn put_preface(
+    buffer: &mut Vec<u8>,
+    version: u32,
+    cluster: ClusterId,
+    id: SnapshotId,
+    header: &[u8],
+) {
     let start = buffer.len();
     buffer.put_slice(MAGIC);
     buffer.put_u32_le(0);
-    buffer.put_u32_le(VERSION);
+    buffer.put_u32_le(version);
     buffer.put_u64_le(cluster.0);
     buffer.put_u64_le(id.index.0);
     buffer.put_u64_le(id.term.0);
@@ -82,7 +92,7 @@ impl Preface {
 
     /// The file's format version, if another version wrote it.
     pub(super) fn other_version(&self) -> Option<u32> {
-        (self.version != VERSION).then_some(self.version)
+        (!matches!(self.version, SELF_CONTAINED | WITH_VALUE_FILES)).then_some(self.version)
     }
 
     /// Whether the checksum matches these bytes: the preface and the header.
@@ -93,6 +103,24 @@ impl Preface {
 
 pub(super) fn chunk_crc(number: u64, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&number.to_le_bytes()), bytes)
+}
+
+pub(super) fn put_chunk(buffer: &mut Vec<u8>, number: u64, bytes: &[u8]) {
+    buffer.put_u32_le(len32(bytes.len()));
+    buffer.put_u32_le(chunk_crc(number, bytes));
+    buffer.put_slice(bytes);
+}
+
+pub(super) fn encode_list(list: &ValueList) -> Vec<u8> {
+    list.0.iter().flat_map(|(id, len)| [id, len]).flat_map(|number| number.to_le_bytes()).collect()
+}
+
+pub(super) fn decode_list(bytes: &[u8]) -> Option<ValueList> {
+    let (mut fields, mut list) = (Fields::new(bytes), ValueList::default());
+    while fields.remaining() > 0 {
+        list.0.insert(fields.u64()?, fields.u64()?);
+    }
+    Some(list)
 }
 
 /// The end of a file.

@@ -169,6 +169,9 @@ impl Incoming {
             return Err(StoreError::Damaged { path, offset: 0, reason: "it is not the file announced" });
         }
         let reader = SnapshotReader::open(&self.store, self.transfer.id, &self.path)?;
+        if reader.has_list {
+            return Err(reader.damaged(0, "it refers to the value files of another member"));
+        }
         for chunk in reader.chunks() {
             drop(chunk?);
         }

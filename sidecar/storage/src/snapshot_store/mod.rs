@@ -6,8 +6,10 @@
 
 mod format;
 mod incoming;
+mod outgoing;
 mod reader;
 mod reserve;
+mod values;
 mod writer;
 
 #[cfg(test)]
@@ -18,19 +20,25 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use outrigger_core::log::SnapshotMark;
+use outrigger_core::mvcc::View;
 use outrigger_core::types::{ClusterId, Index, Term};
+use outrigger_core::values::Values;
 
 use crate::fs::{FileSystem, IoFailure, Naming, OpenMode};
 
 pub use format::MAX_CHUNK_BYTES;
 pub use incoming::{Incoming, Transfer};
+pub use outgoing::Outgoing;
 pub use reader::{Chunks, SnapshotReader};
 pub(crate) use reserve::{give_back, release_reserve};
+pub use values::{MAX_INLINE_BYTES, ValueList, ValueLog, ValueOptions, ValueStats};
 pub use writer::SnapshotWriter;
 
 const PREFIX: &str = "snap-";
 const TEMPORARY: &str = ".tmp";
 const PARTIAL: &str = ".part";
+/// How much of the reserve is given up at a time for moving values on a full disk.
+const ROOM_BYTES: u64 = 4 << 20;
 
 /// A snapshot's id: the applied index that it holds, and the term of the entry there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,6 +90,16 @@ pub enum StoreError {
     /// The file does not validate.
     #[error("snapshot {} is damaged at byte {offset}: {reason}", path.display())]
     Damaged {
+        /// The file.
+        path: PathBuf,
+        /// Where, in bytes.
+        offset: u64,
+        /// What is wrong.
+        reason: &'static str,
+    },
+    /// A value file is missing or does not validate.
+    #[error("value file {} is damaged at byte {offset}: {reason}", path.display())]
+    DamagedValues {
         /// The file.
         path: PathBuf,
         /// Where, in bytes.
@@ -158,6 +176,7 @@ impl StoreError {
             Self::Io(failure) => failure.is_no_space(),
             Self::NotFound { .. }
             | Self::Damaged { .. }
+            | Self::DamagedValues { .. }
             | Self::Version { .. }
             | Self::OtherCluster { .. }
             | Self::OtherSnapshot { .. }
@@ -174,7 +193,7 @@ impl StoreError {
 pub struct SnapshotUsage {
     /// The number of finished snapshots.
     pub snapshots: usize,
-    /// Bytes of all files, including unfinished snapshots and the reserve.
+    /// Bytes of all files, including unfinished snapshots, value files and the reserve.
     pub bytes: u64,
 }
 
@@ -188,6 +207,7 @@ pub struct SnapshotStore {
     cluster: ClusterId,
     /// Held while the reserve grows or is used: a file that becomes a snapshot must not grow at the same time.
     reserve: Arc<Mutex<()>>,
+    values: Arc<ValueLog>,
 }
 
 /// The snapshots' folder inside a data directory.
@@ -197,21 +217,80 @@ pub fn snapshot_dir(data_dir: &Path) -> PathBuf {
 }
 
 impl SnapshotStore {
-    /// The store in `data_dir`; this does not access the disk.
+    /// The store in `data_dir`, which only reads value files; this does not access the disk.
     #[must_use]
     pub fn new(fs: Arc<dyn FileSystem>, data_dir: &Path, cluster: ClusterId) -> Self {
-        Self { fs, dir: snapshot_dir(data_dir), cluster, reserve: Arc::default() }
+        let dir = snapshot_dir(data_dir);
+        let values = Arc::new(ValueLog::new(Arc::clone(&fs), dir.clone(), None));
+        Self { fs, dir, cluster, reserve: Arc::default(), values }
     }
 
-    /// Begins a snapshot, which becomes visible with [`SnapshotWriter::finish`].
+    /// The store of a running member, which also writes value files. Only one may exist for a directory.
+    #[must_use]
+    pub fn with_values(self, options: ValueOptions) -> Self {
+        Self {
+            values: Arc::new(ValueLog::new(Arc::clone(&self.fs), self.dir.clone(), Some(options))),
+            ..self
+        }
+    }
+
+    /// The value files.
+    #[must_use]
+    pub fn values(&self) -> &ValueLog {
+        &self.values
+    }
+
+    /// The value files for restoring a snapshot.
+    ///
+    /// # Errors
+    /// When one that it refers to is missing or damaged.
+    pub fn values_of(&self, snapshot: &SnapshotReader) -> Result<Values, StoreError> {
+        let files = self.values.pin(snapshot.info().id, &snapshot.value_list()?)?;
+        Ok(Values { files, store: self.values.is_writable().then(|| Arc::clone(&self.values) as _) })
+    }
+
+    /// Makes the view's stored values durable for its snapshot, after moving them out of sparse files.
+    ///
+    /// On a full disk this may use the reserve, except for `kept_bytes`. `go_on` is called after each moved value.
+    ///
+    /// # Errors
+    /// Those of `go_on`, and when the disk fails.
+    pub fn prepare_values<E: From<StoreError>>(
+        &self,
+        view: &View,
+        kept_bytes: u64,
+        go_on: impl FnMut() -> Result<(), E>,
+    ) -> Result<ValueList, E> {
+        // A failing disk is reported by the writes that follow.
+        let make_room = || {
+            let spare_bytes = self.reserved().unwrap_or(0).saturating_sub(kept_bytes);
+            spare_bytes > 0 && self.give_back(spare_bytes.min(ROOM_BYTES)).unwrap_or(false)
+        };
+        self.values.prepare(view, make_room, go_on)
+    }
+
+    /// Begins a self-contained snapshot, which becomes visible with [`SnapshotWriter::finish`].
     ///
     /// # Errors
     /// When the disk fails or the header is too large.
     pub fn begin(&self, id: SnapshotId, header: &[u8]) -> Result<SnapshotWriter, StoreError> {
+        self.begin_with(id, header, &ValueList::default())
+    }
+
+    /// As [`SnapshotStore::begin`], for a snapshot that refers to these value files.
+    ///
+    /// # Errors
+    /// As [`SnapshotStore::begin`].
+    pub fn begin_with(
+        &self,
+        id: SnapshotId,
+        header: &[u8],
+        values: &ValueList,
+    ) -> Result<SnapshotWriter, StoreError> {
         self.make_dir()?;
         let temporary = self.temporary(id);
         let file = self.fs.create(&temporary).naming("create", &temporary)?;
-        SnapshotWriter::over(self, id, header, file)
+        SnapshotWriter::over(self, id, header, values, file)
     }
 
     /// Opens a finished snapshot; its header and trailer are checked now, its chunks as they are read.
@@ -275,6 +354,7 @@ impl SnapshotStore {
     /// When the disk fails.
     pub fn purge(&self, newest: &SnapshotMark) -> Result<usize, StoreError> {
         let newest = SnapshotId::from(newest);
+        self.values.unpin_before(newest);
         self.delete(|name| match SnapshotId::parse(name) {
             Some(id) => id < newest,
             None => Transfer::parse_id(name).is_some_and(|id| id <= newest),
@@ -289,7 +369,7 @@ impl SnapshotStore {
         self.delete(|name| Transfer::parse_id(name).is_some_and(|id| id <= upto))
     }
 
-    /// Deletes all files but the marked snapshot, the reserve and transfers that may resume, and returns how many were
+    /// Deletes all files but the marked snapshot, its value files, the reserve and transfers that may resume, and returns how many were
     /// deleted.
     ///
     /// Call it at start, before anything is written here.
@@ -298,10 +378,19 @@ impl SnapshotStore {
     /// When the disk fails.
     pub fn discard_unmarked(&self, marked: Option<&SnapshotMark>) -> Result<usize, StoreError> {
         let marked = marked.map(SnapshotId::from);
+        let names = self.fs.list(&self.dir).naming("list", &self.dir)?;
+        let needed =
+            match marked.filter(|_| names.iter().any(|entry| values::parse_id(&entry.name).is_some())) {
+                Some(id) => self.open(id)?.value_list()?,
+                None => ValueList::default(),
+            };
         self.delete(|name| match (SnapshotId::parse(name), Transfer::parse_id(name)) {
             (Some(id), _) => Some(id) != marked,
             (None, Some(id)) => Some(id) <= marked,
-            (None, None) => name.ends_with(TEMPORARY),
+            (None, None) => {
+                name.ends_with(TEMPORARY)
+                    || values::parse_id(name).is_some_and(|id| !needed.0.contains_key(&id))
+            }
         })
     }
 

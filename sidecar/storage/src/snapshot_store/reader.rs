@@ -9,9 +9,10 @@ use bytes::Bytes;
 use crate::fs::{File, IoFailure, Naming, OpenMode};
 
 use super::format::{
-    CHUNK_HEAD_BYTES, MAX_CHUNK_BYTES, PREFACE_BYTES, Preface, TRAILER_BYTES, Trailer, chunk_crc,
+    CHUNK_HEAD_BYTES, MAX_CHUNK_BYTES, PREFACE_BYTES, Preface, TRAILER_BYTES, Trailer, WITH_VALUE_FILES,
+    chunk_crc, decode_list,
 };
-use super::{SnapshotId, SnapshotInfo, SnapshotStore, StoreError};
+use super::{SnapshotId, SnapshotInfo, SnapshotStore, StoreError, ValueList};
 
 /// An open snapshot, which stays readable if the store purges it.
 #[derive(Clone, Debug)]
@@ -23,6 +24,8 @@ pub struct SnapshotReader {
     trailer: Trailer,
     /// CRC-32C of the preface and the header.
     start_crc: u32,
+    /// Whether the first chunk lists value files.
+    pub(super) has_list: bool,
 }
 
 impl SnapshotReader {
@@ -63,7 +66,8 @@ impl SnapshotReader {
         let start_crc = crc32c::crc32c(&start);
         let header = Bytes::from(start).slice(PREFACE_BYTES..);
         let info = SnapshotInfo { id, len, crc: trailer.file_crc() };
-        Ok(Self { path: path.to_path_buf(), file, info, header, trailer, start_crc })
+        let has_list = preface.version == WITH_VALUE_FILES;
+        Ok(Self { path: path.to_path_buf(), file, info, header, trailer, start_crc, has_list })
     }
 
     /// The header as it was given to the writer.
@@ -95,7 +99,16 @@ impl SnapshotReader {
         }
     }
 
-    /// Raw bytes of the file for a peer: up to `max_bytes` from `offset` on, fewer at the file's end.
+    /// The value files that the chunks refer to.
+    pub(super) fn value_list(&self) -> Result<ValueList, StoreError> {
+        if !self.has_list {
+            return Ok(ValueList::default());
+        }
+        let list = self.chunks().step()?.and_then(|chunk| decode_list(&chunk));
+        list.ok_or_else(|| self.damaged(0, "its list of value files does not decode"))
+    }
+
+    /// Raw bytes of the file: up to `max_bytes` from `offset` on, fewer at the file's end.
     ///
     /// # Errors
     /// When the disk fails.
@@ -104,7 +117,7 @@ impl SnapshotReader {
         Ok(Bytes::from(read(&*self.file, &self.path, offset, count)?))
     }
 
-    fn damaged(&self, offset: u64, reason: &'static str) -> StoreError {
+    pub(super) fn damaged(&self, offset: u64, reason: &'static str) -> StoreError {
         StoreError::Damaged { path: self.path.clone(), offset, reason }
     }
 }
@@ -127,7 +140,10 @@ impl Iterator for Chunks {
         if self.is_done {
             return None;
         }
-        let chunk = self.step().transpose();
+        let mut chunk = self.step().transpose();
+        if self.reader.has_list && self.number == 1 && matches!(chunk, Some(Ok(_))) {
+            chunk = self.step().transpose();
+        }
         // Stop after the first error: it is enough to reject the snapshot.
         self.is_done = !matches!(chunk, Some(Ok(_)));
         chunk

@@ -12,7 +12,7 @@ use std::sync::PoisonError;
 
 use crate::fs::{FileSystem, IoFailure, Naming, OpenMode};
 
-use super::{SnapshotId, SnapshotStore, SnapshotWriter, StoreError, TEMPORARY, snapshot_dir};
+use super::{SnapshotId, SnapshotStore, SnapshotWriter, StoreError, TEMPORARY, ValueList, snapshot_dir};
 
 const RESERVE: &str = "reserve";
 /// The most that a small file in the data directory needs: the identity, its temporary copy and their directory.
@@ -67,7 +67,12 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// [`StoreError::NotFound`] when nothing is reserved; else as [`SnapshotStore::begin`].
-    pub fn begin_in_reserve(&self, id: SnapshotId, header: &[u8]) -> Result<SnapshotWriter, StoreError> {
+    pub fn begin_in_reserve(
+        &self,
+        id: SnapshotId,
+        header: &[u8],
+        values: &ValueList,
+    ) -> Result<SnapshotWriter, StoreError> {
         let path = self.dir.join(RESERVE);
         let _alone = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
         if self.reserved()? == 0 {
@@ -76,7 +81,7 @@ impl SnapshotStore {
         let temporary = self.temporary(id);
         self.fs.rename(&path, &temporary).naming("rename", &path)?;
         let file = self.fs.open(&temporary, OpenMode::ReadWrite).naming("open", &temporary)?;
-        SnapshotWriter::over(self, id, header, file)
+        SnapshotWriter::over(self, id, header, values, file)
     }
 
     /// Makes the file of a snapshot that did not fit into the reserve the reserve again.

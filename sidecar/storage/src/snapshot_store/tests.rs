@@ -242,8 +242,11 @@ fn on_a_full_disk_a_snapshot_is_written_into_the_reserve_and_the_old_ones_space_
     let fs = SimFs::new();
     let store = store(&fs);
     let write = |id, in_reserve: bool| {
-        let mut writer =
-            if in_reserve { store.begin_in_reserve(id, b"h")? } else { store.begin(id, b"h")? };
+        let mut writer = if in_reserve {
+            store.begin_in_reserve(id, b"h", &ValueList::default())?
+        } else {
+            store.begin(id, b"h")?
+        };
         writer.chunk(&[7; BIG])?;
         writer.finish()
     };
@@ -275,7 +278,7 @@ fn on_a_full_disk_a_leaders_snapshot_takes_the_room_of_the_reserve() {
     store.reserve(40_000).unwrap();
     fs.set_faults(Faults { capacity: Some(40_000), ..Faults::default() });
     // A snapshot that does not fit leaves the reserve as it was.
-    let mut writer = store.begin_in_reserve(ID, b"h").unwrap();
+    let mut writer = store.begin_in_reserve(ID, b"h", &ValueList::default()).unwrap();
     let failed = writer.chunk(&[7; 60_000]).and_then(|()| writer.finish().map(|_| ()));
     assert!(failed.unwrap_err().is_no_space());
     store.put_back(ID).unwrap();

@@ -7,13 +7,13 @@ use outrigger_mutants::mutant;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::BufMut;
-
-use crate::codec::len32;
 use crate::fs::{File, FileSystem, IoFailure, Naming};
 
-use super::format::{CHUNK_HEAD_BYTES, MAX_CHUNK_BYTES, chunk_crc, put_preface, put_trailer};
-use super::{SnapshotId, SnapshotInfo, SnapshotStore, StoreError};
+use super::format::{
+    CHUNK_HEAD_BYTES, MAX_CHUNK_BYTES, SELF_CONTAINED, WITH_VALUE_FILES, encode_list, put_chunk, put_preface,
+    put_trailer,
+};
+use super::{SnapshotId, SnapshotInfo, SnapshotStore, StoreError, ValueList};
 
 const BUFFER_BYTES: usize = 256 << 10;
 pub(super) const SYNC_EVERY_BYTES: u64 = 8 << 20;
@@ -43,11 +43,13 @@ impl SnapshotWriter {
         store: &SnapshotStore,
         id: SnapshotId,
         header: &[u8],
+        values: &ValueList,
         file: Arc<dyn File>,
     ) -> Result<Self, StoreError> {
         if header.len() > MAX_CHUNK_BYTES {
             return Err(StoreError::PartSize { bytes: header.len(), limit: MAX_CHUNK_BYTES });
         }
+        store.values.pin(id, values)?;
         let path = store.path(id);
         let temporary = store.temporary(id);
         let mut writer = Self {
@@ -63,7 +65,11 @@ impl SnapshotWriter {
             chunks: 0,
             payload_bytes: 0,
         };
-        put_preface(&mut writer.buffer, store.cluster, id, header);
+        let version = if values.0.is_empty() { SELF_CONTAINED } else { WITH_VALUE_FILES };
+        put_preface(&mut writer.buffer, version, store.cluster, id, header);
+        if version == WITH_VALUE_FILES {
+            writer.chunk(&encode_list(values))?;
+        }
         writer.drain_when(BUFFER_BYTES)?;
         Ok(writer)
     }
@@ -77,9 +83,7 @@ impl SnapshotWriter {
             return Err(StoreError::PartSize { bytes: bytes.len(), limit: MAX_CHUNK_BYTES });
         }
         self.drain_when(BUFFER_BYTES.saturating_sub(CHUNK_HEAD_BYTES + bytes.len()))?;
-        self.buffer.put_u32_le(len32(bytes.len()));
-        self.buffer.put_u32_le(chunk_crc(self.chunks, bytes));
-        self.buffer.put_slice(bytes);
+        put_chunk(&mut self.buffer, self.chunks, bytes);
         self.chunks += 1;
         self.payload_bytes += bytes.len() as u64;
         self.drain_when(BUFFER_BYTES)

@@ -238,7 +238,13 @@ impl World {
             buffers: Buffers::FULL,
         };
         let options = process.options(cluster);
-        match recovery::recover(process.disk.shared(), &super::pods::data_dir(), options, config) {
+        match recovery::recover(
+            process.disk.shared(),
+            &super::pods::data_dir(),
+            options,
+            config,
+            Default::default(),
+        ) {
             Ok(recovered) => self.run_node(process, own, recovered),
             Err(error) if error.is_of_the_disk() => Ending::Crash(boundary::RECOVERY),
             Err(RecoveryError::Rebuild(fatal @ Fatal::LevelTooHigh { .. })) => {

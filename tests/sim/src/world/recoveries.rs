@@ -70,7 +70,7 @@ impl Recoveries {
         kvs.sort_by_key(|kv| kv.mod_revision);
         let versions = kvs.iter().zip(0..).map(|(kv, sub)| {
             let (create_revision, version) = (kv.create_revision, kv.version);
-            let content = Content { create_revision, version, lease: 0, value: &kv.value };
+            let content = Content { create_revision, version, lease: 0, value: kv.value[..].into() };
             Version { revision: kv.mod_revision, sub, key: &kv.key, content: Some(content) }
         });
         let view = View::of_versions(staged.revision + self.bump, [], versions);

@@ -47,7 +47,8 @@ pub(super) fn report(staged: &Staged) -> facts::Staged {
 
 fn restored() -> View {
     let versions = KEYS.iter().zip(2..).map(|(key, revision)| {
-        let content = Content { create_revision: revision, version: 1, lease: 0, value: key.as_bytes() };
+        let content =
+            Content { create_revision: revision, version: 1, lease: 0, value: key.as_bytes().into() };
         Version { revision, sub: 0, key: key.as_bytes(), content: Some(content) }
     });
     View::of_versions(REVISION + BUMP, [], versions).unwrap_or_else(|error| unreachable!("{error}"))

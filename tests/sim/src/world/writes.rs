@@ -293,7 +293,7 @@ impl World {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
         let Some((header, view)) = running.snapshot.take() else { return Ending::GoesOn };
-        match running.snapshots.write(&header, || KeySpace::snapshot_chunks(&view)) {
+        match running.snapshots.write_view(&header, &view, |_| Ok(())) {
             Ok(size_bytes) => {
                 self.coverage.note("snapshot taken");
                 self.tell(Some(at), || format!("took a snapshot at {}", header.index), header.index.0);

@@ -25,7 +25,7 @@ fn write(path: &Path) -> Result<()> {
     for number in 0..KEYS {
         let (key, revision) =
             (format!("/registry/{:011}", number.wrapping_mul(2_654_435_761)), i64::from(number) + 2);
-        let content = Content { create_revision: revision, version: 1, lease: 0, value: &[7; 16] };
+        let content = Content { create_revision: revision, version: 1, lease: 0, value: vec![7; 16].into() };
         import.version(&Version { revision, sub: 0, key: key.as_bytes(), content: Some(content) })?;
     }
     let origin = Origin { cluster: ClusterId(1), member: MemberId(1), applied: Index(1), term: Term(1) };

@@ -49,13 +49,17 @@
 //! | 14 blocked commands | repeated: the id of its hold `u64`, the end of the block `u64`, length `u32`, command |
 //! | 11 end | as in the third layout, but always with the number of auth records, then the number of records of kinds 13 and 14 `u64` |
 //!
+//! From feature level 2 on, rows of kinds 4 and 5 may refer to value files. The snapshot file then has format version 2.
+//!
 //! A released layout must not change. Another layout needs a new format number and a new feature level.
 
+mod expand;
 mod read;
 mod write;
 
+pub use expand::ExpandedChunk;
 pub(super) use read::restore;
-pub(super) use write::{chunks, rows_before, rows_since};
+pub(super) use write::{rows_before, rows_since};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {

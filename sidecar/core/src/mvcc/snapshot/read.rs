@@ -6,6 +6,7 @@ use bytes::{Buf, Bytes};
 
 use super::super::alarm_command::SetAlarm;
 use super::super::row::{Mark, Row};
+use super::super::spill::Spill;
 use super::super::view::View;
 use super::{Counts, Kind, Layout};
 use crate::app_log::{AppSnapshot, Applied, Blocked, Caller, Hold, Position, Stamp};
@@ -13,6 +14,7 @@ use crate::auth::{AuthLoader, AuthRecord};
 use crate::lease::Lease;
 use crate::state_machine::{ChunkSource, RestoreError};
 use crate::types::{Index, LeaseId, MemberId, Term};
+use crate::values::ValueFiles;
 
 const INVALID_AUTH: &str = "the users and roles are invalid";
 
@@ -20,15 +22,20 @@ const INVALID_AUTH: &str = "the users and roles are invalid";
 ///
 /// The header does not tell the first two layouts apart, so each chunk goes to every layout that has accepted the chunks before it. Their end
 /// chunks differ, so at most one accepts the whole snapshot. No row is valid in both, so none is held twice.
-pub(in crate::mvcc) fn restore(chunks: ChunkSource<'_>) -> Result<View, RestoreError> {
+pub(in crate::mvcc) fn restore(
+    chunks: ChunkSource<'_>,
+    files: &ValueFiles,
+    spill: &mut Spill,
+) -> Result<View, RestoreError> {
     let layouts = [Layout::Fourth, Layout::Third, Layout::First, Layout::Second];
     let mut candidates = Vec::from(layouts.map(|layout| Restoring { layout, ..Restoring::default() }));
     let mut count = 0;
     for (number, chunk) in chunks.enumerate() {
         let chunk = chunk.map_err(|source| RestoreError::Source { chunk: number, source })?;
         let mut last_error = "";
-        candidates
-            .retain_mut(|candidate| candidate.chunk(&chunk).inspect_err(|error| last_error = *error).is_ok());
+        candidates.retain_mut(|candidate| {
+            candidate.chunk(&chunk, files, spill).inspect_err(|error| last_error = *error).is_ok()
+        });
         if candidates.is_empty() {
             return Err(malformed(number, last_error));
         }
@@ -56,7 +63,7 @@ struct Restoring {
 }
 
 impl Restoring {
-    fn chunk(&mut self, chunk: &[u8]) -> Result<(), &'static str> {
+    fn chunk(&mut self, chunk: &[u8], files: &ValueFiles, spill: &mut Spill) -> Result<(), &'static str> {
         let (kind, mut rest) = chunk.split_first().ok_or("the chunk is empty")?;
         let kind = self.layout.kind_of(*kind).ok_or("the kind of chunk is unknown")?;
         let follows = match self.last {
@@ -115,8 +122,8 @@ impl Restoring {
             }
             Kind::Before | Kind::Since => {
                 while !rest.is_empty() {
-                    let row = take_row(&mut rest)?;
-                    if kind == Kind::Before { self.before(&row)? } else { self.since(row)? }
+                    let row = take_row(&mut rest, files)?;
+                    if kind == Kind::Before { self.before(row, spill)? } else { self.since(row, spill)? }
                 }
                 Ok(())
             }
@@ -166,15 +173,16 @@ impl Restoring {
         if is_new { Ok(()) } else { Err("an alarm is there twice") }
     }
 
-    fn before(&mut self, row: &Row) -> Result<(), &'static str> {
+    fn before(&mut self, row: Row, spill: &mut Spill) -> Result<(), &'static str> {
         self.counts.before += 1;
         if row.is_tombstone() || row.mark().revision >= self.view.compacted {
             return Err("a row from before the compaction is none");
         }
-        if self.view.install_unlogged(row).is_some() { Err("a row is there twice") } else { Ok(()) }
+        let row = spill.stored(&row).unwrap_or(row);
+        if self.view.install_unlogged(&row).is_some() { Err("a row is there twice") } else { Ok(()) }
     }
 
-    fn since(&mut self, row: Row) -> Result<(), &'static str> {
+    fn since(&mut self, row: Row, spill: &mut Spill) -> Result<(), &'static str> {
         self.counts.since += 1;
         let mark = row.mark();
         let is_in_order = mark >= self.next && mark.revision >= self.view.compacted;
@@ -182,7 +190,7 @@ impl Restoring {
             return Err("a write is out of order");
         }
         self.next = Mark { sub: mark.sub + 1, ..mark };
-        self.view.install(row);
+        self.view.install(spill.stored(&row).unwrap_or(row));
         Ok(())
     }
 
@@ -293,8 +301,8 @@ impl Restoring {
     }
 }
 
-fn take_row(rest: &mut &[u8]) -> Result<Row, &'static str> {
-    Row::parse(take_bytes(rest)?).ok_or("a row does not decode")
+pub(super) fn take_row(rest: &mut &[u8], files: &ValueFiles) -> Result<Row, &'static str> {
+    Row::parse(take_bytes(rest)?, files).ok_or("a row does not decode")
 }
 
 fn take_bytes<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], &'static str> {

@@ -7,7 +7,7 @@ use outrigger_mutants::mutant;
 
 use super::super::alarm_command::AlarmKind;
 use super::super::auto_compact_command::HistorySummary;
-use super::super::row::{Mark, Row};
+use super::super::row::{Mark, PLACE_BYTES, Row};
 use super::super::view::View;
 use super::{Counts, Kind, Layout};
 use crate::app_log::{AppLog, AppSnapshot, Applied, Blocked};
@@ -15,8 +15,11 @@ use crate::auth::AuthRecord;
 use crate::lease::Lease;
 use crate::level::Level;
 use crate::types::MemberId;
+use crate::values::Extent;
 
-const CHUNK_BYTES: usize = 256 * 1024;
+pub(super) const CHUNK_BYTES: usize = 256 * 1024;
+/// The length field of a record.
+pub(super) const LENGTH_BYTES: usize = 4;
 /// The most that a command's record takes besides the command.
 const APP_COMMAND_FIELDS_BYTES: usize = 5 * 8 + 1 + 4;
 
@@ -77,8 +80,21 @@ fn layout_of(view: &View) -> Layout {
     if view.level == Level::ZERO && has_only_keys { Layout::First } else { Layout::Second }
 }
 
-/// The view's chunks, one at a time. A row larger than a chunk is a chunk of its own.
-pub(in crate::mvcc) fn chunks(view: &View) -> impl Iterator<Item = Bytes> + Send + '_ {
+impl View {
+    /// The chunks of a snapshot, one at a time. A row larger than a chunk is a chunk of its own. May block.
+    ///
+    /// A stored value is left in its file if `is_durable` holds for the file's ID and the value's extent. All others are in the chunks.
+    pub fn chunks_referring<'a>(
+        &'a self,
+        is_durable: impl Fn(u64, Extent) -> bool + Send + 'a,
+    ) -> impl Iterator<Item = Bytes> + Send + 'a {
+        chunks(self, Box::new(is_durable))
+    }
+}
+
+type IsDurable<'a> = Box<dyn Fn(u64, Extent) -> bool + Send + 'a>;
+
+fn chunks<'a>(view: &'a View, is_durable: IsDurable<'a>) -> impl Iterator<Item = Bytes> + Send + 'a {
     let layout = layout_of(view);
     let records = std::iter::once(Record::Header)
         .chain(view.leases.iter().map(Record::Lease))
@@ -98,12 +114,13 @@ pub(in crate::mvcc) fn chunks(view: &View) -> impl Iterator<Item = Bytes> + Send
         .chain((layout == Layout::Fourth).then_some(Record::AppTimeAndHold))
         .chain(view.app_log.blocked().iter().map(Record::AppBlocked))
         .chain(std::iter::once(Record::End));
-    Chunks { view, layout, records, pending: None, counts: Counts::default() }
+    Chunks { view, layout, is_durable, records, pending: None, counts: Counts::default() }
 }
 
 struct Chunks<'a, I> {
     view: &'a View,
     layout: Layout,
+    is_durable: IsDurable<'a>,
     records: I,
     /// The record that did not fit the last chunk.
     pending: Option<(Kind, Vec<u8>)>,
@@ -111,8 +128,9 @@ struct Chunks<'a, I> {
 }
 
 impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
-    fn encode(&mut self, record: &Record<'a>) -> (Kind, Vec<u8>) {
-        let mut out = Vec::new();
+    /// Encodes a record into a buffer that is no longer needed.
+    fn encode(&mut self, record: &Record<'a>, mut out: Vec<u8>) -> (Kind, Vec<u8>) {
+        out.clear();
         let kind = match record {
             Record::Header => {
                 put_header(&mut out, self.view, self.layout);
@@ -131,12 +149,12 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
             }
             Record::Before(row) => {
                 self.counts.before += 1;
-                put_row(&mut out, row);
+                put_row(&mut out, row, &self.is_durable);
                 Kind::Before
             }
             Record::Since(row) => {
                 self.counts.since += 1;
-                put_row(&mut out, row);
+                put_row(&mut out, row, &self.is_durable);
                 Kind::Since
             }
             Record::AppLog => {
@@ -230,14 +248,20 @@ fn put_app_log(out: &mut Vec<u8>, log: &AppLog) {
     }
 }
 
-fn put_row(out: &mut Vec<u8>, row: &Row) {
-    put_bytes(out, row.as_ref());
+fn put_row(out: &mut Vec<u8>, row: &Row, is_durable: &IsDurable<'_>) {
+    let Some((file, extent)) = row.location().filter(|(file, extent)| is_durable(*file, *extent)) else {
+        return put_bytes(out, &row.self_contained());
+    };
+    out.put_u32_le(u32::try_from(row.as_ref().len() + PLACE_BYTES).unwrap_or(u32::MAX));
+    out.put_slice(row.as_ref());
+    out.put_u64_le(file);
+    out.put_u32_le(extent.offset);
 }
 
-fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     // They came with one request, which the API bounds far below 4 GiB.
     let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    out.reserve_exact(4 + bytes.len());
+    out.reserve_exact(LENGTH_BYTES + bytes.len());
     out.put_u32_le(len);
     out.put_slice(bytes);
 }
@@ -250,19 +274,21 @@ impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
             Some(pending) => pending,
             None => {
                 let record = self.records.next()?;
-                self.encode(&record)
+                self.encode(&record, Vec::new())
             }
         };
         let mut chunk = Vec::with_capacity((first.len() + 1).max(if kind > Kind::Alarms { 4096 } else { 0 }));
         chunk.put_u8(self.layout.byte_of(kind));
         chunk.put_slice(&first);
+        let mut buffer = first;
         while let Some(record) = self.records.next() {
-            let (next_kind, record) = self.encode(&record);
+            let (next_kind, record) = self.encode(&record, buffer);
             if next_kind != kind || chunk.len() + record.len() > CHUNK_BYTES {
                 self.pending = Some((next_kind, record));
                 break;
             }
             chunk.put_slice(&record);
+            buffer = record;
         }
         Some(chunk.into())
     }

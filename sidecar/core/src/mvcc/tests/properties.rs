@@ -90,7 +90,7 @@ fn txn() -> impl Strategy<Value = Txn> {
     of(op.boxed())
 }
 
-fn command() -> impl Strategy<Value = Command> {
+pub(super) fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         32 => put().prop_map(KvOp::Put),
         12 => delete().prop_map(KvOp::DeleteRange),
@@ -106,7 +106,7 @@ fn command() -> impl Strategy<Value = Command> {
     .prop_map(Command::new)
 }
 
-fn apply(store: &mut KeySpace, command: &Command) -> Response {
+pub(super) fn apply(store: &mut KeySpace, command: &Command) -> Response {
     store.apply((Index(1), Term(1)), &command.encode_to_bytes()).whole()
 }
 
@@ -115,7 +115,7 @@ fn everything() -> KeyRange {
 }
 
 /// Every revision reads as the model has it, and every event is there once, in order.
-fn check(view: &View, model: &Model) {
+pub(super) fn check(view: &View, model: &Model) {
     assert_eq!((view.revision().0, view.compacted_revision().0), (model.revision, model.compacted.max(0)));
     assert_eq!(view.len(), model.at(model.revision).len());
     for revision in 1..=model.revision {

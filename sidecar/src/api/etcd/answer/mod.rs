@@ -33,6 +33,8 @@ const SMALL: Effort = Effort { rows: 64, bytes: 32 << 10 };
 const TINY: Effort = Effort { rows: 1, bytes: 1 << 10 };
 /// Answers evaluated at the same time, and pieces encoded at the same time; sorting takes 16 bytes a row.
 pub(super) const EVALUATED_AT_ONCE: usize = 2;
+/// Small answers whose values are read from the disk at the same time.
+const READ_AT_ONCE: usize = 16;
 /// How long a request waits for a place among the large answers.
 const ROOM_WITHIN: Duration = Duration::from_secs(5);
 /// gRPC gives a message's length in 32 bits.
@@ -64,6 +66,7 @@ impl<T> Reply<T> {
 pub(super) struct Answers {
     evaluating: Arc<Semaphore>,
     encoding: Arc<Semaphore>,
+    reading: Arc<Semaphore>,
     streaming: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
     load: Load,
@@ -76,6 +79,7 @@ impl Answers {
             encoding: Arc::new(Semaphore::new(EVALUATED_AT_ONCE)),
             streaming: Arc::new(Semaphore::new(buffers.large_responses)),
             waiting: Arc::new(Semaphore::new(buffers.waiting_calls())),
+            reading: Arc::new(Semaphore::new(READ_AT_ONCE)),
             load,
         }
     }
@@ -128,7 +132,7 @@ impl Answers {
         small: impl FnOnce(OpResponse, pb::ResponseHeader) -> Option<T>,
     ) -> Result<Reply<T>, ClientError> {
         if self.is_small(&answer).await {
-            return small(answer.whole(), header).map(Reply::Small).ok_or(ClientError::Mismatched);
+            return small(self.whole(answer).await?, header).map(Reply::Small).ok_or(ClientError::Mismatched);
         }
         let room = room.await?;
         let message = evaluate(&self.evaluating, answer, header).await?;
@@ -149,13 +153,22 @@ impl Answers {
         node: Arc<NodeHandle>,
     ) -> Result<Reply<Vec<pb::RangeStreamResponse>>, ClientError> {
         if self.is_small(&answer).await {
-            let whole = translate::range_answer(answer.whole(), header).ok_or(ClientError::Mismatched)?;
+            let whole =
+                translate::range_answer(self.whole(answer).await?, header).ok_or(ClientError::Mismatched)?;
             return Ok(Reply::Small(chunks::split(whole)));
         }
         let OpAnswer::Range(lookup) = answer else { return Err(ClientError::Mismatched) };
         let room = self.room().await?;
         let selected = beside(&self.evaluating, || lookup.select().pause()).await?;
         Ok(Reply::Large(stream::start(self.clone(), Chunks::new(selected, header, node), room)))
+    }
+
+    /// Evaluates a small answer: on this thread, unless a value must be read from the disk.
+    async fn whole(&self, answer: OpAnswer) -> Result<OpResponse, ClientError> {
+        match answer.try_whole() {
+            Some(whole) => Ok(whole),
+            None => Box::pin(beside(&self.reading, || answer.whole())).await,
+        }
     }
 
     /// Whether the answer is encoded at once; if so, it waits while clients leave much unread.

@@ -1,0 +1,121 @@
+//! Decides which values go to a file, and moves those that are in memory although they belong in one.
+//!
+//! Such values were written below feature level 2, or while the disk was full. They are moved in short steps, like the sweep after a compaction.
+
+use std::sync::Arc;
+
+use outrigger_mutants::mutant;
+
+use super::row::{Mark, Row};
+use super::view::{Key, View};
+use crate::level::Level;
+use crate::tree::Tree;
+use crate::values::{Place, ValueStore};
+
+/// The bytes of a value that count as one more row of a step's budget.
+const BYTES_PER_ROW: usize = 1 << 10;
+
+/// The next rows to look at. The log comes first, because a compaction takes rows out of it, and leaves them with their keys.
+#[derive(Debug)]
+enum Cursor {
+    Log(Mark),
+    Deleted(Vec<u8>),
+    Live(Vec<u8>),
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Spill {
+    store: Option<Arc<dyn ValueStore>>,
+    is_enabled: bool,
+    /// The last append failed.
+    is_disk_full: bool,
+    next: Option<Cursor>,
+}
+
+impl Spill {
+    /// For an empty keyspace at this feature level.
+    pub(super) fn new(store: Option<Arc<dyn ValueStore>>, level: Level) -> Self {
+        Self { store, is_enabled: is_enabled_at(level), is_disk_full: false, next: None }
+    }
+
+    pub(super) fn set_level(&mut self, level: Level) {
+        if !self.is_enabled && is_enabled_at(level) {
+            self.is_enabled = true;
+            self.next = self.store.as_ref().map(|_| Cursor::Log(Mark::default()));
+        }
+    }
+
+    /// Stores the value, unless it stays in memory.
+    pub(super) fn place(&mut self, value: &[u8]) -> Option<Place> {
+        let store = self.store.as_ref().filter(|_| self.is_enabled)?;
+        if value.len() <= store.max_inline_bytes() {
+            return None;
+        }
+        let place = store.append(value);
+        if self.is_disk_full && place.is_some() {
+            self.next = Some(Cursor::Log(Mark::default()));
+        }
+        self.is_disk_full = place.is_none();
+        place
+    }
+
+    /// The same version with its value in a file, unless it is there already or stays in memory.
+    pub(super) fn stored(&mut self, row: &Row) -> Option<Row> {
+        if row.is_stored() {
+            return None;
+        }
+        let value = row.value();
+        let place = self.place(&value)?;
+        Some(Row::put(row.mark(), row.key(), row.meta(), &value, Some(place)))
+    }
+
+    /// Whether [`Spill::step`] has more to do.
+    pub(super) const fn has_work(&self) -> bool {
+        self.next.is_some() && !self.is_disk_full
+    }
+
+    /// Looks at about `budget` rows.
+    pub(super) fn step(&mut self, view: &mut View, mut budget: usize) {
+        while budget > 0 && self.has_work() {
+            let Some(cursor) = self.next.take() else { return };
+            let (row, next) = advance(view, cursor);
+            self.next = next;
+            budget -= 1;
+            if let Some(stored) = row.and_then(|row| self.stored(&row)) {
+                budget = budget.saturating_sub(stored.len() / BYTES_PER_ROW);
+                view.substitute(stored);
+            }
+        }
+    }
+}
+
+/// A release that only understands level 1 must find its volume as it left it.
+fn is_enabled_at(level: Level) -> bool {
+    level >= Level::SECOND || mutant!(ValuesStoredBelowLevel)
+}
+
+/// The row at the cursor, if there is one, and the cursor after it.
+fn advance(view: &View, cursor: Cursor) -> (Option<Row>, Option<Cursor>) {
+    // A key has at most one readable row that is not in the log.
+    let unlogged = |keys: &Tree<Key>, from: &[u8]| {
+        let key = keys.iter_from(|known| known.row.key() < from).next()?;
+        Some((key.row_at(view.compacted).cloned(), [key.row.key(), &[0]].concat()))
+    };
+    match cursor {
+        Cursor::Log(from) => match view.log_from(from).next() {
+            Some(row) => {
+                (Some(row.clone()), Some(Cursor::Log(Mark { sub: row.mark().sub + 1, ..row.mark() })))
+            }
+            None => (None, Some(Cursor::Deleted(Vec::new()))),
+        },
+        Cursor::Deleted(from) => match unlogged(&view.gone, &from) {
+            Some((row, next)) => (row, Some(Cursor::Deleted(next))),
+            None => (None, Some(Cursor::Live(Vec::new()))),
+        },
+        Cursor::Live(from) => match unlogged(&view.current, &from) {
+            Some((row, next)) => (row, Some(Cursor::Live(next))),
+            None => (None, None),
+        },
+    }
+}

@@ -1,0 +1,167 @@
+//! A keyspace with its values in a file behaves like one that has them in memory.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::build::{get, put};
+use super::model::Model;
+use super::properties::{apply, check, command};
+use crate::level::Level;
+use crate::mvcc::{Command, ExpandedChunk, KeySpace, KvOp, OpAnswer, View};
+use crate::state_machine::StateMachine;
+use crate::values::{Extent, Place, ValueFile, ValueFiles, ValueSource, ValueStore, Values};
+
+#[derive(Debug, Default)]
+struct Contents {
+    bytes: Mutex<Vec<u8>>,
+    is_full: AtomicBool,
+    is_cold: AtomicBool,
+}
+
+impl ValueSource for Contents {
+    fn read(&self, extent: Extent) -> Bytes {
+        let value = self.bytes.lock().unwrap()[extent.offset as usize..extent.end() as usize].to_vec();
+        assert_eq!(crc32c::crc32c(&value), extent.crc);
+        value.into()
+    }
+
+    fn read_once(&self, extent: Extent) -> Bytes {
+        self.read(extent)
+    }
+
+    fn try_read(&self, extent: Extent) -> Option<Bytes> {
+        (!self.is_cold.load(Ordering::Relaxed)).then(|| self.read(extent))
+    }
+}
+
+#[derive(Debug)]
+struct Store {
+    contents: Arc<Contents>,
+    file: Arc<ValueFile>,
+}
+
+impl ValueStore for Store {
+    fn max_inline_bytes(&self) -> usize {
+        0
+    }
+
+    fn append(&self, value: &[u8]) -> Option<Place> {
+        if self.contents.is_full.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut bytes = self.contents.bytes.lock().unwrap();
+        bytes.extend(value);
+        Some(Place { file: Arc::clone(&self.file), offset: (bytes.len() - value.len()) as u32 })
+    }
+}
+
+fn disk() -> (Arc<Contents>, Values) {
+    let contents = Arc::new(Contents::default());
+    let file = Arc::new(ValueFile { id: 7, source: contents.clone() });
+    let files = ValueFiles::from([(7, Arc::clone(&file))]);
+    (contents.clone(), Values { files, store: Some(Arc::new(Store { contents, file })) })
+}
+
+fn restore(chunks: impl Iterator<Item = Bytes>, level: Level, values: &Values) -> KeySpace {
+    KeySpace::restore_with(&mut chunks.map(Ok), level, values.clone()).unwrap()
+}
+
+fn empty(level: Level, values: &Values) -> KeySpace {
+    restore(KeySpace::snapshot_chunks(&View::default()), level, values)
+}
+
+fn is_all_stored(view: &View) -> bool {
+    let with_value = view.versions().filter_map(|version| version.content);
+    with_value.filter(|content| !content.value.is_empty()).count() == view.stored_values().count()
+}
+
+proptest! {
+    #[test]
+    fn stored_values_change_no_response_digest_or_size(
+        commands in prop::collection::vec((command(), prop::bool::weighted(0.2)), 1..40),
+        raised_at in 0..20_usize,
+    ) {
+        let (contents, values) = disk();
+        let (mut stored, mut plain, mut model) = (empty(Level::FIRST, &values), KeySpace::default(), Model::default());
+        for (number, (command, is_full)) in commands.iter().enumerate() {
+            if number == raised_at {
+                prop_assert!(contents.bytes.lock().unwrap().is_empty(), "nothing is stored at level 1");
+                stored.set_level(Level::SECOND);
+            }
+            contents.is_full.store(*is_full, Ordering::Relaxed);
+            prop_assert_eq!(apply(&mut stored, command), model.apply(command));
+            apply(&mut plain, command);
+        }
+        let view = stored.view();
+        check(&view, &model);
+        prop_assert_eq!(view.size_bytes(), plain.view().size_bytes());
+        let digest = KeySpace::digest(&plain.view());
+        prop_assert_eq!(KeySpace::digest(&view), digest);
+
+        let referring: Vec<Bytes> = view.chunks_referring(|_, extent| extent.offset % 3 > 0).collect();
+        let expanded = referring.iter().flat_map(|chunk| ExpandedChunk::of(chunk, &values.files).unwrap());
+        let expanded: Vec<_> = expanded.map(|chunk| (chunk.bytes(), Bytes::from(chunk.read()))).collect();
+        let expected: Vec<_> = KeySpace::snapshot_chunks(&plain.view()).map(|chunk| (chunk.len(), chunk)).collect();
+        prop_assert_eq!(expanded, expected);
+
+        contents.is_full.store(false, Ordering::Relaxed);
+        let restored = restore(referring.into_iter(), Level::SECOND, &values).view();
+        prop_assert_eq!(KeySpace::digest(&restored), digest);
+        prop_assert!(is_all_stored(&restored));
+    }
+
+    #[test]
+    fn all_values_move_to_the_file_once_the_level_rises(commands in prop::collection::vec(command(), 1..60)) {
+        let (_, values) = disk();
+        let mut space = empty(Level::FIRST, &values);
+        for command in &commands {
+            apply(&mut space, command);
+        }
+        let before = space.view();
+        space.set_level(Level::SECOND);
+        while space.sweep(1) {}
+        prop_assert!(is_all_stored(&space.view()));
+        prop_assert_eq!(KeySpace::digest(&space.view()), KeySpace::digest(&before));
+        prop_assert_eq!(space.view().size_bytes(), before.size_bytes());
+        prop_assert_eq!(before.stored_values().count(), 0, "a view never changes");
+    }
+}
+
+#[test]
+fn values_that_a_full_disk_left_in_memory_move_after_the_next_write() {
+    let (contents, values) = disk();
+    let mut space = empty(Level::SECOND, &values);
+    for (key, is_full, stored_bytes) in [("a", true, 0), ("b", false, 10)] {
+        contents.is_full.store(is_full, Ordering::Relaxed);
+        apply(&mut space, &Command::new(KvOp::Put(put(key, "value"))));
+        assert!(!space.tidy());
+        assert_eq!(space.view().stored_bytes(), stored_bytes);
+    }
+}
+
+#[test]
+fn only_an_answer_with_values_waits_for_the_disk() {
+    let (contents, values) = disk();
+    let mut space = empty(Level::SECOND, &values);
+    apply(&mut space, &Command::new(KvOp::Put(put("a", "value"))));
+    let answer = |keys_only| {
+        let range = crate::mvcc::Range { keys_only, ..get("a", "b") };
+        OpAnswer::Range(Box::new(space.view().lookup(range).unwrap()))
+    };
+    assert_eq!(answer(false).try_whole(), Some(answer(false).whole()));
+    contents.is_cold.store(true, Ordering::Relaxed);
+    assert_eq!(answer(false).try_whole(), None);
+    assert_eq!(answer(true).try_whole(), Some(answer(true).whole()));
+}
+
+#[test]
+fn a_snapshot_that_refers_to_an_unlisted_file_is_refused() {
+    let (_, values) = disk();
+    let mut space = empty(Level::SECOND, &values);
+    apply(&mut space, &Command::new(KvOp::Put(put("a", "value"))));
+    let view = space.view();
+    assert!(KeySpace::restore(&mut view.chunks_referring(|_, _| true).map(Ok)).is_err());
+}

@@ -1,0 +1,100 @@
+//! Values that are stored in files, and what the keyspace needs from those files.
+//!
+//! Where a value is stored changes no response, digest or size, so members need not agree on it.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+/// The bytes of one value in its file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extent {
+    /// Where the value starts.
+    pub offset: u32,
+    /// Its length.
+    pub len: u32,
+    /// Its CRC-32C.
+    pub crc: u32,
+}
+
+impl Extent {
+    /// The offset after the value.
+    #[must_use]
+    pub const fn end(self) -> u64 {
+        self.offset as u64 + self.len as u64
+    }
+}
+
+/// Reads the values of one file, and verifies each checksum.
+///
+/// A member that cannot read a value can neither apply nor serve, so a failed read does not return.
+pub trait ValueSource: Send + Sync + Debug {
+    /// Reads a value through the cache. May block.
+    fn read(&self, extent: Extent) -> Bytes;
+
+    /// Reads a value for a pass over the whole keyspace, without caching it. May block.
+    fn read_once(&self, extent: Extent) -> Bytes;
+
+    /// As [`ValueSource::read`], but returns `None` instead of waiting for the disk.
+    fn try_read(&self, extent: Extent) -> Option<Bytes>;
+}
+
+/// A file of values. It is not deleted while an `Arc` of this exists.
+#[derive(Debug)]
+pub struct ValueFile {
+    /// Unique within a data directory.
+    pub id: u64,
+    /// Its contents.
+    pub source: Arc<dyn ValueSource>,
+}
+
+/// Value files by ID.
+pub type ValueFiles = BTreeMap<u64, Arc<ValueFile>>;
+
+/// Where a value starts.
+#[derive(Clone, Debug)]
+pub struct Place {
+    /// The file.
+    pub file: Arc<ValueFile>,
+    /// The offset in it.
+    pub offset: u32,
+}
+
+/// Where new values go.
+pub trait ValueStore: Send + Sync + Debug {
+    /// Values up to this length stay in memory.
+    fn max_inline_bytes(&self) -> usize;
+
+    /// Appends a value without a sync, and makes it readable. Returns `None` if the disk is full.
+    fn append(&self, value: &[u8]) -> Option<Place>;
+}
+
+/// The value files of a keyspace that is restored from a snapshot.
+#[derive(Clone, Debug, Default)]
+pub struct Values {
+    /// The files that the snapshot refers to.
+    pub files: ValueFiles,
+    /// Takes all other values from feature level 2 on. Without it they stay in memory.
+    pub store: Option<Arc<dyn ValueStore>>,
+}
+
+/// The bytes of a value.
+#[derive(Debug)]
+pub(crate) enum Value<'a> {
+    Inline(&'a [u8]),
+    Read(Bytes),
+}
+
+impl Deref for Value<'_> {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Inline(bytes) => bytes,
+            Self::Read(bytes) => bytes,
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! When compacted values take so much disk space that a snapshot is due, however short the WAL is. Only a snapshot frees value files.
+
+/// The disk space of a member's values.
+#[derive(Clone, Copy, Debug)]
+pub struct ValueSpace {
+    /// The size of all value files.
+    pub disk_bytes: u64,
+    /// The size of the values that the keyspace has in them.
+    pub live_bytes: u64,
+    /// Whether the disk is too full for the reserve.
+    pub is_disk_full: bool,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Garbage {
+    file_bytes: u64,
+    /// The least garbage since the last request. A snapshot leaves some, which must not cause the next one.
+    floor_bytes: u64,
+}
+
+impl Garbage {
+    /// For value files of this size.
+    #[must_use]
+    pub const fn new(file_bytes: u64) -> Self {
+        Self { file_bytes, floor_bytes: 0 }
+    }
+
+    /// Whether to request a snapshot now.
+    pub fn is_snapshot_due(&mut self, space: ValueSpace) -> bool {
+        let garbage_bytes = space.disk_bytes.saturating_sub(space.live_bytes);
+        self.floor_bytes = self.floor_bytes.min(garbage_bytes);
+        let is_much = space.is_disk_full || garbage_bytes > space.live_bytes / 2 + 2 * self.file_bytes;
+        let is_due = is_much && garbage_bytes > self.floor_bytes + self.file_bytes / 4;
+        if is_due {
+            self.floor_bytes = garbage_bytes;
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_requested_once_for_much_garbage_or_on_a_full_disk() {
+        let mut garbage = Garbage::new(100);
+        for (garbage_bytes, is_disk_full, is_due) in [
+            (700, false, false),
+            (701, false, true),
+            (726, false, false),
+            (727, false, true),
+            (10, true, false),
+            (36, false, false),
+            (36, true, true),
+            (36, true, false),
+        ] {
+            let space = ValueSpace { disk_bytes: 1000 + garbage_bytes, live_bytes: 1000, is_disk_full };
+            assert_eq!(garbage.is_snapshot_due(space), is_due, "{space:?}");
+        }
+    }
+}

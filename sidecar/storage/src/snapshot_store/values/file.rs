@@ -1,0 +1,255 @@
+//! One value file: `snap/values-<ID>` (decimal, 20 digits).
+//!
+//! It has the magic `ORVALUES`, the format version 1 (`u32`), 0 (`u32`), its ID (`u64`), and then values without any framing. The row that refers to a
+//! value has its length and checksum. Bytes that no row refers to have no meaning.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use bytes::{BufMut, Bytes};
+use outrigger_core::values::{Extent, ValueSource};
+use outrigger_mutants::mutant;
+
+use super::super::StoreError;
+use super::cache::ValueCache;
+use super::options::ValueOptions;
+use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode};
+
+const PREFIX: &str = "values-";
+/// The extension of a file in which a checksum has failed.
+const DAMAGED: &str = "damaged";
+const MAGIC: &[u8; 8] = b"ORVALUES";
+const VERSION: u32 = 1;
+/// Appended values are collected up to this size before they are written.
+const BUFFER_BYTES: usize = 256 << 10;
+/// A power loss may damage the whole page that is being written, so a page that a snapshot refers to is never written again.
+const PAGE_BYTES: u64 = 4096;
+
+/// What the value files of a data directory share.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) dir: PathBuf,
+    pub(super) options: ValueOptions,
+    /// Whether the directory belongs to a running member. If not, it is only read.
+    pub(super) is_writable: bool,
+    pub(super) cache: ValueCache,
+    pub(super) unsynced_bytes: AtomicU64,
+    pub(super) file_reads: AtomicU64,
+}
+
+/// The ID in the name of a value file, damaged or not.
+pub(in crate::snapshot_store) fn parse_id(name: &str) -> Option<u64> {
+    name.strip_prefix(PREFIX)?.split('.').next()?.parse().ok()
+}
+
+fn path_of(shared: &Shared, id: u64) -> PathBuf {
+    shared.dir.join(format!("{PREFIX}{id:020}"))
+}
+
+fn header(id: u64) -> Vec<u8> {
+    let mut header = MAGIC.to_vec();
+    header.put_u32_le(VERSION);
+    header.put_u32_le(0);
+    header.put_u64_le(id);
+    header
+}
+
+/// The end of a file, which is only in memory. No value is partly in it.
+#[derive(Debug, Default)]
+struct Tail {
+    start: u64,
+    bytes: Vec<u8>,
+}
+
+/// An open value file. The caller serializes the methods that append or flush, so a reader never waits for a write.
+#[derive(Debug)]
+pub(super) struct OpenFile {
+    pub(super) id: u64,
+    path: PathBuf,
+    file: Arc<dyn File>,
+    shared: Arc<Shared>,
+    tail: RwLock<Tail>,
+    /// Held during a sync: the kernel reports a failure to only one of two callers.
+    synced: Mutex<u64>,
+}
+
+impl OpenFile {
+    pub(super) fn create(shared: &Arc<Shared>, id: u64) -> Result<Self, IoFailure> {
+        let path = path_of(shared, id);
+        let file = shared.fs.create(&path).naming("create", &path)?;
+        let tail = RwLock::new(Tail { start: 0, bytes: header(id) });
+        Ok(Self { id, path, file, shared: Arc::clone(shared), tail, synced: Mutex::new(0) })
+    }
+
+    /// Opens a file of which a snapshot needs the first `needed_bytes`.
+    pub(super) fn open(shared: &Arc<Shared>, id: u64, needed_bytes: u64) -> Result<Self, StoreError> {
+        let path = path_of(shared, id);
+        let damaged = |offset, reason| StoreError::DamagedValues { path: path.clone(), offset, reason };
+        let file = match shared.fs.open(&path, OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let was_renamed =
+                    shared.fs.exists(&path.with_extension(DAMAGED)).naming("look for", &path)?;
+                let reason = if was_renamed { "a value failed its checksum" } else { "the file is missing" };
+                return Err(damaged(0, reason));
+            }
+            opened => opened.naming("open", &path)?,
+        };
+        let len = file.len().naming("measure", &path)?;
+        if len < needed_bytes {
+            return Err(damaged(len, "the file is truncated"));
+        }
+        let expected = header(id);
+        let mut found = vec![0; expected.len()];
+        file.read_at(&mut found, 0).naming("read", &path)?;
+        if found != expected {
+            return Err(damaged(0, "its header is invalid"));
+        }
+        let tail = RwLock::new(Tail { start: len, bytes: Vec::new() });
+        Ok(Self { id, path, file, shared: Arc::clone(shared), tail, synced: Mutex::new(len) })
+    }
+
+    /// The length, including what is not written yet.
+    pub(super) fn len(&self) -> u64 {
+        let tail = self.tail.read().unwrap_or_else(PoisonError::into_inner);
+        tail.start + tail.bytes.len() as u64
+    }
+
+    /// Appends a value and returns its offset, or `None` if the file has no room for it.
+    pub(super) fn append(&self, value: &[u8], file_bytes: u64) -> Result<Option<u32>, IoFailure> {
+        loop {
+            let mut tail = self.tail.write().unwrap_or_else(PoisonError::into_inner);
+            let end = tail.start + tail.bytes.len() as u64;
+            let Some(offset) = u32::try_from(end).ok().filter(|_| end < file_bytes) else { return Ok(None) };
+            if tail.bytes.is_empty() || tail.bytes.len() + value.len() <= BUFFER_BYTES {
+                tail.bytes.extend_from_slice(value);
+                return Ok(Some(offset));
+            }
+            drop(tail);
+            self.flush()?;
+        }
+    }
+
+    /// Fills the last page, so that later values start on a new one.
+    pub(super) fn pad(&self) {
+        let mut tail = self.tail.write().unwrap_or_else(PoisonError::into_inner);
+        let end = (tail.start + tail.bytes.len() as u64).next_multiple_of(PAGE_BYTES);
+        let len = (end - tail.start) as usize;
+        tail.bytes.resize(len, 0);
+    }
+
+    /// Writes the tail. After an error it stays in memory, and can still be read.
+    pub(super) fn flush(&self) -> Result<(), IoFailure> {
+        let tail = self.tail.read().unwrap_or_else(PoisonError::into_inner);
+        let count = tail.bytes.len() as u64;
+        if count == 0 {
+            return Ok(());
+        }
+        self.file.write_at(&tail.bytes, tail.start).naming("write", &self.path)?;
+        drop(tail);
+        let mut tail = self.tail.write().unwrap_or_else(PoisonError::into_inner);
+        tail.start += count;
+        tail.bytes.clear();
+        tail.bytes.shrink_to(BUFFER_BYTES);
+        self.shared.unsynced_bytes.fetch_add(count, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Writes the tail for the last time, and frees its buffer.
+    pub(super) fn close(&self) -> Result<(), IoFailure> {
+        self.pad();
+        self.flush()?;
+        self.tail.write().unwrap_or_else(PoisonError::into_inner).bytes = Vec::new();
+        Ok(())
+    }
+
+    /// Syncs what was written, and returns the length that a snapshot may refer to.
+    pub(super) fn sync(&self) -> u64 {
+        let mut synced = self.synced.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = self.tail.read().unwrap_or_else(PoisonError::into_inner).start;
+        if written > *synced && !mutant!(ValuesNotSynced) {
+            // Even for a lack of space: the kernel may have dropped the pages, and with them the only copy.
+            if let Err(failure) = self.file.sync_data().naming("sync", &self.path) {
+                (self.shared.options.fail)(&failure.into());
+            }
+            *synced = written;
+        }
+        written - written % PAGE_BYTES
+    }
+
+    pub(super) fn delete(&self) -> Result<(), IoFailure> {
+        match self.shared.fs.remove_file(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.naming("delete", &self.path),
+        }
+    }
+
+    fn read_tail(&self, extent: Extent) -> Option<Vec<u8>> {
+        let tail = self.tail.read().unwrap_or_else(PoisonError::into_inner);
+        let from = usize::try_from(u64::from(extent.offset).checked_sub(tail.start)?).ok()?;
+        tail.bytes.get(from..)?.get(..extent.len as usize).map(<[u8]>::to_vec)
+    }
+
+    /// Reads a value past the cache.
+    pub(super) fn read_checked(&self, extent: Extent) -> Result<Vec<u8>, StoreError> {
+        let value = match self.read_tail(extent) {
+            Some(value) => value,
+            None => {
+                self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
+                let mut value = vec![0; extent.len as usize];
+                let count = self.file.read_at(&mut value, extent.offset.into()).naming("read", &self.path)?;
+                value.truncate(count);
+                value
+            }
+        };
+        if is_intact(&value, extent) {
+            return Ok(value);
+        }
+        let (path, offset) = (self.path.clone(), extent.offset.into());
+        Err(StoreError::DamagedValues { path, offset, reason: "a value failed its checksum" })
+    }
+
+    /// After a failed checksum, the file is renamed. The next start then faults the member if its snapshot needs the file, and otherwise
+    /// rebuilds the values from the WAL.
+    fn read_or_fail(&self, extent: Extent) -> Vec<u8> {
+        self.read_checked(extent).unwrap_or_else(|error| {
+            if self.shared.is_writable && matches!(error, StoreError::DamagedValues { .. }) {
+                // If this fails too, the next read of the value finds the damage again.
+                drop(self.shared.fs.rename(&self.path, &self.path.with_extension(DAMAGED)));
+            }
+            (self.shared.options.fail)(&error)
+        })
+    }
+}
+
+fn is_intact(value: &[u8], extent: Extent) -> bool {
+    mutant!(ValueChecksumIgnored)
+        || (value.len() == extent.len as usize && crc32c::crc32c(value) == extent.crc)
+}
+
+impl ValueSource for OpenFile {
+    fn read(&self, extent: Extent) -> Bytes {
+        let key = (self.id, extent.offset);
+        self.shared.cache.get(key).unwrap_or_else(|| self.shared.cache.insert(key, self.read_or_fail(extent)))
+    }
+
+    fn read_once(&self, extent: Extent) -> Bytes {
+        self.read_or_fail(extent).into()
+    }
+
+    fn try_read(&self, extent: Extent) -> Option<Bytes> {
+        let key = (self.id, extent.offset);
+        self.shared.cache.get(key).or_else(|| {
+            let value = self.read_tail(extent).or_else(|| {
+                let mut value = vec![0; extent.len as usize];
+                self.file.try_read_at(&mut value, extent.offset.into()).then(|| {
+                    self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
+                    value
+                })
+            })?;
+            is_intact(&value, extent).then(|| self.shared.cache.insert(key, value))
+        })
+    }
+}

@@ -1,0 +1,278 @@
+//! Value files: the keyspace's values on disk, shared by consecutive snapshots.
+//!
+//! Values are appended without a sync, because the WAL has them. They are synced before a snapshot refers to them. At start, the files that the
+//! marked snapshot does not list are deleted, and replaying the WAL appends their values again.
+//!
+//! A file is deleted once nothing refers to it: no row of any view, no snapshot on disk, and no transfer.
+
+mod appender;
+mod cache;
+mod file;
+mod options;
+#[cfg(test)]
+mod tests;
+mod victims;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use outrigger_core::mvcc::View;
+use outrigger_core::values::{Extent, Place, ValueFiles, ValueStore};
+use outrigger_mutants::mutant;
+
+use super::{SnapshotId, StoreError};
+use crate::fs::{FileSystem, Naming};
+use appender::{Appender, Table};
+use cache::ValueCache;
+pub(super) use file::parse_id;
+use file::{OpenFile, Shared};
+pub use options::{MAX_INLINE_BYTES, ValueOptions};
+use victims::Usage;
+
+/// How much is written before a sync is due. A WAL sync waits for what is queued on the same disk.
+const SYNC_EVERY_BYTES: u64 = 8 << 20;
+
+/// The value files that a snapshot refers to: the length that it needs of each, by ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ValueList(pub(super) BTreeMap<u64, u64>);
+
+impl ValueList {
+    /// Whether the snapshot may refer to this value.
+    #[must_use]
+    pub fn covers(&self, file: u64, extent: Extent) -> bool {
+        self.0.get(&file).is_some_and(|len| extent.end() <= *len)
+    }
+}
+
+/// Figures for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ValueStats {
+    /// The number of value files.
+    pub files: usize,
+    /// Their size.
+    pub file_bytes: u64,
+    /// The memory of the cache.
+    pub cache_bytes: u64,
+    /// Values that were read from a file, through the page cache or not.
+    pub file_reads: u64,
+}
+
+/// The value files of one data directory. All methods may block.
+#[derive(Debug)]
+pub struct ValueLog {
+    table: Table,
+    new_values: Appender,
+    /// Values that have outlived their neighbors are kept together, because they tend to live on.
+    moved_values: Appender,
+    /// The files of each snapshot that may be on the disk.
+    pinned: Mutex<BTreeMap<SnapshotId, ValueFiles>>,
+}
+
+impl ValueStore for ValueLog {
+    fn max_inline_bytes(&self) -> usize {
+        self.options().max_inline_bytes
+    }
+
+    fn append(&self, value: &[u8]) -> Option<Place> {
+        self.new_values.append(&self.table, value)
+    }
+}
+
+impl ValueLog {
+    /// Without options, the directory is only read.
+    pub(super) fn new(fs: Arc<dyn FileSystem>, dir: PathBuf, options: Option<ValueOptions>) -> Self {
+        let (is_writable, options) = (options.is_some(), options.unwrap_or_default());
+        let table = Table::new(Shared {
+            fs,
+            dir,
+            options,
+            is_writable,
+            cache: ValueCache::new(options.cache_bytes),
+            unsynced_bytes: AtomicU64::new(0),
+            file_reads: AtomicU64::new(0),
+        });
+        Self {
+            table,
+            new_values: Appender::default(),
+            moved_values: Appender::default(),
+            pinned: Mutex::default(),
+        }
+    }
+
+    /// The settings.
+    #[must_use]
+    pub fn options(&self) -> &ValueOptions {
+        &self.table.shared.options
+    }
+
+    pub(super) fn is_writable(&self) -> bool {
+        self.table.shared.is_writable
+    }
+
+    fn pinned(&self) -> MutexGuard<'_, BTreeMap<SnapshotId, ValueFiles>> {
+        self.pinned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens the listed files, and keeps them until the snapshot is purged.
+    ///
+    /// A snapshot that is written again keeps the files of both versions, because a crash may leave either.
+    pub(super) fn pin(&self, snapshot: SnapshotId, list: &ValueList) -> Result<ValueFiles, StoreError> {
+        let mut files = ValueFiles::new();
+        for (id, len) in &list.0 {
+            let known = self.table.entries().get(id).cloned();
+            let entry = match known {
+                Some(entry) => entry,
+                None => self.table.add(OpenFile::open(&self.table.shared, *id, *len)?),
+            };
+            files.insert(*id, entry.handle);
+        }
+        if !files.is_empty() && !mutant!(ValueFilesNotPinned) {
+            self.pinned().entry(snapshot).or_default().extend(files.clone());
+        }
+        Ok(files)
+    }
+
+    /// Releases the files of the snapshots before this one, whose mark is durable.
+    pub(super) fn unpin_before(&self, newest: SnapshotId) {
+        self.pinned().retain(|id, _| *id >= newest);
+    }
+
+    /// Deletes the files that nothing refers to, and returns their number.
+    ///
+    /// # Errors
+    /// When the disk fails. The next start deletes what is left.
+    pub fn reclaim(&self) -> Result<usize, StoreError> {
+        let mut unused = Vec::new();
+        self.table.entries().retain(|_, entry| {
+            let is_used = Arc::strong_count(&entry.handle) > 1;
+            unused.extend((!is_used).then(|| Arc::clone(&entry.file)));
+            is_used
+        });
+        unused.iter().try_for_each(|file| file.delete())?;
+        Ok(unused.len())
+    }
+
+    /// Whether so much was written that [`ValueLog::sync`] should run now. Does not block.
+    #[must_use]
+    pub fn is_sync_due(&self) -> bool {
+        self.table.shared.unsynced_bytes.load(Ordering::Relaxed) >= SYNC_EVERY_BYTES
+    }
+
+    /// Syncs what was written, so that the next snapshot has little left to sync.
+    pub fn sync(&self) {
+        self.table.shared.unsynced_bytes.store(0, Ordering::Relaxed);
+        for file in self.table.files() {
+            file.sync();
+        }
+    }
+
+    /// Figures for metrics. Does not access the disk.
+    #[must_use]
+    pub fn stats(&self) -> ValueStats {
+        let (entries, shared) = (self.table.entries(), &self.table.shared);
+        ValueStats {
+            files: entries.len(),
+            file_bytes: entries.values().map(|entry| entry.file.len()).sum(),
+            cache_bytes: shared.cache.bytes(),
+            file_reads: shared.file_reads.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Reads every stored value of the view.
+    ///
+    /// # Errors
+    /// For the first one that is damaged or unreadable.
+    pub fn verify(&self, view: &View) -> Result<(), StoreError> {
+        let entries = self.table.entries().clone();
+        let stored = view.stored_values().filter_map(|value| Some((entries.get(&value.file)?, value.extent)));
+        stored.into_iter().try_for_each(|(entry, extent)| entry.file.read_checked(extent).map(drop))
+    }
+
+    /// Moves the view's values out of sparse files, syncs its values, and lists the files that its snapshot refers to.
+    ///
+    /// On a full disk, `make_room` is called until it returns false. Values then stay where they are, and those that could not be written are
+    /// not covered by the list. `go_on` is called after each moved value. Only one call may run at a time.
+    ///
+    /// # Errors
+    /// Those of `go_on`, and when the disk fails.
+    pub(super) fn prepare<E: From<StoreError>>(
+        &self,
+        view: &View,
+        mut make_room: impl FnMut() -> bool,
+        go_on: impl FnMut() -> Result<(), E>,
+    ) -> Result<ValueList, E> {
+        if self.table.entries().is_empty() {
+            return Ok(ValueList::default());
+        }
+        let mut usage = self.usage(view);
+        let victims = victims::choose(usage.values().copied().collect(), self.options().file_bytes);
+        for id in &victims {
+            self.new_values.close(&self.table, *id);
+            self.moved_values.close(&self.table, *id);
+        }
+        if victims.iter().any(|id| usage.get(id).is_some_and(|file| file.live_values > 0)) {
+            self.empty(view, &victims, &mut make_room, go_on)?;
+            usage = self.usage(view);
+        }
+        for appender in [&self.new_values, &self.moved_values] {
+            while !appender.finish_page(&self.table) && make_room() {}
+        }
+        let is_live = |file: &Arc<OpenFile>| usage.get(&file.id).is_some_and(|usage| usage.live_values > 0);
+        let synced = self.table.files().into_iter().filter(is_live).map(|file| (file.id, file.sync()));
+        let list = ValueList(synced.filter(|(_, len)| *len > 0).collect());
+        let Shared { fs, dir, .. } = &*self.table.shared;
+        fs.sync_dir(dir).naming("sync the directory", dir).map_err(StoreError::from)?;
+        Ok(list)
+    }
+
+    fn usage(&self, view: &View) -> BTreeMap<u64, Usage> {
+        let open = [self.new_values.file_id(), self.moved_values.file_id()];
+        let unused = |file: &Arc<OpenFile>| {
+            let (id, is_open) = (file.id, open.contains(&Some(file.id)));
+            (id, Usage { id, len: file.len(), is_open, ..Usage::default() })
+        };
+        let mut usage: BTreeMap<_, _> = self.table.files().iter().map(unused).collect();
+        for value in view.stored_values() {
+            if let Some(file) = usage.get_mut(&value.file) {
+                file.live_values += 1;
+                file.live_bytes += u64::from(value.extent.len);
+            }
+        }
+        usage
+    }
+
+    /// Moves the values one file after the other, so that a disk that fills up meanwhile still gains whole files.
+    fn empty<E>(
+        &self,
+        view: &View,
+        victims: &[u64],
+        mut make_room: impl FnMut() -> bool,
+        mut go_on: impl FnMut() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut values: BTreeMap<u64, Vec<_>> = victims.iter().map(|id| (*id, Vec::new())).collect();
+        for value in view.stored_values() {
+            if let Some(of_file) = values.get_mut(&value.file) {
+                of_file.push(value);
+            }
+        }
+        for id in victims {
+            let Some(entry) = self.table.entries().get(id).cloned() else { continue };
+            let mut of_file = values.remove(id).unwrap_or_default();
+            of_file.sort_unstable_by_key(|value| value.extent.offset);
+            for value in of_file {
+                let bytes = entry.handle.source.read_once(value.extent);
+                loop {
+                    match self.moved_values.append(&self.table, &bytes) {
+                        Some(place) => break value.move_to(place),
+                        None if make_room() => {}
+                        None => return Ok(()),
+                    }
+                }
+                go_on()?;
+            }
+        }
+        Ok(())
+    }
+}
