@@ -59,7 +59,7 @@ impl Summary {
             compacted_revision: kv.compacted_revision(),
             keys: kv.len(),
             size_bytes: kv.size_bytes(),
-            memory_bytes: kv.size_bytes(),
+            memory_bytes: kv.memory_bytes(),
             leases: kv.leases().len(),
             alarms: kv.alarms().len(),
         }
