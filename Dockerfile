@@ -3,10 +3,9 @@
 #   docker build --target outrigger --tag outrigger:0.1.0 .
 #   docker build --target outrigger-operator --tag outrigger-operator:0.1.0 .
 #
-# With BINARIES=prebuilt nothing is compiled: the context has a directory of files for each image (tests/images.sh).
-ARG BINARIES=source
+# tests/images.sh replaces the first stage with existing binaries, through --build-context.
 
-FROM docker.io/library/rust:1.95-bookworm AS source
+FROM docker.io/library/rust:1.95-bookworm AS binaries
 RUN apt-get update && apt-get install --yes --no-install-recommends protobuf-compiler libprotobuf-dev
 WORKDIR /src
 COPY . .
@@ -17,11 +16,6 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     for name in outrigger outrigger-operator; do \
       install -D --strip "target/release/$name" "/images/$name/$name" || exit; \
     done
-
-FROM scratch AS prebuilt
-COPY . /images
-
-FROM ${BINARIES} AS binaries
 
 FROM scratch AS outrigger-operator
 COPY --from=binaries /images/outrigger-operator/ /

@@ -30,7 +30,7 @@ eventually() {
   done
 }
 
-is_healthy() { outrigger-local list | grep -E '^orders +3/3 .* Healthy '; }
+is_healthy() { outrigger-local status orders | grep -E '^orders +3 +3/3 .* Healthy '; }
 
 # three_members BIN MANIFEST: writes to a local cluster, and reads from each member.
 three_members() (
@@ -46,9 +46,9 @@ three_members() (
   IFS=, read -ra members <<<"$ETCDCTL_ENDPOINTS"
   ((${#members[@]} == 3)) || fail "the members are $ETCDCTL_ENDPOINTS"
   for member in "${members[@]}"; do
-    [[ $(outrigger get hello --print-value-only --endpoints "$member") == world ]] || fail "$member does not have the key"
+    [[ $(outrigger get hello --print-value-only --endpoint "$member") == world ]] || fail "$member does not have the key"
   done
-  outrigger-local list
+  is_healthy
 )
 
 unpack() {

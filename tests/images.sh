@@ -10,15 +10,15 @@ out=${OUT:-target/images}
 bin=${1:-target/release}
 (($#)) || bash tests/release.sh
 for name in outrigger outrigger-operator; do
-  files=$out/context/$name
+  files=$out/context/images/$name
   rm -rf "$out/context" && mkdir -p "$files"
   objcopy --strip-all "$bin/$name" "$files/$name"
   # The test build is linked dynamically, so its images also get its libraries.
   mapfile -t libraries < <(ldd "$bin/$name" 2>/dev/null | grep -o '/[^ ]*')
   if ((${#libraries[@]})); then cp --dereference --parents "${libraries[@]}" "$files"; fi
-  flags=(--quiet --file "$PWD/Dockerfile" --build-arg BINARIES=prebuilt --target "$name" --tag "$name:$tag")
+  flags=(--quiet --file "$PWD/Dockerfile" --build-context "binaries=$(realpath "$out/context")" --target "$name" --tag "$name:$tag")
   if command -v buildah >/dev/null; then
-    buildah --storage-driver vfs bud --isolation chroot --pull-never "${flags[@]}" "$out/context" >/dev/null
+    buildah --storage-driver vfs bud --isolation chroot --pull-never --build-arg TARGETARCH= "${flags[@]}" "$out/context" >/dev/null
     rm -f "$out/$name.tar"
     buildah --storage-driver vfs push --quiet "$name:$tag" "oci-archive:$out/$name.tar:docker.io/library/$name:$tag" >/dev/null
   else
