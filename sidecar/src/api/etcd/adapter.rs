@@ -1,27 +1,34 @@
 //! Serves the gRPC methods whose handlers may encode their own responses: those of KV and Watch.
 //!
-//! tonic's generated servers accept only whole messages from a handler. This adapter replaces them and uses tonic's decoder and
-//! encoder as `tonic::server::Grpc` does, so limits, statuses and trailers are the same as in the other services.
+//! tonic's generated servers accept only whole messages from a handler. This adapter replaces them. It uses tonic's decoder as
+//! `tonic::server::Grpc` does, so limits and statuses are the same as in the other services; `whole` is a shortcut around it.
 
-use std::iter;
+mod whole;
+
 use std::marker::PhantomData;
+use std::slice;
 
-use futures::TryFutureExt as _;
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use http_body::{Body as _, Frame};
+use http_body_util::BodyExt as _;
 use prost::Message;
 use tonic::body::Body;
-use tonic::codec::{CompressionEncoding, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder};
+use tonic::codec::{CompressionEncoding, DecodeBuf, Decoder};
 use tonic::codegen::http;
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
 use tonic::{Request, Status, Streaming};
 
 use super::answer::{Reply, Streamed};
+use super::unread::Resumed;
 
 /// What a service returns to the dispatcher.
 #[derive(Debug)]
 pub(super) enum Outgoing {
     /// The dispatcher accounts for the memory of this response.
     Response(http::Response<Body>),
+    /// The framed messages of a successful call; the dispatcher accounts for them too.
+    Small(Vec<u8>),
     /// A large response, which has its own limits.
     Large(Streamed),
 }
@@ -46,7 +53,7 @@ where
     T: Message + 'static,
     F: Future<Output = Result<Reply<T>, Status>> + Send + 'static,
 {
-    server_streaming(request, limit, |request| handler(request).map_ok(|reply| reply.map(iter::once)))
+    one_request(request, limit, handler, |message| whole::framed(slice::from_ref(message)))
 }
 
 /// Serves a method with one request of at most `limit` bytes and many responses.
@@ -57,7 +64,20 @@ pub(super) fn server_streaming<Q, T, F>(
 ) -> Pending
 where
     Q: Message + Default + 'static,
-    T: IntoIterator<Item: Message + 'static, IntoIter: Send + 'static> + 'static,
+    T: Message + 'static,
+    F: Future<Output = Result<Reply<Vec<T>>, Status>> + Send + 'static,
+{
+    one_request(request, limit, handler, |messages| whole::framed(messages))
+}
+
+fn one_request<Q, T, F>(
+    request: http::Request<Body>,
+    limit: usize,
+    handler: impl FnOnce(Request<Q>) -> F + Send + 'static,
+    encode: impl FnOnce(&T) -> Vec<u8> + Send + 'static,
+) -> Pending
+where
+    Q: Message + Default + 'static,
     F: Future<Output = Result<Reply<T>, Status>> + Send + 'static,
 {
     Box::pin(async move {
@@ -66,12 +86,7 @@ where
             Err(status) => return status.into(),
         };
         match handler(request).await {
-            Ok(Reply::Small(messages)) => {
-                let messages = futures::stream::iter(messages.into_iter().map(Ok));
-                let body =
-                    EncodeBody::new_server(Protobuf(PhantomData), messages, None, Default::default(), None);
-                Outgoing::Response(response(Body::new(body)))
-            }
+            Ok(Reply::Small(small)) => Outgoing::Small(encode(&small)),
             Ok(Reply::Large(large)) => Outgoing::Large(large),
             Err(status) => status.into(),
         }
@@ -101,8 +116,14 @@ where
 pub(super) fn response(body: Body) -> http::Response<Body> {
     let mut response = http::Response::new(body);
     *response.version_mut() = http::Version::HTTP_2;
+    *response.headers_mut() = http::HeaderMap::with_capacity(1);
     response.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     response
+}
+
+/// The response of a successful call with these framed messages.
+pub(super) fn small_response(messages: Bytes) -> http::Response<Body> {
+    response(whole::body(messages))
 }
 
 fn decode<Q: Message + Default + 'static>(
@@ -116,6 +137,26 @@ fn decode<Q: Message + Default + 'static>(
 
 /// Reads the request to its end, and keeps its first message.
 async fn decode_one<Q: Message + Default + 'static>(
+    mut request: http::Request<Body>,
+    limit: usize,
+) -> Result<Request<Q>, Status> {
+    encoding(request.headers())?;
+    let first = request.body_mut().frame().await;
+    let data = first.as_ref().and_then(|frame| frame.as_ref().ok()).and_then(Frame::data_ref);
+    if let Some(message) = data.and_then(|data| whole::message(data, limit))
+        && request.body().is_end_stream()
+    {
+        // Keys and values are copied from a slice. Shared, they would keep the connection's read buffer in memory.
+        let message = Q::decode(message).map_err(undecodable)?;
+        return Ok(Request::from_http(request.map(|_| message)));
+    }
+    let request = request.map(|rest| Resumed::body(first, rest));
+    // Boxed, so that the futures of most calls stay small.
+    Box::pin(decode_first(request, limit)).await
+}
+
+/// As [`decode_one`], for a body of any form.
+async fn decode_first<Q: Message + Default + 'static>(
     request: http::Request<Body>,
     limit: usize,
 ) -> Result<Request<Q>, Status> {
@@ -142,24 +183,19 @@ fn encoding(headers: &http::HeaderMap) -> Result<Option<CompressionEncoding>, St
     }
 }
 
-/// Encodes and decodes messages of type `T`.
-struct Protobuf<T>(PhantomData<T>);
-
-impl<T: Message> Encoder for Protobuf<T> {
-    type Item = T;
-    type Error = Status;
-
-    fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        message.encode(buffer).map_err(|error| Status::internal(error.to_string()))
-    }
+fn undecodable(error: prost::DecodeError) -> Status {
+    Status::internal(error.to_string())
 }
+
+/// Decodes messages of type `T`.
+struct Protobuf<T>(PhantomData<T>);
 
 impl<T: Message + Default> Decoder for Protobuf<T> {
     type Item = T;
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<T>, Status> {
-        T::decode(buffer).map(Some).map_err(|error| Status::internal(error.to_string()))
+        T::decode(buffer).map(Some).map_err(undecodable)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Routes a call to its service by its path if the caller may make it, and counts the answers.
 
 use std::convert::Infallible;
-use std::future::{Future, Ready, ready};
+use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -145,7 +145,7 @@ impl Dispatch {
             Form::ServerStreaming | Form::Bidirectional => Some(&self.streams),
         };
         let stream = places.map(|places| places.open(connection)).transpose();
-        let stream = stream.map_err(|refusal| self.context.refused(refusal))?;
+        let stream = stream.map_err(|refusal| self.context.refused(refusal))?.map(Box::new);
         let is_compressed = gzip::is_compressed(request.headers());
         let request = if is_compressed { self.pacer.pace(request) } else { request };
         let request = self.unfinished.count(request, method.form);
@@ -223,30 +223,24 @@ impl Service<http::Request<Body>> for Dispatch {
                 Err(methods::not_served(path, "etcd 3.7.3 has no such method").into_http())
             }
         };
-        let answer = match answer {
-            Ok(served) => Answer::Served(served),
-            Err(refused) => Answer::Refused(ready(Outgoing::Response(refused))),
-        };
-        Counted { answer, slot, under_way, ok: Arc::clone(&self.ok), metrics: Arc::clone(&self.metrics) }
+        let served = answer.unwrap_or_else(|refused| Served {
+            answer: Box::pin(ready(Outgoing::Response(refused))),
+            stream: None,
+        });
+        Counted { served, slot, under_way, ok: Arc::clone(&self.ok), metrics: Arc::clone(&self.metrics) }
     }
 }
 
-/// An answer under way.
-enum Answer {
-    Served(Served),
-    Refused(Ready<Outgoing>),
-}
-
-/// A call that a service answers.
+/// The answer of a service, or the refusal of the dispatcher.
 struct Served {
     answer: Pending,
     /// For a call with many answers.
-    stream: Option<Stream>,
+    stream: Option<Box<Stream>>,
 }
 
 /// The answer of a call, which is counted when it is ready.
 pub(super) struct Counted {
-    answer: Answer,
+    served: Served,
     slot: usize,
     /// `None` for a call without a connection, and for one over the connections' limit.
     under_way: Option<Call>,
@@ -259,11 +253,7 @@ impl Future for Counted {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Reply> {
         let this = self.get_mut();
-        let polled = match &mut this.answer {
-            Answer::Served(served) => served.answer.as_mut().poll(cx),
-            Answer::Refused(future) => Pin::new(future).poll(cx),
-        };
-        polled.map(|outgoing| Ok(this.deliver(outgoing)))
+        this.served.answer.as_mut().poll(cx).map(|outgoing| Ok(this.deliver(outgoing)))
     }
 }
 
@@ -272,12 +262,18 @@ impl Counted {
     fn deliver(&mut self, outgoing: Outgoing) -> http::Response<Body> {
         let response = match outgoing {
             Outgoing::Response(response) => self.count(response),
+            Outgoing::Small(messages) => {
+                let messages = match self.under_way.as_deref() {
+                    Some(connection) => unread::counted(messages, connection),
+                    None => messages.into(),
+                };
+                return self.count(adapter::small_response(messages));
+            }
             Outgoing::Large(large) => {
                 return self.count(adapter::response(large.body(self.under_way.as_deref().cloned())));
             }
         };
-        if let Answer::Served(Served { stream, .. }) = &mut self.answer
-            && let Some(stream) = stream.take()
+        if let Some(stream) = self.served.stream.take()
             && !response.body().is_end_stream()
         {
             return stream.answer(response, self.under_way.take());

@@ -37,12 +37,12 @@ pub(super) fn count(response: Response<Body>, connection: &Requests) -> Response
         // The message of a unary answer is ready at the first poll.
         Poll::Ready(None) | Poll::Pending => None,
     };
-    Response::from_parts(head, Body::new(Answered { first, rest: body }))
+    Response::from_parts(head, Resumed::body(first, body))
 }
 
 /// The bytes, which count as unread on the connection until they are dropped.
-pub(super) fn counted(bytes: Bytes, connection: &Requests) -> Bytes {
-    let _unread = connection.answered(bytes.len());
+pub(super) fn counted(bytes: impl AsRef<[u8]> + Send + 'static, connection: &Requests) -> Bytes {
+    let _unread = connection.answered(bytes.as_ref().len());
     Bytes::from_owner(Counted { bytes, _unread })
 }
 
@@ -52,24 +52,30 @@ pub(super) fn counted_in_stream(bytes: Bytes, connection: &Requests) -> Bytes {
     Bytes::from_owner(Counted { bytes, _unread })
 }
 
-struct Counted {
-    bytes: Bytes,
+struct Counted<B> {
+    bytes: B,
     _unread: Unread,
 }
 
-impl AsRef<[u8]> for Counted {
+impl<B: AsRef<[u8]>> AsRef<[u8]> for Counted<B> {
     fn as_ref(&self) -> &[u8] {
-        &self.bytes
+        self.bytes.as_ref()
     }
 }
 
 /// A body whose first frame was taken already.
-struct Answered {
+pub(super) struct Resumed {
     first: Option<Result<Frame<Bytes>, Status>>,
     rest: Body,
 }
 
-impl http_body::Body for Answered {
+impl Resumed {
+    pub(super) fn body(first: Option<Result<Frame<Bytes>, Status>>, rest: Body) -> Body {
+        Body::new(Self { first, rest })
+    }
+}
+
+impl http_body::Body for Resumed {
     type Data = Bytes;
     type Error = Status;
 

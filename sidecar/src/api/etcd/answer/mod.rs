@@ -52,15 +52,6 @@ pub(super) enum Reply<T> {
     Large(Streamed),
 }
 
-impl<T> Reply<T> {
-    pub(super) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
-        match self {
-            Self::Small(small) => Reply::Small(convert(small)),
-            Self::Large(large) => Reply::Large(large),
-        }
-    }
-}
-
 /// The limits that all large answers of a member share.
 #[derive(Clone, Debug)]
 pub(super) struct Answers {
@@ -91,7 +82,9 @@ impl Answers {
     pub(super) async fn room(&self) -> Result<Room, ClientError> {
         let too_many = || ClientError::Refused(Refusal::TooManyRequests);
         let _waits = self.waiting.try_acquire().map_err(|_| too_many())?;
-        let room = tokio::time::timeout(ROOM_WITHIN, Arc::clone(&self.streaming).acquire_owned()).await;
+        // The waits of large answers are boxed, so that the futures of small ones stay small.
+        let room =
+            Box::pin(tokio::time::timeout(ROOM_WITHIN, Arc::clone(&self.streaming).acquire_owned())).await;
         room.ok().and_then(Result::ok).ok_or_else(too_many)
     }
 
@@ -104,7 +97,7 @@ impl Answers {
         match room {
             Some(room) => Ok(room),
             None => {
-                let room = Arc::clone(&self.streaming).acquire_owned().await;
+                let room = Box::pin(Arc::clone(&self.streaming).acquire_owned()).await;
                 room.map_err(|_| ClientError::Refused(Refusal::Stopped))
             }
         }
@@ -135,7 +128,7 @@ impl Answers {
             return small(self.whole(answer).await?, header).map(Reply::Small).ok_or(ClientError::Mismatched);
         }
         let room = room.await?;
-        let message = evaluate(&self.evaluating, answer, header).await?;
+        let message = Box::pin(evaluate(&self.evaluating, answer, header)).await?;
         if message.len() > MAX_MESSAGE_BYTES {
             return Err(ClientError::AnswerTooLarge);
         }
@@ -175,7 +168,7 @@ impl Answers {
     async fn is_small(&self, answer: &OpAnswer) -> bool {
         let is_small = answer.within(SMALL).is_some();
         if is_small && self.load.is_high() && answer.within(TINY).is_none() {
-            self.load.lowered().await;
+            Box::pin(self.load.lowered()).await;
         }
         is_small
     }

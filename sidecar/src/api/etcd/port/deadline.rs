@@ -1,10 +1,11 @@
 //! Ends a call that has no response within its `grpc-timeout`.
 
 use std::convert::Infallible;
-use std::task::{Context, Poll};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, Either};
+use tokio::time::Sleep;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
@@ -23,11 +24,11 @@ impl<S> Deadline<S> {
 impl<S> Service<Request<Body>> for Deadline<S>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-    S::Future: Send + 'static,
+    S::Future: Unpin,
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
+    type Future = Timed<S::Future>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.0.poll_ready(cx)
@@ -35,12 +36,27 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let timeout = request.headers().get("grpc-timeout").and_then(|value| parse(value.to_str().ok()?));
-        let response = self.0.call(request);
-        let Some(timeout) = timeout else { return Either::Left(response) };
-        Either::Right(Box::pin(async move {
-            let expired = |_| Ok(Status::deadline_exceeded("context deadline exceeded").into_http());
-            tokio::time::timeout(timeout, response).await.unwrap_or_else(expired)
-        }))
+        Timed { response: self.0.call(request), timeout, timer: None }
+    }
+}
+
+/// A response with a time limit.
+pub(super) struct Timed<F> {
+    response: F,
+    timeout: Option<Duration>,
+    /// Started when the call first waits, which a serializable read never does.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl<F: Future<Output = Result<Response<Body>, Infallible>> + Unpin> Future for Timed<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let this = self.get_mut();
+        let polled = Pin::new(&mut this.response).poll(cx);
+        let Some(timeout) = this.timeout.filter(|_| polled.is_pending()) else { return polled };
+        ready!(this.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout))).as_mut().poll(cx));
+        Poll::Ready(Ok(Status::deadline_exceeded("context deadline exceeded").into_http()))
     }
 }
 

@@ -3,6 +3,7 @@
 //! Every call then passes the same layers: metrics (`observe`) → deadline → limits, identity and permissions (`dispatch`) → service.
 
 mod deadline;
+mod http2;
 mod protocols;
 mod traffic;
 
@@ -18,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tower::util::BoxCloneService;
 
 use self::deadline::Deadline;
-use self::protocols::Services;
+use self::protocols::{Router, Services};
 use super::connection::{ConnectionInfo, Origin};
 use super::context::ClientContext;
 use super::dispatch::Dispatch;
@@ -55,8 +56,7 @@ pub async fn serve_clients(
         }
         let stop = CancellationToken::new();
         let grpc = Observe::new(Deadline::new(dispatch.until(stop.clone())), &context);
-        let grpc = BoxCloneService::new(grpc);
-        let gateway = Gateway::new(grpc.clone(), context.clone(), dispatch.budget());
+        let gateway = Gateway::new(BoxCloneService::new(grpc.clone()), context.clone(), dispatch.budget());
         let server = Server {
             limits,
             tls: context.tls.clone(),
@@ -111,8 +111,10 @@ impl Server {
         let Some(Ok(Some(opened))) = self.stop.run_until_cancelled(opening).await else { return };
         let Opened { stream, protocol, info } = opened;
         let served = match protocol {
-            Protocol::Http2 => services.http2(stream, info, self.limits, watcher),
-            Protocol::Http1 => services.http1(stream, info, self.limits, watcher),
+            Protocol::Http2 => {
+                Router::new(services, info).http2(stream, self.limits, self.stop.clone(), watcher)
+            }
+            Protocol::Http1 => Router::new(services, info).http1(stream, self.limits, watcher),
         };
         self.metrics.client_connections().inc();
         let ended = served.await;

@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
 use prometheus_client::metrics::counter::Counter;
 use tonic::body::Body;
@@ -45,17 +44,17 @@ impl<B: http_body::Body<Data = Bytes> + Unpin> http_body::Body for Metered<B> {
 }
 
 /// A response whose body will be [`Metered`]. It has a type of its own, because a closure would need another allocation.
-pub(super) struct MeteredResponse {
-    pub(super) response: BoxFuture<'static, Result<Response<Body>, Infallible>>,
+pub(super) struct MeteredResponse<F> {
+    pub(super) response: F,
     pub(super) bytes: Option<Counter>,
 }
 
-impl Future for MeteredResponse {
+impl<F: Future<Output = Result<Response<Body>, Infallible>> + Unpin> Future for MeteredResponse<F> {
     type Output = Result<Response<Metered<Body>>, Infallible>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        let Ok(response) = ready!(this.response.as_mut().poll(cx));
+        let Ok(response) = ready!(Pin::new(&mut this.response).poll(cx));
         Poll::Ready(Ok(response.map(|body| Metered { body, bytes: this.bytes.take() })))
     }
 }
