@@ -1,6 +1,7 @@
 //! The load generator: N clients in a closed loop on few connections, against servers of any system.
 
 mod batches;
+mod kv_client;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,8 +24,9 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 pub use self::batches::Batches;
+use self::kv_client::KvClient;
 use crate::client_pki::ClientPki;
-use crate::etcd_wire::{Client, PutRequest, RequestOp, RequestUnion, TxnRequest, lazy_channel};
+use crate::etcd_wire::{PutRequest, RequestOp, RequestUnion, TxnRequest, lazy_channel};
 use crate::histogram::Histogram;
 use crate::http1::Connection;
 use crate::proc_stat::{self, Usage};
@@ -226,18 +228,11 @@ pub async fn run_between(
 fn callers(plan: &Plan) -> Result<Vec<Caller>> {
     let mut channels = Vec::new();
     for (_, endpoint) in (0..plan.connections()).zip(plan.endpoints.iter().copied().cycle()) {
-        let channel = match &plan.login {
-            Some(login) => login.pki.channel(endpoint, None)?,
-            None => lazy_channel(endpoint).context("making a channel")?,
-        };
-        channels.push((endpoint, channel));
+        let channel = lazy_channel(endpoint).context("making a channel")?;
+        channels.push((endpoint, channel, KvClient::new(endpoint, plan.login.as_ref())?));
     }
-    let callers = (0..plan.clients).zip(channels.iter().cycle()).map(|(_, (endpoint, channel))| {
-        let mut caller = Caller::new(*endpoint, channel);
-        caller.etcd.token = plan.login.as_ref().map(|login| login.token.clone());
-        caller
-    });
-    Ok(callers.collect())
+    let callers = (0..plan.clients).zip(channels.iter().cycle());
+    Ok(callers.map(|(_, (endpoint, channel, etcd))| Caller::new(*endpoint, channel, etcd.clone())).collect())
 }
 
 async fn one_client(mut caller: Caller, plan: Plan, number: u64, phase: Arc<AtomicU8>) -> ClientTally {
@@ -268,7 +263,7 @@ async fn one_client(mut caller: Caller, plan: Plan, number: u64, phase: Arc<Atom
 pub struct Caller {
     endpoint: SocketAddr,
     gateway: Option<Connection>,
-    etcd: Client,
+    etcd: KvClient,
     application: ConsensusClient<Channel>,
     session: Bytes,
     sequence: u64,
@@ -280,14 +275,15 @@ impl Caller {
     /// # Errors
     /// Never for an address of this form.
     pub fn connect(endpoint: SocketAddr) -> Result<Self> {
-        Ok(Self::new(endpoint, &lazy_channel(endpoint).context("making a channel")?))
+        let channel = lazy_channel(endpoint).context("making a channel")?;
+        Ok(Self::new(endpoint, &channel, KvClient::new(endpoint, None)?))
     }
 
-    fn new(endpoint: SocketAddr, channel: &Channel) -> Self {
+    fn new(endpoint: SocketAddr, channel: &Channel, etcd: KvClient) -> Self {
         Self {
             endpoint,
             gateway: None,
-            etcd: Client::on(channel.clone()),
+            etcd,
             application: ConsensusClient::new(channel.clone()),
             session: Bytes::copy_from_slice(&rand::random::<u128>().to_le_bytes()),
             sequence: 0,
@@ -300,19 +296,17 @@ impl Caller {
     /// The server's answer.
     pub async fn exchange(&mut self, action: Action, key: Bytes, value: &Bytes) -> Result<(), Status> {
         match action {
-            Action::Mixed if rand::random_ratio(9, 10) => {
-                self.etcd.get(&key, false, REQUEST_DEADLINE).await.map(drop)
-            }
+            Action::Mixed if rand::random_ratio(9, 10) => self.etcd.get(key, false).await.map(drop),
             Action::Put | Action::Mixed => {
                 let request = PutRequest { key, value: value.clone(), ..PutRequest::default() };
-                self.etcd.put(request, REQUEST_DEADLINE).await.map(drop)
+                self.etcd.put(&request).await.map(drop)
             }
             Action::GatewayPut => {
                 let put = tokio::time::timeout(REQUEST_DEADLINE, self.put_json(&key, value)).await;
                 put.context("no response").flatten().map_err(|error| Status::unknown(format!("{error:#}")))
             }
-            Action::Read => self.etcd.get(&key, false, REQUEST_DEADLINE).await.map(drop),
-            Action::SerializableRead => self.etcd.get(&key, true, REQUEST_DEADLINE).await.map(drop),
+            Action::Read => self.etcd.get(key, false).await.map(drop),
+            Action::SerializableRead => self.etcd.get(key, true).await.map(drop),
             Action::Command => self.propose(value).await,
         }
     }
@@ -393,13 +387,13 @@ async fn fill_by(plan: &Plan, count: u64, puts_each: u64) -> Result<()> {
                     return Ok(());
                 }
                 if puts_each == 1 {
-                    client.put(put(first), REQUEST_DEADLINE).await?;
+                    client.put(&put(first)).await?;
                     continue;
                 }
                 let puts = (first..count.min(first + puts_each)).map(&put);
                 let success =
                     puts.map(|put| RequestOp { request: Some(RequestUnion::RequestPut(put)) }).collect();
-                client.txn(TxnRequest { success, ..TxnRequest::default() }, REQUEST_DEADLINE).await?;
+                client.txn(&TxnRequest { success, ..TxnRequest::default() }).await?;
             }
         });
     }

@@ -4,6 +4,10 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use outrigger_tests::bench::{self, Options};
 
+/// The load generator shares its cores with the servers, and allocates for every request.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> Result<()> {
     let options = Options::parse();
     let mut runtime = if options.client_threads <= 1 {
