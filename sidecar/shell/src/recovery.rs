@@ -11,7 +11,8 @@ use outrigger_core::mvcc::KeySpace;
 use outrigger_core::node::{Buffers, Node, NodeConfig};
 use outrigger_core::rebuild::{Rebuild, forms};
 use outrigger_core::roster::Route;
-use outrigger_core::types::Index;
+use outrigger_core::snapshot::SnapshotHeader;
+use outrigger_core::types::{ClusterId, Index};
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::snapshot_store::{SnapshotStore, ValueOptions};
 use outrigger_storage::{LogReader, OpenError, OpenReport, Opened, ReadError, Wal, WalOptions, Writer};
@@ -104,7 +105,8 @@ pub fn recover(
     store.discard_unmarked(opened.recovered.snapshot.as_ref()).map_err(SnapshotError::from)?;
     let log = opened.recovered.clone();
     let seeds = log.seeds.clone();
-    let (rebuild, applier) = replay(&mut opened, &store, config)?;
+    let restored = restore(&opened, &store, config.cluster)?;
+    let (rebuild, applier) = replay(&mut opened, restored, config)?;
     let wanted = rebuild.tail_wanted();
     let (mut tail, mut next) = (Vec::new(), wanted.start);
     while next < wanted.end {
@@ -120,21 +122,31 @@ pub fn recover(
     Ok(Recovered { node, applier, writer, reader, store, seeds, report, log })
 }
 
-/// Restores the log's snapshot, and applies the committed entries after it.
-fn replay(
-    opened: &mut Opened,
-    store: &SnapshotStore,
-    config: NodeConfig,
-) -> Result<(Rebuild, Applier<KeySpace>), RecoveryError> {
+/// The state in the log's snapshot; the empty state if it has none.
+struct Restored {
+    header: Option<SnapshotHeader>,
+    applier: Applier<KeySpace>,
+}
+
+fn restore(opened: &Opened, store: &SnapshotStore, cluster: ClusterId) -> Result<Restored, SnapshotError> {
     let snapshots = Snapshots::new(store.clone());
     let header = match &opened.recovered.snapshot {
         Some(mark) => Some(snapshots.header(mark.into())?),
         None => None,
     };
-    let mut applier = match &header {
+    let applier = match &header {
         Some(header) => snapshots.restore(header)?,
-        None => Applier::empty(config.cluster, KeySpace::default()),
+        None => Applier::empty(cluster, KeySpace::default()),
     };
+    Ok(Restored { header, applier })
+}
+
+/// Applies the committed entries after the log's snapshot.
+fn replay(
+    opened: &mut Opened,
+    Restored { header, mut applier }: Restored,
+    config: NodeConfig,
+) -> Result<(Rebuild, Applier<KeySpace>), RecoveryError> {
     let mut rebuild = Rebuild::new(config, std::mem::take(&mut opened.recovered), header)?;
     loop {
         let wanted = rebuild.wanted();
@@ -168,10 +180,7 @@ pub fn last_state(
     let last = opened.recovered.last_index;
     let commit = &mut opened.recovered.hard_state.commit;
     *commit = last.max(*commit);
-    let store = SnapshotStore::new(fs, dir, options.cluster);
-    let state = replay_offline(&store, &options, opened)?;
-    store.values().verify(&state.view()).map_err(SnapshotError::from)?;
-    Ok(state)
+    replay_offline(&SnapshotStore::new(fs, dir, options.cluster), &options, opened)
 }
 
 /// What the log holds, and the state at its persisted commit index. Blocks.
@@ -213,7 +222,10 @@ fn replay_offline(
         trailing_bytes: 0,
         buffers: Buffers::FULL,
     };
-    let (_, applier) = replay(&mut opened, store, config)?;
+    let restored = restore(&opened, store, cluster)?;
+    // Before the replay: a command that reads a damaged value cannot return an error.
+    store.values().verify(&restored.applier.view()).map_err(SnapshotError::from)?;
+    let (_, applier) = replay(&mut opened, restored, config)?;
     Ok(applier)
 }
 

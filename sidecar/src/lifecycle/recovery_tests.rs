@@ -13,12 +13,18 @@ use outrigger_storage::fs::RealFs;
 use outrigger_storage::segment::{file_name, wal_dir};
 
 use crate::runtime::faulty_fs::FaultyFs;
+use outrigger_core::mvcc::{Command, KeySpace, KvOp, Put};
 use outrigger_core::node::{Buffers, NodeConfig};
 use outrigger_core::snapshot::SavedState;
+use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::types::Index;
+use outrigger_shell::fault;
 use outrigger_shell::founding::{Ground, found};
-use outrigger_shell::recovery::{Recovered, RecoveryError, is_forming, recover};
+use outrigger_shell::recovery::{Recovered, RecoveryError, committed_state, is_forming, last_state, recover};
+use outrigger_shell::snapshots::{Snapshots, id_of};
 use outrigger_storage::fs::FileSystem;
+use outrigger_storage::identity::FaultKind;
+use outrigger_storage::snapshot_store::{SnapshotStore, ValueOptions, snapshot_dir};
 use outrigger_storage::{OpenError, Wal, WalOptions};
 
 const CLUSTER: ClusterId = ClusterId(0xC1);
@@ -54,6 +60,38 @@ fn a_log_is_forming_while_it_holds_the_entry_whether_it_is_applied_or_not() {
     assert!(forming(), "appended and nowhere committed");
     append(vec![entry(3, 3, b"")]);
     assert!(!forming(), "overwritten by a leader that does not have it");
+}
+
+#[test]
+fn a_stopped_member_with_a_damaged_value_is_reported_as_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let own = Route { id: MEMBER, name: "orders-0".to_string(), ..Route::default() };
+    let (roster, state) = ([RosterEntry::voter(own.name.clone())], SavedState::default());
+    let (fs, path, segment_size_bytes) = (&fs, dir.path(), options().segment_size_bytes);
+    let ground = Ground { fs, dir: path, cluster: CLUSTER, member: MEMBER, segment_size_bytes };
+    found(ground, &own, &roster, &[], &state).unwrap();
+
+    // The founder's snapshot is written again, with a stored value.
+    let header = state.founding_header(CLUSTER, &own, &roster);
+    let store = SnapshotStore::new(Arc::clone(fs), path, CLUSTER).with_values(ValueOptions::default());
+    let values = store.values_of(&store.open(id_of(&header)).unwrap()).unwrap();
+    let mut chunks = KeySpace::snapshot_chunks(&state.view).map(Ok);
+    let mut space = KeySpace::restore_with(&mut chunks, Level::SECOND, values).unwrap();
+    let put = Put { key: "k".into(), value: vec![7; 1000].into(), ..Put::default() };
+    space.apply_command(&Command::new(KvOp::Put(put))).result.unwrap();
+    Snapshots::new(store).write_view(&header, &space.view(), |_| Ok(())).unwrap();
+    let (_, intact) = committed_state(Arc::clone(fs), path, options()).unwrap();
+    assert_eq!(intact.view().stored_bytes(), 1000);
+
+    let file = snapshot_dir(path).join(format!("values-{:020}", 1));
+    let mut bytes = std::fs::read(&file).unwrap();
+    bytes[500] ^= 1;
+    std::fs::write(&file, bytes).unwrap();
+    let inspected = committed_state(Arc::clone(fs), path, options()).map(drop);
+    for read in [inspected, last_state(Arc::clone(fs), path, options()).map(drop)] {
+        assert_eq!(read.map_err(|error| fault::of_recovery(&error)), Err(FaultKind::Damaged));
+    }
 }
 
 fn recover_from(fs: &FaultyFs, dir: &Path) -> Result<Recovered, RecoveryError> {
