@@ -30,6 +30,7 @@ pub mod proc_stat;
 pub mod process;
 pub mod releases;
 pub mod s3_server;
+pub mod stored_values;
 pub mod survivors;
 pub mod turn;
 pub mod verdict;

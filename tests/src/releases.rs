@@ -21,6 +21,12 @@ pub const ALL: [Release; 2] = [FIRST, SECOND];
 pub const SMALL_WAL_FLAGS: [&str; 3] =
     ["--snapshot-every-bytes=1MiB", "--wal-segment-bytes=2MiB", "--max-request-bytes=256KiB"];
 
+/// The fixture with value files, without its extension. No release has that layout yet.
+#[must_use]
+pub fn value_files_fixture() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored_data/value_files")
+}
+
 /// A released commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Release {

@@ -17,6 +17,7 @@ use outrigger_tests::nemesis::progress;
 use outrigger_tests::releases::application::ListApp;
 use outrigger_tests::releases::contents::{self, Contents};
 use outrigger_tests::releases::{FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, writes};
+use outrigger_tests::stored_values::{self, Values};
 use outrigger_tests::workload::{Plan, Workload};
 use outrigger_tests::{binaries, counter_app, verdict};
 use tempfile::TempDir;
@@ -90,6 +91,37 @@ async fn automatic_compactions_stay_readable_for_696bd0b_until_level_2() -> Resu
         assert_eq!(contents::current_revision(cluster.member(0)?.address).await?, revision);
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn values_of_696bd0b_move_to_files_only_at_level_2() -> Result<()> {
+    let (old, folder) = (Version::of(SECOND)?, tempfile::tempdir()?);
+    let mut cluster = Cluster::prepare(&old.program, folder.path(), 1).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
+    let (data, mut all) = (cluster.member(0)?.data.clone(), Values { numbers: 0..0, value_bytes: 20_000 });
+    let (waiting, raising) =
+        (Version { raise_level_after: "1h", ..Version::current()? }, Version::current()?);
+    for (version, level) in [(&old, 1), (&waiting, 1), (&old, 1), (&raising, 2), (&raising, 2)] {
+        cluster.kill_all()?;
+        version.select(&mut cluster);
+        cluster.spawn_all()?;
+        cluster.until(0, "the feature level", |status| status.level == level).await?;
+        all.check(&cluster, 0).await?;
+        // Each version leaves values in a snapshot, and in the WAL after it.
+        let end = all.numbers.end;
+        Values { numbers: end..end + 4, ..all }.write(&cluster, 0).await?;
+        writes::force_snapshot(&cluster).await?;
+        if level == 1 {
+            ensure!(stored_values::files(&data)?.is_empty());
+        } else {
+            ensure!(stored_values::file_bytes(&data)? > all.bytes());
+        }
+        Values { numbers: end + 4..end + 8, ..all }.write(&cluster, 0).await?;
+        all.numbers.end += 8;
+    }
+    all.check(&cluster, 0).await
 }
 
 /// The operator may be newer than the sidecars, so a released one must accept learners in its roster.

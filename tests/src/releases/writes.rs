@@ -68,6 +68,10 @@ pub async fn keys(address: Ipv4Addr, features: Features, round: i64) -> Result<(
         Request::RequestDeleteRange(delete(key("again"), Bytes::new())),
     ];
     client.txn(pb::TxnRequest { success: operations.map(operation).into(), ..Default::default() }).await?;
+    // From feature level 2 on, replaying the last two requests reads a value file.
+    client.put(put(key("large"), format!("{round:0>100}"))).await?;
+    client.put(pb::PutRequest { ignore_value: true, ..put(key("large"), "") }).await?;
+    client.txn(comparisons(&key("large"))).await?;
     if features >= Features::Level1 {
         let mut leases = LeaseClient::new(channel(address)?);
         let (kept, revoked) = (round * 10 + 1, round * 10 + 2);

@@ -42,6 +42,7 @@ mod snapshot;
 mod snapshot_auth;
 mod stage;
 mod stalls;
+mod value_files;
 mod versions;
 mod watch;
 mod wipe;

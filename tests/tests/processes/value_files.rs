@@ -1,0 +1,124 @@
+//! Values in files: they survive crashes and reach new members, their space is freed, and damage is never served.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+
+use anyhow::{Context, Result, ensure};
+use outrigger_proto::v1::{FaultKind, Phase};
+use outrigger_tests::binaries;
+use outrigger_tests::cluster::{Cluster, STEP};
+use outrigger_tests::etcd_wire::DeleteRangeRequest;
+use outrigger_tests::releases::{SMALL_WAL_FLAGS, contents, writes};
+use outrigger_tests::stored_values::{self, Values};
+use tempfile::TempDir;
+
+/// The size of a value file under [`SMALL_WAL_FLAGS`] and a small quota.
+const FILE_BYTES: u64 = 2 << 20;
+
+/// Starts a cluster at the feature level that stores values in files.
+async fn start(folder: &TempDir, size: u8, flags: &[&str]) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
+    let flags = flags.iter().chain(&["--raise-level-after=0s", "--quota-bytes=128MiB"]);
+    cluster.extra_flags = flags.map(|flag| (*flag).to_owned()).collect();
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
+    for place in 0..size.into() {
+        cluster.until(place, "feature level 2", |status| status.level >= 2).await?;
+    }
+    Ok(cluster)
+}
+
+#[tokio::test]
+async fn values_survive_kill_9_and_reach_a_new_member() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = start(&folder, 3, &SMALL_WAL_FLAGS).await?;
+    let all = Values { numbers: 0..24, value_bytes: 20_000 };
+    let in_snapshot = Values { numbers: 0..16, ..all };
+    in_snapshot.write(&cluster, 0).await?;
+    writes::force_snapshot(&cluster).await?;
+    Values { numbers: 16..24, ..all }.write(&cluster, 0).await?;
+    let old_id = cluster.status(2).await?.member_id;
+
+    cluster.kill_all()?;
+    for member in &cluster.members {
+        ensure!(stored_values::file_bytes(&member.data)? >= in_snapshot.bytes(), "{}", member.name);
+    }
+    cluster.spawn_all()?;
+    for place in 0..3 {
+        all.check(&cluster, place).await?;
+    }
+
+    cluster.kill(2)?;
+    cluster.wipe(2)?;
+    cluster.spawn(2)?;
+    cluster.back_as_a_new_voter(2, old_id).await?;
+    all.check(&cluster, 2).await?;
+    writes::force_snapshot(&cluster).await?;
+    cluster.kill(2)?;
+    ensure!(stored_values::file_bytes(&cluster.member(2)?.data)? >= all.bytes());
+    cluster.spawn(2)?;
+    all.check(&cluster, 2).await
+}
+
+#[tokio::test]
+async fn a_compaction_frees_the_disk_without_further_writes() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    // The WAL stays far too short for a snapshot.
+    let mut cluster = start(&folder, 1, &["--wal-segment-bytes=2MiB", "--max-request-bytes=256KiB"]).await?;
+    let all = Values { numbers: 0..50, value_bytes: 200_000 };
+    all.write(&cluster, 0).await?;
+    let member = cluster.member(0)?;
+    ensure!(stored_values::file_bytes(&member.data)? > 4 * FILE_BYTES);
+
+    // Every full file keeps a value, which has to move before the file can be deleted.
+    let kept = all.numbers.clone().step_by(10);
+    for number in kept.clone() {
+        let (key, range_end) = (Values::key(number + 1).into(), Values::key(number + 10).into());
+        member.etcd()?.delete(DeleteRangeRequest { key, range_end, prev_kv: false }, STEP).await?;
+    }
+    writes::compact(member.address, contents::current_revision(member.address).await?).await?;
+    let is_freed = async || {
+        let bytes = stored_values::file_bytes(&member.data)?;
+        ensure!(bytes < FILE_BYTES, "the value files take {bytes} bytes");
+        Ok(())
+    };
+    cluster.seen("a freed disk", is_freed).await?;
+
+    cluster.kill(0)?;
+    cluster.spawn(0)?;
+    for number in kept {
+        Values { numbers: number..number + 1, ..all }.check(&cluster, 0).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_damaged_value_faults_its_member_while_the_others_serve() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = start(&folder, 3, &SMALL_WAL_FLAGS).await?;
+    let values = Values { numbers: 0..1, value_bytes: 20_000 };
+    values.write(&cluster, 0).await?;
+    writes::force_snapshot(&cluster).await?;
+    let victim = (cluster.leader().await? + 1) % 3;
+    // This write follows the snapshot's mark in the WAL. Without the mark, a restart would rebuild the file.
+    cluster.put(victim, "before", "the fault").await?;
+    let path = stored_values::files(&cluster.member(victim)?.data)?.pop().context("no value file")?;
+    fs::OpenOptions::new().write(true).open(&path)?.write_all_at(b"!", values.bytes() / 2)?;
+
+    // The member has not read the value before, so it is not cached.
+    let read = cluster.member(victim)?.etcd()?.get(&Values::key(0).into(), true, STEP).await;
+    ensure!(read.is_err(), "the damaged value was served");
+    ensure!(cluster.member_mut(victim)?.process()?.ended(STEP).await?.code() == Some(70));
+
+    cluster.spawn(victim)?;
+    let status = cluster.until(victim, "a fault", |status| status.phase() == Phase::Faulted).await?;
+    assert_eq!(status.fault_kind(), FaultKind::Damaged, "{}", status.fault);
+    for part in [&*path.to_string_lossy(), "a value failed its checksum"] {
+        assert!(status.fault.contains(part), "{part} in {}", status.fault);
+    }
+    for other in [(victim + 1) % 3, (victim + 2) % 3] {
+        cluster.put(other, "after", "the fault").await?;
+        values.check(&cluster, other).await?;
+    }
+    Ok(())
+}
