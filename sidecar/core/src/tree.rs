@@ -8,51 +8,69 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Largest number of entries in a node.
 ///
 /// Measured with 100,000 rows of 256 bytes, for 6 to 24: smaller nodes cost memory and depth, larger ones cost a writer more
 /// reference counts to touch after each view.
-const MAX_ENTRIES: usize = 12;
+pub(crate) const MAX_ENTRIES: usize = 12;
 
 /// Smallest number of entries after a removal: a smaller node is merged with a sibling, or takes an entry from it.
 const MIN_ENTRIES: usize = 4;
 
+/// A summary of a node's entries that speeds up the search among them.
+pub(crate) trait Guide<T>: Clone {
+    /// What entries are searched by.
+    type Sought: ?Sized;
+
+    /// Summarizes at most [`MAX_ENTRIES`] entries.
+    fn of(entries: &[T]) -> Option<Self>;
+
+    /// Compares an entry with what is sought.
+    fn order(entry: &T, sought: &Self::Sought) -> Ordering;
+
+    /// The entries that may be equal to `sought`; those before them are less, and those after them greater.
+    fn narrow(&self, entries: &[T], sought: &Self::Sought) -> Range<usize>;
+}
+
 /// An ordered set of entries. Two entries that compare equal are one: the later replaces the earlier.
 #[derive(Clone)]
-pub(crate) struct Tree<T> {
-    root: Option<Arc<Node<T>>>,
+pub(crate) struct Tree<T, G = ()> {
+    root: Option<Arc<Node<T, G>>>,
 }
 
 #[derive(Clone)]
-struct Node<T> {
+struct Node<T, G> {
     entries: Vec<T>,
     /// Empty in a leaf, else one more than `entries`.
-    children: Vec<Arc<Node<T>>>,
+    children: Vec<Arc<Node<T, G>>>,
     /// Entries here and below.
     count: usize,
+    /// Dropped whenever `entries` changes, and made again by the next [`Tree::find_mut`].
+    guide: Option<G>,
 }
 
-enum Inserted<T> {
+enum Inserted<T, G> {
     Replaced(T),
     Fitted,
-    Split(T, Arc<Node<T>>),
+    Split(T, Arc<Node<T, G>>),
 }
 
-impl<T> Default for Tree<T> {
+impl<T, G> Default for Tree<T, G> {
     fn default() -> Self {
         Self { root: None }
     }
 }
 
-impl<T> fmt::Debug for Tree<T> {
+impl<T, G> fmt::Debug for Tree<T, G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tree").field("len", &self.len()).finish()
     }
 }
 
-impl<T> Tree<T> {
+impl<T, G> Tree<T, G> {
     /// How many entries the tree holds, in O(1).
     pub(crate) fn len(&self) -> usize {
         self.root.as_ref().map_or(0, |root| root.count)
@@ -76,6 +94,7 @@ impl<T> Tree<T> {
     pub(crate) fn get_mut(&mut self, order: impl Fn(&T) -> Ordering) -> Option<&mut T>
     where
         T: Clone,
+        G: Clone,
     {
         let mut node = self.root.as_mut()?;
         loop {
@@ -100,7 +119,7 @@ impl<T> Tree<T> {
     }
 
     /// The entries in order, from the first that `is_below` does not hold for.
-    pub(crate) fn iter_from(&self, is_below: impl Fn(&T) -> bool) -> Iter<'_, T> {
+    pub(crate) fn iter_from(&self, is_below: impl Fn(&T) -> bool) -> Iter<'_, T, G> {
         let mut stack = Vec::new();
         let mut node = self.root.as_deref();
         while let Some(here) = node {
@@ -112,7 +131,7 @@ impl<T> Tree<T> {
     }
 
     /// The entries in order, from the one at position `place`.
-    pub(crate) fn iter_at(&self, place: usize) -> Iter<'_, T> {
+    pub(crate) fn iter_at(&self, place: usize) -> Iter<'_, T, G> {
         let mut stack = Vec::new();
         let (mut node, mut skip) = (self.root.as_deref(), place);
         while let Some(here) = node {
@@ -134,25 +153,75 @@ impl<T> Tree<T> {
     }
 
     /// All entries in order.
-    pub(crate) fn iter(&self) -> Iter<'_, T> {
+    pub(crate) fn iter(&self) -> Iter<'_, T, G> {
         self.iter_from(|_| false)
+    }
+
+    /// The greatest entry.
+    pub(crate) fn last(&self) -> Option<&T> {
+        let mut node = self.root.as_deref()?;
+        while let Some(child) = node.children.last() {
+            node = child;
+        }
+        node.entries.last()
     }
 }
 
-impl<T: Clone + Ord> Tree<T> {
+impl<T: Clone, G: Guide<T>> Tree<T, G> {
+    /// As [`Tree::get`], with the help of the guides.
+    pub(crate) fn find(&self, sought: &G::Sought) -> Option<&T> {
+        let mut node = self.root.as_deref()?;
+        loop {
+            match node.search(sought) {
+                Ok(i) => return node.entries.get(i),
+                Err(i) => node = node.children.get(i)?,
+            }
+        }
+    }
+
+    /// As [`Tree::get_mut`], with the help of the guides.
+    pub(crate) fn find_mut(&mut self, sought: &G::Sought) -> Option<&mut T> {
+        let mut node = self.root.as_mut()?;
+        loop {
+            let here = Arc::make_mut(node);
+            if here.guide.is_none() {
+                here.guide = G::of(&here.entries);
+            }
+            match here.search(sought) {
+                Ok(i) => return here.entries.get_mut(i),
+                Err(i) => node = here.children.get_mut(i)?,
+            }
+        }
+    }
+}
+
+impl<T, G: Guide<T>> Node<T, G> {
+    fn search(&self, sought: &G::Sought) -> Result<usize, usize> {
+        let places =
+            self.guide.as_ref().map_or(0..self.entries.len(), |guide| guide.narrow(&self.entries, sought));
+        let first = places.start;
+        let found =
+            self.entries.get(places).unwrap_or_default().binary_search_by(|entry| G::order(entry, sought));
+        found.map(|i| first + i).map_err(|i| first + i)
+    }
+}
+
+impl<T: Clone + Ord, G: Clone> Tree<T, G> {
     /// Inserts an entry, and gives back the equal one that it replaces.
+    ///
+    /// An entry that is greater than all others costs one comparison.
     pub(crate) fn insert(&mut self, entry: T) -> Option<T> {
+        let is_last = self.last().is_some_and(|last| *last < entry);
         let Some(root) = &mut self.root else {
-            self.root = Some(Arc::new(Node { entries: vec![entry], children: Vec::new(), count: 1 }));
+            self.root = Some(Arc::new(Node::counted(vec![entry], Vec::new())));
             return None;
         };
-        match Node::insert(root, entry) {
+        match Node::insert(root, entry, is_last) {
             Inserted::Replaced(old) => Some(old),
             Inserted::Fitted => None,
             Inserted::Split(middle, right) => {
-                let count = root.count + right.count + 1;
                 let left = Arc::clone(root);
-                *root = Arc::new(Node { entries: vec![middle], children: vec![left, right], count });
+                *root = Arc::new(Node::counted(vec![middle], vec![left, right]));
                 None
             }
         }
@@ -171,10 +240,11 @@ impl<T: Clone + Ord> Tree<T> {
     }
 }
 
-impl<T: Clone + Ord> Node<T> {
-    fn insert(this: &mut Arc<Self>, entry: T) -> Inserted<T> {
+impl<T: Clone + Ord, G: Clone> Node<T, G> {
+    fn insert(this: &mut Arc<Self>, entry: T, is_last: bool) -> Inserted<T, G> {
         let node = Arc::make_mut(this);
-        let i = match node.entries.binary_search(&entry) {
+        let found = if is_last { Err(node.entries.len()) } else { node.entries.binary_search(&entry) };
+        let i = match found {
             Ok(i) => match node.entries.get_mut(i) {
                 Some(slot) => return Inserted::Replaced(std::mem::replace(slot, entry)),
                 None => return Inserted::Fitted,
@@ -182,10 +252,10 @@ impl<T: Clone + Ord> Node<T> {
             Err(i) => i,
         };
         match node.children.get_mut(i) {
-            None => insert_tight(&mut node.entries, i, entry),
-            Some(child) => match Self::insert(child, entry) {
+            None => node.add(i, entry),
+            Some(child) => match Self::insert(child, entry, is_last) {
                 Inserted::Split(middle, right) => {
-                    insert_tight(&mut node.entries, i, middle);
+                    node.add(i, middle);
                     insert_tight(&mut node.children, i + 1, right);
                 }
                 Inserted::Fitted => {}
@@ -200,10 +270,22 @@ impl<T: Clone + Ord> Node<T> {
         node.split(grew_at_the_end)
     }
 
+    fn add(&mut self, i: usize, entry: T) {
+        self.guide = None;
+        insert_tight(&mut self.entries, i, entry);
+    }
+
+    /// The node, for changing its entries.
+    fn edit(this: &mut Arc<Self>) -> &mut Self {
+        let node = Arc::make_mut(this);
+        node.guide = None;
+        node
+    }
+
     /// Splits a node that has one entry too many.
     ///
     /// A node that grew at its end keeps nearly all entries: with keys that arrive in order, halves would stay half empty.
-    fn split(&mut self, grew_at_the_end: bool) -> Inserted<T> {
+    fn split(&mut self, grew_at_the_end: bool) -> Inserted<T, G> {
         let at = if grew_at_the_end { self.entries.len() - 2 } else { self.entries.len() / 2 };
         let entries = self.entries.split_off(at + 1);
         let children = if self.children.is_empty() { Vec::new() } else { self.children.split_off(at + 1) };
@@ -217,12 +299,12 @@ impl<T: Clone + Ord> Node<T> {
 
     fn counted(entries: Vec<T>, children: Vec<Arc<Self>>) -> Self {
         let count = entries.len() + children.iter().map(|child| child.count).sum::<usize>();
-        Self { entries, children, count }
+        Self { entries, children, count, guide: None }
     }
 
     /// Removes an entry that is known to be here or below.
     fn remove(this: &mut Arc<Self>, order: &impl Fn(&T) -> Ordering) -> Option<T> {
-        let node = Arc::make_mut(this);
+        let node = Self::edit(this);
         let removed = match node.entries.binary_search_by(order) {
             Ok(i) => match node.children.get_mut(i) {
                 None => Some(node.entries.remove(i)),
@@ -245,7 +327,7 @@ impl<T: Clone + Ord> Node<T> {
     }
 
     fn pop_last(this: &mut Arc<Self>) -> Option<T> {
-        let node = Arc::make_mut(this);
+        let node = Self::edit(this);
         let last = node.children.len().checked_sub(1);
         let popped = match last.and_then(|i| node.children.get_mut(i)) {
             None => node.entries.pop(),
@@ -271,7 +353,7 @@ impl<T: Clone + Ord> Node<T> {
             let separator = self.entries.remove(left);
             let right = Arc::unwrap_or_clone(self.children.remove(left + 1));
             if let Some(child) = self.children.get_mut(left) {
-                let child = Arc::make_mut(child);
+                let child = Self::edit(child);
                 child.count += right.count + 1;
                 child.entries.push(separator);
                 child.entries.extend(right.entries);
@@ -281,7 +363,7 @@ impl<T: Clone + Ord> Node<T> {
         }
         let Some([a, b]) = self.children.get_mut(left..left + 2) else { return };
         let Some(separator) = self.entries.get_mut(left) else { return };
-        let (a, b) = (Arc::make_mut(a), Arc::make_mut(b));
+        let (a, b) = (Self::edit(a), Self::edit(b));
         if a_len > b_len {
             let Some(entry) = a.entries.pop() else { return };
             b.entries.insert(0, std::mem::replace(separator, entry));
@@ -317,18 +399,18 @@ fn insert_tight<E>(list: &mut Vec<E>, i: usize, item: E) {
 
 /// The entries of a [`Tree`] in order.
 #[derive(Debug)]
-pub(crate) struct Iter<'a, T> {
+pub(crate) struct Iter<'a, T, G = ()> {
     /// A path of nodes, each with its next entry; a node continues once all nodes above it on the stack are done.
-    stack: Vec<(&'a Node<T>, usize)>,
+    stack: Vec<(&'a Node<T, G>, usize)>,
 }
 
-impl<T> fmt::Debug for Node<T> {
+impl<T, G> fmt::Debug for Node<T, G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("count", &self.count).finish()
     }
 }
 
-impl<'a, T> Iterator for Iter<'a, T> {
+impl<'a, T, G> Iterator for Iter<'a, T, G> {
     type Item = &'a T;
 
     fn next(&mut self) -> Option<&'a T> {

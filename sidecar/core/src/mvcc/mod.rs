@@ -19,6 +19,7 @@ pub mod command;
 mod compaction;
 mod digest;
 mod event;
+mod heads;
 mod key_space;
 mod pair;
 mod range;

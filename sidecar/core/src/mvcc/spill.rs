@@ -7,9 +7,8 @@ use std::sync::Arc;
 use outrigger_mutants::mutant;
 
 use super::row::{Mark, Row};
-use super::view::{Key, View};
+use super::view::{Keys, View};
 use crate::level::Level;
-use crate::tree::Tree;
 use crate::values::{Place, ValueStore};
 
 /// The bytes of a value that count as one more row of a step's budget.
@@ -98,7 +97,7 @@ fn is_enabled_at(level: Level) -> bool {
 /// The row at the cursor, if there is one, and the cursor after it.
 fn advance(view: &View, cursor: Cursor) -> (Option<Row>, Option<Cursor>) {
     // A key has at most one readable row that is not in the log.
-    let unlogged = |keys: &Tree<Key>, from: &[u8]| {
+    let unlogged = |keys: &Keys, from: &[u8]| {
         let key = keys.iter_from(|known| known.row.key() < from).next()?;
         Some((key.row_at(view.compacted).cloned(), [key.row.key(), &[0]].concat()))
     };

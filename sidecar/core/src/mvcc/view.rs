@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use super::alarms::Alarms;
 use super::auto_compact_command::HistorySummary;
+use super::heads::{Heads, Keyed};
 use super::response::KvRefusal;
 use super::row::{Mark, Row};
 use super::size::Size;
@@ -38,6 +39,14 @@ pub(super) struct Key {
     pub(super) row: Row,
     pub(super) history: Tree<Superseded>,
 }
+
+impl Keyed for Key {
+    fn key(&self) -> &[u8] {
+        self.row.key()
+    }
+}
+
+pub(super) type Keys = Tree<Key, Heads>;
 
 /// A row that was replaced or deleted, ordered by the write that ended it.
 #[derive(Clone, Debug)]
@@ -94,8 +103,8 @@ ordered_by!(Logged, |a, b| a.0.mark().cmp(&b.0.mark()));
 /// The key space's state as it stood after a command. Cloning is O(1), and a clone never changes.
 #[derive(Clone, Debug)]
 pub struct View {
-    pub(super) current: Tree<Key>,
-    pub(super) gone: Tree<Key>,
+    pub(super) current: Keys,
+    pub(super) gone: Keys,
     pub(super) log: Tree<Logged>,
     pub(super) leases: Leases,
     pub(super) alarms: Alarms,
@@ -233,13 +242,12 @@ impl View {
 
     /// The living row of the key.
     pub(super) fn row(&self, key: &[u8]) -> Option<&Row> {
-        self.current.get(|current| current.row.order_key(key)).map(|current| &current.row)
+        self.current.find(key).map(|current| &current.row)
     }
 
     /// The key's row as it stood after the revision, which must not be compacted.
     pub(crate) fn row_at(&self, key: &[u8], at: i64) -> Option<&Row> {
-        let of_key = |known: &Key| known.row.order_key(key);
-        self.current.get(of_key).or_else(|| self.gone.get(of_key))?.row_at(at)
+        self.current.find(key).or_else(|| self.gone.find(key))?.row_at(at)
     }
 
     /// The rows of the span as they stood after the revision, in the order of their keys.
@@ -247,7 +255,7 @@ impl View {
         let is_before = move |known: &Key| known.row.key() < span.start();
         let is_within = move |known: &&Key| !span.ends_before(known.row.key());
         let is_now = at >= self.revision;
-        let rows = |keys: &'a Tree<Key>| {
+        let rows = |keys: &'a Keys| {
             let keys = keys.iter_from(is_before).take_while(is_within);
             keys.filter_map(move |known| if is_now { Some(&known.row) } else { known.row_at(at) }).peekable()
         };
@@ -288,7 +296,7 @@ impl View {
     }
 
     /// The places of the span's keys among all.
-    fn rank_of(&self, keys: &Tree<Key>, span: Span<'_>) -> std::ops::Range<usize> {
+    fn rank_of(&self, keys: &Keys, span: Span<'_>) -> std::ops::Range<usize> {
         let is_before = |known: &Key| known.row.key() < span.start();
         let start = keys.rank(is_before);
         let end = keys.rank(|known| is_before(known) || !span.ends_before(known.row.key()));

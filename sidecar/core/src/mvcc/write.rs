@@ -30,7 +30,10 @@ impl View {
     /// Replaces a key's row with the one that `make` builds from it, in a single search; gives back both rows.
     fn replace(&mut self, key: &[u8], make: impl FnOnce(Option<&Row>) -> Row) -> (Row, Option<Row>) {
         let is_key = |known: &Key| known.row.order_key(key);
-        let (row, before) = if let Some(known) = self.current.get_mut(is_key) {
+        // Keys often arrive in order, and always do from the compacted part of a snapshot.
+        let is_after_all = self.current.last().is_some_and(|last| last.row.key() < key);
+        let known = if is_after_all { None } else { self.current.find_mut(key) };
+        let (row, before) = if let Some(known) = known {
             let row = make(Some(&known.row));
             let before = std::mem::replace(&mut known.row, row.clone());
             retire(&mut known.history, &mut self.size, &before, row.mark());
@@ -72,9 +75,9 @@ impl View {
 
     /// Replaces a version with an equal one, whose value is stored elsewhere.
     pub(super) fn substitute(&mut self, row: Row) {
-        let (mark, is_key) = (row.mark(), |known: &Key| known.row.order_key(row.key()));
-        let keys = if self.current.get(is_key).is_some() { &mut self.current } else { &mut self.gone };
-        let slot = keys.get_mut(is_key).and_then(|known| {
+        let (mark, key) = (row.mark(), row.key());
+        let keys = if self.current.find(key).is_some() { &mut self.current } else { &mut self.gone };
+        let slot = keys.find_mut(key).and_then(|known| {
             if known.row.mark() == mark {
                 return Some(&mut known.row);
             }
@@ -96,12 +99,12 @@ impl View {
     pub(super) fn forget_ended(&mut self, key: &[u8], end: Mark) {
         let is_key = |known: &Key| known.row.order_key(key);
         let is_end = |old: &Superseded| old.end.cmp(&end);
-        let keys = if self.current.get(is_key).is_some() { &mut self.current } else { &mut self.gone };
+        let keys = if self.current.find(key).is_some() { &mut self.current } else { &mut self.gone };
         // Looked up first: a missing row must not copy nodes that a view shares.
-        if keys.get(is_key).and_then(|known| known.history.get(is_end)).is_none() {
+        if keys.find(key).and_then(|known| known.history.get(is_end)).is_none() {
             return;
         }
-        let Some(known) = keys.get_mut(is_key) else { return };
+        let Some(known) = keys.find_mut(key) else { return };
         if let Some(ended) = known.history.remove(is_end) {
             self.size.remove(&ended.row);
         }

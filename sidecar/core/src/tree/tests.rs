@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn check<T: Ord + Clone>(node: &Node<T>, is_root: bool) -> (usize, usize) {
+fn check<T: Ord + Clone>(node: &Node<T, ()>, is_root: bool) -> (usize, usize) {
     assert!(is_root || !node.entries.is_empty(), "only the root of an empty tree may be empty");
     assert!(node.entries.len() <= MAX_ENTRIES);
     assert!(node.entries.windows(2).all(|pair| pair[0] < pair[1]));
@@ -28,7 +28,7 @@ fn check_tree<T: Ord + Clone>(tree: &Tree<T>) {
 proptest! {
     #[test]
     fn tree_behaves_like_the_standard_set(ops in prop::collection::vec((any::<bool>(), 0_u16..600), 0..3000)) {
-        let mut tree = Tree::default();
+        let mut tree = Tree::<_>::default();
         let mut set = BTreeSet::new();
         for (insert, key) in ops {
             if insert {
@@ -54,7 +54,7 @@ proptest! {
         first in prop::collection::vec(0_u16..400, 0..400),
         second in prop::collection::vec((any::<bool>(), 0_u16..400), 0..400),
     ) {
-        let mut tree = Tree::default();
+        let mut tree = Tree::<_>::default();
         for key in first {
             tree.insert(key);
         }
@@ -71,12 +71,12 @@ proptest! {
 
 #[test]
 fn entries_in_order_fill_their_nodes() {
-    let mut tree = Tree::default();
+    let mut tree = Tree::<_>::default();
     for key in 0..10_000_u32 {
         tree.insert(key);
     }
     check_tree(&tree);
-    fn leaves<T>(node: &Node<T>) -> usize {
+    fn leaves<T>(node: &Node<T, ()>) -> usize {
         if node.children.is_empty() { 1 } else { node.children.iter().map(|child| leaves(child)).sum() }
     }
     let leaves = leaves(tree.root.as_ref().unwrap());
@@ -85,7 +85,7 @@ fn entries_in_order_fill_their_nodes() {
 
 #[test]
 fn removing_everything_front_to_back_leaves_an_empty_tree() {
-    let mut tree = Tree::default();
+    let mut tree = Tree::<_>::default();
     for key in 0..5_000_u32 {
         tree.insert(key);
     }

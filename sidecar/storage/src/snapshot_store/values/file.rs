@@ -1,6 +1,6 @@
 //! One value file: `snap/values-<ID>` (decimal, 20 digits).
 //!
-//! It has the magic `ORVALUES`, the format version 1 (`u32`), 0 (`u32`), its ID (`u64`), and then values without any framing. The row that refers to a
+//! It has the magic `ORVALUES`, a CRC-32C of the next two fields, the format version 1 (`u32`), its ID (`u64`), and then values without any framing. The row that refers to a
 //! value has its length and checksum. Bytes that no row refers to have no meaning.
 
 use std::io;
@@ -8,13 +8,14 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use outrigger_core::values::{Extent, ValueSource};
 use outrigger_mutants::mutant;
 
 use super::super::StoreError;
 use super::cache::ValueCache;
 use super::options::ValueOptions;
+use crate::codec::Fields;
 use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode};
 
 const PREFIX: &str = "values-";
@@ -22,6 +23,8 @@ const PREFIX: &str = "values-";
 const DAMAGED: &str = "damaged";
 const MAGIC: &[u8; 8] = b"ORVALUES";
 const VERSION: u32 = 1;
+const VERSION_OFFSET: usize = 12;
+const HEADER_BYTES: usize = 24;
 /// Appended values are collected up to this size before they are written.
 const BUFFER_BYTES: usize = 256 << 10;
 /// A power loss may damage the whole page that is being written, so a page that a snapshot refers to is never written again.
@@ -49,12 +52,9 @@ fn path_of(shared: &Shared, id: u64) -> PathBuf {
     shared.dir.join(format!("{PREFIX}{id:020}"))
 }
 
-fn header(id: u64) -> Vec<u8> {
-    let mut header = MAGIC.to_vec();
-    header.put_u32_le(VERSION);
-    header.put_u32_le(0);
-    header.put_u64_le(id);
-    header
+fn header(version: u32, id: u64) -> Vec<u8> {
+    let fields = [&version.to_le_bytes()[..], &id.to_le_bytes()].concat();
+    [&MAGIC[..], &crc32c::crc32c(&fields).to_le_bytes(), &fields].concat()
 }
 
 /// The end of a file, which is only in memory. No value is partly in it.
@@ -80,7 +80,7 @@ impl OpenFile {
     pub(super) fn create(shared: &Arc<Shared>, id: u64) -> Result<Self, IoFailure> {
         let path = path_of(shared, id);
         let file = shared.fs.create(&path).naming("create", &path)?;
-        let tail = RwLock::new(Tail { start: 0, bytes: header(id) });
+        let tail = RwLock::new(Tail { start: 0, bytes: header(VERSION, id) });
         Ok(Self { id, path, file, shared: Arc::clone(shared), tail, synced: Mutex::new(0) })
     }
 
@@ -101,11 +101,14 @@ impl OpenFile {
         if len < needed_bytes {
             return Err(damaged(len, "the file is truncated"));
         }
-        let expected = header(id);
-        let mut found = vec![0; expected.len()];
+        let mut found = [0; HEADER_BYTES];
         file.read_at(&mut found, 0).naming("read", &path)?;
-        if found != expected {
+        let version = Fields::new(&found[VERSION_OFFSET..]).u32().unwrap_or_default();
+        if header(version, id) != found {
             return Err(damaged(0, "its header is invalid"));
+        }
+        if version != VERSION {
+            return Err(StoreError::Version { path, version });
         }
         let tail = RwLock::new(Tail { start: len, bytes: Vec::new() });
         Ok(Self { id, path, file, shared: Arc::clone(shared), tail, synced: Mutex::new(len) })
