@@ -23,6 +23,7 @@ pub mod recovery;
 pub mod reserve;
 pub mod retired;
 pub mod save_pace;
+pub mod scrub;
 pub mod snapshot_pace;
 pub mod snapshots;
 pub mod value_garbage;

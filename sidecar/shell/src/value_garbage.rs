@@ -1,4 +1,4 @@
-//! When compacted values take so much disk space that a snapshot is due, however short the WAL is. Only a snapshot frees value files.
+//! When values waste so much disk space that a snapshot is due, however short the WAL is.
 
 /// The disk space of a member's values.
 #[derive(Clone, Copy, Debug)]
@@ -11,7 +11,7 @@ pub struct ValueSpace {
     pub is_disk_full: bool,
 }
 
-/// See the module.
+/// Compacted values: only a snapshot frees their files.
 #[derive(Debug)]
 pub struct Garbage {
     file_bytes: u64,
@@ -39,9 +39,35 @@ impl Garbage {
     }
 }
 
+/// Values that are on the disk twice: in value files, and in a self-contained snapshot that was installed or predates feature level 2.
+#[derive(Debug, Default)]
+pub struct Copies {
+    last_bytes: u64,
+    is_requested: bool,
+}
+
+impl Copies {
+    /// Whether to request a snapshot now: once, when the files that no snapshot lists are large and have stopped growing quickly.
+    pub fn is_snapshot_due(&mut self, unlisted_bytes: u64, file_bytes: u64) -> bool {
+        let is_settled =
+            unlisted_bytes < std::mem::replace(&mut self.last_bytes, unlisted_bytes) + file_bytes / 16;
+        let is_large = unlisted_bytes > 2 * file_bytes;
+        let is_due = is_large && is_settled && !self.is_requested;
+        self.is_requested = is_large && (is_due || self.is_requested);
+        is_due
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_snapshot_is_requested_once_after_many_values_were_copied() {
+        let mut copies = Copies::default();
+        let due = [200, 200, 500, 900, 901, 902, 0, 700, 700].map(|bytes| copies.is_snapshot_due(bytes, 100));
+        assert_eq!(due, [false, false, false, false, true, false, false, false, true]);
+    }
 
     #[test]
     fn a_snapshot_is_requested_once_for_much_garbage_or_on_a_full_disk() {

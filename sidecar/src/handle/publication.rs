@@ -137,6 +137,13 @@ impl Publication {
         }
     }
 
+    /// The published view, unless the applier has taken it back. It then stays published during the next batch.
+    #[must_use]
+    pub fn try_view(&self) -> Option<Arc<Published>> {
+        self.is_read.store(true, Ordering::Release);
+        self.view.load_full()
+    }
+
     /// The last published state in numbers, or `None` before the first publication.
     #[must_use]
     pub fn summary(&self) -> Option<Summary> {

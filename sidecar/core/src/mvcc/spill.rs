@@ -6,21 +6,14 @@ use std::sync::Arc;
 
 use outrigger_mutants::mutant;
 
-use super::row::{Mark, Row};
-use super::view::{Keys, View};
+use super::row::Row;
+use super::scan::Scan;
+use super::view::View;
 use crate::level::Level;
 use crate::values::{Place, ValueStore};
 
 /// The bytes of a value that count as one more row of a step's budget.
 const BYTES_PER_ROW: usize = 1 << 10;
-
-/// The next rows to look at. The log comes first, because a compaction takes rows out of it, and leaves them with their keys.
-#[derive(Debug)]
-enum Cursor {
-    Log(Mark),
-    Deleted(Vec<u8>),
-    Live(Vec<u8>),
-}
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -29,7 +22,7 @@ pub(super) struct Spill {
     is_enabled: bool,
     /// The last append failed.
     is_disk_full: bool,
-    next: Option<Cursor>,
+    next: Option<Scan>,
 }
 
 impl Spill {
@@ -41,7 +34,7 @@ impl Spill {
     pub(super) fn set_level(&mut self, level: Level) {
         if !self.is_enabled && is_enabled_at(level) {
             self.is_enabled = true;
-            self.next = self.store.as_ref().map(|_| Cursor::Log(Mark::default()));
+            self.next = self.store.as_ref().map(|_| Scan::default());
         }
     }
 
@@ -53,7 +46,7 @@ impl Spill {
         }
         let place = store.append(value);
         if self.is_disk_full && place.is_some() {
-            self.next = Some(Cursor::Log(Mark::default()));
+            self.next = Some(Scan::default());
         }
         self.is_disk_full = place.is_none();
         place
@@ -77,9 +70,8 @@ impl Spill {
     /// Looks at about `budget` rows.
     pub(super) fn step(&mut self, view: &mut View, mut budget: usize) {
         while budget > 0 && self.has_work() {
-            let Some(cursor) = self.next.take() else { return };
-            let (row, next) = advance(view, cursor);
-            self.next = next;
+            let row = self.next.as_mut().and_then(|scan| scan.step(view)).cloned();
+            self.next.take_if(|scan| scan.is_over());
             budget -= 1;
             if let Some(stored) = row.and_then(|row| self.stored(&row)) {
                 budget = budget.saturating_sub(stored.len() / BYTES_PER_ROW);
@@ -92,29 +84,4 @@ impl Spill {
 /// A release that only understands level 1 must find its volume as it left it.
 fn is_enabled_at(level: Level) -> bool {
     level >= Level::SECOND || mutant!(ValuesStoredBelowLevel)
-}
-
-/// The row at the cursor, if there is one, and the cursor after it.
-fn advance(view: &View, cursor: Cursor) -> (Option<Row>, Option<Cursor>) {
-    // A key has at most one readable row that is not in the log.
-    let unlogged = |keys: &Keys, from: &[u8]| {
-        let key = keys.iter_from(|known| known.row.key() < from).next()?;
-        Some((key.row_at(view.compacted).cloned(), [key.row.key(), &[0]].concat()))
-    };
-    match cursor {
-        Cursor::Log(from) => match view.log_from(from).next() {
-            Some(row) => {
-                (Some(row.clone()), Some(Cursor::Log(Mark { sub: row.mark().sub + 1, ..row.mark() })))
-            }
-            None => (None, Some(Cursor::Deleted(Vec::new()))),
-        },
-        Cursor::Deleted(from) => match unlogged(&view.gone, &from) {
-            Some((row, next)) => (row, Some(Cursor::Deleted(next))),
-            None => (None, Some(Cursor::Live(Vec::new()))),
-        },
-        Cursor::Live(from) => match unlogged(&view.current, &from) {
-            Some((row, next)) => (row, Some(Cursor::Live(next))),
-            None => (None, None),
-        },
-    }
 }

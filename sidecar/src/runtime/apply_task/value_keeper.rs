@@ -1,10 +1,11 @@
-//! The thread that syncs value files early, deletes unused ones, and requests a snapshot when they hold much garbage.
+//! The thread that syncs value files early, verifies them, deletes unused ones, and requests a snapshot when they waste space.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use outrigger_shell::value_garbage::{Garbage, ValueSpace};
+use outrigger_shell::scrub::Scrub;
+use outrigger_shell::value_garbage::{Copies, Garbage, ValueSpace};
 
 use super::ApplyWiring;
 
@@ -20,9 +21,16 @@ impl ValueKeeper {
     pub(crate) fn start(wiring: ApplyWiring) -> std::io::Result<Self> {
         let (wake, woken) = mpsc::sync_channel(1);
         let thread = std::thread::Builder::new().name("values".to_string()).spawn(move || {
-            let mut garbage = Garbage::new(wiring.snapshots.store().values().options().file_bytes);
+            let garbage = Garbage::new(wiring.snapshots.store().values().options().file_bytes);
+            let mut rounds = Rounds {
+                wiring,
+                started: Instant::now(),
+                garbage,
+                copies: Copies::default(),
+                scrub: Scrub::default(),
+            };
             while woken.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
-                round(&wiring, &mut garbage);
+                rounds.next();
             }
         })?;
         Ok(Self { wake, thread })
@@ -40,16 +48,40 @@ impl ValueKeeper {
     }
 }
 
-fn round(wiring: &ApplyWiring, garbage: &mut Garbage) {
-    let (values, space) = (wiring.snapshots.store().values(), &wiring.space);
-    if values.is_sync_due() {
-        values.sync();
-    }
-    if let Err(error) = values.reclaim() {
-        tracing::warn!(error = outrigger_text::error_chain(&error), "an unused value file cannot be deleted");
-    }
-    let (disk_bytes, is_disk_full) = (values.stats().file_bytes, space.shortage().disk);
-    if garbage.is_snapshot_due(ValueSpace { disk_bytes, live_bytes: space.stored_bytes(), is_disk_full }) {
-        space.snapshot_is_due();
+struct Rounds {
+    wiring: ApplyWiring,
+    started: Instant,
+    garbage: Garbage,
+    copies: Copies,
+    scrub: Scrub,
+}
+
+impl Rounds {
+    fn next(&mut self) {
+        let (values, space) = (self.wiring.snapshots.store().values(), &self.wiring.space);
+        if values.is_sync_due() {
+            values.sync();
+        }
+        if let Err(error) = values.reclaim() {
+            tracing::warn!(
+                error = outrigger_text::error_chain(&error),
+                "an unused value file cannot be deleted"
+            );
+        }
+        let (disk_bytes, is_disk_full) = (values.stats().file_bytes, space.shortage().disk);
+        let has_garbage = self.garbage.is_snapshot_due(ValueSpace {
+            disk_bytes,
+            live_bytes: space.stored_bytes(),
+            is_disk_full,
+        });
+        if self.copies.is_snapshot_due(values.unlisted_bytes(), values.options().file_bytes) || has_garbage {
+            space.snapshot_is_due();
+        }
+        let now = self.started.elapsed();
+        if self.scrub.is_due(now)
+            && let Some(published) = self.wiring.published.try_view()
+        {
+            self.scrub.step(now, &published.kv);
+        }
     }
 }

@@ -150,8 +150,17 @@ impl ValueLog {
             unused.extend((!is_used).then(|| Arc::clone(&entry.file)));
             is_used
         });
-        unused.iter().try_for_each(|file| file.delete())?;
+        let failures: Vec<_> = unused.iter().filter_map(|file| file.delete().err()).collect();
+        failures.into_iter().try_for_each(Err)?;
         Ok(unused.len())
+    }
+
+    /// The size of the files that no snapshot lists. The WAL or a self-contained snapshot has their values too.
+    #[must_use]
+    pub fn unlisted_bytes(&self) -> u64 {
+        let (files, pinned) = (self.table.files(), self.pinned());
+        let is_listed = |id| pinned.values().any(|listed| listed.contains_key(&id));
+        files.iter().filter(|file| !is_listed(file.id)).map(|file| file.len()).sum()
     }
 
     /// Whether so much was written that [`ValueLog::sync`] should run now. Does not block.
