@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::coverage::{BOUNDARIES, LASTING, LEARNERS, STEPS, VERSIONS};
+use crate::coverage::{BOUNDARIES, LASTING, LEARNERS, STEPS, VALUES, VERSIONS};
 use crate::generate::Shape;
 use crate::input::{BadInput, Many, One, What, asked, make_room};
 use crate::input::{SHRINKING_RUNS, ShapeArgs, chosen};
@@ -193,9 +193,8 @@ fn replaying(schedule: &Schedule, replicas: Option<u8>) -> String {
 }
 
 fn unmet(total: &Total) -> Vec<&'static str> {
-    let all =
-        Kind::NAMES.iter().chain(&STEPS).chain(&VERSIONS).chain(&LEARNERS).chain(&LASTING).chain(&BOUNDARIES);
-    all.filter(|what| total.coverage.of(what) == 0).copied().collect()
+    let all = [&Kind::NAMES[..], &STEPS, &VALUES, &VERSIONS, &LEARNERS, &LASTING, &BOUNDARIES].concat();
+    all.into_iter().filter(|what| total.coverage.of(what) == 0).collect()
 }
 
 fn summary(total: &Total) -> String {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 51] = [
+pub const STEPS: [&str; 52] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -30,6 +30,7 @@ pub const STEPS: [&str; 51] = [
     "unreadable directory",
     "wrong target refused",
     "states compared",
+    "proposals held for a larger batch",
     "fail-over without a timeout",
     "watch resumed at another connection",
     "watcher held up by its client",
@@ -62,7 +63,7 @@ pub const STEPS: [&str; 51] = [
 ];
 
 /// What a process was doing when it ended; every set of runs has to have met each.
-pub const BOUNDARIES: [&str; 12] = [
+pub const BOUNDARIES: [&str; 17] = [
     "ended while idle",
     "ended in an append",
     "ended in a release",
@@ -75,6 +76,23 @@ pub const BOUNDARIES: [&str; 12] = [
     "ended in founding",
     "ended in joining",
     "ended in moving aside",
+    "ended in reading a value",
+    "ended in writing values",
+    "ended in syncing values",
+    "ended in deleting value files",
+    "ended at a damaged value",
+];
+
+/// What happens to value files; every set of runs has to have met each.
+pub const VALUES: [&str; 8] = [
+    "value moved",
+    "value file deleted",
+    "snapshot requested for garbage",
+    "snapshot expanded for a transfer",
+    "value file met a full disk",
+    "level rose with values in memory",
+    "damaged value file rebuilt",
+    "faulted by a damaged value file",
 ];
 
 /// What happens only while a cluster has two versions; every set of runs has to have met each.

@@ -16,11 +16,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use outrigger_storage::fs::{DirEntry, File, FileSystem, Lock, OpenMode};
 
 use crate::random::Random;
+use crate::schedule::ValueCall;
 use file::SimFile;
 use inodes::{Fate, Inodes};
 
 /// The unit that a power cut keeps or loses as a whole.
 pub const SECTOR_BYTES: usize = 512;
+/// How the name of a value file starts.
+pub const VALUE_FILE_PREFIX: &str = "values-";
 
 /// What is wrong with a disk now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,8 +34,10 @@ pub struct Faults {
     ///
     /// A file's unsynced bytes then count as clean without being durable, as on Linux after EIO.
     pub failing_sync: bool,
-    /// The next read of a file fails, in this process or the next one.
+    /// The next read of any file but a value file fails, in this process or the next one.
     pub failing_read: bool,
+    /// The next such call to a value file fails, in this process or a later one.
+    pub failing_value_call: Option<ValueCall>,
     /// The most bytes that all files may take together.
     pub capacity_bytes: Option<u64>,
 }
@@ -59,6 +64,10 @@ pub struct Counts {
     pub failed_reads: u64,
     /// Calls refused for want of space.
     pub full: u64,
+    /// Those of them that wrote to a value file.
+    pub full_for_values: u64,
+    /// Calls that [`Faults::failing_value_call`] made fail.
+    pub failed_value_calls: u64,
     /// Unsynced sectors that a power cut lost.
     pub sectors_lost: u64,
 }
@@ -70,6 +79,7 @@ impl Counts {
         self.burnt > before.burnt
             || self.failed_syncs > before.failed_syncs
             || self.failed_reads > before.failed_reads
+            || self.failed_value_calls > before.failed_value_calls
             || self.full > before.full
     }
 }
@@ -81,6 +91,7 @@ struct State {
     faults: Faults,
     counts: Counts,
     is_burnt: bool,
+    is_read_only: bool,
 }
 
 /// The simulated disk, which clones share.
@@ -95,6 +106,7 @@ impl Default for SimDisk {
             faults: Faults::default(),
             counts: Counts::default(),
             is_burnt: false,
+            is_read_only: false,
         };
         Self(Arc::new(Mutex::new(state)))
     }
@@ -127,6 +139,14 @@ impl SimDisk {
         let faults = std::mem::take(&mut self.state().faults);
         let seen = look(self);
         self.state().faults = faults;
+        seen
+    }
+
+    /// As [`SimDisk::undisturbed`], for code that may try to change the disk. Changes fail, and are not counted.
+    pub fn read_only<T>(&self, look: impl FnOnce() -> T) -> T {
+        self.state().is_read_only = true;
+        let seen = self.undisturbed(|_| look());
+        self.state().is_read_only = false;
         seen
     }
 
@@ -197,6 +217,17 @@ impl SimDisk {
         self.state().inodes.damage(path, offset, damage)
     }
 
+    /// Flips a bit under a running process, whether it is synced or not; `false` if there is no such file or place.
+    pub fn flip(&self, path: &Path, offset: usize, bit: u8) -> bool {
+        self.state().inodes.flip(path, offset, bit)
+    }
+
+    /// Whether the file that has this name now was ever damaged.
+    #[must_use]
+    pub fn is_damaged(&self, path: &Path) -> bool {
+        self.state().inodes.is_damaged(path)
+    }
+
     /// A file's present content.
     #[must_use]
     pub fn content(&self, path: &Path) -> Option<Vec<u8>> {
@@ -206,6 +237,9 @@ impl SimDisk {
 
 impl State {
     fn change(&mut self) -> io::Result<()> {
+        if self.is_read_only {
+            return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+        }
         self.counts.changes += 1;
         match &mut self.faults.fuse {
             Some(0) => {
@@ -227,6 +261,12 @@ impl State {
         fails
     }
 
+    fn fails_value_call(&mut self, call: ValueCall) -> bool {
+        let fails = self.faults.failing_value_call.take_if(|failing| *failing == call).is_some();
+        self.counts.failed_value_calls += u64::from(fails);
+        fails
+    }
+
     fn room_for(&mut self, more_bytes: u64) -> io::Result<()> {
         match self.faults.capacity_bytes {
             Some(capacity) if more_bytes > 0 && self.inodes.used_bytes() + more_bytes > capacity => {
@@ -236,6 +276,10 @@ impl State {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+fn is_value_file(path: &Path) -> bool {
+    path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(VALUE_FILE_PREFIX))
 }
 
 #[derive(Debug)]
@@ -256,13 +300,16 @@ impl FileSystem for SimDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let mut state = self.state();
         state.change()?;
+        if is_value_file(path) && state.fails_value_call(ValueCall::Create) {
+            return Err(io::Error::other("EIO"));
+        }
         let inode = state.inodes.create(path)?;
-        Ok(Arc::new(SimFile { disk: self.clone(), inode }))
+        Ok(Arc::new(SimFile { disk: self.clone(), inode, has_values: is_value_file(path) }))
     }
 
     fn open(&self, path: &Path, _mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let inode = self.state().inodes.find_file(path)?;
-        Ok(Arc::new(SimFile { disk: self.clone(), inode }))
+        Ok(Arc::new(SimFile { disk: self.clone(), inode, has_values: is_value_file(path) }))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -287,6 +334,9 @@ impl FileSystem for SimDisk {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
+        if is_value_file(path) && state.fails_value_call(ValueCall::Delete) {
+            state.faults.fuse = Some(0);
+        }
         state.change()?;
         state.inodes.remove(path)
     }

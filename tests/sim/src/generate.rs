@@ -6,7 +6,7 @@
 mod learners;
 
 use crate::random::Random;
-use crate::schedule::{Fault, Kind, Schedule};
+use crate::schedule::{Fault, Kind, Schedule, ValueCall};
 
 /// How long a generated run is, and how large at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,7 @@ const PURPOSE: u64 = 0x5c4e_d01e;
 const OF_APPS: u64 = 0x5c4e_a995;
 const OF_AUTH: u64 = 0x5c4e_a071;
 const OF_HUNG_DISKS: u64 = 0x5c4e_d15c;
+const OF_VALUES: u64 = 0x5c4e_7a1e;
 
 /// The schedule of a seed.
 #[must_use]
@@ -79,7 +80,10 @@ pub fn schedule(seed: u64, shape: Shape) -> Schedule {
     if restores {
         around_a_restore(&mut faults, &mut random);
     }
-    hung_disks(&mut faults, end_ms, replicas.max(3), &mut Random::new(seed, OF_HUNG_DISKS));
+    let (pods, mut of_values) = (replicas.max(3), Random::new(seed, OF_VALUES));
+    faults.extend(recurring(HUNG_DISK, end_ms, pods, &mut Random::new(seed, OF_HUNG_DISKS)));
+    faults.extend(recurring(VALUE_ROT, end_ms, pods, &mut of_values));
+    faults.extend(recurring(FAILED_VALUE_CALL, end_ms, pods, &mut of_values));
     faults.sort_by_key(|fault| fault.at_ms);
     // Drawn apart, so that the other seeds stay as they were.
     let apps = Random::new(seed, OF_APPS).chance(250);
@@ -103,16 +107,18 @@ pub fn schedule(seed: u64, shape: Shape) -> Schedule {
     schedule
 }
 
-/// Adds hung disks to a fifth of the runs. They are drawn apart, so that the other faults of every seed stay as they were.
-fn hung_disks(faults: &mut Vec<Fault>, end_ms: u64, pods: u8, random: &mut Random) {
+/// Faults of one kind, for a fifth of the runs. They are drawn apart, so that the other faults of every seed stay as they were.
+fn recurring(kind: usize, end_ms: u64, pods: u8, random: &mut Random) -> Vec<Fault> {
+    let mut faults = Vec::new();
     if !random.chance(200) {
-        return;
+        return faults;
     }
     let mut at_ms = random.within(0, 30_000);
     while at_ms < end_ms {
-        faults.push(Fault { at_ms, kind: fault(HUNG_DISK, pods, random) });
+        faults.push(Fault { at_ms, kind: fault(kind, pods, random) });
         at_ms += random.within(1_000, 40_000);
     }
+    faults
 }
 
 /// Disturbs a founding with a snapshot: the founder's disk is lost before or after the permit, operators die between steps or are two.
@@ -139,11 +145,13 @@ const HOSTS: u8 = 9;
 /// The operator's host.
 const OPERATOR: u8 = HOSTS - 1;
 
-/// The places of [`Kind::Kill`], [`Kind::Scale`], [`Kind::HungDisk`] and [`Kind::ScaleLearners`] in [`Kind::NAMES`].
+/// Places in [`Kind::NAMES`].
 const KILL: usize = 0;
 const SCALE: usize = 16;
 const HUNG_DISK: usize = 32;
 const SCALE_LEARNERS: usize = 33;
+const VALUE_ROT: usize = 34;
+const FAILED_VALUE_CALL: usize = 35;
 
 /// Wipes the founder's disk when the cluster has just been formed.
 ///
@@ -181,7 +189,7 @@ fn crash_loop(begin_ms: u64, faults: &mut Vec<Fault>, random: &mut Random) -> u6
     at_ms
 }
 
-/// Draws four to ten kinds of faults, which may repeat; [`hung_disks`] and [`learners`] draw the others.
+/// Draws four to ten kinds of faults, which may repeat; [`recurring`] and [`learners`] draw the others.
 fn temper(random: &mut Random) -> Vec<usize> {
     let kinds = random.within(4, 11);
     (0..kinds).map(|_| random.below(HUNG_DISK)).collect()
@@ -238,6 +246,11 @@ fn fault(kind: usize, pods: u8, random: &mut Random) -> Kind {
         31 => Kind::UsedUpQuota { pod, ms },
         HUNG_DISK => Kind::HungDisk { pod, ms },
         SCALE_LEARNERS => learners::scale(random),
+        VALUE_ROT => Kind::ValueRot { pod },
+        FAILED_VALUE_CALL => {
+            let call = random.pick(&ValueCall::ALL).copied().unwrap_or(ValueCall::Sync);
+            Kind::FailedValueCall { pod, call, power: random.chance(500) }
+        }
         28 => Kind::TornWrites { pod, times: random.within(1, 5) as u8 },
         _ => Kind::FuseAtStart { pod, changes: random.within(0, 40) as u32, power: random.chance(500) },
     }

@@ -157,6 +157,7 @@ pub(crate) mod traces {
         Observation::Watched(Watched::Heard {
             stream: StreamId(stream),
             about: vec![1],
+            pairs: crate::observation::EventPairs::of(&response),
             response,
             published: Revision(5),
         })

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outrigger_core::auth::AuthRecord;
 use outrigger_core::log::HardState;
-use outrigger_core::mvcc::{Command, Event, KvRefusal};
+use outrigger_core::mvcc::{Command, Event, KeyValue, KvRefusal, Pair};
 use outrigger_core::types::{ClusterId, Index, LeaseId, MemberId, Revision, Term};
 use outrigger_core::watch::{Create, Response, StreamId};
 
@@ -251,6 +251,8 @@ pub enum Watched {
         about: Vec<u64>,
         /// The response.
         response: Response,
+        /// The pairs of its events, as the member read them.
+        pairs: Vec<EventPairs>,
         /// The revision that the member had published when it sent the response.
         published: Revision,
     },
@@ -311,4 +313,31 @@ pub enum Holds {
     Compacted,
     /// Nothing.
     Nothing,
+}
+
+/// The contents of an event. The event itself refers to value files, which only its member may read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EventPairs {
+    /// The pair after the event.
+    pub kv: KeyValue,
+    /// The pair before it.
+    pub prev_kv: Option<KeyValue>,
+}
+
+impl EventPairs {
+    /// Reads the pairs of all events of a response, without blocking where that is possible.
+    #[must_use]
+    pub fn of(response: &Response) -> Vec<Self> {
+        let Response::Events(heard) = response else { return Vec::new() };
+        let read = |pair: Pair<'_>| {
+            let _is_loaded = pair.try_load();
+            pair.to_key_value()
+        };
+        heard
+            .events
+            .iter()
+            .map(Event::pairs)
+            .map(|(kv, prev_kv)| Self { kv: read(kv), prev_kv: prev_kv.map(read) })
+            .collect()
+    }
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::coverage::Coverage;
 use crate::generate::{self, Shape};
 use crate::schedule::Schedule;
+use crate::world::values::ValueFailure;
 use crate::world::{Outcome, Time, Violation, World, trace};
 
 /// Runs a schedule; a panic in it is a violation like any other.
@@ -27,6 +28,7 @@ pub fn run(schedule: &Schedule, log: bool) -> Outcome {
                 .downcast_ref::<String>()
                 .cloned()
                 .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
+                .or_else(|| panic.downcast_ref::<ValueFailure>().map(|failure| failure.text.clone()))
                 .unwrap_or_else(|| "of an unknown kind".to_owned());
             let place = PLACE.take().unwrap_or_default();
             panicked(schedule, format!("{what}{place}"))

@@ -97,7 +97,7 @@ pub enum Kind {
     FullDisk { pod: u8, ms: u32 },
     /// The next sync fails.
     FailedSync { pod: u8 },
-    /// The next read from the disk fails, in this process or the next one.
+    /// The next read from any file but a value file fails, in this process or the next one.
     FailedRead { pod: u8 },
     /// A bit of the log, before its last frame, of a snapshot, or of the identity flips; then the process is killed.
     Rot { pod: u8 },
@@ -131,6 +131,28 @@ pub enum Kind {
     SlowApplier { pod: u8, ms: u32 },
     /// The state counts as having used up its quota.
     UsedUpQuota { pod: u8, ms: u32 },
+    /// A bit of a stored value flips, and the process keeps running.
+    ValueRot { pod: u8 },
+    /// The next such call to a value file fails, in this process or a later one; with `power`, a power cut follows.
+    FailedValueCall { pod: u8, call: ValueCall, power: bool },
+}
+
+/// A call to a value file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "a variant says what its name says")]
+#[serde(rename_all = "camelCase")]
+pub enum ValueCall {
+    Create,
+    Write,
+    Sync,
+    Read,
+    /// A member survives a failed deletion, so here the process is ended.
+    Delete,
+}
+
+impl ValueCall {
+    /// All of them.
+    pub const ALL: [Self; 5] = [Self::Create, Self::Write, Self::Sync, Self::Read, Self::Delete];
 }
 
 /// Stands in place of a pod for the whole cluster.
@@ -175,6 +197,8 @@ impl Kind {
             Self::Roll => "roll",
             Self::SlowApplier { .. } => "slow applier",
             Self::UsedUpQuota { .. } => "used-up quota",
+            Self::ValueRot { .. } => "bit rot in a value",
+            Self::FailedValueCall { .. } => "failed call to a value file",
         }
     }
 
@@ -193,6 +217,7 @@ impl Kind {
             | Self::FullDisk { pod, .. }
             | Self::FailedSync { pod }
             | Self::FailedRead { pod }
+            | Self::FailedValueCall { pod, .. }
             | Self::ClockDrift { pod, .. }
             | Self::SlowApplier { pod, .. }
             | Self::UsedUpQuota { pod, .. } => Some(*pod),
@@ -209,6 +234,7 @@ impl Kind {
             | Self::Wipe { .. }
             | Self::Pause { .. }
             | Self::Rot { .. }
+            | Self::ValueRot { .. }
             | Self::MisplacedWrite { .. }
             | Self::Scale { .. }
             | Self::ScaleLearners { .. }
@@ -222,7 +248,7 @@ impl Kind {
     }
 
     /// All names, to check that a set of runs has met each.
-    pub const NAMES: [&'static str; 34] = [
+    pub const NAMES: [&'static str; 36] = [
         "kill",
         "power cut",
         "power cut of all",
@@ -257,5 +283,7 @@ impl Kind {
         "used-up quota",
         "hung disk",
         "scale of learners",
+        "bit rot in a value",
+        "failed call to a value file",
     ];
 }

@@ -8,6 +8,7 @@
 //! schedule has one run.
 
 mod apps;
+mod batching;
 mod calls;
 mod claims;
 mod clients;
@@ -37,6 +38,8 @@ mod streams;
 pub(crate) mod trace;
 mod turn;
 mod users;
+mod value_checks;
+pub(crate) mod values;
 mod versions;
 mod watchers;
 mod watches;

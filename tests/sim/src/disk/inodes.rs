@@ -33,6 +33,7 @@ pub(super) struct Content {
     durable: Vec<u8>,
     /// Ranges written since the last sync, in order of writing.
     dirty: Vec<Range<usize>>,
+    is_damaged: bool,
 }
 
 #[derive(Debug)]
@@ -384,7 +385,22 @@ impl Inodes {
             Damage::Holds(found) => place.copy_from_slice(found),
         }
         content.now.clone_from(&content.durable);
+        content.is_damaged = true;
         true
+    }
+
+    pub(super) fn flip(&mut self, path: &Path, offset: usize, bit: u8) -> bool {
+        let Ok(content) = self.find_file(path).and_then(|at| self.file(at)) else { return false };
+        let Some(now) = content.now.get_mut(offset) else { return false };
+        for byte in std::iter::once(now).chain(content.durable.get_mut(offset)) {
+            *byte ^= 1 << (bit % 8);
+        }
+        content.is_damaged = true;
+        true
+    }
+
+    pub(super) fn is_damaged(&mut self, path: &Path) -> bool {
+        self.find_file(path).and_then(|at| self.file(at)).is_ok_and(|content| content.is_damaged)
     }
 
     pub(super) fn content(&self, path: &Path) -> Option<Vec<u8>> {

@@ -5,7 +5,7 @@ use outrigger_core::watch::Response;
 
 use super::Invariant;
 use super::written::Written;
-use crate::observation::{Observation, Watched};
+use crate::observation::{EventPairs, Observation, Watched};
 
 #[derive(Debug, Default)]
 pub(super) struct WatchedTruth(Written);
@@ -17,20 +17,20 @@ impl Invariant for WatchedTruth {
 
     fn observe(&mut self, seen: &Observation) -> Result<(), String> {
         self.0.note(seen);
-        let Observation::Watched(Watched::Heard { response: Response::Events(heard), .. }) = seen else {
+        let Observation::Watched(Watched::Heard { response: Response::Events(heard), pairs, .. }) = seen
+        else {
             return Ok(());
         };
         let first = heard.events.first().map(Event::revision);
-        for event in &heard.events[..] {
+        for (event, EventPairs { kv, prev_kv }) in heard.events.iter().zip(pairs) {
             // The pair before is gone where the revision before is compacted, which only the oldest one in the log can meet.
             let may_lack = Some(event.revision()) == first;
             let is_same = |one: &Event| {
-                let is_same_before =
-                    one.prev_kv() == event.prev_kv() || (may_lack && event.prev_kv().is_none());
-                one.kind() == event.kind() && one.kv() == event.kv() && is_same_before
+                let is_same_before = one.prev_kv() == *prev_kv || (may_lack && prev_kv.is_none());
+                one.kind() == event.kind() && one.kv() == *kv && is_same_before
             };
             if self.0.of(event.revision().0).is_some_and(|written| !written.iter().any(is_same)) {
-                return Err(format!("nobody wrote {event:?}"));
+                return Err(format!("nobody wrote {kv:?} over {prev_kv:?}"));
             }
         }
         Ok(())

@@ -98,7 +98,9 @@ impl Kind {
             | Self::Wipe { pod: at }
             | Self::FailedSync { pod: at }
             | Self::FailedRead { pod: at }
+            | Self::FailedValueCall { pod: at, .. }
             | Self::Rot { pod: at }
+            | Self::ValueRot { pod: at }
             | Self::MisplacedWrite { pod: at }
             | Self::Snapshot { pod: at }
             | Self::Move { pod: at }

@@ -13,6 +13,7 @@ use outrigger_plan::recovery::{Request, Stage};
 use super::calls::{DELETED_KEY, stored};
 use super::event::Happening;
 use super::process::Running;
+use super::value_checks::in_memory;
 use super::{MS, Outcome, SECOND, Time, World, restores};
 use crate::generate::{self, Shape};
 use crate::history::{self, KeyId, Operation};
@@ -93,7 +94,8 @@ impl World {
         let is_lasting = |operation: &&Operation| operation.key != KeyId(DELETED_KEY as u32);
         let writes = self.clients.history.iter().filter(is_lasting).copied().collect();
         self.run_until(self.now + 2 * SECOND);
-        let view = self.process(0).and_then(|process| process.running()).map(|running| running.view.clone());
+        let running = self.process(0).and_then(|process| process.running());
+        let view = running.and_then(|running| running.values.inspect(|| in_memory(&running.view)).ok());
         self.recoveries.files.extend(view.map(|view| (restores::FILE, view)));
         self.expected = Some(Expected { old, writes, is_checked: false });
         for invariants in self.invariants.values_mut() {
@@ -216,7 +218,8 @@ impl World {
         if running.cluster == expected.old || std::mem::replace(&mut expected.is_checked, true) {
             return;
         }
-        let state: HashMap<_, _> = stored(&running.view).collect();
+        let state: HashMap<_, _> =
+            running.values.inspect(|| stored(&running.view).collect()).unwrap_or_default();
         if let Err(lost) = acknowledged::check(&expected.writes, &state) {
             return self.broken("a recovered cluster is not empty", lost.to_string());
         }

@@ -9,6 +9,7 @@ use outrigger_storage::identity::{Fault, FaultKind};
 use super::event::{At, Happening, Input};
 use super::observe::change_of;
 use super::process::{AdminCaller, Life, NodeInput, Process, Running};
+use super::values::catch_failure;
 use super::{MS, SECOND, World};
 use crate::observation::Observation;
 
@@ -28,6 +29,11 @@ pub(super) mod boundary {
     pub(in crate::world) const FOUNDING: &str = "ended in founding";
     pub(in crate::world) const JOINING: &str = "ended in joining";
     pub(in crate::world) const ASIDE: &str = "ended in moving aside";
+    pub(in crate::world) const READING_VALUE: &str = "ended in reading a value";
+    pub(in crate::world) const WRITING_VALUES: &str = "ended in writing values";
+    pub(in crate::world) const SYNCING_VALUES: &str = "ended in syncing values";
+    pub(in crate::world) const DELETING_VALUES: &str = "ended in deleting value files";
+    pub(in crate::world) const DAMAGED_VALUE: &str = "ended at a damaged value";
 }
 
 /// What becomes of a process after an event.
@@ -65,7 +71,8 @@ impl World {
                 }
             }
             Ending::Crash(boundary) => {
-                if !process.disk.counts().has_failed_since(&process.counted) {
+                let is_damaged = boundary == boundary::DAMAGED_VALUE && self.has_rotten(pod);
+                if !is_damaged && !process.disk.counts().has_failed_since(&process.counted) {
                     self.broken("a process ends for a reason", format!("orders-{pod}: {boundary}"));
                 }
                 self.coverage.note(boundary);
@@ -209,7 +216,7 @@ impl World {
     fn cut_off(&mut self, mut process: Box<Process>) -> &'static str {
         let mut doing = boundary::IDLE;
         if let Life::Member(running) = &mut process.life {
-            let Running { log, writer, snapshot, snapshots, .. } = &mut **running;
+            let Running { log, writer, snapshot, snapshots, values, .. } = &mut **running;
             if !log.under_way.is_empty() {
                 doing = boundary::APPEND;
                 let changes = if process.is_torn { 1 } else { process.random.below(4) as u64 };
@@ -217,11 +224,10 @@ impl World {
                 // No process is left to learn whether the write succeeded.
                 drop(writer.append(&log.under_way));
             } else if let Some((header, view)) = snapshot {
-                use outrigger_core::state_machine::StateMachine as _;
                 doing = boundary::SNAPSHOT;
-                let changes = process.random.below(12) as u64;
+                let changes = process.random.below(12) as u64 + values.random.within(0, 4);
                 process.disk.with_faults(|faults| faults.fuse = Some(changes));
-                drop(snapshots.write(header, || outrigger_core::mvcc::KeySpace::snapshot_chunks(view)));
+                drop(catch_failure(|| snapshots.write_view(header, view, |_| Ok(()))));
             } else if let Some(stream) = running.incoming.take() {
                 doing = boundary::RECEIPT;
                 let changes = process.random.below(8) as u64;

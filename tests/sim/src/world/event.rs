@@ -80,6 +80,10 @@ pub(super) enum Input {
     ApplyTold,
     SnapshotWritten,
     TakeSnapshot,
+    /// A round of the thread that deletes unused value files.
+    KeepValues {
+        is_periodic: bool,
+    },
     Fetched {
         id: FetchId,
         from: Index,
@@ -191,6 +195,7 @@ impl Input {
             Self::Watch(requests) => 25 ^ (requests.len() as u64) << 8,
             Self::WatchTurn => 26,
             Self::LeasesRead(_) => 27,
+            Self::KeepValues { .. } => 28,
         }
     }
 }

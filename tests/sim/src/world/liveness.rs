@@ -13,6 +13,7 @@ use outrigger_plan::decide::Decision;
 use outrigger_plan::founding::Founding;
 use outrigger_storage::identity::Fault;
 
+use super::observe::digest_of_state;
 use super::process::{Life, Running};
 use super::{ELECTION_TICKS, MS, SECOND, Time, World, learners};
 use crate::history::{KeyId, Stored};
@@ -57,6 +58,7 @@ impl World {
         self.run_until(self.now + GRACE);
         self.check_states();
         self.check_watchers();
+        self.check_value_files();
     }
 
     /// Waits until every watching client was told that it has everything.
@@ -177,7 +179,7 @@ impl World {
             .pods()
             .into_iter()
             .filter_map(|pod| Some((pod, self.process(pod)?.running()?)))
-            .map(|(pod, running)| (pod, running.view_index, super::observe::digest_of_state(running)))
+            .filter_map(|(pod, running)| Some((pod, running.view_index, digest_of_state(running).ok()?)))
             .collect();
         let is_one = states
             .windows(2)
@@ -239,7 +241,8 @@ impl World {
         let nodes =
             self.pods.iter().filter_map(|pod| pod.process.as_ref()).filter_map(|process| process.running());
         let Some(newest) = nodes.max_by_key(|running| running.view_index) else { return };
-        let final_state: HashMap<KeyId, Stored> = super::calls::stored(&newest.view).collect();
+        let final_state: HashMap<KeyId, Stored> =
+            newest.values.inspect(|| super::calls::stored(&newest.view).collect()).unwrap_or_default();
         if let Err(lost) = acknowledged::check(&self.clients.history, &final_state) {
             self.broken("every acknowledged write is there", lost.to_string());
         }

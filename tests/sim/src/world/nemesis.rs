@@ -48,7 +48,7 @@ impl World {
     pub(super) fn has_rotten(&self, pod: u8) -> bool {
         let Some(volume) = self.pod(pod).map(|pod| &pod.volume) else { return false };
         let damaged = self.nemesis.rotten.get(&volume.number);
-        damaged.is_some_and(|files| files.iter().any(|path| volume.disk.content(path).is_some()))
+        damaged.is_some_and(|files| files.iter().any(|path| volume.disk.is_damaged(path)))
     }
 
     pub(super) fn fault(&mut self, fault: usize) {
@@ -78,10 +78,12 @@ impl World {
         let Some(there) = self.pod_mut(pod) else { return };
         let now = there.volume.disk.counts();
         let before = std::mem::replace(&mut there.volume.counted, now);
+        self.coverage.add("value file met a full disk", now.full_for_values - before.full_for_values);
         for (name, is_felt) in [
             ("full disk", now.full > before.full),
             ("failed sync", now.failed_syncs > before.failed_syncs),
             ("failed read", now.failed_reads > before.failed_reads),
+            ("failed call to a value file", now.failed_value_calls > before.failed_value_calls),
         ] {
             if is_felt {
                 self.feel(name, pod);
@@ -115,6 +117,7 @@ impl World {
                 let bit = chance.below(8) as u8;
                 Some((path, offset, Damage::Flip(bit)))
             }),
+            Kind::ValueRot { pod } => self.damage_value(pod),
             Kind::MisplacedWrite { pod } => self.damage(pod, |disk, chance| {
                 let (path, offset, found) = pods::misplaced_block(disk, chance)?;
                 Some((path, offset, Damage::Holds(found)))
@@ -133,9 +136,11 @@ impl World {
             Kind::Transfer { to } => self.transfer_to(to),
             Kind::Snapshot { pod } => self.tell_node(pod, |_| Event::SnapshotDue),
             Kind::FalseAlarm { pod } => self.tell_node(pod, |term| Event::LeaderGone { term }),
-            Kind::Fuse { .. } | Kind::FullDisk { .. } | Kind::FailedSync { .. } | Kind::FailedRead { .. } => {
-                self.of_a_disk(fault, &kind)
-            }
+            Kind::Fuse { .. }
+            | Kind::FullDisk { .. }
+            | Kind::FailedSync { .. }
+            | Kind::FailedRead { .. }
+            | Kind::FailedValueCall { .. } => self.of_a_disk(fault, &kind),
             Kind::Pause { .. }
             | Kind::Partition { .. }
             | Kind::OneWay { .. }
@@ -177,7 +182,8 @@ impl World {
             Kind::Fuse { pod, .. }
             | Kind::FullDisk { pod, .. }
             | Kind::FailedSync { pod }
-            | Kind::FailedRead { pod } => *pod,
+            | Kind::FailedRead { pod }
+            | Kind::FailedValueCall { pod, .. } => *pod,
             _ => return false,
         };
         let Some(disk) = self.process(pod).map(|process| process.disk.clone()) else { return false };
@@ -192,6 +198,10 @@ impl World {
                 self.after(u64::from(*ms) * MS, Happening::FaultEnds(fault));
             }
             Kind::FailedRead { .. } => disk.with_faults(|faults| faults.failing_read = true),
+            Kind::FailedValueCall { call, power, .. } => {
+                disk.with_faults(|faults| faults.failing_value_call = Some(*call));
+                self.nemesis.next_loss(pod, *power);
+            }
             _ => disk.with_faults(|faults| faults.failing_sync = true),
         }
         true
@@ -200,6 +210,10 @@ impl World {
     #[allow(clippy::wildcard_enum_match_arm, reason = "its caller has named the kinds that come here")]
     fn of_the_cluster(&mut self, kind: &Kind) -> bool {
         match kind {
+            // Damage that nobody has noticed yet could end up on a majority.
+            Kind::Scale { replicas } if *replicas < self.operator.replicas && self.has_damaged_values() => {
+                return false;
+            }
             Kind::Scale { replicas } => {
                 return std::mem::replace(&mut self.operator.replicas, *replicas) != *replicas;
             }
@@ -352,6 +366,7 @@ impl World {
                 faults.fuse = None;
                 faults.failing_sync = false;
                 faults.failing_read = false;
+                faults.failing_value_call = None;
                 faults.capacity_bytes = None;
             });
             let at = there.process.as_ref().map(|process| process.at);

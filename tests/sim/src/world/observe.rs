@@ -9,6 +9,7 @@ use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 
 use super::event::At;
 use super::process::{Running, SEGMENT_BYTES, digest};
+use super::values::ValueFailure;
 use super::{World, learners};
 use crate::observation::{Holds, Line, LogChange, Observation};
 
@@ -167,7 +168,10 @@ impl World {
     pub(super) fn see_state(&mut self, running: &Running) {
         let (member, index) = (running.own.id, running.view_index);
         if index.0 > 0 {
-            let digest = digest_of_state(running);
+            let digest = match digest_of_state(running) {
+                Ok(digest) => digest,
+                Err(failure) => return self.see_unreadable(running.values.pod, &failure),
+            };
             if !self.known.compared.insert((running.cluster, index)) {
                 self.coverage.note("states compared");
             }
@@ -236,9 +240,9 @@ pub(super) fn change_of(batch: &Batch) -> LogChange {
 /// A digest of all that a snapshot of this state has to carry: key space, membership, applied proposals.
 ///
 /// The proposals come from the applier: a snapshot's header may lack them by mistake.
-pub(super) fn digest_of_state(running: &Running) -> u64 {
+pub(super) fn digest_of_state(running: &Running) -> Result<u64, ValueFailure> {
     let beside = digest(&running.applier.header().encode()) ^ digest(&running.applier.windows()) << 16;
-    KeySpace::digest(&running.view).rotate_left(32) ^ beside
+    running.values.inspect(|| KeySpace::digest(&running.view).rotate_left(32) ^ beside)
 }
 
 fn digest_of(item: &ApplyItem) -> u64 {

@@ -15,7 +15,7 @@ use outrigger_storage::snapshot_store::snapshot_dir;
 use super::event::{At, Happening, Input};
 use super::process::{Life, Process};
 use super::{MS, SECOND, TICK, Time, World};
-use crate::disk::{Counts, SimDisk};
+use crate::disk::{Counts, SimDisk, VALUE_FILE_PREFIX};
 use crate::observation::Observation;
 use crate::random::Random;
 
@@ -311,7 +311,8 @@ pub(super) fn durable_byte(disk: &SimDisk, random: &mut Random) -> Option<(PathB
     }
     if random.chance(250) {
         let dir = snapshot_dir(&data_dir());
-        let files: Vec<PathBuf> = disk.files(&dir).into_iter().map(|name| dir.join(name)).collect();
+        let names = disk.files(&dir).into_iter().filter(|name| !name.starts_with(VALUE_FILE_PREFIX));
+        let files: Vec<PathBuf> = names.map(|name| dir.join(name)).collect();
         let path = random.pick(&files)?.clone();
         let length = disk.content(&path)?.len();
         return Some((path, random.below(length)));

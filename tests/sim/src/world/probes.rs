@@ -13,7 +13,7 @@ use outrigger_core::watch::{Create, Response, StreamId};
 use outrigger_shell::callers::Answer;
 
 use super::process::{NodeInput, WorldCallers};
-use super::watches::{Connection, Request};
+use super::watches::{Connection, Request, Sent};
 use super::{MS, SECOND, Time, World, apps};
 
 /// The probes' client number; the number of a call is the time at which it was sent.
@@ -124,7 +124,7 @@ impl World {
     pub(super) fn send_probes(&mut self) {
         for (pod, connection) in self.probes.connections.clone() {
             let mut requests = Vec::new();
-            while let Some((_, response)) = connection.take() {
+            while let Some(Sent { response, .. }) = connection.take() {
                 if matches!(response, Response::Events(_)) {
                     self.probes.note(pod, Service::Watch, self.now);
                 } else if matches!(response, Response::Compacted { .. }) {

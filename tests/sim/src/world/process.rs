@@ -24,8 +24,11 @@ use outrigger_storage::identity::{DataDir, Fault};
 use outrigger_storage::{LogReader, WalOptions, Writer};
 use outrigger_text::error_chain;
 
+use super::batching::Batching;
 use super::end::{Ending, boundary};
 use super::event::{At, Happening, Input, Stream};
+use super::value_checks::value_files;
+use super::values::Keeper;
 use super::watches::Watching;
 use super::{ELECTION_TICKS, MS, SECOND, Time, World};
 use crate::disk::{Counts, SimDisk};
@@ -135,6 +138,8 @@ pub(super) struct Running {
     pub(super) shortage: Shortage,
     pub(super) is_snapshot_due: bool,
     pub(super) watching: Watching,
+    pub(super) values: Keeper,
+    pub(super) batching: Batching,
 }
 
 /// The log thread: batches that are queued, and those on their way to the disk.
@@ -209,7 +214,7 @@ impl World {
                 self.after(delay, Happening::Process(process.at, Input::Round));
                 Ending::GoesOn
             }
-            Some(cluster) => self.recover(process, cluster),
+            Some(cluster) => self.unless_values_fail(process.at, |world| world.recover(process, cluster)),
         }
     }
 
@@ -238,14 +243,19 @@ impl World {
             buffers: Buffers::FULL,
         };
         let options = process.options(cluster);
+        let values = Keeper::new(self.schedule.seed, process, snapshot_every_bytes);
+        let had_damage = value_files(&process.disk).iter().any(|name| name.ends_with(".damaged"));
         match recovery::recover(
             process.disk.shared(),
             &super::pods::data_dir(),
             options,
             config,
-            Default::default(),
+            values.options,
         ) {
-            Ok(recovered) => self.run_node(process, own, recovered),
+            Ok(recovered) => {
+                self.coverage.add("damaged value file rebuilt", had_damage.into());
+                self.run_node(process, own, recovered, values)
+            }
             Err(error) if error.is_of_the_disk() => Ending::Crash(boundary::RECOVERY),
             Err(RecoveryError::Rebuild(fatal @ Fatal::LevelTooHigh { .. })) => {
                 self.outdated(process.at, &fatal)
@@ -257,6 +267,7 @@ impl World {
     fn faulted(&mut self, process: &mut Process, error: &RecoveryError) -> Ending {
         let (kind, text) = (fault::of_recovery(error), error_chain(error));
         self.coverage.note("faulted disk");
+        self.coverage.add("faulted by a damaged value file", text.contains("value file").into());
         self.tell(Some(process.at), || format!("faulted: {kind:?}: {text}"), 1);
         if !self.has_rotten(process.at.pod) {
             self.broken("a crash leaves a log that opens", format!("orders-{}: {text}", process.at.pod));
@@ -265,7 +276,13 @@ impl World {
         Ending::GoesOn
     }
 
-    fn run_node(&mut self, process: &mut Process, own: Route, recovered: Recovered) -> Ending {
+    fn run_node(
+        &mut self,
+        process: &mut Process,
+        own: Route,
+        recovered: Recovered,
+        values: Keeper,
+    ) -> Ending {
         let Recovered { mut node, applier, writer, reader, store, seeds, report, log } = recovered;
         self.coverage.note("recovered from disk");
         if self.pod(process.at.pod).is_some_and(|pod| pod.volume.has_diverged) {
@@ -292,7 +309,7 @@ impl World {
         let waiting = Waiting::new(before_first, Deadlines::new(REQUEST_TICKS));
         let node_loop = NodeLoop::new(node, waiting);
         let published = applier.view().revision();
-        let running = Running {
+        let mut running = Running {
             own,
             cluster,
             view: applier.view(),
@@ -319,8 +336,11 @@ impl World {
             shortage: Shortage::default(),
             is_snapshot_due: false,
             watching: Watching::new(self.schedule.seed, process.at, published),
+            values,
+            batching: Batching::new(self.schedule.seed, process.at),
             node_loop,
         };
+        self.keep_values_later(process.at, &mut running);
         self.see_recovered_level(&running);
         self.replay_from(&running);
         self.see_state(&running);

@@ -17,6 +17,7 @@ use outrigger_storage::identity::{DataDir, IdentityError, Retirement, Sha256, St
 
 use super::end::{Ending, boundary};
 use super::process::{Life, Process, SEGMENT_BYTES};
+use super::value_checks::in_memory;
 use super::{Time, World, pods, report, restores};
 use crate::disk::SimDisk;
 use crate::observation::Observation;
@@ -167,7 +168,7 @@ impl World {
         let is_staged = process.dir.staged().is_some_and(|staged| staged.source == source);
         let retired = self.retired(process).filter(|_| is_addressed && !is_staged);
         let Some(Ok((_, state))) = retired.map(|retired| retired.last_state()) else { return Ending::GoesOn };
-        let view = state.view();
+        let view = in_memory(&state.view());
         let mut sha256 = Sha256([0; 32]);
         sha256.0.iter_mut().zip(process.random.bits().to_le_bytes()).for_each(|(byte, drawn)| *byte = drawn);
         let staged =

@@ -26,9 +26,10 @@ impl World {
         }
         let header = SnapshotHeader { windows: running.applier.windows(), ..running.applier.header() };
         let mut chunks = KeySpace::snapshot_chunks(&running.view).map(Ok);
-        match Applier::restore(&header, &mut chunks) {
-            Ok(applier) => drop(self.replays.0.insert(running.cluster, applier)),
-            Err(error) => return self.broken("a snapshot can be restored", error.to_string()),
+        match running.values.inspect(|| Applier::restore(&header, &mut chunks)) {
+            Ok(Ok(applier)) => drop(self.replays.0.insert(running.cluster, applier)),
+            Ok(Err(error)) => return self.broken("a snapshot can be restored", error.to_string()),
+            Err(failure) => return self.see_unreadable(running.values.pod, &failure),
         }
         let seen = Observation::Watched(Watched::Written {
             revision: running.view.revision(),

@@ -96,7 +96,11 @@ impl World {
             found.is_ok_and(|found| found.kvs.first().is_some_and(|kv| kv.value == key.as_bytes()))
         };
         let revision = running.view.revision();
-        if !KEYS.iter().all(|key| holds(key)) || revision.0 < REVISION + BUMP {
+        let has_keys = match running.values.inspect(|| KEYS.iter().all(|key| holds(key))) {
+            Ok(has_keys) => has_keys,
+            Err(failure) => return self.see_unreadable(running.values.pod, &failure),
+        };
+        if !has_keys || revision.0 < REVISION + BUMP {
             let what =
                 format!("{} serves without the snapshot's keys, at revision {revision}", running.own.name);
             self.broken("a restored cluster has the snapshot's keys", what);

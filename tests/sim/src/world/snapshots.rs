@@ -11,6 +11,7 @@ use outrigger_storage::snapshot_store::Transfer;
 use super::end::{Ending, boundary};
 use super::event::{Happening, Input, Stream};
 use super::process::{Life, Process};
+use super::value_checks::refers_to_values;
 use super::{MS, World};
 
 /// Small, so that a file has several pieces.
@@ -34,6 +35,8 @@ impl World {
                 return;
             }
         };
+        let is_expanded = refers_to_values(&process.disk, info.id);
+        self.coverage.add("snapshot expanded for a transfer", is_expanded.into());
         let target = running.routes.get(&to).and_then(|route| self.resolve(&route.address));
         let target = target
             .filter(|pod| self.passes(at.pod, *pod))

@@ -27,6 +27,10 @@ const TURN_LATE_AFTER: u64 = 10 * MS;
 
 impl World {
     pub(super) fn take_input(&mut self, process: &mut Process, input: Input) -> Ending {
+        self.unless_values_fail(process.at, |world| world.dispatch(process, input))
+    }
+
+    fn dispatch(&mut self, process: &mut Process, input: Input) -> Ending {
         match input {
             Input::Turn => self.turn(process),
             Input::Tick => {
@@ -45,6 +49,7 @@ impl World {
             Input::ApplyTold => self.apply_told(process),
             Input::SnapshotWritten => self.snapshot_written(process),
             Input::TakeSnapshot => self.take_snapshot(process),
+            Input::KeepValues { is_periodic } => self.keep_values(process, is_periodic),
             Input::Fetched { id, from, to, max_bytes } => self.fetched(process, id, from..to, max_bytes),
             Input::SnapshotArrives(stream) => self.snapshot_arrives(process, stream),
             Input::SnapshotStored => self.snapshot_stored(process),
@@ -119,6 +124,7 @@ impl World {
                 return Ending::Stopped;
             }
             let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
+            self.hold_proposals(at, running);
             let flushed = match running.node_loop.flush() {
                 Ok(flushed) => flushed,
                 Err(fatal @ Fatal::Diverged { .. }) => {

@@ -13,7 +13,7 @@ use outrigger_core::watch::{Create, Response, StreamId};
 
 use super::event::{At, Happening, Input};
 use super::streams::CLIENTS;
-use super::watches::{Connection, Request};
+use super::watches::{Connection, Request, Sent};
 use super::{MS, SECOND, Time, World};
 use crate::observation::{Observation, Watched};
 use crate::random::Random;
@@ -305,12 +305,12 @@ impl World {
         let is_over = Rc::strong_count(&connection) < 3;
         client.stream = Some(stream);
         for _ in 0..client.reads {
-            let Some((published, response)) = connection.take() else { break };
+            let Some(Sent { response, pairs, published }) = connection.take() else { break };
             let about = client.hears(&response);
             self.told_of_watch(client, &response);
             self.observe(
                 cluster,
-                &Observation::Watched(Watched::Heard { stream: id, about, response, published }),
+                &Observation::Watched(Watched::Heard { stream: id, about, response, pairs, published }),
             );
         }
         if is_over {

@@ -18,7 +18,7 @@ use super::end::Ending;
 use super::event::{At, Happening, Input};
 use super::process::{Life, Process};
 use super::{MS, World};
-use crate::observation::{Observation, Watched};
+use crate::observation::{EventPairs, Observation, Watched};
 use crate::random::Random;
 
 const PURPOSE: u64 = 0x3a7c;
@@ -37,20 +37,28 @@ const TURN_LATE_AFTER: u64 = 400 * MS;
 /// The longest pause between two slices of the log, by seed: a scan takes about a second then.
 const READ_AGAIN_AFTER: [u64; 3] = [20 * MS, 80 * MS, 400 * MS];
 
+/// A response on its way to a client.
+#[derive(Debug)]
+pub(super) struct Sent {
+    pub(super) response: Response,
+    pub(super) pairs: Vec<EventPairs>,
+    /// The revision that the member had published when it sent the response.
+    pub(super) published: Revision,
+}
+
 /// A connection for the responses of a stream; it is gone once one end is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Connection {
-    /// Each response, and the revision that the member had published when it sent it.
-    sent: RefCell<VecDeque<(Revision, Response)>>,
+    sent: RefCell<VecDeque<Sent>>,
     bytes: Cell<usize>,
     is_awaited: Cell<bool>,
 }
 
 impl Connection {
-    /// The next response, and what the member had published.
-    pub(super) fn take(&self) -> Option<(Revision, Response)> {
+    /// The next response.
+    pub(super) fn take(&self) -> Option<Sent> {
         let taken = self.sent.borrow_mut().pop_front()?;
-        self.bytes.set(self.bytes.get() - size_bytes(&taken.1));
+        self.bytes.set(self.bytes.get() - size_bytes(&taken.response));
         Some(taken)
     }
 
@@ -106,7 +114,8 @@ impl Outlet for Outgoing {
         while self.connection.bytes.get() < ROOM_BYTES {
             let Some(response) = next() else { return };
             self.connection.bytes.set(self.connection.bytes.get() + size_bytes(&response));
-            self.connection.sent.borrow_mut().push_back((Revision(self.newest.get()), response));
+            let (pairs, published) = (EventPairs::of(&response), Revision(self.newest.get()));
+            self.connection.sent.borrow_mut().push_back(Sent { response, pairs, published });
         }
         self.connection.is_awaited.set(true);
     }

@@ -11,7 +11,6 @@ use outrigger_core::event::Event;
 use outrigger_core::lease::Countdown;
 use outrigger_core::log::Batch;
 use outrigger_core::mvcc::KeySpace;
-use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::status::Shortage;
 use outrigger_core::types::{FetchId, Index};
 use outrigger_shell::{publishing, snapshots};
@@ -260,6 +259,8 @@ impl World {
             }
         }
         while running.applier.tidy() {}
+        // The published view would keep the files of swept rows.
+        running.view = running.applier.view();
         if running.applied.is_empty() && !events.is_empty() {
             let longest = if self.chance.chance(50) { APPLIED_LATE_AFTER } else { APPLIED_AFTER };
             let delay = self.chance.within(0, longest);
@@ -285,6 +286,7 @@ impl World {
             running.snapshot = Some((running.applier.header(), running.applier.view()));
             let delay = self.sync_time(at.pod) * 3 + self.chance.within(0, 50 * MS);
             self.after(delay, Happening::Process(at, Input::SnapshotWritten));
+            self.keep_values_within(at, running, delay);
         }
         Ending::GoesOn
     }
@@ -293,7 +295,19 @@ impl World {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
         let Some((header, view)) = running.snapshot.take() else { return Ending::GoesOn };
-        match running.snapshots.write_view(&header, &view, |_| Ok(())) {
+        let Running { snapshots, values, .. } = &mut **running;
+        let written = snapshots.write_view(&header, &view, |file| {
+            self.coverage.add("value moved", file.is_none().into());
+            // The value thread runs beside the snapshot's.
+            if values.random.chance(100) {
+                values.reclaim(snapshots.store().values(), &mut self.coverage)?;
+            }
+            Ok(())
+        });
+        // The WAL has no mark of this snapshot yet, so a crash needs the files of the previous one.
+        drop(view);
+        self.keep_values_within(at, running, MS);
+        match written {
             Ok(size_bytes) => {
                 self.coverage.note("snapshot taken");
                 self.tell(Some(at), || format!("took a snapshot at {}", header.index), header.index.0);
