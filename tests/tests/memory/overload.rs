@@ -6,7 +6,7 @@ use outrigger_tests::attacks::{
     Overload, WITHIN, allow_many_files, events, fill, peak_bytes, put, report, watch,
 };
 use outrigger_tests::binaries;
-use outrigger_tests::cluster::Cluster;
+use outrigger_tests::cluster::{Cluster, ClusterMember};
 use outrigger_tests::etcd_wire::Client;
 use tokio::task::JoinSet;
 use tonic::Code;
@@ -28,14 +28,13 @@ async fn members_survive_overload_in_128_mib() -> Result<()> {
     for cgroup in &cgroups {
         cgroup.check_no_oom_kill().with_context(|| format!("{outcome:?}"))?;
     }
-    outcome
+    let processes = cluster.members.iter().filter_map(|member| member.process.as_ref());
+    outcome.with_context(|| processes.map(|process| process.log_tail(8)).collect::<Vec<_>>().join("\n"))
 }
 
 async fn overload(cluster: &mut Cluster) -> Result<()> {
     cluster.found_and_form().await?;
     let leader = cluster.leader().await?;
-    let limit = cluster.member(leader)?.metric("outrigger_memory_limit_bytes").await?;
-    ensure!(limit == LIMIT_BYTES, "the member found a limit of {limit} bytes");
     fill(&cluster.member(leader)?.etcd()?, 10_000).await?;
     survived(cluster, "10,000 keys").await?;
     for place in [leader, (leader + 1) % 3] {
@@ -49,10 +48,12 @@ async fn overload(cluster: &mut Cluster) -> Result<()> {
         stalled_watchers(cluster, place).await?;
         survived(cluster, "stalled watchers").await?;
     }
-    for (writers, value_bytes, rounds) in [(100, 1_400_000, 5), (400, 30_000, 20)] {
+    for (writers, value_bytes, rounds) in [(100, 1_400_000, 5), (1500, 30_000, 5)] {
         flood(cluster, writers, value_bytes, rounds).await?;
         survived(cluster, &format!("{writers} writers of {value_bytes} bytes")).await?;
     }
+    let limit = cluster.member(leader)?.metric("outrigger_memory_limit_bytes").await?;
+    ensure!(limit == LIMIT_BYTES, "the member found a limit of {limit} bytes");
     Ok(())
 }
 
@@ -83,8 +84,11 @@ async fn stalled_watchers(cluster: &Cluster, place: usize) -> Result<()> {
 /// Writes through all members faster than they can commit. Every put succeeds or is rejected as too many.
 async fn flood(cluster: &Cluster, writers: usize, value_bytes: usize, rounds: usize) -> Result<()> {
     let mut tasks = JoinSet::new();
-    for (number, member) in cluster.members.iter().cycle().take(writers).enumerate() {
-        let (mut client, request) = (member.etcd()?, put(format!("flood{number}"), value_bytes));
+    // Few connections: those of the stalled watchers may still be open, and a full port would evict new ones.
+    let clients =
+        cluster.members.iter().cycle().take(60).map(ClusterMember::etcd).collect::<Result<Vec<_>>>()?;
+    for (number, mut client) in clients.into_iter().cycle().take(writers).enumerate() {
+        let request = put(format!("flood{number}"), value_bytes);
         tasks.spawn(async move {
             let mut written = 0_usize;
             for _ in 0..rounds {
