@@ -243,7 +243,7 @@ impl World {
             buffers: Buffers::FULL,
         };
         let options = process.options(cluster);
-        let values = Keeper::new(self.schedule.seed, process, snapshot_every_bytes);
+        let values = Keeper::new(self, process, snapshot_every_bytes);
         let had_damage = value_files(&process.disk).iter().any(|name| name.ends_with(".damaged"));
         match recovery::recover(
             process.disk.shared(),

@@ -1,10 +1,12 @@
 //! A member's value files: their settings, the thread that deletes unused ones, and the end of a process whose value file fails.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
 
 use outrigger_core::mvcc::KeySpace;
 use outrigger_core::state_machine::StateMachine as _;
-use outrigger_shell::value_garbage::{Garbage, ValueSpace};
+use outrigger_shell::scrub::Scrub;
+use outrigger_shell::value_garbage::{Copies, Garbage, ValueSpace};
 use outrigger_storage::snapshot_store::{StoreError, ValueLog, ValueOptions};
 use outrigger_text::error_chain;
 
@@ -18,14 +20,14 @@ use crate::random::Random;
 
 const PURPOSE: u64 = 0x7a1e;
 /// How many value files hold what is written between two snapshots. With many, their garbage triggers snapshots before the WAL does.
-const FILES_PER_SNAPSHOT: [u64; 4] = [2, 2, 4, 16];
+const FILES_PER_SNAPSHOT: [u64; 4] = [1, 2, 4, 16];
 /// Files are padded to whole pages.
 const MIN_FILE_BYTES: u64 = 4 << 10;
 const CACHE_BYTES: [u64; 3] = [256, 4 << 10, 32 << 10];
 /// Half of the clients' values have 16 bytes, and those of a restored cluster have 2.
 const MAX_INLINE_BYTES: [usize; 4] = [0, 0, 16, 256];
-/// Of 1000 rounds on a disk with a damaged value, how many read all values.
-const FULL_READS: u32 = 30;
+/// How much faster the scrub's clock runs. At the last speed, its daily pass comes every 24 seconds.
+const SCRUB_SPEEDS: [u64; 3] = [1, 60, 3_600];
 
 /// What [`ValueOptions::fail`] unwinds with, where the sidecar would exit.
 #[derive(Debug)]
@@ -63,15 +65,19 @@ pub(super) struct Keeper {
     pub(super) options: ValueOptions,
     pub(super) random: Random,
     garbage: Garbage,
+    copies: Copies,
+    scrub: Scrub,
+    scrub_speed: u64,
+    started: Time,
     /// Whether the member was at a level that stores values when it was last checked.
     pub(super) has_level: Option<bool>,
 }
 
 impl Keeper {
     /// Each process has its own settings, because members need not agree on them.
-    pub(super) fn new(seed: u64, process: &Process, snapshot_every_bytes: u64) -> Self {
+    pub(super) fn new(world: &World, process: &Process, snapshot_every_bytes: u64) -> Self {
         let At { pod, incarnation } = process.at;
-        let mut random = Random::new(seed, PURPOSE ^ u64::from(incarnation) << 16);
+        let mut random = Random::new(world.schedule.seed, PURPOSE ^ u64::from(incarnation) << 16);
         let files = random.pick(&FILES_PER_SNAPSHOT).copied().unwrap_or(1);
         let options = ValueOptions {
             file_bytes: (snapshot_every_bytes / files).max(MIN_FILE_BYTES),
@@ -79,8 +85,18 @@ impl Keeper {
             max_inline_bytes: random.pick(&MAX_INLINE_BYTES).copied().unwrap_or_default(),
             fail,
         };
-        let (disk, garbage) = (process.disk.clone(), Garbage::new(options.file_bytes));
-        Self { pod, disk, options, random, garbage, has_level: None }
+        Self {
+            pod,
+            disk: process.disk.clone(),
+            options,
+            garbage: Garbage::new(options.file_bytes),
+            copies: Copies::default(),
+            scrub: Scrub::default(),
+            scrub_speed: random.pick(&SCRUB_SPEEDS).copied().unwrap_or(1),
+            started: world.now,
+            random,
+            has_level: None,
+        }
     }
 
     /// Reads values for a check. That neither triggers a fault nor changes the disk, and the process survives a damaged value.
@@ -147,9 +163,16 @@ impl World {
             *is_snapshot_due = true;
             self.coverage.note("snapshot requested for garbage");
         }
+        if keeper.copies.is_snapshot_due(values.unlisted_bytes(), keeper.options.file_bytes) {
+            *is_snapshot_due = true;
+        }
+        let uptime = Duration::from_micros((self.now - keeper.started) * keeper.scrub_speed);
+        if keeper.scrub.is_due(uptime) {
+            keeper.scrub.step(uptime, view);
+        }
         self.check_level_of_files(running);
         // Damage must be found before the liveness phase demands that no member ends.
-        if self.has_rotten(at.pod) && (self.nemesis.is_over || running.values.random.chance(FULL_READS)) {
+        if self.nemesis.is_over && self.has_rotten(at.pod) {
             read_all_values(running);
         }
         Ending::GoesOn
