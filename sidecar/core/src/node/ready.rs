@@ -336,7 +336,10 @@ impl Node {
 
     pub(super) fn start_snapshot(&mut self) {
         let is_wanted = self.raw.store().take_snapshot_wanted();
-        let log_bytes = self.raw.store().bytes_since_snapshot;
+        // Entries that were not handed over, such as those behind a hung WAL, would cause the same snapshot again and again.
+        let store = self.raw.store();
+        let has_news = store.snapshot_header().is_none_or(|newest| newest.index < self.applying.handed());
+        let log_bytes = if has_news { store.bytes_since_snapshot } else { 0 };
         if self.applying.handed() > Index(0)
             && self.space.starts_snapshot(is_wanted, log_bytes, self.config.snapshot_every_bytes)
         {
