@@ -1,4 +1,4 @@
-//! Writes a file in one pass: the leaves of a bucket as its pairs come, then the branches above them, the metas last.
+//! Writes a file in one pass: each page of a bucket once it is full, the metas last. Only one page of each level is in memory.
 
 use std::io::{self, Seek, SeekFrom, Write};
 
@@ -42,6 +42,13 @@ struct Page {
     /// For each element: flags or page, then its key and value together, and how much of that is the key.
     elements: Vec<(u64, usize, usize)>,
     data: Vec<u8>,
+}
+
+/// A page in the file.
+#[derive(Debug)]
+struct Written {
+    first_key: Vec<u8>,
+    id: u64,
 }
 
 impl Page {
@@ -94,7 +101,7 @@ impl<W: Write + Seek> Writer<W> {
         V: AsRef<[u8]>,
         E: From<WriteError>,
     {
-        let mut level: Vec<(Vec<u8>, u64)> = Vec::new();
+        let mut branches = Vec::new();
         let (mut page, mut last) = (Page::default(), Vec::new());
         for pair in pairs {
             let (key, value) = pair?;
@@ -108,25 +115,34 @@ impl<W: Write + Seek> Writer<W> {
             last.clear();
             last.extend_from_slice(key);
             if page.is_full_for(key.len() + value.len(), 1) {
-                self.flush(LEAF, &mut page, &mut level)?;
+                let leaf = self.flush(LEAF, &mut page)?;
+                self.link(leaf, &mut branches, 0)?;
             }
             page.push(0, key, value);
         }
-        self.flush(LEAF, &mut page, &mut level)?;
-        while level.len() > 1 {
-            let mut above = Vec::new();
-            for (key, id) in &level {
-                // With two elements at least, each level has fewer pages than the one below it.
-                if page.is_full_for(key.len(), 2) {
-                    self.flush(BRANCH, &mut page, &mut above)?;
-                }
-                page.push(*id, key, &[]);
-            }
-            self.flush(BRANCH, &mut page, &mut above)?;
-            level = above;
+        let (mut top, mut level) = (self.flush(LEAF, &mut page)?, 0);
+        while level < branches.len() {
+            self.link(top, &mut branches, level)?;
+            top = self.flush(BRANCH, &mut branches.get_mut(level).map(std::mem::take).unwrap_or_default())?;
+            level += 1;
         }
-        let root = level.first().map_or(0, |(_, id)| *id);
-        self.buckets.push((name.as_bytes().to_vec(), root));
+        self.buckets.push((name.as_bytes().to_vec(), top.id));
+        Ok(())
+    }
+
+    /// Adds a page to the open branch at this level. A full branch is written first, and added to the one above it.
+    fn link(&mut self, mut child: Written, branches: &mut Vec<Page>, level: usize) -> Result<(), WriteError> {
+        for branch in branches.iter_mut().skip(level) {
+            // With two elements at least, each level has fewer pages than the one below it.
+            let is_full = branch.is_full_for(child.first_key.len(), 2);
+            let written = is_full.then(|| self.flush(BRANCH, branch)).transpose()?;
+            branch.push(child.id, &child.first_key, &[]);
+            let Some(written) = written else { return Ok(()) };
+            child = written;
+        }
+        let mut top = Page::default();
+        top.push(child.id, &child.first_key, &[]);
+        branches.push(top);
         Ok(())
     }
 
@@ -146,9 +162,7 @@ impl<W: Write + Seek> Writer<W> {
             value[..8].copy_from_slice(&root.to_le_bytes());
             page.push(IS_BUCKET.into(), &name, &value);
         }
-        let mut root = Vec::new();
-        self.flush(LEAF, &mut page, &mut root)?;
-        let root = root.first().map_or(0, |(_, id)| *id);
+        let root = self.flush(LEAF, &mut page)?.id;
         for transaction in 0..FIRST_PAGE {
             let page_bytes = u32::try_from(PAGE_BYTES).unwrap_or(u32::MAX);
             let meta = Meta { page_bytes, root, pages: self.next, transaction };
@@ -164,13 +178,8 @@ impl<W: Write + Seek> Writer<W> {
         Ok(self.out)
     }
 
-    /// Writes a page, which is empty afterwards, and adds its first key and its id to the level above.
-    fn flush(
-        &mut self,
-        kind: u16,
-        page: &mut Page,
-        above: &mut Vec<(Vec<u8>, u64)>,
-    ) -> Result<(), WriteError> {
+    /// Writes a page, which is empty afterwards.
+    fn flush(&mut self, kind: u16, page: &mut Page) -> Result<Written, WriteError> {
         let pages = page.bytes().div_ceil(PAGE_BYTES).max(1);
         let overflow = u32::try_from(pages - 1).map_err(|_| WriteError::TooLong)?;
         let elements = u16::try_from(page.elements.len()).map_err(|_| WriteError::TooLong)?;
@@ -194,10 +203,10 @@ impl<W: Write + Seek> Writer<W> {
         bytes.extend_from_slice(&page.data);
         bytes.resize(pages * PAGE_BYTES, 0);
         self.out.write_all(bytes)?;
-        above.push((page.first_key().to_vec(), self.next));
+        let written = Written { first_key: page.first_key().to_vec(), id: self.next };
         self.next += pages as u64;
         page.elements.clear();
         page.data.clear();
-        Ok(())
+        Ok(written)
     }
 }

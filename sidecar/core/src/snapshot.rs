@@ -145,7 +145,7 @@ impl SavedState {
     /// The [`founding_header`] of a cluster that begins with this state.
     ///
     /// Users and roles need feature level 2 from the start, so that members that cannot enforce them do not join. So do stamped or skipped
-    /// application commands.
+    /// application commands, and values in files.
     #[must_use]
     pub fn founding_header(
         &self,
@@ -154,7 +154,9 @@ impl SavedState {
         roster: &[RosterEntry],
     ) -> SnapshotHeader {
         let mut header = founding_header(cluster, founder, roster, &self.metadata);
-        if (!self.view.auth().is_unused() || self.view.app_log().needs_level_two())
+        if (!self.view.auth().is_unused()
+            || self.view.app_log().needs_level_two()
+            || self.view.stored_bytes() > 0)
             && let Some(membership) = Membership::decode(&header.membership)
         {
             header.membership = Membership { level: Level::SECOND, ..membership }.encode();

@@ -28,6 +28,24 @@ impl Extent {
     }
 }
 
+/// Whether a read may wait for the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// It may, and so always returns its bytes.
+    Blocking,
+    /// It returns nothing instead.
+    NonBlocking,
+}
+
+/// How much of a value was read in parts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress {
+    /// The length of the parts so far.
+    pub bytes: u32,
+    /// Their CRC-32C.
+    pub crc: u32,
+}
+
 /// Reads the values of one file, and verifies each checksum.
 ///
 /// A member that cannot read a value can neither apply nor serve, so a failed read does not return.
@@ -40,6 +58,17 @@ pub trait ValueSource: Send + Sync + Debug {
 
     /// As [`ValueSource::read`], but returns `None` instead of waiting for the disk.
     fn try_read(&self, extent: Extent) -> Option<Bytes>;
+
+    /// Reads the `len` bytes after `progress`, and advances it. The last part is returned only if the whole value was intact.
+    fn read_part(&self, extent: Extent, progress: &mut Progress, len: u32, access: Access) -> Option<Bytes> {
+        let value = match access {
+            Access::Blocking => self.read(extent),
+            Access::NonBlocking => self.try_read(extent)?,
+        };
+        let start = progress.bytes as usize;
+        progress.bytes += len;
+        Some(value.slice(start..progress.bytes as usize))
+    }
 }
 
 /// A file of values. It is not deleted while an `Arc` of this exists.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use outrigger_core::log::{Batch, HardState, Seed, SnapshotKind, SnapshotMark};
 use outrigger_core::mvcc::KeySpace;
 use outrigger_core::roster::{RosterEntry, Route};
-use outrigger_core::snapshot::SavedState;
+use outrigger_core::snapshot::{SavedState, SnapshotHeader};
 use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::{BatchNumber, ClusterId, MemberId};
 use outrigger_storage::fs::FileSystem;
@@ -111,6 +111,11 @@ pub fn found(
     let header = state.founding_header(ground.cluster, founder, roster);
     let snapshots = SnapshotStore::new(Arc::clone(ground.fs), ground.dir, ground.cluster);
     Snapshots::new(snapshots).write(&header, || KeySpace::snapshot_chunks(&state.view))?;
+    begin_at(ground, header, seeds)
+}
+
+/// Writes a log that continues from the founder's snapshot.
+pub(crate) fn begin_at(ground: Ground<'_>, header: SnapshotHeader, seeds: &[Route]) -> Result<(), Failure> {
     let mark = SnapshotMark { kind: SnapshotKind::Installed, index: header.index, term: header.term };
     let hard_state = HardState { term: header.term, vote: MemberId(0), commit: header.index };
     begin(

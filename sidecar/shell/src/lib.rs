@@ -21,6 +21,7 @@ pub mod peer_link;
 pub mod publishing;
 pub mod recovery;
 pub mod reserve;
+pub mod restored_values;
 pub mod retired;
 pub mod save_pace;
 pub mod scrub;

@@ -180,7 +180,7 @@ pub fn last_state(
     let last = opened.recovered.last_index;
     let commit = &mut opened.recovered.hard_state.commit;
     *commit = last.max(*commit);
-    replay_offline(&SnapshotStore::new(fs, dir, options.cluster), &options, opened)
+    replay_offline(&SnapshotStore::new(fs, dir, options.cluster).with_scratch(), &options, opened)
 }
 
 /// What the log holds, and the state at its persisted commit index. Blocks.
@@ -195,7 +195,7 @@ pub fn committed_state(
     let opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
     Ok((
         opened.recovered.clone(),
-        replay_offline(&SnapshotStore::new(fs, dir, options.cluster), &options, opened)?,
+        replay_offline(&SnapshotStore::new(fs, dir, options.cluster).with_scratch(), &options, opened)?,
     ))
 }
 

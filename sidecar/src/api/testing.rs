@@ -228,8 +228,14 @@ pub(crate) struct Served {
 
 /// A member with watches, whose node applies and publishes each command at once.
 pub(crate) fn watched_and_applying() -> (ProcessHandle, Served) {
+    watched_and_applying_to(KeySpace::default())
+}
+
+/// As [`watched_and_applying`], with this empty keyspace.
+pub(crate) fn watched_and_applying_to(store: KeySpace) -> (ProcessHandle, Served) {
     let (inputs, mut received) = mpsc::channel(1024);
     let (member, mut watched) = watched_behind(inputs);
+    watched.store = store;
     let served = Served {
         is_leaderless: Arc::default(),
         refuses_reads: Arc::default(),

@@ -26,7 +26,7 @@ use outrigger_storage::identity::Sha256;
 use ring::digest;
 
 pub use errors::FileError;
-pub use read::{Found, read, read_within, restore, restore_in};
+pub use read::{Found, Verified, read, read_within, restore, restore_in};
 pub use write::{Origin, hand_out, save};
 
 /// Length of the SHA-256 after the pages.

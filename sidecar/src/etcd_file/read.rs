@@ -1,10 +1,12 @@
 //! Verifies a snapshot file by streaming it, and restores it in a further pass.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use outrigger_core::mvcc::{Import, ImportCheck};
 use outrigger_core::snapshot::SavedState;
+use outrigger_core::values::ValueStore;
 
 use super::errors::{FileError, Problem};
 use super::extras::Extras;
@@ -100,11 +102,47 @@ pub fn restore_in(
     quota_bytes: u64,
     work_dir: &Path,
 ) -> Result<(Found, SavedState), FileError> {
-    let opened = Opened::open(path, quota_bytes, work_dir)?;
-    let (found, live) = verify(&opened, quota_bytes)?;
-    let revision = first_revision(path, &found, bump)?;
-    let state = load(&opened, &live, revision).map_err(|problem| problem.at(path))?;
-    Ok((found, state))
+    let file = Verified::open(path, bump, quota_bytes, work_dir)?;
+    let state = file.load(None)?;
+    Ok((file.found, state))
+}
+
+/// A file that a cluster can be restored from.
+#[derive(Debug)]
+pub struct Verified<'a> {
+    /// What it has.
+    pub found: Found,
+    opened: Opened<'a>,
+    live: LiveKeys,
+    /// The revision at which the cluster begins.
+    revision: i64,
+}
+
+impl<'a> Verified<'a> {
+    /// The first half of [`restore_in`].
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn open(
+        path: &'a Path,
+        bump: Option<i64>,
+        quota_bytes: u64,
+        work_dir: &Path,
+    ) -> Result<Self, FileError> {
+        let opened = Opened::open(path, quota_bytes, work_dir)?;
+        let (found, live) = verify(&opened, quota_bytes)?;
+        let revision = first_revision(path, &found, bump)?;
+        Ok(Self { found, opened, live, revision })
+    }
+
+    /// Builds the state, with its values in `store` or else in memory.
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn load(&self, store: Option<Arc<dyn ValueStore>>) -> Result<SavedState, FileError> {
+        let import = Import::new(self.revision).storing(store);
+        load(&self.opened, &self.live, import).map_err(|problem| problem.at(self.opened.path))
+    }
 }
 
 fn directory_of(path: &Path) -> &Path {
@@ -180,9 +218,8 @@ fn compacted(buckets: &Buckets<'_>) -> Result<i64, Problem> {
 }
 
 /// Builds the state of a verified file.
-fn load(opened: &Opened<'_>, live: &LiveKeys, revision: i64) -> Result<SavedState, Problem> {
+fn load(opened: &Opened<'_>, live: &LiveKeys, mut import: Import) -> Result<SavedState, Problem> {
     let buckets = opened.buckets()?;
-    let mut import = Import::new(revision);
     keys::leases(&buckets, |lease| import.lease(lease))?;
     live.versions(&buckets, |version| import.version(version))?;
     Extras::load(&buckets, import.finish().with_auth(super::auth::read(&buckets)?))

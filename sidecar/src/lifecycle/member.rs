@@ -165,10 +165,11 @@ impl Lifecycle {
         Ok(tokio::task::spawn_blocking(move || recovery::recover(fs, &path, options, config, values)).await?)
     }
 
-    fn value_options(&self) -> ValueOptions {
+    pub(super) fn value_options(&self) -> ValueOptions {
+        let memory = &self.config.memory;
         ValueOptions {
             file_bytes: self.config.wal_segment_bytes.max(self.config.quota_bytes / VALUE_FILES_PER_QUOTA),
-            cache_bytes: self.config.memory.value_cache_bytes as u64,
+            cache_bytes: (memory.value_cache_bytes - memory.clients.held_value_bytes) as u64,
             fail: |error| crate::process::fatal::exit("a value file cannot be used", error),
             ..ValueOptions::default()
         }

@@ -13,6 +13,8 @@ mod member;
 mod new_member;
 #[cfg(test)]
 mod recovery_tests;
+#[cfg(test)]
+mod restore_tests;
 mod retired;
 mod seeds;
 mod snapshot;

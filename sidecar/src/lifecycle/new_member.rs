@@ -2,20 +2,28 @@
 //!
 //! The work runs on a blocking thread, so that probes are answered while a large restore is written.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use outrigger_core::roster::Route;
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::ClusterId;
 use outrigger_shell::founding::{self, Failure, Founding, FoundingRefusal, Ground};
+use outrigger_shell::restored_values::RestoredValues;
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::identity::DataDir;
+use outrigger_storage::snapshot_store::ValueOptions;
 
 use super::LifecycleError;
-use crate::etcd_file;
+use crate::etcd_file::{self, FileError, Found, Verified};
 use crate::handle::lifecycle_commands::{Beginning, LifecycleRefusal};
+use crate::memory::{MIN_LIMIT_BYTES, needed_for_keyspace};
 use crate::runtime::disk::SharedDir;
+
+/// The largest keyspace that a member without a memory limit restores into memory.
+const UNLIMITED_RESTORE_BYTES: u64 = 64 << 20;
+/// The memory of a key beyond what it counts toward the quota.
+const KEY_MEMORY_BYTES: u64 = 32;
 
 /// The initial state of a new cluster.
 #[derive(Debug)]
@@ -37,10 +45,19 @@ pub(super) struct NewMember {
     pub(super) own: Route,
     pub(super) segment_size_bytes: u64,
     pub(super) quota_bytes: u64,
+    pub(super) memory_limit_bytes: Option<u64>,
+    pub(super) value_options: ValueOptions,
+}
+
+#[derive(Debug, Default)]
+struct InitialState {
+    state: SavedState,
+    /// The files with its values, unless they are in memory.
+    values: Option<Arc<RestoredValues>>,
 }
 
 impl NewMember {
-    /// Bootstraps a cluster. The inner error means that the staged file is unusable, and that nothing was written.
+    /// Bootstraps a cluster. The inner error means that the staged file is unusable, and that the directory is still empty.
     pub(super) async fn found(
         self,
         founding: Founding,
@@ -48,22 +65,31 @@ impl NewMember {
     ) -> Result<Result<(), LifecycleRefusal>, LifecycleError> {
         // One thread builds and frees the state, so the allocator can reuse its memory when the member loads the snapshot.
         let work = move || {
-            let state = match source {
-                Source::Empty => SavedState::default(),
-                Source::File { path, revision_bump } => {
-                    let work_dir = self.dir().path().to_owned();
-                    let (found, state) =
-                        etcd_file::restore_in(&path, revision_bump, self.quota_bytes, &work_dir)?;
-                    etcd_file::tell_of(&found, &state, &path.display().to_string());
-                    state
-                }
-                Source::Staged(beginning) => match self.read_staged(beginning) {
-                    Ok(state) => state,
-                    Err(refusal) => return Ok(Err(refusal)),
-                },
-            };
             let Founding { cluster, roster, seeds, .. } = founding;
-            self.write(cluster, |ground| founding::found(ground, &self.own, &roster, &seeds, &state))?;
+            self.dir().clear_unfounded()?;
+            let initial = match source {
+                Source::Empty => Ok(Ok(InitialState::default())),
+                Source::File { path, revision_bump } => {
+                    self.restore(cluster, &path, revision_bump, &path.display().to_string()).map(Ok)
+                }
+                Source::Staged(beginning) => Ok(self.read_staged(cluster, beginning)),
+            };
+            if !matches!(initial, Ok(Ok(_))) {
+                self.dir().clear_unfounded()?;
+            }
+            let InitialState { state, values } = match initial? {
+                Ok(initial) => initial,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            self.write(cluster, |ground| match values {
+                Some(values) => values.found(
+                    ground,
+                    state.founding_header(cluster, &self.own, &roster),
+                    &seeds,
+                    &state.view,
+                ),
+                None => founding::found(ground, &self.own, &roster, &seeds, &state),
+            })?;
             tracing::info!(cluster = format!("{:016x}", cluster.0), "cluster founded on this disk");
             Ok(Ok(()))
         };
@@ -71,20 +97,69 @@ impl NewMember {
     }
 
     pub(super) async fn join(self, cluster: ClusterId, members: Vec<Route>) -> Result<(), LifecycleError> {
-        let work = move || self.write(cluster, |ground| founding::join(ground, &members));
+        let work = move || {
+            self.dir().clear_unfounded()?;
+            self.write(cluster, |ground| founding::join(ground, &members))
+        };
         tokio::task::spawn_blocking(work).await?
     }
 
-    fn read_staged(&self, beginning: Beginning) -> Result<SavedState, LifecycleRefusal> {
+    fn read_staged(
+        &self,
+        cluster: ClusterId,
+        beginning: Beginning,
+    ) -> Result<InitialState, LifecycleRefusal> {
         let Beginning { sha256: wanted, revision_bump } = beginning;
         let path = self.dir().staged_path();
         let found = etcd_file::sha256(&path).map_err(LifecycleRefusal::Disk)?;
         if found != wanted {
             return Err(FoundingRefusal::OtherFile { wanted, found: Some(found) }.into());
         }
-        let (found, state) = etcd_file::restore(&path, revision_bump, self.quota_bytes)?;
-        etcd_file::tell_of(&found, &state, "the staged snapshot");
-        Ok(state)
+        Ok(self.restore(cluster, &path, revision_bump, "the staged snapshot")?)
+    }
+
+    fn restore(
+        &self,
+        cluster: ClusterId,
+        path: &Path,
+        bump: Option<i64>,
+        name: &str,
+    ) -> Result<InitialState, FileError> {
+        let dir = self.dir().path().to_owned();
+        let file = Verified::open(path, bump, self.quota_bytes, &dir)?;
+        let values = if self.fits_in_memory(&file.found) {
+            None
+        } else {
+            let created = RestoredValues::create(self.ground(cluster, &dir), self.value_options);
+            Some(Arc::new(created.map_err(|source| FileError::Io { path: dir, source })?))
+        };
+        let state = file.load(values.clone().map(|values| values as _))?;
+        etcd_file::tell_of(&file.found, &state, name);
+        if state.view.stored_bytes() > 0 {
+            tracing::info!("the values are restored to disk, so the cluster starts at feature level 2");
+        }
+        Ok(InitialState { state, values })
+    }
+
+    /// Whether the cluster can start at feature level 1, which older versions can join, but which keeps all values in memory.
+    fn fits_in_memory(&self, found: &Found) -> bool {
+        let bytes = found.keyspace_bytes + KEY_MEMORY_BYTES * found.keys as u64;
+        match self.memory_limit_bytes {
+            Some(limit) => {
+                needed_for_keyspace(bytes + found.app_state_bytes.unwrap_or(0)) <= limit.max(MIN_LIMIT_BYTES)
+            }
+            None => bytes <= UNLIMITED_RESTORE_BYTES,
+        }
+    }
+
+    fn ground<'a>(&'a self, cluster: ClusterId, dir: &'a Path) -> Ground<'a> {
+        Ground {
+            fs: &self.fs,
+            dir,
+            cluster,
+            member: self.own.id,
+            segment_size_bytes: self.segment_size_bytes,
+        }
     }
 
     /// The lock is released during `write`, because DNS lookups take it on the runtime's thread.
@@ -93,11 +168,8 @@ impl NewMember {
         cluster: ClusterId,
         write: impl FnOnce(Ground<'_>) -> Result<(), Failure>,
     ) -> Result<(), LifecycleError> {
-        self.dir().clear_unfounded()?;
         let dir = self.dir().path().to_owned();
-        let (member, segment_size_bytes) = (self.own.id, self.segment_size_bytes);
-        write(Ground { fs: &self.fs, dir: &dir, cluster, member, segment_size_bytes })
-            .map_err(LifecycleError::FirstFrame)?;
+        write(self.ground(cluster, &dir)).map_err(LifecycleError::FirstFrame)?;
         Ok(self.dir().set_cluster(cluster)?)
     }
 
@@ -129,6 +201,8 @@ mod tests {
                 own: Route { id: member, name: "a".to_owned(), ..Route::default() },
                 segment_size_bytes: 1 << 20,
                 quota_bytes: 1 << 20,
+                memory_limit_bytes: None,
+                value_options: ValueOptions::default(),
             };
             if is_founder {
                 let roster = vec![RosterEntry::voter("a".to_owned())];

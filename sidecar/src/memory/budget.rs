@@ -52,7 +52,7 @@ pub struct Demand {
 pub struct Budget {
     /// The limit that was divided, if there is one.
     pub limit_bytes: Option<u64>,
-    /// The cache of values that are stored on disk.
+    /// The cache of values that are stored on disk, including [`ClientBuffers::held_value_bytes`].
     pub value_cache_bytes: usize,
     /// The default of `--max-client-connections`.
     pub client_connections: usize,
@@ -81,6 +81,8 @@ pub struct ClientBuffers {
     pub large_responses: usize,
     /// Encoded watch responses that clients have not read, beyond which each stream sends only small pieces.
     pub unread_watch_bytes: usize,
+    /// Large values that responses hold whole while they are sent; others are read in parts. It is taken from the value cache.
+    pub held_value_bytes: usize,
 }
 
 /// The buffers for each peer.
@@ -114,6 +116,7 @@ impl ClientBuffers {
         call_bytes: 64 * MIB,
         large_responses: 64,
         unread_watch_bytes: 16 * MIB,
+        held_value_bytes: 8 * MIB,
     };
 
     /// How many calls of one kind may wait for a long time. At 8 KiB each, they take an eighth of [`Self::call_bytes`].
@@ -189,9 +192,10 @@ impl Budget {
         let entries_up_to = |full: u64| size(entries, usize::try_from(full).unwrap_or(usize::MAX)) as u64;
         let outgoing_bytes = size(entries, peers.outgoing_bytes);
         let sixteenth = |limit: u64| usize::try_from(limit / 16).unwrap_or(usize::MAX);
+        let value_cache_bytes = limit_bytes.map_or(32 * MIB, sixteenth).clamp(2 * MIB, 256 * MIB);
         Self {
             limit_bytes,
-            value_cache_bytes: limit_bytes.map_or(32 * MIB, sixteenth).clamp(2 * MIB, 256 * MIB),
+            value_cache_bytes,
             client_connections: size(512, COVERED_CONNECTIONS) + surplus.between(0, more_connections),
             watch_streams: size(768, COVERED_STREAMS) + surplus.between(0, more_streams),
             other_connections: size(128, COVERED_CONNECTIONS),
@@ -203,6 +207,7 @@ impl Budget {
                 ),
                 large_responses: size(8, clients.large_responses),
                 unread_watch_bytes: size(2 * MIB, clients.unread_watch_bytes),
+                held_value_bytes: (value_cache_bytes / 4).min(clients.held_value_bytes),
             },
             node: Buffers {
                 pending_bytes: size(entries, node.pending_bytes),

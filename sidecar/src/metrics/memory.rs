@@ -1,9 +1,11 @@
-//! The memory budget, and how much of it the keyspace takes.
+//! The memory budget, how much of it the keyspace takes, and the values on disk.
 
+use outrigger_storage::snapshot_store::ValueStats;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::{Metrics, clamp};
+use super::{Metrics, clamp, store};
 use crate::memory::Budget;
 
 /// The metrics of the memory budget.
@@ -14,6 +16,10 @@ pub(super) struct MemoryMetrics {
     limit: Gauge,
     buffers: Gauge,
     value_cache: Gauge,
+    cached_values: Gauge,
+    value_files: Gauge,
+    value_files_size: Gauge,
+    value_file_reads: Counter,
 }
 
 impl MemoryMetrics {
@@ -35,13 +41,33 @@ impl MemoryMetrics {
         );
         to.register(
             "memory_value_cache_limit_bytes",
-            "Memory budget of the value cache",
+            "Memory budget of the value cache and of the large values that are being sent",
             self.value_cache.clone(),
+        );
+        to.register("memory_value_cache_bytes", "Size of the value cache", self.cached_values.clone());
+        to.register("value_files", "Number of value files", self.value_files.clone());
+        to.register(
+            "value_files_size_bytes",
+            "Size of the value files, including compacted values that are not reclaimed yet",
+            self.value_files_size.clone(),
+        );
+        to.register(
+            "value_file_reads",
+            "Reads from value files, including those served by the page cache",
+            self.value_file_reads.clone(),
         );
     }
 }
 
 impl Metrics {
+    /// Records the state of the value files.
+    pub fn set_value_stats(&self, stats: ValueStats) {
+        self.memory.cached_values.set(clamp(stats.cache_bytes));
+        self.memory.value_files.set(clamp(stats.files as u64));
+        self.memory.value_files_size.set(clamp(stats.file_bytes));
+        store(&self.memory.value_file_reads, stats.file_reads);
+    }
+
     /// Records the budget, which is fixed at startup.
     pub fn set_memory_budget(&self, budget: &Budget) {
         self.memory.limit.set(clamp(budget.limit_bytes.unwrap_or(0)));

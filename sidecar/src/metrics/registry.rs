@@ -144,7 +144,11 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
         raft.compacted_revision.clone(),
     );
     to.register("kv_keys", "Live keys", raft.keys.clone());
-    to.register("kv_size_bytes", "Size of the key space with its history", raft.kv_bytes.clone());
+    to.register(
+        "kv_size_bytes",
+        "Size of the keyspace with its history, in memory and on disk; the quota limits it",
+        raft.kv_bytes.clone(),
+    );
     to.register(
         "kv_quota_bytes",
         "Size beyond which only what does not grow is served",

@@ -2,8 +2,6 @@
 
 use std::sync::OnceLock;
 
-use bytes::Bytes;
-
 use super::pair::{Fields, Pair};
 use super::response::KeyValue;
 use super::row::Row;
@@ -34,18 +32,30 @@ pub struct Event {
     encoded: Encoded,
 }
 
-/// An event in the form that clients get.
-#[derive(Clone, Debug)]
-pub struct Encoding {
-    /// The event with the pair before it, which stands at the end.
-    pub bytes: Bytes,
-    /// The length without that pair.
-    pub short_len: usize,
+/// A part of an event that is encoded on its own, so that a value is read only for a watcher that wants it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventPart {
+    /// The kind, and the pair after the event.
+    Write,
+    /// The pair before it.
+    Previous,
 }
 
-/// The event as the first of its readers has encoded it; no part of what the event is.
+/// The parts as the first of their readers has encoded them; no part of what the event is.
 #[derive(Clone, Debug, Default)]
-struct Encoded(OnceLock<Encoding>);
+struct Encoded {
+    write: OnceLock<Box<[u8]>>,
+    previous: OnceLock<Box<[u8]>>,
+}
+
+impl Encoded {
+    const fn of(&self, part: EventPart) -> &OnceLock<Box<[u8]>> {
+        match part {
+            EventPart::Write => &self.write,
+            EventPart::Previous => &self.previous,
+        }
+    }
+}
 
 impl PartialEq for Encoded {
     fn eq(&self, _other: &Self) -> bool {
@@ -86,13 +96,20 @@ impl Event {
         self.row.key()
     }
 
-    /// The pair after the event; for a deletion, only the key and the event's revision as the mod revision.
+    /// The pair after the event; for a deletion, only the key and the event's revision as the mod revision. May block.
     #[must_use]
     pub fn kv(&self) -> KeyValue {
         Pair::of(&self.row, Fields::All).to_key_value()
     }
 
-    /// The pair as it stood after the revision before; none for a creation.
+    /// As [`Event::kv`], unless the value would have to be read from the disk.
+    #[must_use]
+    pub fn try_kv(&self) -> Option<KeyValue> {
+        let pair = Pair::of(&self.row, Fields::All);
+        pair.try_load().then(|| pair.to_key_value())
+    }
+
+    /// The pair as it stood after the revision before; none for a creation. May block.
     #[must_use]
     pub fn prev_kv(&self) -> Option<KeyValue> {
         self.before.as_ref().map(|row| Pair::of(row, Fields::All).to_key_value())
@@ -105,9 +122,15 @@ impl Event {
         (pair(&self.row), self.before.as_ref().map(pair))
     }
 
-    /// What `encode` makes of the event, which is called once for all who share this event; `None` for a large event.
-    pub fn encoding(&self, encode: impl FnOnce(&Self) -> Encoding) -> Option<&Encoding> {
-        self.is_small().then(|| self.encoded.0.get_or_init(|| encode(self)))
+    /// The encoding that a reader of this event has shared, if one has.
+    #[must_use]
+    pub fn encoding(&self, part: EventPart) -> Option<&[u8]> {
+        self.encoded.of(part).get().map(|bytes| &**bytes)
+    }
+
+    /// Keeps an encoding for the other readers. Only for a [small](Event::is_small) event.
+    pub fn share_encoding(&self, part: EventPart, bytes: Box<[u8]>) -> &[u8] {
+        self.encoded.of(part).get_or_init(|| bytes)
     }
 
     /// Whether the event is encoded as a whole.
@@ -116,7 +139,7 @@ impl Event {
         self.rows_bytes() <= SMALL_BYTES
     }
 
-    /// The memory that the event holds, in bytes, with its encoding.
+    /// The memory that the event holds, in bytes, with its encoding. Stored values count too, so that queues stay short in time as well.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         let rows = self.rows_bytes();

@@ -6,7 +6,7 @@
 //! The modules: `command` and `app_command` (commands), `response` (unpacked answers), `check` (refusals that need no state), `span` (ranges of
 //! keys), `row` (a version of a key in one allocation), `view` (the state), `range`, `selection`, `pair` and `answer` (reading),
 //! `write` (the one place that changes rows), `txn`, `compaction`, `alarms`, `rights` (which permissions a command needs), `key_space` (which command goes where), `snapshot`, `digest`, `versions`
-//! (for files of another format), `spill` and `stored` (values in files), `auto_compact` and `summary` (what an automatic compaction remembers for watches).
+//! (for files of another format), `spill`, `stored`, `value_reader` and `value_sort` (values in files), `auto_compact` and `summary` (what an automatic compaction remembers for watches).
 
 mod alarm_command;
 mod alarms;
@@ -35,6 +35,8 @@ mod spill;
 mod stored;
 mod summary;
 mod txn;
+mod value_reader;
+mod value_sort;
 mod versions;
 mod view;
 mod write;
@@ -48,7 +50,7 @@ pub use check::{validate, validate_range, validate_within};
 pub use command::*;
 #[cfg(test)]
 pub(crate) use event::events_since;
-pub use event::{Encoding, Event, EventKind};
+pub use event::{Event, EventKind, EventPart};
 pub use key_space::KeySpace;
 pub use pair::Pair;
 pub use range::Lookup;
@@ -61,6 +63,7 @@ pub(crate) use span::Span;
 pub use stored::StoredValue;
 pub use summary::MAX_SUMMARY_BYTES;
 pub use txn::MAX_COMPARED_KEYS;
+pub use value_reader::ValueReader;
 pub use versions::{Content, Import, ImportCheck, ImportError, Version};
 pub use view::View;
 

@@ -3,6 +3,7 @@
 //! In the encoding the value comes last, so that a large one can be sent from the memory of the key space. Decoders accept fields
 //! in any order.
 
+use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use bytes::{Bytes, BytesMut};
@@ -11,7 +12,8 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 use super::command::{Range, SortTarget};
 use super::response::KeyValue;
 use super::row::{Meta, Row};
-use crate::values::Value;
+use super::value_reader::ValueReader;
+use crate::values::{Access, Value};
 
 /// Fields of [`KeyValue`].
 const KEY: u32 = 1;
@@ -100,7 +102,40 @@ impl<'a> Pair<'a> {
     /// Reads the value unless that would block, and returns whether the pair has it now.
     #[must_use]
     pub fn try_load(&self) -> bool {
-        self.value.get().is_some() || self.row.try_value().is_some_and(|value| self.value.set(value).is_ok())
+        self.load(Access::NonBlocking)
+    }
+
+    /// Reads the value if `access` allows that, and returns whether the pair has it now.
+    #[must_use]
+    pub fn load(&self, access: Access) -> bool {
+        self.value.get().is_some()
+            || self.row.value_with(access).is_some_and(|value| self.value.set(value).is_ok())
+    }
+
+    /// Reads the value past the cache, for a pass over the whole keyspace. May block.
+    pub fn load_uncached(&self) {
+        self.value.get_or_init(|| match self.row.value_once() {
+            Cow::Borrowed(value) => Value::Inline(value),
+            Cow::Owned(value) => Value::Read(value.into()),
+        });
+    }
+
+    /// A reader of the value; `None` if it is in memory or not wanted.
+    #[must_use]
+    pub fn reader(&self) -> Option<ValueReader> {
+        (self.value_len > 0 && self.row.is_stored()).then(|| ValueReader::new(self.row.clone()))
+    }
+
+    /// The length of [`Pair::value`], without reading it.
+    #[must_use]
+    pub const fn value_len(&self) -> usize {
+        self.value_len
+    }
+
+    /// The revision that created the key.
+    #[must_use]
+    pub const fn create_revision(&self) -> i64 {
+        self.meta.create_revision
     }
 
     fn loaded(&self) -> &Value<'a> {

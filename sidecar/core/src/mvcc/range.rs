@@ -13,6 +13,7 @@ use super::response::{KvRefusal, RangeResponse};
 use super::row::Row;
 use super::selection::{Rows, Selection, Walk, passes, to_i64};
 use super::span::Span;
+use super::value_sort;
 use super::view::View;
 
 /// Smallest number of rows that a sort collects before it drops those beyond the limit.
@@ -104,7 +105,8 @@ impl Lookup {
     }
 
     /// The whole answer, unless it may need the disk.
-    pub(super) fn try_whole(&self) -> Option<RangeResponse> {
+    #[must_use]
+    pub fn try_whole(&self) -> Option<RangeResponse> {
         let sorts_values =
             self.request.target() == SortTarget::Value && matches!(self.source, Source::View(_));
         if sorts_values { None } else { self.clone().select().try_whole() }
@@ -187,23 +189,38 @@ impl Sort {
             seen += 1;
             kept.push(row);
             if kept.len() >= room {
-                kept.select_nth_unstable_by(limit, |a, b| self.compare(a, b));
-                kept.truncate(limit);
+                self.order(&mut kept, limit);
             }
         }
-        kept.sort_unstable_by(|a, b| self.compare(a, b));
-        (kept.into_iter().take(limit).cloned().collect(), seen)
+        self.order(&mut kept, limit);
+        (kept.into_iter().cloned().collect(), seen)
     }
 
-    fn compare(&self, a: &Row, b: &Row) -> Ordering {
-        let order = match self.target {
-            SortTarget::Key => a.key().cmp(b.key()),
-            SortTarget::Version => a.meta().version.cmp(&b.meta().version),
-            SortTarget::Create => a.meta().create_revision.cmp(&b.meta().create_revision),
-            SortTarget::Mod => a.mark().revision.cmp(&b.mark().revision),
-            SortTarget::Value => a.value().cmp(&b.value()),
+    /// Sorts the rows, and keeps the first `limit`.
+    fn order(&self, rows: &mut Vec<&Row>, limit: usize) {
+        match self.target {
+            SortTarget::Key => self.order_by(rows, limit, |a, b| a.key().cmp(b.key())),
+            SortTarget::Version => self.order_by(rows, limit, |a, b| a.meta().version.cmp(&b.meta().version)),
+            SortTarget::Create => {
+                self.order_by(rows, limit, |a, b| a.meta().create_revision.cmp(&b.meta().create_revision));
+            }
+            SortTarget::Mod => self.order_by(rows, limit, |a, b| a.mark().revision.cmp(&b.mark().revision)),
+            SortTarget::Value => {
+                value_sort::sort(rows, self.descending);
+                rows.truncate(limit);
+            }
+        }
+    }
+
+    fn order_by(&self, rows: &mut Vec<&Row>, limit: usize, target: impl Fn(&Row, &Row) -> Ordering) {
+        let compare = |a: &&Row, b: &&Row| {
+            let order = if self.descending { target(b, a) } else { target(a, b) };
+            order.then_with(|| a.key().cmp(b.key()))
         };
-        let order = if self.descending { order.reverse() } else { order };
-        order.then_with(|| a.key().cmp(b.key()))
+        if rows.len() > limit {
+            rows.select_nth_unstable_by(limit, compare);
+            rows.truncate(limit);
+        }
+        rows.sort_unstable_by(compare);
     }
 }

@@ -18,7 +18,7 @@ use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use triomphe::ThinArc;
 
-use crate::values::{Extent, Place, Value, ValueFile, ValueFiles};
+use crate::values::{Access, Extent, Place, Value, ValueFile, ValueFiles};
 
 const FIXED_BYTES: usize = 13;
 const TOMBSTONE: u8 = 1;
@@ -236,6 +236,11 @@ impl Row {
         self.with_file(|file| file.id)
     }
 
+    /// The file and the extent of a stored value.
+    pub(crate) fn file(&self) -> Option<(Arc<ValueFile>, Extent)> {
+        self.with_file(Arc::clone)
+    }
+
     /// Points a stored row to a copy of its value.
     pub(crate) fn move_to(&self, place: Place) {
         *self.place() = Some(place);
@@ -254,6 +259,14 @@ impl Row {
         match self.with_file(Arc::clone) {
             Some((file, extent)) => file.source.try_read(extent).map(Value::Read),
             None => Some(Value::Inline(self.unpack().2)),
+        }
+    }
+
+    /// The value, unless `access` does not allow the read.
+    pub(crate) fn value_with(&self, access: Access) -> Option<Value<'_>> {
+        match access {
+            Access::Blocking => Some(self.value()),
+            Access::NonBlocking => self.try_value(),
         }
     }
 

@@ -15,6 +15,7 @@ use super::view::View;
 use super::write::Writer;
 use crate::level::Level;
 use crate::types::LeaseId;
+use crate::values::Value;
 
 /// The most keys that a transaction's compares of ranges may look at: a few milliseconds of every member's applier.
 ///
@@ -22,6 +23,37 @@ use crate::types::LeaseId;
 pub const MAX_COMPARED_KEYS: usize = 10_000;
 /// The bytes of a compared value that count as one more key.
 const COMPARED_BYTES_A_KEY: usize = 1 << 10;
+
+/// The stored bytes that [`View::try_txn`] compares at most: copying them takes time even if they are in the page cache.
+const NONBLOCKING_BYTES: usize = 256 << 10;
+
+/// How the compares of one transaction read stored values.
+#[derive(Debug)]
+enum Reading {
+    Blocking,
+    NonBlocking {
+        bytes_left: usize,
+    },
+    /// A value was not at hand, so the outcome of the compares is void.
+    GaveUp,
+}
+
+impl Reading {
+    fn value<'a>(&mut self, row: &'a Row) -> Option<Value<'a>> {
+        let value = match self {
+            Self::Blocking => Some(row.value()),
+            Self::NonBlocking { bytes_left } if row.stored_len() <= *bytes_left => {
+                *bytes_left -= row.stored_len();
+                row.try_value()
+            }
+            Self::NonBlocking { .. } | Self::GaveUp => None,
+        };
+        if value.is_none() {
+            *self = Self::GaveUp;
+        }
+        value
+    }
+}
 
 /// The branch that a transaction takes, and those of the transactions nested in it, in order.
 #[derive(Debug)]
@@ -37,20 +69,30 @@ impl Path {
     /// [`KvRefusal::ComparesTooMuch`] where they look at more than [`MAX_COMPARED_KEYS`]. Only living keys count, which are the same on
     /// every member.
     pub(super) fn decide(view: &View, txn: &Txn) -> Result<Self, KvRefusal> {
-        // Level 0 has no limit: its WAL may hold larger transactions that were acknowledged.
-        let mut keys_left = if view.level == Level::ZERO { usize::MAX } else { MAX_COMPARED_KEYS };
-        Self::decide_within(view, txn, &mut keys_left)
+        Self::decide_with(view, txn, &mut Reading::Blocking)
     }
 
-    fn decide_within(view: &View, txn: &Txn, keys_left: &mut usize) -> Result<Self, KvRefusal> {
+    fn decide_with(view: &View, txn: &Txn, reading: &mut Reading) -> Result<Self, KvRefusal> {
+        // Level 0 has no limit: its WAL may hold larger transactions that were acknowledged.
+        let mut keys_left = if view.level == Level::ZERO { usize::MAX } else { MAX_COMPARED_KEYS };
+        Self::decide_within(view, txn, &mut keys_left, reading)
+    }
+
+    fn decide_within(
+        view: &View,
+        txn: &Txn,
+        keys_left: &mut usize,
+        reading: &mut Reading,
+    ) -> Result<Self, KvRefusal> {
         let mut succeeded = true;
         for compare in &txn.compare {
-            if !holds(view, compare, keys_left)? {
+            if !holds(view, compare, keys_left, reading)? {
                 succeeded = false;
                 break;
             }
         }
-        let nested = nested_of(branch(txn, succeeded)).map(|txn| Self::decide_within(view, txn, keys_left));
+        let nested =
+            nested_of(branch(txn, succeeded)).map(|txn| Self::decide_within(view, txn, keys_left, reading));
         Ok(Self { succeeded, nested: nested.collect::<Result<_, _>>()? })
     }
 }
@@ -67,10 +109,17 @@ fn nested_of(list: &[TxnOperation]) -> impl Iterator<Item = &Txn> {
 }
 
 /// Whether a compare holds. A missing key has 0 for everything, but no value: a compare of its value never holds.
-fn holds(view: &View, compare: &Compare, keys_left: &mut usize) -> Result<bool, KvRefusal> {
+fn holds(
+    view: &View,
+    compare: &Compare,
+    keys_left: &mut usize,
+    reading: &mut Reading,
+) -> Result<bool, KvRefusal> {
     // etcd's wire format names the target in an enum and in a oneof; without the oneof, it is a version of 0.
     let target = compare.target.as_ref().unwrap_or(&CompareTarget::Version(0));
-    let relates = |row: Option<&Row>| {
+    let relation = CompareResult::from_i32(compare.result);
+    let is_equality = matches!(relation, Some(CompareResult::Equal | CompareResult::NotEqual));
+    let mut relates = |row: Option<&Row>| {
         let meta = row.map(Row::meta);
         let meta = |of: fn(&super::row::Meta) -> i64| meta.as_ref().map_or(0, of);
         let order = match target {
@@ -79,11 +128,16 @@ fn holds(view: &View, compare: &Compare, keys_left: &mut usize) -> Result<bool, 
             CompareTarget::ModRevision(given) => row.map_or(0, |row| row.mark().revision).cmp(given),
             CompareTarget::Lease(given) => meta(|meta| meta.lease).cmp(given),
             CompareTarget::Value(given) => match row {
-                Some(row) => (*row.value()).cmp(given),
+                // Values of different lengths differ, which takes no read.
+                Some(row) if is_equality && row.value_len() != given.len() => Ordering::Less,
+                Some(row) => match reading.value(row) {
+                    Some(value) => (*value).cmp(given),
+                    None => return false,
+                },
                 None => return false,
             },
         };
-        match CompareResult::from_i32(compare.result) {
+        match relation {
             Some(CompareResult::Equal) => order == Ordering::Equal,
             Some(CompareResult::Greater) => order == Ordering::Greater,
             Some(CompareResult::Less) => order == Ordering::Less,
@@ -114,14 +168,25 @@ fn holds(view: &View, compare: &Compare, keys_left: &mut usize) -> Result<bool, 
 impl View {
     /// Answers a transaction that only reads, as if it were applied here and now.
     ///
-    /// The writes of any other transaction are lost: propose it instead.
+    /// The writes of any other transaction are lost: propose it instead. May block.
     ///
     /// # Errors
     /// [`KvRefusal`], as for the same transaction applied.
     pub fn txn(&self, txn: &Txn) -> Result<OpAnswer, KvRefusal> {
-        let path = Path::decide(self, txn)?;
-        check_txn(self, txn, &path)?;
-        Ok(do_txn(&mut Writer::new(&mut self.clone(), &mut Spill::default()), txn, &path))
+        self.answer_txn(txn, &Path::decide(self, txn)?)
+    }
+
+    /// As [`View::txn`], unless its compares would wait for the disk or read much.
+    #[must_use]
+    pub fn try_txn(&self, txn: &Txn) -> Option<Result<OpAnswer, KvRefusal>> {
+        let mut reading = Reading::NonBlocking { bytes_left: NONBLOCKING_BYTES };
+        let path = Path::decide_with(self, txn, &mut reading);
+        (!matches!(reading, Reading::GaveUp)).then(|| self.answer_txn(txn, &path?))
+    }
+
+    fn answer_txn(&self, txn: &Txn, path: &Path) -> Result<OpAnswer, KvRefusal> {
+        check_txn(self, txn, path)?;
+        Ok(do_txn(&mut Writer::new(&mut self.clone(), &mut Spill::default()), txn, path))
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::row::{Mark, Meta, Row};
 use super::size::cost_bytes;
 use super::view::View;
 use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
 use crate::types::LeaseId;
-use crate::values::ValueFiles;
+use crate::values::{ValueFiles, ValueStore};
 
 /// One write of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +54,9 @@ pub enum ImportError {
         /// The id.
         id: i64,
     },
+    /// A value cannot be stored.
+    #[error("the volume has no room for its values: expand the volume")]
+    NoSpace,
 }
 
 impl View {
@@ -83,6 +87,7 @@ impl View {
 /// [`View::of_versions`] for a stream: add all leases, then the live versions in revision order.
 #[derive(Debug)]
 pub struct Import {
+    store: Option<Arc<dyn ValueStore>>,
     view: View,
     last: Mark,
 }
@@ -91,7 +96,17 @@ impl Import {
     /// Starts an empty keyspace at `revision`, with everything before it compacted.
     #[must_use]
     pub fn new(revision: i64) -> Self {
-        Self { view: View { revision, compacted: revision, ..View::default() }, last: Mark::default() }
+        Self {
+            view: View { revision, compacted: revision, ..View::default() },
+            last: Mark::default(),
+            store: None,
+        }
+    }
+
+    /// Puts the values into a store instead of memory.
+    #[must_use]
+    pub fn storing(self, store: Option<Arc<dyn ValueStore>>) -> Self {
+        Self { store, ..self }
     }
 
     /// Adds a lease.
@@ -105,11 +120,19 @@ impl Import {
     /// Adds a key.
     ///
     /// # Errors
-    /// If the version is invalid or out of order, or the key exists.
+    /// If the version is invalid or out of order, the key exists, or the store is full.
     pub fn version(&mut self, version: &Version<'_>) -> Result<(), ImportError> {
         let view = &mut self.view;
         let row = next_row(&mut self.last, version, |lease| view.leases.get(lease).is_some());
         let row = row.filter(|_| version.revision <= view.revision).ok_or_else(|| invalid(version))?;
+        let row = match &self.store {
+            Some(store) if row.value_len() > store.max_inline_bytes() => {
+                let value = version.content.as_ref().map_or(&[][..], |content| &content.value);
+                let place = store.append(value).ok_or(ImportError::NoSpace)?;
+                Row::put(row.mark(), row.key(), row.meta(), value, Some(place))
+            }
+            Some(_) | None => row,
+        };
         // The writes of the compacted revision itself can still be watched.
         let before =
             if version.revision == view.revision { view.install(row) } else { view.install_unlogged(&row) };
@@ -250,6 +273,25 @@ mod tests {
         let mut chunks = KeySpace::snapshot_chunks(&after).map(Ok);
         let restored = KeySpace::restore(&mut chunks).unwrap().view();
         assert_eq!(KeySpace::digest(&restored), KeySpace::digest(&after));
+    }
+
+    #[test]
+    fn an_import_fails_instead_of_filling_the_memory_when_its_store_is_full() {
+        #[derive(Debug)]
+        struct Full;
+        impl ValueStore for Full {
+            fn max_inline_bytes(&self) -> usize {
+                1
+            }
+            fn append(&self, _value: &[u8]) -> Option<crate::values::Place> {
+                None
+            }
+        }
+        let mut import = Import::new(9).storing(Some(Arc::new(Full)));
+        for (revision, key, outcome) in [(2, &b"a"[..], Ok(())), (3, &b"bb"[..], Err(ImportError::NoSpace))] {
+            let content = Some(Content { create_revision: 2, version: 1, lease: 0, value: key.into() });
+            assert_eq!(import.version(&Version { revision, sub: 0, key, content }), outcome);
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@ use super::cluster::ClusterService;
 use super::context::{ClientContext, requires_leader};
 use super::errors::ClientError;
 use super::gzip::{self, Pacer};
+use super::held_values::HeldValues;
 use super::kv::KvService;
 use super::lease::LeaseService;
 use super::locks::Locks;
@@ -78,14 +79,15 @@ impl Dispatch {
     pub(super) fn new(context: ClientContext, load: Load) -> Self {
         let limit = context.max_request_bytes.saturating_add(DECODE_SLACK_BYTES);
         let (watch_streams, buffers) = (context.capacity.watch_streams, context.capacity.buffers);
+        let held = HeldValues::new(buffers.held_value_bytes);
         let metrics = Arc::clone(&context.metrics);
         let ok = (0..=METHODS.len()).map(|slot| metrics.grpc_counter(methods::label(slot), "Ok")).collect();
         Self {
             kv: Arc::new(KvService {
                 context: context.clone(),
-                answers: Answers::new(load.clone(), &buffers),
+                answers: Answers::new(load.clone(), &buffers, Arc::clone(&held)),
             }),
-            watch: WatchService::new(context.clone()),
+            watch: WatchService::new(context.clone(), held),
             lease: LeaseServer::new(LeaseService::new(context.clone()))
                 .max_decoding_message_size(limit)
                 .accept_compressed(Gzip),

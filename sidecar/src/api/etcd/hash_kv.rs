@@ -31,6 +31,7 @@ pub(super) fn hash(view: &View, revision: i64) -> Result<Hashed, KvRefusal> {
     let mut pairs = view.lookup(Range { range, revision, ..Range::default() })?.select();
     let (mut hash, mut numbers) = (0, BytesMut::new());
     pairs.next(|pair| {
+        pair.load_uncached();
         hash = append(hash, &pair.to_key_value(), &mut numbers);
         ControlFlow::Continue(())
     });

@@ -186,8 +186,7 @@ impl KvService {
         let node = self.context.serving()?;
         let (published, header) =
             self.read(&node, &caller, serializable, |view, who| view.authorize_txn(who, &txn)).await?;
-        let answer = published.kv.txn(&txn).map_err(ClientError::from)?;
-        drop(published);
+        let answer = self.answers.read_only_txn(published, txn).await?;
         Ok(self.answers.reply(answer, header, self.answers.room(), translate::txn_answer).await?)
     }
 

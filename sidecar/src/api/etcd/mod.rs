@@ -21,6 +21,7 @@ pub mod fuzz;
 mod gateway;
 mod gzip;
 mod hash_kv;
+mod held_values;
 mod kv;
 mod lease;
 mod locks;
@@ -62,5 +63,7 @@ mod protocol_tests;
 mod range_stream_tests;
 #[cfg(test)]
 mod start_tests;
+#[cfg(test)]
+mod stored_tests;
 #[cfg(test)]
 mod tests;

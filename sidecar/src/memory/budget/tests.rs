@@ -23,7 +23,9 @@ fn limits() -> impl Iterator<Item = u64> {
 
 /// The budget without the fields that follow the limit itself.
 fn buffers(limit: Option<u64>, demand: &Demand) -> Budget {
-    Budget { limit_bytes: None, value_cache_bytes: 0, ..Budget::new(limit, demand) }
+    let budget = Budget::new(limit, demand);
+    let clients = ClientBuffers { held_value_bytes: 0, ..budget.clients };
+    Budget { limit_bytes: None, value_cache_bytes: 0, clients, ..budget }
 }
 
 #[test]

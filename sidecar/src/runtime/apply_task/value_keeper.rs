@@ -68,7 +68,9 @@ impl Rounds {
                 "an unused value file cannot be deleted"
             );
         }
-        let (disk_bytes, is_disk_full) = (values.stats().file_bytes, space.shortage().disk);
+        let stats = values.stats();
+        self.wiring.metrics.set_value_stats(stats);
+        let (disk_bytes, is_disk_full) = (stats.file_bytes, space.shortage().disk);
         let has_garbage = self.garbage.is_snapshot_due(ValueSpace {
             disk_bytes,
             live_bytes: space.stored_bytes(),

@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 use outrigger_core::log::SnapshotMark;
 use outrigger_core::mvcc::View;
 use outrigger_core::types::{ClusterId, Index, Term};
-use outrigger_core::values::Values;
+use outrigger_core::values::{ValueStore, Values};
 
 use crate::fs::{FileSystem, IoFailure, Naming, OpenMode};
 
@@ -208,6 +208,8 @@ pub struct SnapshotStore {
     /// Held while the reserve grows or is used: a file that becomes a snapshot must not grow at the same time.
     reserve: Arc<Mutex<()>>,
     values: Arc<ValueLog>,
+    /// Takes the values of a restored snapshot that are in no value file.
+    sink: Option<Arc<dyn ValueStore>>,
 }
 
 /// The snapshots' folder inside a data directory.
@@ -222,16 +224,20 @@ impl SnapshotStore {
     pub fn new(fs: Arc<dyn FileSystem>, data_dir: &Path, cluster: ClusterId) -> Self {
         let dir = snapshot_dir(data_dir);
         let values = Arc::new(ValueLog::new(Arc::clone(&fs), dir.clone(), None));
-        Self { fs, dir, cluster, reserve: Arc::default(), values }
+        Self { fs, dir, cluster, reserve: Arc::default(), values, sink: None }
     }
 
     /// The store of a running member, which also writes value files. Only one may exist for a directory.
     #[must_use]
     pub fn with_values(self, options: ValueOptions) -> Self {
-        Self {
-            values: Arc::new(ValueLog::new(Arc::clone(&self.fs), self.dir.clone(), Some(options))),
-            ..self
-        }
+        let values = Arc::new(ValueLog::new(Arc::clone(&self.fs), self.dir.clone(), Some(options)));
+        Self { sink: Some(Arc::clone(&values) as _), values, ..self }
+    }
+
+    /// The store of a stopped member, whose state is read: values that are in no value file go to temporary files.
+    #[must_use]
+    pub fn with_scratch(self) -> Self {
+        Self { sink: Some(Arc::new(values::Scratch::new(Arc::clone(&self.fs), self.dir.clone()))), ..self }
     }
 
     /// The value files.
@@ -246,7 +252,7 @@ impl SnapshotStore {
     /// When one that it refers to is missing or damaged.
     pub fn values_of(&self, snapshot: &SnapshotReader) -> Result<Values, StoreError> {
         let files = self.values.pin(snapshot.info().id, &snapshot.value_list()?)?;
-        Ok(Values { files, store: self.values.is_writable().then(|| Arc::clone(&self.values) as _) })
+        Ok(Values { files, store: self.sink.clone() })
     }
 
     /// Makes the view's stored values durable for its snapshot, after moving them out of sparse files.

@@ -3,6 +3,7 @@
 //! A message is encoded when the one before was taken, from the newest state as of the answer's revision. So a client that reads slowly
 //! keeps no old state in memory, and a compaction of that revision ends its stream, as in etcd.
 
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use super::message::{RANGE_KVS, SHARED_BYTES, nested_len, put_pair, put_prefix, take_bytes};
 use super::stream::{PIECE_BYTES, Source};
 use super::{Answers, ClientError};
+use crate::api::etcd::held_values::{HeldValues, Unsent};
 use crate::handle::inbox::NodeHandle;
 
 /// Pairs of the first message: clients get something early (etcd's number).
@@ -30,6 +32,8 @@ const HEAD_BYTES: usize = 5 + 1 + 5;
 pub(super) struct Chunks {
     /// `None` after the last message.
     rest: Option<Paused>,
+    /// What is left of the present message.
+    unsent: VecDeque<Unsent>,
     /// The most pairs in the next message.
     pairs: usize,
     header: pb::ResponseHeader,
@@ -50,29 +54,44 @@ pub(super) fn split(mut answer: pb::RangeResponse) -> Vec<pb::RangeStreamRespons
 
 impl Chunks {
     pub(super) fn new(answer: Paused, header: pb::ResponseHeader, node: Arc<NodeHandle>) -> Self {
-        Self { rest: Some(answer), pairs: FIRST_PAIRS, header, node }
+        Self { rest: Some(answer), unsent: VecDeque::new(), pairs: FIRST_PAIRS, header, node }
     }
 
-    /// The next message.
-    fn take(&mut self, view: &View) -> Result<Vec<Bytes>, ClientError> {
-        let Some(rest) = self.rest.take() else { return Ok(Vec::new()) };
+    /// Encodes the next message, unless the present one is unfinished.
+    fn advance(&mut self, view: &View, held: &Arc<HeldValues>) -> Result<(), ClientError> {
+        let Some(rest) = self.rest.take_if(|_| self.unsent.is_empty()) else { return Ok(()) };
         let mut selection = rest.resume(view)?;
-        let chunk = encode(&mut selection, self.pairs, self.header);
+        self.unsent = encode(&mut selection, self.pairs, self.header, held);
         self.pairs = usize::MAX;
         self.rest = (!selection.is_over()).then(|| selection.pause());
-        Ok(chunk)
+        Ok(())
+    }
+
+    /// The rest of the present message, or the next part of its large value.
+    fn take(&mut self) -> Vec<Bytes> {
+        let mut chunks = Vec::new();
+        while let Some(unsent) = self.unsent.front_mut() {
+            chunks.push(unsent.take_chunk(PIECE_BYTES));
+            if unsent.remaining() > 0 {
+                break;
+            }
+            self.unsent.pop_front();
+        }
+        chunks
     }
 }
 
 impl Source for Chunks {
     fn is_over(&self) -> bool {
-        self.rest.is_none()
+        self.rest.is_none() && self.unsent.is_empty()
     }
 
     async fn next(mut self, answers: &Answers) -> Result<(Self, Vec<Bytes>), ClientError> {
         let published = self.node.view().await.ok_or(Refusal::Stopped)?;
+        let held = Arc::clone(&answers.held);
         let encode = move || {
-            let chunk = self.take(&published.kv)?;
+            self.advance(&published.kv, &held)?;
+            let chunk = self.take();
             Ok((self, chunk))
         };
         answers.encode(encode).await?
@@ -82,12 +101,17 @@ impl Source for Chunks {
 /// Encodes a message with the next pairs, at most `pairs`; the last one has the header and the numbers, too.
 ///
 /// A value that is too large to be copied ends the message, so that everything before it is one buffer.
-fn encode(selection: &mut Selection, mut pairs: usize, header: pb::ResponseHeader) -> Vec<Bytes> {
+fn encode(
+    selection: &mut Selection,
+    mut pairs: usize,
+    header: pb::ResponseHeader,
+    held: &Arc<HeldValues>,
+) -> VecDeque<Unsent> {
     let mut out = BytesMut::with_capacity(PIECE_BYTES + SHARED_BYTES);
     out.resize(HEAD_BYTES, 0);
     let mut shared = None;
     selection.next(|pair| {
-        shared = put_pair(RANGE_KVS, pair, &mut out);
+        shared = put_pair(RANGE_KVS, pair, held, &mut out);
         pairs -= 1;
         let is_full = shared.is_some() || pairs == 0 || out.len() >= PIECE_BYTES;
         if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -98,7 +122,7 @@ fn encode(selection: &mut Selection, mut pairs: usize, header: pb::ResponseHeade
         let last = pb::RangeResponse { header: Some(header), kvs: Vec::new(), more, count };
         last.encode_raw(if shared.is_some() { &mut end } else { &mut out });
     }
-    let len = out.len() - HEAD_BYTES + shared.as_ref().map_or(0, Bytes::len) + end.len();
+    let len = out.len() - HEAD_BYTES + shared.as_ref().map_or(0, Unsent::remaining) + end.len();
     let mut head = BytesMut::with_capacity(HEAD_BYTES);
     put_prefix(nested_len(RANGE_RESPONSE, len), &mut head);
     encode_key(RANGE_RESPONSE, WireType::LengthDelimited, &mut head);
@@ -106,6 +130,6 @@ fn encode(selection: &mut Selection, mut pairs: usize, header: pb::ResponseHeade
     // The head's length is known last, so it is written to the end of the room that was left for it.
     out.advance(HEAD_BYTES - head.len());
     out.iter_mut().zip(&head).for_each(|(place, byte)| *place = *byte);
-    let chunk = [take_bytes(&mut out), shared.unwrap_or_default(), end.freeze()];
-    chunk.into_iter().filter(|bytes| !bytes.is_empty()).collect()
+    let end = (!end.is_empty()).then(|| Unsent::Bytes(end.freeze()));
+    [Some(Unsent::Bytes(take_bytes(&mut out))), shared, end].into_iter().flatten().collect()
 }

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use outrigger_core::mvcc::{Lookup, OpAnswer, Pair, Selection};
@@ -15,6 +16,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 
 use super::stream::{PIECE_BYTES, Source};
 use super::{Answers, ClientError, translate};
+use crate::api::etcd::held_values::{HeldValues, Unsent};
 
 /// Fields of the protocol that hold pairs, or messages with pairs in them.
 pub(super) const RANGE_KVS: u32 = 2;
@@ -23,7 +25,7 @@ const DELETE_PREV_KVS: u32 = 3;
 const TXN_RESPONSES: u32 = 3;
 /// A list of up to this many rows is kept until it is sent, because making it again scans the whole range.
 const KEPT_ROWS: usize = 1024;
-/// A value of at least this size is not copied: the connection shares the stored bytes.
+/// A value of at least this size is not copied into a piece, but sent on its own.
 pub(super) const SHARED_BYTES: usize = 16 << 10;
 
 /// A message that is encoded as it is read.
@@ -36,7 +38,12 @@ pub(super) struct Message {
 #[derive(Debug)]
 enum Part {
     Encoded(BytesMut),
-    Pairs { field: u32, pairs: Pairs },
+    Pairs {
+        field: u32,
+        pairs: Pairs,
+    },
+    /// The large value of the pair that was encoded last.
+    Value(Unsent),
 }
 
 #[derive(Debug)]
@@ -119,8 +126,8 @@ impl Message {
 
     /// The next chunks, with about `max_bytes` together; empty at the end.
     ///
-    /// A pair is never split, so the last one may exceed `max_bytes`.
-    pub(super) fn take(&mut self, max_bytes: usize) -> Vec<Bytes> {
+    /// The last pair may exceed `max_bytes`. May block.
+    pub(super) fn take(&mut self, max_bytes: usize, held: &Arc<HeldValues>) -> Vec<Bytes> {
         let mut out = BytesMut::with_capacity(self.bytes.min(max_bytes).min(PIECE_BYTES) + SHARED_BYTES);
         let mut chunks = Vec::new();
         let mut taken = 0;
@@ -137,15 +144,33 @@ impl Message {
                         Pairs::Selected(selection) => selection,
                         Pairs::Later(lookup) => lookup.select(),
                     };
+                    let mut large = None;
                     selection.next(|pair| {
-                        taken += nested_len(field, pair.encoded_len());
-                        if let Some(value) = put_pair(field, pair, &mut out) {
-                            chunks.extend([take_bytes(&mut out), value]);
+                        large = put_pair(field, pair, held, &mut out);
+                        taken += nested_len(field, pair.encoded_len())
+                            - large.as_ref().map_or(0, Unsent::remaining);
+                        if large.is_none() && taken < max_bytes {
+                            ControlFlow::Continue(())
+                        } else {
+                            ControlFlow::Break(())
                         }
-                        if taken < max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                     });
                     if !selection.is_over() {
                         self.parts.push_front(Part::Pairs { field, pairs: Pairs::Selected(selection) });
+                    }
+                    if let Some(value) = large {
+                        self.parts.push_front(Part::Value(value));
+                    }
+                }
+                Part::Value(mut value) => {
+                    let chunk = value.take_chunk(PIECE_BYTES);
+                    taken += chunk.len();
+                    if !out.is_empty() {
+                        chunks.push(take_bytes(&mut out));
+                    }
+                    chunks.push(chunk);
+                    if value.remaining() > 0 {
+                        self.parts.push_front(Part::Value(value));
                     }
                 }
             }
@@ -215,8 +240,9 @@ impl Source for Message {
     }
 
     async fn next(mut self, answers: &Answers) -> Result<(Self, Vec<Bytes>), ClientError> {
+        let held = Arc::clone(&answers.held);
         let encode = move || {
-            let chunks = self.take(PIECE_BYTES);
+            let chunks = self.take(PIECE_BYTES, &held);
             (self, chunks)
         };
         answers.encode(encode).await
@@ -247,12 +273,17 @@ pub(super) const fn nested_len(field: u32, len: usize) -> usize {
 /// Encodes a pair as a field.
 ///
 /// Returns the value if it is so large that it is not copied: it follows what `out` has now.
-pub(super) fn put_pair(field: u32, pair: &Pair<'_>, out: &mut BytesMut) -> Option<Bytes> {
+pub(super) fn put_pair(
+    field: u32,
+    pair: &Pair<'_>,
+    held: &Arc<HeldValues>,
+    out: &mut BytesMut,
+) -> Option<Unsent> {
     encode_key(field, WireType::LengthDelimited, out);
     encode_varint(pair.encoded_len() as u64, out);
     pair.encode_up_to_value(out);
-    if pair.value().len() >= SHARED_BYTES {
-        return Some(pair.shared_value());
+    if pair.value_len() >= SHARED_BYTES {
+        return Some(held.open(pair));
     }
     out.extend_from_slice(pair.value());
     None

@@ -17,10 +17,13 @@ use outrigger_core::error::Refusal;
 use outrigger_core::mvcc::{Effort, KvOp, OpAnswer, OpResponse, Txn, TxnOp};
 use outrigger_proto::etcdserverpb as pb;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
 
 use super::errors::ClientError;
+use super::held_values::HeldValues;
 use super::translate;
 use crate::handle::inbox::NodeHandle;
+use crate::handle::publication::Published;
 use crate::memory::ClientBuffers;
 use crate::net::listener::Load;
 use chunks::Chunks;
@@ -61,10 +64,11 @@ pub(super) struct Answers {
     streaming: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
     load: Load,
+    held: Arc<HeldValues>,
 }
 
 impl Answers {
-    pub(super) fn new(load: Load, buffers: &ClientBuffers) -> Self {
+    pub(super) fn new(load: Load, buffers: &ClientBuffers, held: Arc<HeldValues>) -> Self {
         Self {
             evaluating: Arc::new(Semaphore::new(EVALUATED_AT_ONCE)),
             encoding: Arc::new(Semaphore::new(EVALUATED_AT_ONCE)),
@@ -72,6 +76,7 @@ impl Answers {
             waiting: Arc::new(Semaphore::new(buffers.waiting_calls())),
             reading: Arc::new(Semaphore::new(READ_AT_ONCE)),
             load,
+            held,
         }
     }
 
@@ -156,6 +161,21 @@ impl Answers {
         Ok(Reply::Large(stream::start(self.clone(), Chunks::new(selected, header, node), room)))
     }
 
+    /// Decides the compares of a read-only transaction: on this thread, unless a value must be read from the disk.
+    ///
+    /// # Errors
+    /// The keyspace's refusal; `Stopped` when the member stops.
+    pub(super) async fn read_only_txn(
+        &self,
+        published: Arc<Published>,
+        txn: Txn,
+    ) -> Result<OpAnswer, ClientError> {
+        if let Some(answer) = published.kv.try_txn(&txn) {
+            return Ok(answer?);
+        }
+        Ok(Box::pin(beside(&self.reading, move || published.kv.txn(&txn))).await??)
+    }
+
     /// Evaluates a small answer: on this thread, unless a value must be read from the disk.
     async fn whole(&self, answer: OpAnswer) -> Result<OpResponse, ClientError> {
         match answer.try_whole() {
@@ -224,9 +244,23 @@ pub(super) async fn beside<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|_| ClientError::Refused(Refusal::Stopped))
 }
 
+/// As [`beside`], for the body of a response. A body is not polled while its client does not read, and would then keep its turn unused.
+///
+/// Dropping the future gives up the wait for a turn.
+pub(super) fn spawn_beside<T: Send + 'static>(
+    turns: Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, ClientError>> + Send + 'static {
+    let mut task = JoinSet::new();
+    task.spawn(async move { beside(&turns, work).await });
+    async move {
+        task.join_next().await.and_then(Result::ok).unwrap_or(Err(ClientError::Refused(Refusal::Stopped)))
+    }
+}
+
 /// Whether the answer may hold more than a few pairs.
 ///
-/// Operations on single keys do not count: each returns at most one stored value, which is shared and not copied.
+/// Operations on single keys do not count: each returns at most one value, which is not read before it is sent.
 fn may_be_large(op: &KvOp) -> bool {
     match op {
         KvOp::DeleteRange(delete) => delete.prev_kv && !delete.range.end.is_empty(),

@@ -61,7 +61,7 @@ fn a_message_in_pieces_says_what_it_says_whole() {
         let announced = message.len();
         let mut bytes = Vec::new();
         while message.len() > 0 {
-            let chunks = message.take(piece).concat();
+            let chunks = message.take(piece, &HeldValues::new(0)).concat();
             assert!(!chunks.is_empty(), "{} bytes are missing", message.len());
             assert!(chunks.len() <= piece.saturating_add(100_100), "{} bytes at once", chunks.len());
             bytes.extend(chunks);
@@ -79,7 +79,7 @@ fn a_large_value_is_not_copied() {
     let lookup = view.lookup(Range { range, ..Range::default() }).unwrap();
     let stored = lookup.clone().select().whole().kvs.remove(0).value;
     let mut message = Message::answer(OpAnswer::Range(Box::new(lookup)), HEADER);
-    let chunks = message.take(usize::MAX);
+    let chunks = message.take(usize::MAX, &HeldValues::new(0));
     assert!(chunks.iter().any(|chunk| chunk.as_ptr() == stored.as_ptr()));
 }
 

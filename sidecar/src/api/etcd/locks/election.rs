@@ -119,8 +119,7 @@ impl ElectionService {
             .authorized_view(&node, caller, false, |view, who| may_read(view.auth(), who, &first.range));
         let view = view.await?.kv.clone();
         let revision = view.revision();
-        let found = self.0.look(view, first.clone(), move |view| view.range(&first)).await?;
-        let leader = found.kvs.into_iter().next().ok_or(Failure::NoLeader)?;
+        let leader = self.0.first(view, first).await?.ok_or(Failure::NoLeader)?;
         let kv = Some(translate::key_value(leader));
         Ok(LeaderResponse { header: answer_header(&node, revision.0), kv })
     }

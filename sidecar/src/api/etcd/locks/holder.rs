@@ -24,7 +24,7 @@ impl Holder {
         Self(Queue::of(name).first())
     }
 
-    /// The value, or `None` if there is no such key. This blocks while it sorts an election's keys.
+    /// The value, or `None` if there is no such key. This blocks while it sorts an election's keys or reads the value.
     pub(in crate::api) fn value(&self, view: &View) -> Option<Bytes> {
         // A read of the current revision is never refused.
         view.range(&self.0).ok()?.kvs.into_iter().next().map(|found| found.value)

@@ -14,7 +14,8 @@ mod watching;
 use std::sync::Arc;
 
 use outrigger_core::error::Refusal;
-use outrigger_core::mvcc::{self, KvOp, KvRefusal, LeaseGrant, View};
+use outrigger_core::mvcc::{self, KeyValue, KvOp, KvRefusal, LeaseGrant, View};
+use outrigger_core::watch::Event;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::v3electionpb::election_server::ElectionServer;
 use outrigger_proto::v3lockpb::lock_server::LockServer;
@@ -23,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::codec::CompressionEncoding::Gzip;
 
-use super::answer::{EVALUATED_AT_ONCE, beside};
+use super::answer::{EVALUATED_AT_ONCE, beside, spawn_beside};
 use super::caller::Caller;
 use super::context::{ClientContext, header};
 use super::errors::ClientError;
@@ -82,7 +83,7 @@ struct Calls {
     places: Streams,
     /// What is left of [`NAMES_BYTES`].
     names: Arc<Semaphore>,
-    /// Turns of reading long queues.
+    /// Turns of reading long queues, and values from the disk.
     looking: Arc<Semaphore>,
 }
 
@@ -140,7 +141,26 @@ impl Calls {
         held.map_err(|_| self.context.refused(Refusal::TooManyRequests))
     }
 
-    /// Reads a state, on another thread if the range has many keys.
+    /// The first pair of a range, from another thread if the range has many keys or the value must be read from the disk.
+    async fn first(&self, view: View, range: mvcc::Range) -> Result<Option<KeyValue>, ClientError> {
+        let lookup = view.lookup(range)?;
+        let at_once = if lookup.rows() <= ROWS_AT_ONCE { lookup.try_whole() } else { None };
+        let found = match at_once {
+            Some(found) => found,
+            None => spawn_beside(Arc::clone(&self.looking), || lookup.select().whole()).await?,
+        };
+        Ok(found.kvs.into_iter().next())
+    }
+
+    /// The pair that an event wrote, from another thread if the value must be read from the disk.
+    async fn written(&self, event: Event) -> Result<KeyValue, ClientError> {
+        match event.try_kv() {
+            Some(pair) => Ok(pair),
+            None => spawn_beside(Arc::clone(&self.looking), move || event.kv()).await,
+        }
+    }
+
+    /// Reads keys without their values, on another thread if the range has many.
     async fn look<T: Send + 'static>(
         &self,
         view: View,

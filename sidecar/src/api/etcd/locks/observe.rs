@@ -23,8 +23,10 @@ pub(super) struct Observer {
     node: Arc<NodeHandle>,
     queue: Queue,
     state: State,
-    /// Answers that the caller has not taken.
-    found: VecDeque<LeaderResponse>,
+    /// A response that the caller has not taken.
+    found: Option<LeaderResponse>,
+    /// The leader's later writes. Each value is read when the caller takes it.
+    proclaimed: VecDeque<Event>,
 }
 
 enum State {
@@ -39,7 +41,14 @@ enum State {
 
 impl Observer {
     pub(super) fn new(calls: Calls, node: Arc<NodeHandle>, queue: Queue) -> Self {
-        Self { calls, node, queue, state: State::Unknown { is_first: true }, found: VecDeque::new() }
+        Self {
+            calls,
+            node,
+            queue,
+            state: State::Unknown { is_first: true },
+            found: None,
+            proclaimed: VecDeque::new(),
+        }
     }
 
     /// The leader's key now and after each change. It ends with the first error, or when the permit is revoked.
@@ -67,8 +76,14 @@ impl Observer {
 
     async fn next(&mut self) -> Result<LeaderResponse, Failure> {
         loop {
-            if let Some(found) = self.found.pop_front() {
+            if let Some(found) = self.found.take() {
                 return Ok(found);
+            }
+            if let Some(event) = self.proclaimed.pop_front() {
+                let revision = event.revision();
+                let leader = self.calls.written(event).await?;
+                self.tell(leader, revision);
+                continue;
             }
             let (events, has_leader) = match &mut self.state {
                 State::Unknown { is_first } => {
@@ -90,8 +105,7 @@ impl Observer {
     async fn look_up(&mut self, is_first: bool) -> Result<State, Failure> {
         let view = self.calls.context.view(&self.node, !is_first).await?.kv.clone();
         let (revision, first) = (view.revision(), self.queue.first());
-        let found = self.calls.look(view, first.clone(), move |view| view.range(&first)).await?;
-        let Some(leader) = found.kvs.into_iter().next() else {
+        let Some(leader) = self.calls.first(view, first).await? else {
             let next = puts(self.queue.keys());
             return Ok(State::Leaderless(Watching::open(&self.node, revision, [next]).await?));
         };
@@ -108,7 +122,8 @@ impl Observer {
     /// The first key that is written while there was none leads.
     async fn elect(&mut self, events: &[Event]) -> Result<(), Failure> {
         if let Some(event) = events.first() {
-            self.state = self.lead(event.pairs().0.to_key_value(), event.revision()).await?;
+            let leader = self.calls.written(event.clone()).await?;
+            self.state = self.lead(leader, event.revision()).await?;
         }
         Ok(())
     }
@@ -119,7 +134,7 @@ impl Observer {
     fn follow(&mut self, events: &[Event]) {
         for event in events {
             match event.kind() {
-                EventKind::Put => self.tell(event.pairs().0.to_key_value(), event.revision()),
+                EventKind::Put => self.proclaimed.push_back(event.clone()),
                 EventKind::Delete => {
                     self.state = State::Unknown { is_first: false };
                     return;
@@ -130,7 +145,7 @@ impl Observer {
 
     fn tell(&mut self, leader: KeyValue, revision: Revision) {
         let header = answer_header(&self.node, revision.0);
-        self.found.push_back(LeaderResponse { header, kv: Some(translate::key_value(leader)) });
+        self.found = Some(LeaderResponse { header, kv: Some(translate::key_value(leader)) });
     }
 }
 

@@ -6,9 +6,11 @@
 //! to delete the key. So a call deletes the key only as it wrote it itself, a call that finds its session's key writes it again, and so
 //! does one that is about to be told that it is first, unless the last write is its own. etcd does none of this.
 
+use std::ops::ControlFlow;
+
 use bytes::{BufMut as _, Bytes, BytesMut};
 use outrigger_core::mvcc::{
-    Answer, Compare, CompareTarget, DeleteRange, KeyRange, KeyValue, KvOp, KvRefusal, OpResponse, Put, Range,
+    Answer, Compare, CompareTarget, DeleteRange, KeyRange, KeyValue, KvOp, KvRefusal, OpAnswer, Put, Range,
     SortOrder, SortTarget, Txn, TxnOp, TxnOperation, View,
 };
 use outrigger_core::types::Revision;
@@ -107,16 +109,22 @@ impl Entry {
     /// The key space's refusal.
     pub(super) fn joined(key: Bytes, answer: Answer) -> Result<Self, ClientError> {
         let written = Revision(answer.revision);
-        let OpResponse::Txn { succeeded, mut responses } = answer.result?.whole() else {
+        let OpAnswer::Txn { succeeded, mut answers } = answer.result? else {
             return Err(ClientError::Mismatched);
         };
         if succeeded {
             return Ok(Self { key, created: written, written });
         }
-        let Some((_, OpResponse::Put { prev_kv: Some(found) })) = responses.pop() else {
+        let Some((_, OpAnswer::Put { mut before })) = answers.pop() else {
             return Err(ClientError::Mismatched);
         };
-        Ok(Self { key, created: Revision(found.create_revision), written })
+        // The previous value is not needed, and may be on the disk.
+        let mut created = None;
+        before.next(|pair| {
+            created = Some(Revision(pair.create_revision()));
+            ControlFlow::Break(())
+        });
+        Ok(Self { key, created: created.ok_or(ClientError::Mismatched)?, written })
     }
 
     /// The last write of the key; `None` if it is gone. A key that was created again is another one, because its place is.

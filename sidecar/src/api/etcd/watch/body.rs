@@ -3,6 +3,8 @@
 //! The transport keeps what its client does not read. Therefore it is given at most [`UNWRITTEN_PIECES`] at a time, and one small one
 //! while the pieces of all streams hold much. So clients that do not read delay nobody. Some of the client's own requests are read
 //! for each piece that it takes, so its unread answers do not pile up either.
+//!
+//! The body is polled on the consensus thread. A piece whose first value must be read from the disk is encoded on another one.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,8 +12,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use http_body::Frame;
 use outrigger_core::error::Refusal;
+use outrigger_core::values::Access;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
 use tonic::Status;
@@ -20,7 +24,10 @@ use tonic::codegen::http::HeaderMap;
 use super::Ended;
 use super::guard::{Guard, Verdict};
 use super::message::{self, Header, Message};
+use super::parts::Pause;
+use crate::api::etcd::answer::spawn_beside;
 use crate::api::etcd::errors::ClientError;
+use crate::api::etcd::held_values::HeldValues;
 use crate::handle::inbox::NodeHandle;
 use crate::handle::watch::Responses;
 
@@ -30,17 +37,23 @@ const PIECE_BYTES: usize = 16 << 10;
 const UNWRITTEN_PIECES: u32 = 2;
 /// The size of a piece while the transport holds more than its limit for all clients.
 const SMALL_PIECE_BYTES: usize = 2 << 10;
+/// Pieces of all streams whose values are read from the disk at the same time.
+const READ_AT_ONCE: usize = 8;
 
-/// What the transport holds for the clients of all watches.
+/// The limits that all watch streams share.
 #[derive(Debug)]
-pub(super) struct Unwritten {
-    bytes: AtomicUsize,
-    limit_bytes: usize,
+pub(super) struct Limits {
+    /// What the transport holds for their clients.
+    unwritten_bytes: AtomicUsize,
+    max_unwritten_bytes: usize,
+    held: Arc<HeldValues>,
+    reading: Arc<Semaphore>,
 }
 
-impl Unwritten {
-    pub(super) fn new(limit_bytes: usize) -> Arc<Self> {
-        Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes })
+impl Limits {
+    pub(super) fn new(max_unwritten_bytes: usize, held: Arc<HeldValues>) -> Arc<Self> {
+        let reading = Arc::new(Semaphore::new(READ_AT_ONCE));
+        Arc::new(Self { unwritten_bytes: AtomicUsize::new(0), max_unwritten_bytes, held, reading })
     }
 }
 
@@ -49,13 +62,15 @@ pub(super) struct WatchBody {
     responses: Responses,
     guard: Arc<Guard>,
     header: Header,
-    /// A large response that is being encoded.
+    /// A response that is encoded piece by piece.
     message: Option<Message>,
+    /// Has that response instead, while another thread encodes its next piece.
+    reading: Option<BoxFuture<'static, Result<(Message, Piece), ClientError>>>,
     /// Reads some of the client's requests each time it is polled, and resolves when the stream must end.
     ended: Ended,
     /// Whether a piece was given to the transport since the requests were read.
     is_request_due: bool,
-    unwritten: Arc<Unwritten>,
+    limits: Arc<Limits>,
     places: PollSemaphore,
     is_over: bool,
 }
@@ -63,20 +78,20 @@ pub(super) struct WatchBody {
 /// A piece, which the transport drops once it is written.
 struct Piece {
     bytes: BytesMut,
-    unwritten: Arc<Unwritten>,
+    limits: Arc<Limits>,
     _place: OwnedSemaphorePermit,
 }
 
 impl Piece {
-    fn new(bytes: BytesMut, unwritten: Arc<Unwritten>, place: OwnedSemaphorePermit) -> Self {
-        unwritten.bytes.fetch_add(bytes.len(), Ordering::Relaxed);
-        Self { bytes, unwritten, _place: place }
+    fn new(bytes: BytesMut, limits: Arc<Limits>, place: OwnedSemaphorePermit) -> Self {
+        limits.unwritten_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
+        Self { bytes, limits, _place: place }
     }
 }
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.unwritten.bytes.fetch_sub(self.bytes.len(), Ordering::Relaxed);
+        self.limits.unwritten_bytes.fetch_sub(self.bytes.len(), Ordering::Relaxed);
     }
 }
 
@@ -92,7 +107,7 @@ impl WatchBody {
         responses: Responses,
         guard: Arc<Guard>,
         ended: Ended,
-        unwritten: Arc<Unwritten>,
+        limits: Arc<Limits>,
     ) -> Self {
         let places = PollSemaphore::new(Arc::new(Semaphore::new(UNWRITTEN_PIECES as usize)));
         let header = Header::new(node.status());
@@ -102,29 +117,35 @@ impl WatchBody {
             guard,
             header,
             message: None,
+            reading: None,
             ended,
             is_request_due: false,
-            unwritten,
+            limits,
             places,
             is_over: false,
         }
     }
 
-    /// Encodes what waits for the client, up to a piece of `limit` bytes.
+    /// Encodes what waits for the client, up to a piece of `limit` bytes. Returns why a message is unfinished.
     ///
     /// # Errors
     /// The status that ends the stream.
-    fn encode(&mut self, out: &mut BytesMut, limit: usize, cx: &mut Context<'_>) -> Result<(), Status> {
+    fn encode(
+        &mut self,
+        out: &mut BytesMut,
+        limit: usize,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Pause>, Status> {
         self.header.update(self.node.status());
         loop {
             if let Some(message) = &mut self.message
-                && !message.encode(out, limit)
+                && let Err(pause) = message.encode(out, limit, &self.limits.held, Access::NonBlocking)
             {
-                return Ok(());
+                return Ok(Some(pause));
             }
             self.message = None;
             if out.len() >= limit {
-                return Ok(());
+                return Ok(None);
             }
             match self.responses.poll_next(cx) {
                 Poll::Ready(Some(response)) => {
@@ -139,9 +160,34 @@ impl WatchBody {
                 Poll::Ready(None) if self.responses.is_complete() => return Err(Status::ok("")),
                 // Clients go on with another member.
                 Poll::Ready(None) => return Err(ClientError::from(Refusal::Stopped).into()),
-                Poll::Pending => return Ok(()),
+                Poll::Pending => return Ok(None),
             }
         }
+    }
+
+    /// Starts encoding the next piece of the message on a thread that may block.
+    fn start_reading(&mut self, limit: usize, place: OwnedSemaphorePermit) {
+        let Some(mut message) = self.message.take() else { return };
+        let limits = Arc::clone(&self.limits);
+        self.reading = Some(Box::pin(spawn_beside(Arc::clone(&self.limits.reading), move || {
+            let mut out = BytesMut::new();
+            // The next poll finds out whether the message is finished.
+            let _outcome = message.encode(&mut out, limit, &limits.held, Access::Blocking);
+            (message, Piece::new(out, limits, place))
+        })));
+    }
+
+    fn poll_reading(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let Some(reading) = &mut self.reading else { return Poll::Ready(None) };
+        let read = ready!(reading.as_mut().poll(cx));
+        self.reading = None;
+        Poll::Ready(Some(Ok(match read {
+            Ok((message, piece)) => {
+                (self.message, self.is_request_due) = (Some(message), true);
+                Frame::data(Bytes::from_owner(piece))
+            }
+            Err(error) => self.end(&error.into()),
+        })))
     }
 
     fn end(&mut self, status: &Status) -> Frame<Bytes> {
@@ -162,7 +208,10 @@ impl http_body::Body for WatchBody {
         if this.is_over {
             return Poll::Ready(None);
         }
-        let is_much = this.unwritten.bytes.load(Ordering::Relaxed) >= this.unwritten.limit_bytes;
+        if this.reading.is_some() {
+            return this.poll_reading(cx);
+        }
+        let is_much = this.limits.unwritten_bytes.load(Ordering::Relaxed) >= this.limits.max_unwritten_bytes;
         let (limit, places) = if is_much { (SMALL_PIECE_BYTES, UNWRITTEN_PIECES) } else { (PIECE_BYTES, 1) };
         // The semaphore is never closed.
         let Some(place) = ready!(this.places.poll_acquire_many(cx, places)) else { return Poll::Ready(None) };
@@ -174,16 +223,20 @@ impl http_body::Body for WatchBody {
         let encoded = this.encode(&mut out, limit, cx);
         if !out.is_empty() {
             this.is_request_due = true;
-            let piece = Piece::new(out, Arc::clone(&this.unwritten), place);
+            let piece = Piece::new(out, Arc::clone(&this.limits), place);
             return Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(piece)))));
         }
-        if encoded.is_ok() && this.message.as_ref().is_some_and(Message::is_measuring) {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
         let status = match encoded {
-            Ok(()) if has_listened => return Poll::Pending,
-            Ok(()) => ready!(this.ended.as_mut().poll(cx)),
+            Ok(Some(Pause::Cold)) => {
+                this.start_reading(limit, place);
+                return this.poll_reading(cx);
+            }
+            Ok(Some(Pause::Measuring | Pause::Full)) => {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            Ok(None) if has_listened => return Poll::Pending,
+            Ok(None) => ready!(this.ended.as_mut().poll(cx)),
             Err(status) => status,
         };
         Poll::Ready(Some(Ok(this.end(&status))))

@@ -5,17 +5,20 @@
 //! megabytes, so a large message is never whole in memory: its length is computed from the rows of the key space, and then it is
 //! encoded as its client reads it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{BufMut as _, BytesMut};
-use outrigger_core::mvcc::Encoding;
+use outrigger_core::mvcc::EventPart;
 use outrigger_core::status::NodeStatus;
+use outrigger_core::values::Access;
 use outrigger_core::watch::{Event, EventKind, Events, Refusal, Response};
 use outrigger_proto::{Message as _, etcdserverpb as pb};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::parts::{self, Parts};
+use super::parts::{self, Parts, Pause};
 use crate::api::etcd::context::header;
+use crate::api::etcd::held_values::HeldValues;
 
 /// The id in responses that are not about one watcher.
 const NO_WATCHER: i64 = -1;
@@ -61,7 +64,7 @@ impl Header {
     }
 }
 
-/// Appends the response to `out`; gives back a large one, which is not encoded yet.
+/// Appends the response to `out`; gives back one that is large or needs the disk, which is not encoded yet.
 ///
 /// `cancel_reason` replaces the reason of the hub.
 pub(super) fn encode(
@@ -89,39 +92,39 @@ pub(super) fn encode(
         head.cancel_reason = reason;
     }
     let header = header.of(revision);
-    let events = match response {
-        Response::Events(events) if events.size_bytes > SMALL_BYTES => {
-            let head = [header, &head.encode_to_vec()].concat();
-            return Some(Message {
-                head,
-                events,
-                next: 0,
-                part_end: 0,
-                measured: None,
-                parts: Parts::default(),
-            });
-        }
-        Response::Events(events) => Some(events),
-        Response::Created { .. }
-        | Response::Refused { .. }
-        | Response::Canceled { .. }
-        | Response::Compacted { .. }
-        | Response::Progress { .. } => None,
+    let Response::Events(events) = response else {
+        encode_small(header, &head, None, out);
+        return None;
     };
+    if events.size_bytes <= SMALL_BYTES && encode_small(header, &head, Some(&events), out) {
+        return None;
+    }
+    let head = [header, &head.encode_to_vec()].concat();
+    Some(Message { head, events, next: 0, part_end: 0, measured: None, parts: Parts::default() })
+}
+
+/// Appends a whole response unless that would block, and says whether it did.
+fn encode_small(
+    header: &[u8],
+    head: &pb::WatchResponse,
+    events: Option<&Events>,
+    out: &mut BytesMut,
+) -> bool {
     let start = out.len();
     out.put_bytes(0, PREFIX_BYTES);
     out.put_slice(header);
     head.encode_raw(out);
-    if let Some(events) = events {
-        for event in events.events.iter() {
-            encode_event(event, &events, out);
-        }
+    if let Some(of) = events
+        && of.events.iter().any(|event| encode_event(event, of, Access::NonBlocking, out).is_none())
+    {
+        out.truncate(start);
+        return false;
     }
     let len = out.len() - start - PREFIX_BYTES;
     if let Some(prefix) = out.get_mut(start + 1..start + PREFIX_BYTES) {
         prefix.copy_from_slice(&u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes());
     }
-    None
+    true
 }
 
 /// gRPC's prefix of a message: a flag, and the length in four bytes.
@@ -131,7 +134,7 @@ fn of(watch_id: i64) -> pb::WatchResponse {
     pb::WatchResponse { watch_id, ..pb::WatchResponse::default() }
 }
 
-/// A large response that is being encoded.
+/// A response that is encoded piece by piece.
 #[derive(Debug)]
 pub(super) struct Message {
     /// Everything but the events and the flag of a part.
@@ -147,29 +150,30 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// Whether [`Message::encode`] must be called again although it has appended nothing.
-    pub(super) const fn is_measuring(&self) -> bool {
-        self.measured.is_some()
-    }
-
-    /// Appends to `out` until it has `limit` bytes, or a part is not measured yet; says whether the message is complete.
-    pub(super) fn encode(&mut self, out: &mut BytesMut, limit: usize) -> bool {
+    /// Appends the rest of the message to `out`, until that has `limit` bytes.
+    pub(super) fn encode(
+        &mut self,
+        out: &mut BytesMut,
+        limit: usize,
+        held: &Arc<HeldValues>,
+        access: Access,
+    ) -> Result<(), Pause> {
         loop {
-            if !self.parts.write(out, limit) {
-                return false;
-            }
-            let Some(event) = self.events.events.get(self.next) else { return true };
+            self.parts.write(out, limit, access)?;
+            let Some(event) = self.events.events.get(self.next) else { return Ok(()) };
             if out.len() >= limit {
-                return false;
+                return Err(Pause::Full);
             }
             if self.next == self.part_end {
-                let Some(measured) = self.measure() else { return false };
+                let measured = self.measure().ok_or(Pause::Measuring)?;
                 self.begin_part(measured, out);
                 continue;
             }
-            if !encode_event(event, &self.events, out) {
+            if event.is_small() {
+                encode_event(event, &self.events, access, out).ok_or(Pause::Cold)?;
+            } else {
                 begin_event(event_len(event, self.events.prev_kv), out);
-                self.parts = Parts::of(event, self.events.prev_kv);
+                self.parts = Parts::of(event, self.events.prev_kv, held);
             }
             self.next += 1;
         }
@@ -213,9 +217,12 @@ fn nested(len: usize) -> usize {
 
 fn event_len(event: &Event, prev_kv: bool) -> usize {
     let (kv, before) = event.pairs();
-    let kind = if event.kind() == EventKind::Delete { 2 } else { 0 };
     let before = before.filter(|_| prev_kv).map_or(0, |before| nested(before.encoded_len()));
-    kind + nested(kv.encoded_len()) + before
+    kind_len(event) + nested(kv.encoded_len()) + before
+}
+
+fn kind_len(event: &Event) -> usize {
+    if event.kind() == EventKind::Delete { 2 } else { 0 }
 }
 
 fn begin_event(len: usize, out: &mut BytesMut) {
@@ -223,33 +230,42 @@ fn begin_event(len: usize, out: &mut BytesMut) {
     encode_varint(len as u64, out);
 }
 
-/// Appends one of the events unless it is large, and says whether it did.
-fn encode_event(event: &Event, of: &Events, out: &mut BytesMut) -> bool {
-    let own;
-    let encoded = if of.size_bytes <= SHARED_BYTES {
-        event.encoding(encoding)
-    } else {
-        own = event.is_small().then(|| encoding(event));
-        own.as_ref()
+/// Appends a small event, or nothing if `access` does not allow reading its values.
+fn encode_event(event: &Event, of: &Events, access: Access, out: &mut BytesMut) -> Option<()> {
+    let encoded = |part| match event.encoding(part) {
+        Some(shared) => Some(Cow::Borrowed(shared)),
+        None if of.size_bytes <= SHARED_BYTES => {
+            Some(Cow::Borrowed(event.share_encoding(part, encode_part(event, part, access)?.into())))
+        }
+        None => encode_part(event, part, access).map(Cow::Owned),
     };
-    let Some(Encoding { bytes, short_len }) = encoded else { return false };
-    let wanted = if of.prev_kv { bytes } else { bytes.get(..*short_len).unwrap_or(bytes) };
-    begin_event(wanted.len(), out);
-    out.put_slice(wanted);
-    true
+    let write = encoded(EventPart::Write)?;
+    let previous = if of.prev_kv { encoded(EventPart::Previous)? } else { Cow::Borrowed(&[][..]) };
+    begin_event(write.len() + previous.len(), out);
+    out.put_slice(&write);
+    out.put_slice(&previous);
+    Some(())
 }
 
-fn encoding(event: &Event) -> Encoding {
-    let mut out = BytesMut::with_capacity(event_len(event, true));
+fn encode_part(event: &Event, part: EventPart, access: Access) -> Option<Vec<u8>> {
     let (kv, before) = event.pairs();
-    parts::begin(event, &kv, &mut out);
-    out.put_slice(kv.value());
-    let short_len = out.len();
-    if let Some(before) = before {
-        parts::begin_before(&before, &mut out);
-        out.put_slice(before.value());
-    }
-    Encoding { bytes: out.freeze(), short_len }
+    let (pair, mut out) = match (part, before) {
+        (EventPart::Write, _) => {
+            let mut out = BytesMut::with_capacity(kind_len(event) + nested(kv.encoded_len()));
+            parts::begin(event, &kv, &mut out);
+            (kv, out)
+        }
+        (EventPart::Previous, Some(before)) => {
+            let mut out = BytesMut::with_capacity(nested(before.encoded_len()));
+            parts::begin_before(&before, &mut out);
+            (before, out)
+        }
+        (EventPart::Previous, None) => return Some(Vec::new()),
+    };
+    pair.load(access).then(|| {
+        out.put_slice(pair.value());
+        out.into()
+    })
 }
 
 /// Why no watcher was created, in etcd's words where it has any.

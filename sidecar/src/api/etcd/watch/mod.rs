@@ -23,9 +23,10 @@ use tonic::{Code, Request, Status, Streaming};
 use super::caller::Caller;
 use super::context::{ClientContext, without_leader};
 use super::errors::ClientError;
+use super::held_values::HeldValues;
 use crate::handle::inbox::NodeHandle;
 use crate::handle::watch::Requests;
-use body::{Unwritten, WatchBody};
+use body::{Limits, WatchBody};
 use guard::Guard;
 
 /// Requests of one stream that are passed on before the stream's answers have their turn.
@@ -34,14 +35,13 @@ const REQUESTS_AT_ONCE: u32 = 16;
 #[derive(Clone, Debug)]
 pub(super) struct WatchService {
     context: Arc<ClientContext>,
-    /// What all streams have given to the transport.
-    unwritten: Arc<Unwritten>,
+    limits: Arc<Limits>,
 }
 
 impl WatchService {
-    pub(super) fn new(context: ClientContext) -> Self {
-        let unwritten = Unwritten::new(context.capacity.buffers.unread_watch_bytes);
-        Self { context: Arc::new(context), unwritten }
+    pub(super) fn new(context: ClientContext, held: Arc<HeldValues>) -> Self {
+        let limits = Limits::new(context.capacity.buffers.unread_watch_bytes, held);
+        Self { context: Arc::new(context), limits }
     }
 
     /// Opens a watch stream, and returns the body with its responses.
@@ -58,7 +58,7 @@ impl WatchService {
             progress_interval: self.context.capacity.progress_interval,
         };
         let ended = Box::pin(listening.run(request.into_inner()));
-        Ok(Body::new(WatchBody::new(node, responses, guard, ended, self.unwritten)))
+        Ok(Body::new(WatchBody::new(node, responses, guard, ended, self.limits)))
     }
 }
 

@@ -1,13 +1,16 @@
-//! The encoding of one event, and a large event on its way: its values stay where the key space has them, and are copied as the client
-//! reads.
+//! The encoding of one event, and a large event on its way: its values are copied as the client reads.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use outrigger_core::mvcc::Pair;
+use outrigger_core::values::Access;
 use outrigger_core::watch::{Event, EventKind};
 use outrigger_proto::{Message as _, mvccpb};
 use prost::encoding::{WireType, encode_key, encode_varint};
+
+use crate::api::etcd::held_values::{HeldValues, Unsent};
 
 /// Fields of `mvccpb.Event`.
 const KV: u32 = 2;
@@ -34,34 +37,47 @@ fn begin_pair(number: u32, pair: &Pair<'_>, out: &mut BytesMut) {
     pair.encode_up_to_value(out);
 }
 
+/// Why encoding stops before the end of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pause {
+    /// The piece has reached its size.
+    Full,
+    /// The length of the message is not known yet, and other tasks are due.
+    Measuring,
+    /// The next value must be read from the disk.
+    Cold,
+}
+
 /// What is left of an encoded event.
 #[derive(Debug, Default)]
-pub(super) struct Parts(VecDeque<Bytes>);
+pub(super) struct Parts(VecDeque<Unsent>);
 
 impl Parts {
-    /// The whole event.
-    pub(super) fn of(event: &Event, prev_kv: bool) -> Self {
+    /// The whole event. Reads no value.
+    pub(super) fn of(event: &Event, prev_kv: bool, held: &Arc<HeldValues>) -> Self {
         let (kv, before) = event.pairs();
         let mut head = BytesMut::new();
         begin(event, &kv, &mut head);
-        let mut parts = VecDeque::from([head.split().freeze(), kv.shared_value()]);
+        let mut parts = VecDeque::from([Unsent::Bytes(head.split().freeze()), held.open(&kv)]);
         if let Some(before) = before.filter(|_| prev_kv) {
             begin_before(&before, &mut head);
-            parts.extend([head.freeze(), before.shared_value()]);
+            parts.extend([Unsent::Bytes(head.freeze()), held.open(&before)]);
         }
         Self(parts)
     }
 
-    /// Appends to `out` until it has `limit` bytes, and says whether nothing is left.
-    pub(super) fn write(&mut self, out: &mut BytesMut, limit: usize) -> bool {
+    /// Appends what is left to `out`, until that has `limit` bytes.
+    pub(super) fn write(&mut self, out: &mut BytesMut, limit: usize, access: Access) -> Result<(), Pause> {
         while let Some(part) = self.0.front_mut() {
-            let room = limit.saturating_sub(out.len());
-            out.extend_from_slice(&part.split_to(room.min(part.len())));
-            if !part.is_empty() {
-                return false;
+            if part.remaining() == 0 {
+                self.0.pop_front();
+            } else if out.len() >= limit {
+                return Err(Pause::Full);
+            } else {
+                let bytes = part.take(limit - out.len(), access).ok_or(Pause::Cold)?;
+                out.extend_from_slice(&bytes);
             }
-            self.0.pop_front();
         }
-        true
+        Ok(())
     }
 }

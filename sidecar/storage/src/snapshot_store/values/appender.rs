@@ -37,6 +37,11 @@ impl Table {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Gives new files IDs above this one.
+    pub(super) fn skip_ids(&self, id: u64) {
+        self.last_id.fetch_max(id, Ordering::Relaxed);
+    }
+
     /// The files, without keeping them in use.
     pub(super) fn files(&self) -> Vec<Arc<OpenFile>> {
         self.entries().values().map(|entry| Arc::clone(&entry.file)).collect()

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
-use outrigger_core::values::{Extent, ValueSource};
+use outrigger_core::values::{Access, Extent, Progress, ValueSource};
 use outrigger_mutants::mutant;
 
 use super::super::StoreError;
@@ -195,35 +195,52 @@ impl OpenFile {
         tail.bytes.get(from..)?.get(..extent.len as usize).map(<[u8]>::to_vec)
     }
 
+    /// Reads bytes without verifying them. They are fewer if the file ends early.
+    fn read_unchecked(&self, extent: Extent) -> Result<Vec<u8>, StoreError> {
+        if let Some(bytes) = self.read_tail(extent) {
+            return Ok(bytes);
+        }
+        self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
+        let mut bytes = vec![0; extent.len as usize];
+        let count = self.file.read_at(&mut bytes, extent.offset.into()).naming("read", &self.path)?;
+        bytes.truncate(count);
+        Ok(bytes)
+    }
+
+    /// As [`OpenFile::read_unchecked`], unless that would block or fail.
+    fn try_read_unchecked(&self, extent: Extent) -> Option<Vec<u8>> {
+        self.read_tail(extent).or_else(|| {
+            let mut bytes = vec![0; extent.len as usize];
+            self.file.try_read_at(&mut bytes, extent.offset.into()).then(|| {
+                self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
+                bytes
+            })
+        })
+    }
+
     /// Reads a value past the cache.
     pub(super) fn read_checked(&self, extent: Extent) -> Result<Vec<u8>, StoreError> {
-        let value = match self.read_tail(extent) {
-            Some(value) => value,
-            None => {
-                self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
-                let mut value = vec![0; extent.len as usize];
-                let count = self.file.read_at(&mut value, extent.offset.into()).naming("read", &self.path)?;
-                value.truncate(count);
-                value
-            }
-        };
-        if is_intact(&value, extent) {
-            return Ok(value);
-        }
+        let value = self.read_unchecked(extent)?;
+        if is_intact(&value, extent) { Ok(value) } else { Err(self.damaged(extent)) }
+    }
+
+    fn damaged(&self, extent: Extent) -> StoreError {
         let (path, offset) = (self.path.clone(), extent.offset.into());
-        Err(StoreError::DamagedValues { path, offset, reason: "a value failed its checksum" })
+        StoreError::DamagedValues { path, offset, reason: "a value failed its checksum" }
+    }
+
+    fn read_or_fail(&self, extent: Extent) -> Vec<u8> {
+        self.read_checked(extent).unwrap_or_else(|error| self.fail(&error))
     }
 
     /// After a failed checksum, the file is renamed. The next start then faults the member if its snapshot needs the file, and otherwise
     /// rebuilds the values from the WAL.
-    fn read_or_fail(&self, extent: Extent) -> Vec<u8> {
-        self.read_checked(extent).unwrap_or_else(|error| {
-            if self.shared.is_writable && matches!(error, StoreError::DamagedValues { .. }) {
-                // If this fails too, the next read of the value finds the damage again.
-                drop(self.shared.fs.rename(&self.path, &self.path.with_extension(DAMAGED)));
-            }
-            (self.shared.options.fail)(&error)
-        })
+    fn fail(&self, error: &StoreError) -> ! {
+        if self.shared.is_writable && matches!(error, StoreError::DamagedValues { .. }) {
+            // If this fails too, the next read of the value finds the damage again.
+            drop(self.shared.fs.rename(&self.path, &self.path.with_extension(DAMAGED)));
+        }
+        (self.shared.options.fail)(error)
     }
 }
 
@@ -245,14 +262,26 @@ impl ValueSource for OpenFile {
     fn try_read(&self, extent: Extent) -> Option<Bytes> {
         let key = (self.id, extent.offset);
         self.shared.cache.get(key).or_else(|| {
-            let value = self.read_tail(extent).or_else(|| {
-                let mut value = vec![0; extent.len as usize];
-                self.file.try_read_at(&mut value, extent.offset.into()).then(|| {
-                    self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
-                    value
-                })
-            })?;
+            let value = self.try_read_unchecked(extent)?;
             is_intact(&value, extent).then(|| self.shared.cache.insert(key, value))
         })
+    }
+
+    fn read_part(&self, extent: Extent, progress: &mut Progress, len: u32, access: Access) -> Option<Bytes> {
+        let part = Extent { offset: extent.offset + progress.bytes, len, ..extent };
+        let bytes = match access {
+            Access::Blocking => self.read_unchecked(part).unwrap_or_else(|error| self.fail(&error)),
+            Access::NonBlocking => self.try_read_unchecked(part)?,
+        };
+        let next = Progress { bytes: progress.bytes + len, crc: crc32c::crc32c_append(progress.crc, &bytes) };
+        let is_sound = next.bytes < extent.len || next.crc == extent.crc || mutant!(ValueChecksumIgnored);
+        if is_sound && bytes.len() == len as usize {
+            *progress = next;
+            return Some(bytes.into());
+        }
+        match access {
+            Access::Blocking => self.fail(&self.damaged(extent)),
+            Access::NonBlocking => None,
+        }
     }
 }

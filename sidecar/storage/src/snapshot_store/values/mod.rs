@@ -9,6 +9,7 @@ mod appender;
 mod cache;
 mod file;
 mod options;
+mod scratch;
 #[cfg(test)]
 mod tests;
 mod victims;
@@ -29,6 +30,7 @@ use cache::ValueCache;
 pub(super) use file::parse_id;
 use file::{OpenFile, Shared};
 pub use options::{MAX_INLINE_BYTES, ValueOptions};
+pub(super) use scratch::Scratch;
 use victims::Usage;
 
 /// How much is written before a sync is due. A WAL sync waits for what is queued on the same disk.
@@ -107,10 +109,6 @@ impl ValueLog {
         &self.table.shared.options
     }
 
-    pub(super) fn is_writable(&self) -> bool {
-        self.table.shared.is_writable
-    }
-
     fn pinned(&self) -> MutexGuard<'_, BTreeMap<SnapshotId, ValueFiles>> {
         self.pinned.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -175,6 +173,14 @@ impl ValueLog {
         for file in self.table.files() {
             file.sync();
         }
+    }
+
+    /// As [`ValueStore::append`], where no other thread syncs. Dirty pages count toward a container's memory limit.
+    pub fn append_syncing(&self, value: &[u8]) -> Option<Place> {
+        if self.is_sync_due() {
+            self.sync();
+        }
+        self.append(value)
     }
 
     /// Figures for metrics. Does not access the disk.

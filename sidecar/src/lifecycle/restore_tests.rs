@@ -1,0 +1,109 @@
+//! Restores of a backup whose values may not fit in memory.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use outrigger_core::mvcc::{Content, Version, View};
+use outrigger_core::roster::{RosterEntry, Route};
+use outrigger_core::snapshot::{SavedState, founding_header};
+use outrigger_core::types::{ClusterId, Index, MemberId, Term};
+use outrigger_shell::founding::Founding;
+use outrigger_shell::recovery;
+use outrigger_storage::WalOptions;
+use outrigger_storage::fs::{FileSystem, RealFs};
+use outrigger_storage::identity::DataDir;
+use outrigger_storage::snapshot_store::{ValueOptions, snapshot_dir};
+
+use super::LifecycleError;
+use super::new_member::{NewMember, Source};
+use crate::etcd_file::{self, Origin};
+use crate::memory::MIN_LIMIT_BYTES;
+use crate::runtime::faulty_fs::{EIO, FaultyFs};
+
+const CLUSTER: ClusterId = ClusterId(7);
+const MEMBER: MemberId = MemberId(5);
+const SEGMENT_BYTES: u64 = 1 << 20;
+/// Together more than the smallest memory limit holds.
+const KEYS: u8 = 50;
+const VALUE_BYTES: usize = 100_000;
+
+fn backup(path: &Path) -> View {
+    let keys: Vec<[u8; 1]> = (0..KEYS).map(|key| [key]).collect();
+    let versions = keys.iter().zip(2..).map(|(key, revision)| {
+        let value = vec![key[0]; VALUE_BYTES].into();
+        let content = Some(Content { create_revision: revision, version: 1, lease: 0, value });
+        Version { revision, sub: 0, key, content }
+    });
+    let state = SavedState { view: View::of_versions(100, [], versions).unwrap(), ..SavedState::default() };
+    let origin = Origin { cluster: ClusterId(1), member: MemberId(1), applied: Index(1), term: Term(1) };
+    etcd_file::save(&state, origin, &mut File::create_new(path).unwrap()).unwrap();
+    state.view
+}
+
+async fn restore(
+    fs: Arc<dyn FileSystem>,
+    dir: &Path,
+    file: &Path,
+    limit: Option<u64>,
+) -> Result<(), LifecycleError> {
+    let new = NewMember {
+        fs,
+        dir: Arc::new(Mutex::new(DataDir::open(RealFs::shared(), dir, MEMBER).unwrap())),
+        own: own(),
+        segment_size_bytes: SEGMENT_BYTES,
+        quota_bytes: 16 << 20,
+        memory_limit_bytes: limit,
+        value_options: ValueOptions { file_bytes: SEGMENT_BYTES, ..ValueOptions::default() },
+    };
+    let founding = Founding {
+        cluster: CLUSTER,
+        member: MEMBER,
+        roster: vec![RosterEntry::voter("a")],
+        seeds: Vec::new(),
+    };
+    let source = Source::File { path: file.to_owned(), revision_bump: Some(1) };
+    new.found(founding, source).await.map(|founded| founded.unwrap())
+}
+
+fn own() -> Route {
+    Route { id: MEMBER, name: "a".to_owned(), ..Route::default() }
+}
+
+/// Checks the restored keys, and returns how many values are stored and whether the cluster is at level 1.
+fn restored(dir: &Path, saved: &View) -> (usize, bool) {
+    let options = WalOptions { segment_size_bytes: SEGMENT_BYTES, ..WalOptions::new(CLUSTER, MEMBER) };
+    let state = recovery::last_state(RealFs::shared(), dir, options).unwrap();
+    let view = state.view();
+    assert!(view.versions().eq(saved.versions()));
+    let first_level = founding_header(CLUSTER, &own(), &[RosterEntry::voter("a")], &<_>::default());
+    (view.stored_values().count(), state.header().membership == first_level.membership)
+}
+
+#[tokio::test]
+async fn only_a_backup_that_does_not_fit_in_memory_starts_at_level_two() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup");
+    let saved = backup(&file);
+    for (limit, fits) in [(None, true), (Some(256 << 20), true), (Some(MIN_LIMIT_BYTES), false)] {
+        let dir = folder.path().join(limit.unwrap_or(0).to_string());
+        restore(RealFs::shared(), &dir, &file, limit).await.unwrap();
+        assert_eq!(restored(&dir, &saved), (if fits { 0 } else { KEYS.into() }, fits), "{limit:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_restore_leaves_no_values_behind_and_can_be_repeated() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, dir) = (folder.path().join("backup"), folder.path().join("data"));
+    let (saved, failing) = (backup(&file), FaultyFs::default());
+    failing.0.snapshot_sync.store(EIO, Ordering::Relaxed);
+    restore(Arc::new(failing), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap_err();
+    assert!(std::fs::read_dir(snapshot_dir(&dir)).unwrap().count() > 1);
+
+    assert_eq!(DataDir::open(RealFs::shared(), &dir, MEMBER).unwrap().identity().cluster, None);
+    assert!(!snapshot_dir(&dir).exists());
+    restore(RealFs::shared(), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap();
+    assert_eq!(restored(&dir, &saved), (KEYS.into(), false));
+}
