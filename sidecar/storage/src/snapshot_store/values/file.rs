@@ -74,6 +74,8 @@ pub(super) struct OpenFile {
     tail: RwLock<Tail>,
     /// Held during a sync: the kernel reports a failure to only one of two callers.
     synced: Mutex<u64>,
+    /// No snapshot may need more. An earlier process may have left bytes after this that can be read, but were never synced.
+    usable_bytes: u64,
 }
 
 impl OpenFile {
@@ -81,7 +83,15 @@ impl OpenFile {
         let path = path_of(shared, id);
         let file = shared.fs.create(&path).naming("create", &path)?;
         let tail = RwLock::new(Tail { start: 0, bytes: header(VERSION, id) });
-        Ok(Self { id, path, file, shared: Arc::clone(shared), tail, synced: Mutex::new(0) })
+        Ok(Self {
+            id,
+            path,
+            file,
+            shared: Arc::clone(shared),
+            tail,
+            synced: Mutex::new(0),
+            usable_bytes: u64::MAX,
+        })
     }
 
     /// Opens a file of which a snapshot needs the first `needed_bytes`.
@@ -111,7 +121,15 @@ impl OpenFile {
             return Err(StoreError::Version { path, version });
         }
         let tail = RwLock::new(Tail { start: len, bytes: Vec::new() });
-        Ok(Self { id, path, file, shared: Arc::clone(shared), tail, synced: Mutex::new(len) })
+        Ok(Self {
+            id,
+            path,
+            file,
+            shared: Arc::clone(shared),
+            tail,
+            synced: Mutex::new(len),
+            usable_bytes: needed_bytes,
+        })
     }
 
     /// The length, including what is not written yet.
@@ -179,7 +197,7 @@ impl OpenFile {
             }
             *synced = written;
         }
-        written - written % PAGE_BYTES
+        self.usable_bytes.min(written - written % PAGE_BYTES)
     }
 
     pub(super) fn delete(&self) -> Result<(), IoFailure> {

@@ -126,6 +126,21 @@ fn a_power_loss_keeps_the_values_of_the_snapshot_and_later_files_are_deleted() {
 }
 
 #[test]
+fn no_snapshot_needs_the_bytes_that_a_killed_process_did_not_sync() {
+    let mut member = Member::new();
+    member.put(0..28);
+    member.snapshot(2).unwrap();
+    let digest = member.digest();
+    // The first file grows, but stays more than two thirds live.
+    member.put(28..40);
+    let restarted = Member::start(member.fs.kill(), 2).unwrap();
+    restarted.snapshot(3).unwrap();
+    let list = |index| restarted.store.open(id(index)).unwrap().value_list().unwrap();
+    assert_eq!(list(3), list(2));
+    assert_eq!(Member::start(restarted.fs.crash(|| false), 3).unwrap().digest(), digest);
+}
+
+#[test]
 fn a_sparse_file_is_deleted_once_no_snapshot_view_or_transfer_needs_it() {
     let mut member = Member::sparse();
     let (view, digest) = (member.space.view(), member.digest());
