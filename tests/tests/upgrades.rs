@@ -58,7 +58,7 @@ async fn rollback_to_7259569_works_until_the_feature_level_rises() -> Result<()>
 
 #[tokio::test]
 async fn automatic_compactions_stay_readable_for_696bd0b_until_level_2() -> Result<()> {
-    let (old, folder) = (Version::of(SECOND)?, tempfile::tempdir()?);
+    let (old, folder) = (Version::for_rollback(SECOND)?, tempfile::tempdir()?);
     let mut cluster = Cluster::prepare(&old.program, folder.path(), 1).await?;
     cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
     cluster.extra_flags.push("--quota-bytes=256KiB".to_owned());
@@ -95,7 +95,7 @@ async fn automatic_compactions_stay_readable_for_696bd0b_until_level_2() -> Resu
 
 #[tokio::test]
 async fn values_of_696bd0b_move_to_files_only_at_level_2() -> Result<()> {
-    let (old, folder) = (Version::of(SECOND)?, tempfile::tempdir()?);
+    let (old, folder) = (Version::for_rollback(SECOND)?, tempfile::tempdir()?);
     let mut cluster = Cluster::prepare(&old.program, folder.path(), 1).await?;
     cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
     cluster.spawn_all()?;
@@ -221,6 +221,11 @@ impl Version {
             features: release.features,
             raise_level_after: "0s",
         })
+    }
+
+    /// Without a delay, a sole member may raise the level to what the newer version reported, before it has reported its own.
+    fn for_rollback(release: Release) -> Result<Self> {
+        Ok(Self { raise_level_after: "1h", ..Self::of(release)? })
     }
 
     fn current() -> Result<Self> {
