@@ -9,6 +9,8 @@
 //! | `wal` | the same volumes later, with more entries of every kind after the snapshot |
 //! | `backup` | the file of `outrigger snapshot save` |
 //! | `local` | the manifest and data directory of `outrigger-local` |
+//!
+//! With `value-files` for `COMMIT`, the work tree's build records one volume with value files and a snapshot file of version 2.
 
 mod application;
 
@@ -17,14 +19,15 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_proto::etcdserverpb::AlarmType;
+use outrigger_proto::etcdserverpb::{AlarmType, PutRequest};
 use outrigger_proto::v1::{AdmitRequest, RosterEntry};
 use outrigger_tests::addresses::AddressRange;
 use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::process::{Process, Spec};
 use outrigger_tests::releases::contents::Contents;
 use outrigger_tests::releases::{self, Features, Release, SMALL_WAL_FLAGS, writes};
-use outrigger_tests::wait;
+use outrigger_tests::stored_values::Values;
+use outrigger_tests::{binaries, wait};
 
 const VOLUMES: [&str; 3] = ["orders-0", "orders-1", "orders-2"];
 
@@ -41,6 +44,9 @@ spec: {replicas: 1}
 #[tokio::main]
 async fn main() -> Result<()> {
     let commit = std::env::args().nth(1).context("usage: record_release COMMIT")?;
+    if commit == "value-files" {
+        return record_value_files().await;
+    }
     let release = releases::ALL.into_iter().find(|release| release.commit == commit);
     let release = release.with_context(|| format!("{commit} is not in releases::ALL"))?;
     let fixtures = release.fixtures();
@@ -142,6 +148,35 @@ async fn record_local(release: Release, folder: &Path) -> Result<()> {
     archive(release, "local", folder, &["orders.yaml", "data"], &contents)
 }
 
+/// The snapshot refers to the files of two processes. The WAL after it reads one of their values, and adds more.
+async fn record_value_files() -> Result<()> {
+    let (fixture, folder) = (releases::value_files_fixture(), tempfile::tempdir()?);
+    ensure!(!fixture.with_extension("yaml").exists(), "{} is recorded only once", fixture.display());
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), 1).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    cluster.extra_flags.push("--raise-level-after=0s".to_owned());
+    cluster.has_apps = true;
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
+    cluster.until(0, "feature level 2", |status| status.level == 2).await?;
+    // The first file is more than two thirds live, so it is not rewritten.
+    Values { numbers: 0..12, value_bytes: 256 }.write(&cluster, 0).await?;
+    writes::force_snapshot(&cluster).await?;
+    cluster.kill_all()?;
+    cluster.spawn_all()?;
+    cluster.serving().await?;
+    let member = cluster.member(0)?;
+    writes::round(member, Features::Level1, 1).await?;
+    writes::compact(member.address, 6).await?;
+    writes::force_snapshot(&cluster).await?;
+    let kept = PutRequest { key: Values::key(0).into(), ignore_value: true, ..PutRequest::default() };
+    member.etcd()?.put(kept, STEP).await?;
+    writes::round(member, Features::Level1, 2).await?;
+    let contents = Contents::of_member(member, Features::Level1, None).await?;
+    cluster.kill_all()?;
+    archive_as(&fixture, folder.path(), &["orders-0"], &contents)
+}
+
 /// A leader appends an entry when its limit differs from the stored one.
 fn set_app_limit(cluster: &mut Cluster, limit: &str) {
     if cluster.has_apps {
@@ -182,9 +217,12 @@ async fn stop(release: Release, cluster: &mut Cluster) -> Result<Contents> {
     Ok(contents)
 }
 
-/// Needs GNU tar.
 fn archive(release: Release, name: &str, folder: &Path, paths: &[&str], contents: &Contents) -> Result<()> {
-    let fixture = release.fixtures().join(name);
+    archive_as(&release.fixtures().join(name), folder, paths, contents)
+}
+
+/// Needs GNU tar.
+fn archive_as(fixture: &Path, folder: &Path, paths: &[&str], contents: &Contents) -> Result<()> {
     fs::write(fixture.with_extension("yaml"), serde_yaml::to_string(contents)?)?;
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mtime=2000-01-01"]);

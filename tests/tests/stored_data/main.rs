@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -19,7 +20,9 @@ use outrigger_tests::cluster::{Cluster, ClusterMember};
 use outrigger_tests::local_runner::LocalRunner;
 use outrigger_tests::releases::application::ListApp;
 use outrigger_tests::releases::contents::Contents;
-use outrigger_tests::releases::{ALL, FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, writes};
+use outrigger_tests::releases::{
+    ALL, FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, value_files_fixture, writes,
+};
 use tempfile::TempDir;
 
 /// The fixtures contain rounds 1 and 2.
@@ -48,14 +51,24 @@ async fn backups_of_every_release_restore() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn value_files_and_their_snapshot_open() -> Result<()> {
+    let (folder, expected) = unpack_fixture(&value_files_fixture())?;
+    let store = snapshot_store(&folder, &expected)?;
+    let files = store.values_of(&store.open(store.list()?.pop().context("no snapshot")?)?)?.files;
+    ensure!(files.len() == 2, "the snapshot refers to {} value files", files.len());
+    let mut cluster = prepare(&folder, 1).await?;
+    start(&mut cluster).await?;
+    check_members(&cluster, &expected).await?;
+    write_and_restart(&mut cluster).await
+}
+
 /// A chunk kind that no fixture contains could be renumbered without failing a test.
 #[test]
 fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
     for (release, last_kind) in [(FIRST, 5), (SECOND, 10)] {
         let (folder, expected) = unpack(release, "snapshot")?;
-        let id = expected.membership.iter().find_map(|line| line.strip_prefix("cluster "));
-        let id = ClusterId(u64::from_str_radix(id.context("no cluster id")?, 16)?);
-        let store = SnapshotStore::new(Arc::new(RealFs), &folder.path().join("orders-0"), id);
+        let store = snapshot_store(&folder, &expected)?;
         let newest =
             store.list()?.into_iter().max_by_key(|snapshot| snapshot.index).context("no snapshot")?;
         let mut kinds = BTreeSet::new();
@@ -67,6 +80,13 @@ fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
         ensure!(kinds.is_superset(&all), "{} has only the kinds {kinds:?}", release.commit);
     }
     Ok(())
+}
+
+/// The snapshots of a fixture's first volume.
+fn snapshot_store(folder: &TempDir, contents: &Contents) -> Result<SnapshotStore> {
+    let id = contents.membership.iter().find_map(|line| line.strip_prefix("cluster "));
+    let id = ClusterId(u64::from_str_radix(id.context("no cluster id")?, 16)?);
+    Ok(SnapshotStore::new(Arc::new(RealFs), &folder.path().join("orders-0"), id))
 }
 
 /// The checks run concurrently, because they mostly wait for elections.
@@ -167,9 +187,13 @@ async fn start(cluster: &mut Cluster) -> Result<()> {
     cluster.serving().await
 }
 
-/// Extracts a fixture and reads its expected contents.
 fn unpack(release: Release, name: &str) -> Result<(TempDir, Contents)> {
-    let (folder, fixture) = (tempfile::tempdir()?, release.fixtures().join(name));
+    unpack_fixture(&release.fixtures().join(name))
+}
+
+/// Extracts a fixture and reads its expected contents.
+fn unpack_fixture(fixture: &Path) -> Result<(TempDir, Contents)> {
+    let folder = tempfile::tempdir()?;
     let archive = fixture.with_extension("tar.gz");
     let status = Command::new("tar").arg("-xzf").arg(&archive).current_dir(folder.path()).status()?;
     ensure!(status.success(), "cannot extract {}", archive.display());
