@@ -3,5 +3,6 @@
 //! Needs root (`make test-memory`). The tests run one at a time.
 
 mod cgroup;
+mod large_restore;
 mod large_values;
 mod overload;
