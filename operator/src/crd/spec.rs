@@ -169,7 +169,7 @@ pub struct RaftClusterSpec {
         .reason(Reason::FieldValueInvalid))]
     pub learners: Option<i32>,
 
-    /// While true nothing is changed; the status stays live.
+    /// Stops changes to members, pods and volumes. Status updates, backups and certificate renewal continue.
     #[serde(default)]
     pub paused: bool,
 

@@ -21,6 +21,8 @@ use crate::types::{FetchId, Index, MemberId, Term};
 
 /// Entries that stay in memory although no follower needs them, in bytes: the next leader sends them without a fetch.
 const RECENT_BYTES: usize = 512 << 10;
+/// The newest entries whose weights are known, whatever the size of the cache. Only those are kept below a snapshot.
+const WEIGHED_BYTES: usize = 8 << 20;
 /// Largest fetch, in bytes; an append is no larger either.
 const FETCH_BYTES: usize = 1 << 20;
 /// The log writes in units of this size (`wal-format.md`): an entry that is written alone takes a whole unit.
@@ -54,7 +56,7 @@ pub(crate) struct LogView {
     window_bytes: usize,
     /// The weights of the entries just before the window that were dropped early, oldest first, and their sum.
     ///
-    /// They count as cached, so that the log that is kept below a snapshot does not depend on the followers' progress.
+    /// With them, the log that is kept below a snapshot depends neither on the followers' progress nor on the memory budget.
     dropped: VecDeque<u32>,
     dropped_bytes: usize,
     /// The disk space of the entries that were appended since the last snapshot; it decides when the next one is due.
@@ -143,22 +145,18 @@ impl LogView {
 
     /// Drops entries up to `handed_over` from memory while there are more than `cache_bytes`.
     pub(crate) fn evict(&mut self, handed_over: Index, cache_bytes: usize) {
-        while self.window_bytes + self.dropped_bytes > cache_bytes && self.forget_dropped() {}
-        while self.window_bytes > cache_bytes {
-            match self.window.front() {
-                Some(entry) if entry.index <= handed_over => {
-                    self.window_bytes -= entry.weight();
-                    self.window.pop_front();
-                }
-                Some(_) | None => break,
-            }
-        }
+        self.drop_entries(handed_over, cache_bytes);
+        while self.window_bytes + self.dropped_bytes > WEIGHED_BYTES && self.forget_dropped() {}
     }
 
     /// Drops entries up to `unneeded` from memory while there are more than [`RECENT_BYTES`].
     pub(crate) fn evict_unneeded(&mut self, unneeded: Index) {
-        while self.window_bytes > RECENT_BYTES
-            && self.window_first() <= unneeded
+        self.drop_entries(unneeded, RECENT_BYTES);
+    }
+
+    fn drop_entries(&mut self, up_to: Index, kept_bytes: usize) {
+        while self.window_bytes > kept_bytes
+            && self.window_first() <= up_to
             && let Some(entry) = self.window.pop_front()
         {
             let weight = u32::try_from(entry.weight()).unwrap_or(u32::MAX);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use outrigger_core::types::Index;
 
 /// The rate of a save while other entries are committed.
-const BUSY_BYTES_PER_SECOND: u64 = 12 << 20;
+const BUSY_BYTES_PER_SECOND: u64 = 6 << 20;
 /// The smallest piece. Each one is an entry, and applying it copies the list of those before it.
 const MIN_PIECE_BYTES: u64 = 32 << 10;
 /// After this long without another entry, the cluster counts as idle.

@@ -71,9 +71,9 @@ fn dropping_unneeded_entries_frees_memory_and_keeps_as_much_log_below_a_snapshot
     const CACHE_BYTES: usize = 2 << 20;
     let (mut cached, mut dropped) = (view(), view());
     for index in 2..200 {
-        for log in [&mut cached, &mut dropped] {
+        for (log, cache_bytes) in [(&mut cached, CACHE_BYTES), (&mut dropped, 1 << 20)] {
             log.append(&[entry(index, 1, 1000 * (index as usize % 70))]);
-            log.evict(Index(index - 1), CACHE_BYTES);
+            log.evict(Index(index - 1), cache_bytes);
             if index % 90 == 0 {
                 log.truncate_to(Index(index - 30));
             }

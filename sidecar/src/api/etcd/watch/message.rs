@@ -275,7 +275,7 @@ fn reason(refusal: Refusal) -> &'static str {
         Refusal::EmptyRange => "mvcc: watcher range is empty",
         Refusal::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
         Refusal::TooManyWatchers => {
-            "etcdserver: too many watchers: a stream may have 16384, a member 100000, with keys of 8 MiB"
+            "etcdserver: too many watchers: a stream may have 16384, a member 100000, with keys of 8 MiB; a low memory limit allows fewer"
         }
     }
 }
