@@ -156,11 +156,6 @@ impl<C: Callers> NodeLoop<C> {
         }
     }
 
-    /// See [`Node::hold_proposals`].
-    pub const fn hold_proposals(&mut self, holds: bool) {
-        self.node.hold_proposals(holds);
-    }
-
     /// Returns the work to do now.
     ///
     /// # Errors

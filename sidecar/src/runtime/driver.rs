@@ -1,10 +1,8 @@
 //! The driver: the task that hands inputs to the node and carries out its effects, but decides nothing.
 //!
 //! In one turn it takes all queued inputs, hands them to the node, flushes until there is no more, and carries out the
-//! effects. Inputs that arrive during a turn are the next turn's batch, so batches grow with the load. Proposals may
-//! wait for a later turn: see `batching`.
+//! effects. Inputs that arrive during a turn are the next turn's batch, so batches grow with the load.
 
-mod batching;
 mod later;
 mod publish;
 
@@ -16,7 +14,7 @@ use outrigger_core::event::Event;
 use outrigger_core::status::{Glance, NodeStatus};
 use outrigger_shell::node_loop::{NodeLoop, Work};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::inbox::{Input, Replies, deliver};
@@ -24,7 +22,6 @@ use crate::runtime::apply_task::ApplyHandle;
 use crate::runtime::log_thread::{LogHandle, OldEntries};
 use crate::runtime::space::Space;
 use crate::runtime::transport::Transport;
-use batching::Batching;
 
 /// Inputs taken in one turn: more would delay the reports of persisted entries, fewer would cost more flushes.
 const BURST: usize = 1024;
@@ -86,18 +83,17 @@ impl Driver {
         // After a pause (a frozen machine) one tick follows, not all that were missed. A burst of ticks would expire
         // leases and start elections, although no message could arrive during the pause.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut batching = Batching::default();
-        if let Err(fatal) = self.flush(&mut batching) {
+        if let Err(fatal) = self.flush() {
             return Exit::Fatal(fatal);
         }
         self.publish(true);
         loop {
             let mut turn = Turn::default();
-            if !self.wait(&mut ticks, &mut batching, &mut turn).await {
+            if !self.wait(&mut ticks, &mut turn).await {
                 return Exit::Stopped;
             }
             self.drain(&mut turn);
-            if self.is_gathering(&turn) && batching.gathers() {
+            if self.is_gathering(&turn) {
                 // The log is busy anyway, so other tasks that are ready may add to this batch first. Yielding costs
                 // microseconds; one more flush costs every member an append.
                 tokio::task::yield_now().await;
@@ -107,7 +103,7 @@ impl Driver {
             if self.space.take_snapshot_due() {
                 self.node.on(Input::Event(Event::SnapshotDue));
             }
-            match self.flush(&mut batching) {
+            match self.flush() {
                 Ok(true) => return Exit::Removed,
                 Ok(false) => {}
                 Err(fatal) => return Exit::Fatal(fatal),
@@ -121,7 +117,7 @@ impl Driver {
     /// Waits for the first input, and returns `false` if the driver must stop.
     ///
     /// The tick comes first: under a flood of requests the log always has something to report, and the clock would stop.
-    async fn wait(&mut self, ticks: &mut Interval, batching: &mut Batching, turn: &mut Turn) -> bool {
+    async fn wait(&mut self, ticks: &mut Interval, turn: &mut Turn) -> bool {
         tokio::select! {
             biased;
             () = self.stop.cancelled() => return false,
@@ -134,7 +130,7 @@ impl Driver {
             }
             Some(event) = self.events.recv() => self.take(Input::Event(event), turn),
             Some(input) = self.inputs.recv() => self.take(input, turn),
-            () = batching.due() => {}
+            else => return false,
         }
         true
     }
@@ -170,9 +166,8 @@ impl Driver {
     }
 
     /// Flushes until there is no more, and returns whether this member was removed.
-    fn flush(&mut self, batching: &mut Batching) -> Result<bool, Fatal> {
+    fn flush(&mut self) -> Result<bool, Fatal> {
         loop {
-            self.node.hold_proposals(batching.holds(self.node.node().backlog(), Instant::now()));
             let flushed = self.node.flush()?;
             flushed.work.into_iter().for_each(|work| self.begin(work));
             if flushed.is_removed {

@@ -101,7 +101,7 @@ impl Writer {
             // Nothing is written after the end yet, so zeros there cannot damage anything.
             let zeroed = active.zeroed_until.max(end);
             if zeroed < active.size && zeroed - end < ZERO_AHEAD_BYTES {
-                active.zeroed_until = zero(&active.file, &active.path, zeroed, active.size)?;
+                active.zeroed_until = zero(&*active.file, &active.path, zeroed, active.size)?;
                 return Ok(Preparation::More);
             }
             wants_zeroed_spare = end > active.size / 2;

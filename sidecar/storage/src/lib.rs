@@ -6,7 +6,6 @@
 
 mod codec;
 mod compaction;
-mod direct_io;
 pub mod dump;
 pub mod fail_point;
 pub mod fs;

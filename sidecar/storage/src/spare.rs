@@ -10,7 +10,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::direct_io::{self, BlockBuffer};
 use crate::fail_point;
 use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode};
 
@@ -114,7 +113,7 @@ impl SparePool {
         let Some(spare) = self.spares.iter_mut().find(|spare| spare.zeroed_until < size) else {
             return Ok(false);
         };
-        spare.zeroed_until = zero(&spare.file, &spare.path, spare.zeroed_until, size)?;
+        spare.zeroed_until = zero(&*spare.file, &spare.path, spare.zeroed_until, size)?;
         Ok(true)
     }
 
@@ -136,7 +135,7 @@ impl SparePool {
             Err(failure) if failure.is_no_space() => match self.spares.pop() {
                 Some(mut spare) => {
                     while spare.zeroed_until < size {
-                        spare.zeroed_until = zero(&spare.file, &spare.path, spare.zeroed_until, size)?;
+                        spare.zeroed_until = zero(&*spare.file, &spare.path, spare.zeroed_until, size)?;
                     }
                     Ok(spare)
                 }
@@ -179,10 +178,10 @@ impl SparePool {
 ///
 /// The sync is `fsync`, because new extents are metadata. It is not counted as one of the log's `fdatasync`s, of which
 /// there is one per frame.
-pub(crate) fn zero(file: &Arc<dyn File>, path: &Path, from: u64, until: u64) -> Result<u64, IoFailure> {
+pub(crate) fn zero(file: &dyn File, path: &Path, from: u64, until: u64) -> Result<u64, IoFailure> {
     let count = ZERO_SLICE_BYTES.min(until.saturating_sub(from));
-    let mut zeros = BlockBuffer::zeros(count as usize);
-    direct_io::for_blocks(file).write_at(zeros.aligned(), from).naming("zero", path)?;
+    let zeros = vec![0; count as usize];
+    file.write_at(&zeros, from).naming("zero", path)?;
     file.sync_all().naming("sync", path)?;
     Ok(from + count)
 }

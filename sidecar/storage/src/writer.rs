@@ -24,7 +24,6 @@ use std::sync::Arc;
 use outrigger_core::log::{Batch, HardState};
 use outrigger_core::types::{BatchNumber, ClusterId, MemberId};
 
-use crate::direct_io::{self, BlockBuffer};
 use crate::fail_point;
 use crate::fs::{File, FileSystem, Naming};
 use crate::index::{FrameSummary, SegmentSlots};
@@ -72,8 +71,6 @@ pub(crate) struct Setup {
 #[derive(Debug)]
 pub(crate) struct Active {
     pub(crate) file: Arc<dyn File>,
-    /// The same file, for writing frames.
-    pub(crate) blocks: Arc<dyn File>,
     pub(crate) path: PathBuf,
     pub(crate) size: u64,
     /// Zeros were written and synced up to here.
@@ -92,7 +89,7 @@ pub struct Writer {
     pub(crate) next_segment: u64,
     pub(crate) state: LogState,
     pub(crate) last_batch: BatchNumber,
-    pub(crate) buffer: BlockBuffer,
+    pub(crate) buffer: Vec<u8>,
     /// A moving average of the frames' sizes.
     pub(crate) mean_frame_bytes: u64,
     pub(crate) poisoned: bool,
@@ -251,12 +248,12 @@ impl Writer {
         let is_new = room < frame_bytes(payload);
         let (segment, offset) =
             if is_new { (self.next_segment, FIRST_FRAME_OFFSET) } else { (self.end.segment, self.end.end) };
-        let frame_at = self.encode(is_new, segment, pieces.clone(), closing);
+        self.encode(is_new, segment, pieces.clone(), closing);
         let start = if is_new { FIRST_FRAME_OFFSET as usize } else { 0 };
         let place = Place { cluster: self.setup.cluster, member: self.setup.member, segment };
-        place.seal_frame(self.buffer.vector(), frame_at, offset, number);
+        place.seal_frame(&mut self.buffer, start, offset, number);
 
-        let written = self.buffer.aligned().len() as u64;
+        let written = self.buffer.len() as u64;
         let bytes = written - start as u64;
         if is_new {
             self.begin_segment(segment)?;
@@ -270,23 +267,22 @@ impl Writer {
         Ok(())
     }
 
-    /// Fills the buffer, and returns where the frame begins in its vector.
     fn encode<'a>(
         &mut self,
         is_new: bool,
         segment: u64,
         pieces: impl Iterator<Item = Piece<'a>>,
         closing: Closing<'a>,
-    ) -> usize {
-        self.buffer.clear(BUFFER_KEPT_BYTES);
-        let buffer = self.buffer.vector();
+    ) {
+        let buffer = &mut self.buffer;
+        buffer.clear();
+        buffer.shrink_to(BUFFER_KEPT_BYTES);
         if is_new {
             let Setup { cluster, member, segment_size_bytes: file_bytes, .. } = self.setup;
             let (next_index, seal) = (self.state.tail.last.next(), self.end);
             SegmentHeader { cluster, member, segment, next_index, seal, file_bytes }.encode(buffer);
         }
-        let frame_at = buffer.len();
-        buffer.resize(frame_at + FRAME_HEADER_BYTES, 0);
+        buffer.resize(buffer.len() + FRAME_HEADER_BYTES, 0);
         if is_new {
             let mut preamble = self.state.preamble(self.end);
             if mutant!(ForgottenVote) {
@@ -312,7 +308,6 @@ impl Writer {
         if let Some(hard_state) = closing.hard_state {
             put_hard_state(buffer, &hard_state);
         }
-        frame_at
     }
 
     /// Renames a spare to the segment's name.
@@ -324,7 +319,6 @@ impl Writer {
         self.setup.fs.rename(&spare.path, &path).naming("rename into a segment", &path)?;
         self.next_segment = segment + 1;
         self.active = Some(Active {
-            blocks: direct_io::for_blocks(&spare.file),
             file: spare.file,
             path,
             size: self.setup.segment_size_bytes,
@@ -335,7 +329,7 @@ impl Writer {
 
     fn write_out(&mut self, offset: u64, is_new: bool) -> Result<(), WriteError> {
         let Some(active) = &self.active else { return Err(WriteError::Poisoned) };
-        fail_point::write_at(&*active.blocks, self.buffer.aligned(), offset).naming("write", &active.path)?;
+        fail_point::write_at(&*active.file, &self.buffer, offset).naming("write", &active.path)?;
         if mutant!(SkippedSync) {
             return Ok(());
         }

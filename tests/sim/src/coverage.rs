@@ -30,7 +30,6 @@ pub const STEPS: [&str; 52] = [
     "unreadable directory",
     "wrong target refused",
     "states compared",
-    "proposals held for a larger batch",
     "fail-over without a timeout",
     "watch resumed at another connection",
     "watcher held up by its client",

@@ -8,7 +8,6 @@
 //! schedule has one run.
 
 mod apps;
-mod batching;
 mod calls;
 mod claims;
 mod clients;

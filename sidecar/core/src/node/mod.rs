@@ -8,7 +8,7 @@
 //! (what waits for the applier), `space` (shortages and snapshots), `stalls` (progress), `lessor` (the time of leases), `proposals`, `reads`,
 //! `lease_calls` and `admin` (requests that wait for an answer). The node gives the parts the facts from raft-rs, and carries out
 //! their verdicts: here for clients' requests, in `peer` for messages, in `lead` and `hand_over` for time and leadership, in `leases` for leases,
-//! in `health` for stalls, in `learners` for permanent learners, in `rounds` for batching, in `ready` for raft-rs's Ready; `replies` has the answers.
+//! in `health` for stalls, in `learners` for permanent learners, in `rounds` for commit announcements, in `ready` for raft-rs's Ready; `replies` has the answers.
 
 mod admin;
 mod applying;
@@ -62,7 +62,6 @@ use members::Members;
 use peers::Peers;
 use proposals::Proposals;
 use reads::Reads;
-pub use rounds::Backlog;
 use rounds::Rounds;
 use space::Space;
 use stalls::Stalls;
@@ -184,7 +183,7 @@ impl Node {
     pub fn flush(&mut self) -> Result<Effects, Fatal> {
         if !self.members.is_removed() {
             self.elections.judge_disk(self.config.boot)?;
-            self.start_round();
+            self.pump_proposals();
             self.pump_leases();
             self.end_due_leases();
             self.pump_reads();

@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use outrigger_mutants::mutant;
 
-use super::rounds::Backlog;
 use crate::error::Refusal;
 use crate::types::{MemberId, ProposalId, Term};
 
@@ -111,16 +110,6 @@ impl Proposals {
 
     pub(crate) fn has_queued(&self) -> bool {
         !self.queued.is_empty() || !self.forwarded.is_empty()
-    }
-
-    /// The queued proposals of this member and of its followers; `in_flight` counts only this member's.
-    pub(crate) fn backlog(&self) -> Backlog {
-        let forwarded = self.forwarded.iter().flat_map(|forwarded| &forwarded.entries);
-        Backlog {
-            queued: self.queued.len() + forwarded.clone().count(),
-            queued_bytes: self.size_bytes - self.sent_bytes + forwarded.map(Bytes::len).sum::<usize>(),
-            in_flight: self.by_sequence.len().saturating_sub(self.queued.len() + self.deferred.len()),
-        }
     }
 
     /// Whether the next flush has room for these proposals.

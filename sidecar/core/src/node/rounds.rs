@@ -1,57 +1,18 @@
-//! Keeps rounds of replication few and cheap: the caller may hold proposals back for a larger batch, and a follower does not
-//! acknowledge the same entries twice.
+//! The end of a round of replication: the leader announces the commit once, and a follower does not acknowledge its entries again.
 
 use raft::eraftpb::{Message, MessageType};
 
 use super::Node;
 use crate::types::{Index, Term};
 
-/// The proposals that wait for a round of replication, and those that are in one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Backlog {
-    /// Proposals that the next flush would append or forward.
-    pub queued: usize,
-    /// Their size.
-    pub queued_bytes: usize,
-    /// At a leader, the uncommitted entries; at any other member, its forwarded proposals that have no result yet.
-    pub in_flight: usize,
-}
-
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
-    holds_proposals: bool,
     /// The term and the index of this member's last response that accepted an append.
     acknowledged: (Term, Index),
 }
 
 impl Node {
-    /// What a caller needs to decide on [`Node::hold_proposals`].
-    #[must_use]
-    pub fn backlog(&self) -> Backlog {
-        let backlog = self.proposals.backlog();
-        if !self.is_leader() {
-            return backlog;
-        }
-        let log = &self.raw.raft.raft_log;
-        Backlog {
-            in_flight: usize::try_from(log.last_index() - log.committed).unwrap_or(usize::MAX),
-            ..backlog
-        }
-    }
-
-    /// Sets whether flushes leave proposals in their queue. All other work goes on, and so do the proposals' deadlines.
-    pub const fn hold_proposals(&mut self, holds: bool) {
-        self.rounds.holds_proposals = holds;
-    }
-
-    /// Starts a round with the queued proposals, unless they are held.
-    pub(super) fn start_round(&mut self) {
-        if !self.rounds.holds_proposals {
-            self.pump_proposals();
-        }
-    }
-
     /// Tells the followers a new commit index once in each flush, not with each answer, unless entries have carried it.
     pub(super) fn broadcast_commit(&mut self) {
         let is_news = self.peers.tell_commit(Index(self.raw.raft.raft_log.committed));

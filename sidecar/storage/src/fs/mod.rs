@@ -4,7 +4,6 @@
 //! A simulated disk implements the same traits. At a crash it may lose whatever these methods do *not* promise to keep:
 //! bytes written since [`File::sync_data`], and names changed since [`FileSystem::sync_dir`].
 
-mod direct;
 mod real;
 
 use std::fmt;
@@ -34,13 +33,6 @@ pub trait File: Send + Sync + fmt::Debug {
     /// # Errors
     /// When the disk fails; how much was written is then unknown.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-
-    /// A second handle to this file, only for writes, that bypasses the page cache; `None` if there is none.
-    ///
-    /// The offset, the length and the address of each write must be multiples of `alignment`. A sync of this file covers them.
-    fn direct(&self, _alignment: u64) -> Option<Arc<dyn File>> {
-        None
-    }
 
     /// `fdatasync`: what was written, and the metadata needed to read it back, are on the disk.
     ///

@@ -59,10 +59,6 @@ impl File for RealFile {
         self.0.write_all_at(bytes, offset)
     }
 
-    fn direct(&self, alignment: u64) -> Option<Arc<dyn File>> {
-        Some(Arc::new(Self(super::direct::reopen(&self.0, alignment)?)))
-    }
-
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }

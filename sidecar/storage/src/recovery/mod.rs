@@ -25,7 +25,6 @@ use std::sync::Arc;
 use outrigger_core::log::{Recovered, SnapshotMark};
 use outrigger_core::types::BatchNumber;
 
-use crate::direct_io::{self, BlockBuffer};
 use crate::fs::Naming;
 use crate::reader::Shared;
 use crate::record::Seal;
@@ -154,7 +153,6 @@ fn writer_at_end(
     let spares = SparePool::open(Arc::clone(&setup.fs), &setup.dir, setup.segment_size_bytes, keep)?;
     let active = segments.last().map(|last| Active {
         file: Arc::clone(&last.file),
-        blocks: direct_io::for_blocks(&last.file),
         path: last.path.clone(),
         size: last.len / crate::segment::BLOCK_BYTES * crate::segment::BLOCK_BYTES,
         zeroed_until: end.end,
@@ -167,7 +165,7 @@ fn writer_at_end(
         next_segment,
         state,
         last_batch: BatchNumber(0),
-        buffer: BlockBuffer::default(),
+        buffer: Vec::new(),
         mean_frame_bytes: 0,
         poisoned: false,
         setup,

@@ -24,7 +24,6 @@ use outrigger_storage::identity::{DataDir, Fault};
 use outrigger_storage::{LogReader, WalOptions, Writer};
 use outrigger_text::error_chain;
 
-use super::batching::Batching;
 use super::end::{Ending, boundary};
 use super::event::{At, Happening, Input, Stream};
 use super::value_checks::value_files;
@@ -139,7 +138,6 @@ pub(super) struct Running {
     pub(super) is_snapshot_due: bool,
     pub(super) watching: Watching,
     pub(super) values: Keeper,
-    pub(super) batching: Batching,
 }
 
 /// The log thread: batches that are queued, and those on their way to the disk.
@@ -337,7 +335,6 @@ impl World {
             is_snapshot_due: false,
             watching: Watching::new(self.schedule.seed, process.at, published),
             values,
-            batching: Batching::new(self.schedule.seed, process.at),
             node_loop,
         };
         self.keep_values_later(process.at, &mut running);

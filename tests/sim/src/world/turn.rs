@@ -124,7 +124,6 @@ impl World {
                 return Ending::Stopped;
             }
             let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
-            self.hold_proposals(at, running);
             let flushed = match running.node_loop.flush() {
                 Ok(flushed) => flushed,
                 Err(fatal @ Fatal::Diverged { .. }) => {

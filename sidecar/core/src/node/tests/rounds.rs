@@ -1,4 +1,4 @@
-//! Held proposals, the messages of a round, and the entries that stay in memory after it.
+//! The messages of a round, and the entries that stay in memory after it.
 
 use raft::{GetEntriesContext, Storage as _};
 
@@ -29,40 +29,6 @@ fn messages_of_follower(cluster: &mut Cluster, are_lost: bool) -> usize {
             return sent;
         }
     }
-}
-
-#[test]
-fn held_proposals_wait_while_reads_go_on_and_then_form_one_batch() {
-    let mut cluster = Cluster::formed(&["a", "b", "c"]);
-    node(&mut cluster, LEADER).hold_proposals(true);
-    let (own, forwarded) = (cluster.start_put(1, "own"), cluster.start_put(2, "forwarded"));
-    assert!(cluster.read(2).is_ok());
-    let queued_bytes = 2 * wire::COMMAND_HEADER + "ownforwarded".len();
-    assert_eq!(node(&mut cluster, LEADER).backlog(), Backlog { queued: 2, queued_bytes, in_flight: 0 });
-    assert_eq!(node(&mut cluster, FOLLOWER).backlog(), Backlog { in_flight: 1, ..Backlog::default() });
-
-    node(&mut cluster, LEADER).hold_proposals(false);
-    cluster.run(LEADER);
-    let batches: Vec<usize> = cluster.members[&LEADER].unwritten.iter().map(|b| b.entries.len()).collect();
-    assert_eq!(batches, [2]);
-    assert_eq!(node(&mut cluster, LEADER).backlog(), Backlog { in_flight: 2, ..Backlog::default() });
-    cluster.settle();
-    assert!(cluster.outcome(1, own).unwrap().is_ok() && cluster.outcome(2, forwarded).unwrap().is_ok());
-    assert_eq!(node(&mut cluster, LEADER).backlog(), Backlog::default());
-}
-
-#[test]
-fn proposals_that_a_deposed_leader_held_are_applied_once() {
-    let mut cluster = Cluster::formed(&["a", "b", "c"]);
-    node(&mut cluster, LEADER).hold_proposals(true);
-    let (own, forwarded) = (cluster.start_put(1, "own"), cluster.start_put(2, "forwarded"));
-    cluster.settle();
-    cluster.isolate(1);
-    cluster.until("the follower's result", |c| c.outcome(2, forwarded).is_some());
-    cluster.cut.clear();
-    node(&mut cluster, LEADER).hold_proposals(false);
-    cluster.until("the old leader's result", |c| c.outcome(1, own).is_some());
-    assert_eq!(cluster.journal(1), ["forwarded", "own"]);
 }
 
 #[test]
