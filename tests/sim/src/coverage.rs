@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 52] = [
+pub const STEPS: [&str; 51] = [
     "founded",
     "founded with a snapshot",
     "joined",
