@@ -1,9 +1,8 @@
 //! Serves the calls of an HTTP/2 connection on the connection's own task.
 //!
-//! A call is polled as soon as it is accepted. A put is thus proposed, and its headers and buffers are freed, before the next
-//! request is taken, which reuses that memory while it is in the CPU's cache. With hyper's task for each call, all requests
-//! of a read pass each step together, and cache misses are most of their cost. Only a response that has to wait for its body or
-//! for the client's window gets a task (`response`).
+//! hyper spawns a task for each call. Here a call is polled as soon as it is accepted, so a put is proposed, and its headers and
+//! buffers are freed, before the next request is taken. Only a response that has to wait for its body or for the client's window
+//! gets a task (`response`).
 
 mod keepalive;
 mod request;
