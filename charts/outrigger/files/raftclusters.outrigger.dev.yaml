@@ -838,7 +838,7 @@ spec:
                 type: integer
               paused:
                 default: false
-                description: While true nothing is changed; the status stays live.
+                description: Stops changes to members, pods and volumes. Status updates, backups and certificate renewal continue.
                 type: boolean
               persistentVolumeClaimRetentionPolicy:
                 description: When the PVCs of `volumeClaimTemplates` are deleted.
