@@ -4,6 +4,7 @@
 //! standard input if that is configured): the client port first, whose calls under way still get their answers; the lifecycle,
 //! which transfers the leadership; then the other services.
 
+mod memory_log;
 mod ports;
 
 use std::sync::{Arc, Mutex};
@@ -32,7 +33,7 @@ use crate::process::stop_signal::told_to_stop;
 use crate::runtime::disk::RememberOnDisk;
 use crate::runtime::transport::dial::Dialer;
 use crate::runtime::transport::receiver::PeerService;
-use crate::runtime::{app_hold, app_limit, compactor, memory_log};
+use crate::runtime::{app_hold, app_limit, compactor};
 
 /// The peer port of a seed that DNS names without one.
 const DEFAULT_PEER_PORT: u16 = 2380;

@@ -9,7 +9,6 @@ pub mod driver;
 #[cfg(test)]
 pub(crate) mod faulty_fs;
 pub mod log_thread;
-pub mod memory_log;
 pub mod snapshots;
 pub mod space;
 pub mod transport;

@@ -66,13 +66,7 @@ pub fn schedule(seed: u64, shape: Shape) -> Schedule {
             at_ms = crash_loop(at_ms, &mut faults, &mut random);
         }
         if kind == SCALE && random.chance(400) {
-            // A pod that comes back to the volume of a removed member may crash while it moves the old data aside.
-            let kind = Kind::Fuse {
-                pod: random.within(2, 5) as u8,
-                changes: random.within(4, 40) as u32,
-                power: random.chance(500),
-            };
-            faults.push(Fault { at_ms: at_ms + random.within(500, 8_000), kind });
+            faults.push(crash_after_scale(at_ms, &mut random));
         }
         at_ms += random.within(every_ms / 4, every_ms * 2);
     }
@@ -105,6 +99,16 @@ pub fn schedule(seed: u64, shape: Shape) -> Schedule {
         learners::convert(&mut schedule);
     }
     schedule
+}
+
+/// A pod that comes back to the volume of a removed member may crash while it moves the old data aside.
+fn crash_after_scale(at_ms: u64, random: &mut Random) -> Fault {
+    let kind = Kind::Fuse {
+        pod: random.within(2, 5) as u8,
+        changes: random.within(4, 40) as u32,
+        power: random.chance(500),
+    };
+    Fault { at_ms: at_ms + random.within(500, 8_000), kind }
 }
 
 /// Faults of one kind, for a fifth of the runs. They are drawn apart, so that the other faults of every seed stay as they were.

@@ -10,7 +10,7 @@ use crate::memory::{Budget, MIN_LIMIT_BYTES, needed_for_keyspace};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Logs the budget at startup.
-pub fn announce(budget: &Budget, capacity: &Capacity) {
+pub(super) fn announce(budget: &Budget, capacity: &Capacity) {
     let limit_mib = budget.limit_bytes.map(|bytes| bytes >> 20);
     tracing::info!(
         limit_mib,
@@ -33,7 +33,7 @@ pub fn announce(budget: &Budget, capacity: &Capacity) {
 /// Warns when the keyspace outgrows the limit, and again whenever it has grown by a quarter. Runs for as long as the process does.
 ///
 /// Writes are not rejected: a member may well run with a keyspace above this estimate, as long as its buffers are not full.
-pub async fn watch_keyspace(member: ProcessHandle, limit_bytes: u64) {
+pub(super) async fn watch_keyspace(member: ProcessHandle, limit_bytes: u64) {
     let mut warning = Warning::new(limit_bytes);
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
