@@ -1,0 +1,60 @@
+"""Draws the README's chart from the output of `make bench`.
+
+python3 scripts/bench_chart.py < docs/reference/benchmarks.md > docs/reference/benchmarks.svg
+"""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass
+from html import escape
+
+# The row's label and unit in the benchmark's table, and its title in the chart.
+ROWS = [
+    ("put, 64 clients", "requests/s", "Puts/s, 64 clients"),
+    ("put, 256 clients", "requests/s", "Puts/s, 256 clients"),
+    ("90 % linearizable reads, 64 clients", "requests/s", "Requests/s, 90 % reads"),
+    ("memory a member, 1000000 keys × 256 B", "RSS MiB", "RSS with 1M keys, MiB"),
+    ("memory a member, 100000 keys × 10000 B", "anonymous MiB", "Anonymous memory with 1 GB, MiB"),
+    ("SIGSTOP of the leader → first write accepted", "ms", "Failover from a silent leader, ms"),
+]
+SYSTEMS = [("etcd", "#8c959f"), ("Outrigger", "#0969da")]
+WIDTH, BAR_LEFT, BAR_WIDTH, BAR_HEIGHT, ROW_HEIGHT = 720, 250, 340, 16, 46
+
+
+@dataclass(frozen=True)
+class Row:
+    title: str
+    medians: list[str]
+
+
+def find(table: list[list[str]], label: str, unit: str, title: str) -> Row:
+    for cells in table:
+        if len(cells) >= 4 and cells[0].removesuffix(" *") == label and cells[1] == unit:
+            return Row(title, [cell.split()[0] for cell in cells[2:4]])
+    sys.exit(f'no row "{label}" in {unit}: pass the output of `make bench` on standard input')
+
+
+def draw(row: Row, top: int) -> list[str]:
+    values = [float(median.replace(",", "")) for median in row.medians]
+    shapes = [f'<text x="12" y="{top + BAR_HEIGHT + 5}">{escape(row.title)}</text>']
+    for place, (name, color) in enumerate(SYSTEMS):
+        width, y = round(BAR_WIDTH * values[place] / max(values)), top + place * (BAR_HEIGHT + 1)
+        shapes.append(f'<rect x="{BAR_LEFT}" y="{y}" width="{width}" height="{BAR_HEIGHT}" fill="{color}"/>')
+        shapes.append(f'<text x="{BAR_LEFT + width + 6}" y="{y + 13}">{row.medians[place]} {name}</text>')
+    return shapes
+
+
+def main() -> None:
+    table = [[cell.strip() for cell in line.strip().strip("|").split("|")] for line in sys.stdin]
+    rows = [find(table, *wanted) for wanted in ROWS]
+    size = f'width="{WIDTH}" height="{len(rows) * ROW_HEIGHT + 12}"'
+    print(f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">')
+    print(f'<rect {size} fill="white"/>')
+    for number, row in enumerate(rows):
+        print("\n".join(draw(row, 12 + number * ROW_HEIGHT)))
+    print("</svg>")
+
+
+if __name__ == "__main__":
+    main()
