@@ -37,7 +37,7 @@ pub enum AdminError {
         source: tonic::transport::Error,
     },
     /// Nobody answers there, or the connection broke. Retryable.
-    #[error("{call} to {address}: nobody answers")]
+    #[error("{call} to {address}: unreachable")]
     Unreachable {
         /// The call.
         call: &'static str,
@@ -58,7 +58,7 @@ pub enum AdminError {
         problem: String,
     },
     /// No answer before the deadline, so that the outcome is unknown; retryable.
-    #[error("{call} to {address}: no answer within {after:?}")]
+    #[error("{call} to {address}: no response within {after:?}")]
     TimedOut {
         /// The call.
         call: &'static str,
@@ -334,7 +334,8 @@ impl Call<'_> {
         answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, AdminError> {
         let answer = tokio::time::timeout(self.connect + self.deadline, answer).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no whole answer in time")));
+        let answer =
+            answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no complete response in time")));
         answer.map(tonic::Response::into_inner).map_err(|status| self.error(status))
     }
 

@@ -12,7 +12,7 @@ use crate::certificates::Lifetimes;
 use crate::completion::Shell;
 use crate::crd::AccessScope;
 
-/// Runs and looks after RaftClusters.
+/// The Kubernetes operator for RaftClusters.
 #[derive(Parser, Debug)]
 #[command(name = "outrigger-operator", version)]
 pub struct Args {
@@ -24,7 +24,7 @@ pub struct Args {
 /// What to do.
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Look after the RaftClusters of a Kubernetes cluster.
+    /// Manage the RaftClusters of a Kubernetes cluster.
     Run(Box<Operate>),
     /// Run outrigger-local: `local -f FILE` starts a cluster on this machine, `local help` lists the other commands.
     #[command(disable_help_flag = true)]
@@ -43,7 +43,7 @@ pub enum Command {
 /// `outrigger-operator run`.
 #[derive(ClapArgs, Debug)]
 pub struct Operate {
-    /// A namespace to look after; several by commas, or by giving it several times [default: all].
+    /// A namespace to watch; comma-separated or repeated for several [default: all].
     #[arg(
         long = "namespace",
         env = "OUTRIGGER_NAMESPACE",
@@ -52,7 +52,7 @@ pub struct Operate {
         value_name = "NAMESPACE"
     )]
     pub namespaces: Vec<String>,
-    /// In which form the log is written, on standard error. How much: RUST_LOG, for example outrigger_operator=debug.
+    /// The format of the log on standard error. RUST_LOG sets the level, for example outrigger_operator=debug.
     #[arg(long, env = "OUTRIGGER_LOG_FORMAT", value_enum, default_value_t = LogFormat::Json)]
     pub log_format: LogFormat,
     /// The sidecar's image where a RaftCluster names none.
@@ -72,37 +72,37 @@ pub struct Operate {
     /// Let the platform choose the users and groups that members run as: OpenShift refuses pods that name ids outside their namespace's range.
     #[arg(long, env = "OUTRIGGER_NO_USER_IDS")]
     pub no_user_ids: bool,
-    /// Make no network policies, for a network plugin that does not know port ranges and would close the applications' ports. The peer port
+    /// Create no NetworkPolicies, for a network plugin that does not support port ranges and would close the applications' ports. The peer port
     /// has mutual TLS either way.
     #[arg(long, env = "OUTRIGGER_NO_NETWORK_POLICIES")]
     pub no_network_policies: bool,
     /// Who can connect to a new cluster without spec.access: Open, Namespace or Pod. Existing clusters keep their default.
     #[arg(long, env = "OUTRIGGER_DEFAULT_ACCESS", default_value = "Open", value_parser = default_access, value_name = "SCOPE")]
     pub default_access: AccessScope,
-    /// How long a member's certificate is good; it is renewed when two thirds of that are over.
+    /// The lifetime of a member's certificate; it is renewed after two thirds of it.
     #[arg(long, env = "OUTRIGGER_CERTIFICATE_LIFETIME", default_value = "2160h", value_parser = seconds, value_name = "DURATION")]
     pub certificate_lifetime: i64,
-    /// How long a cluster's certificate authority is good; it is replaced when two thirds of that are over.
+    /// The lifetime of a cluster's CA; it is rotated after two thirds of it.
     #[arg(long, env = "OUTRIGGER_AUTHORITY_LIFETIME", default_value = "87600h", value_parser = seconds, value_name = "DURATION")]
     pub authority_lifetime: i64,
-    /// How long a new authority is believed before it signs, and an old one after: longer than any kubelet takes to bring a changed
+    /// How long a new CA is trusted before it signs, and an old one after: longer than any kubelet takes to bring a changed
     /// Secret into a pod.
     #[arg(long, env = "OUTRIGGER_AUTHORITY_OVERLAP", default_value = "1h", value_parser = seconds, value_name = "DURATION")]
     pub authority_overlap: i64,
-    /// How many clusters restart outdated pods at once, one pod each: after an upgrade of the operator, all of them have some. One whose roll
-    /// does not come forward for ten minutes is no longer counted.
+    /// How many clusters restart outdated pods at once, one pod each: after an upgrade of the operator, all of them have some. A rolling update
+    /// without progress for ten minutes is no longer counted.
     #[arg(long, env = "OUTRIGGER_ROLLS_AT_ONCE", default_value = "5", value_name = "NUMBER")]
     pub rolls_at_once: NonZeroU16,
     /// Where /livez, /readyz and /metrics are served: over IPv6 and IPv4 by default.
     #[arg(long, env = "OUTRIGGER_HTTP_LISTEN", default_value = "[::]:8080", value_name = "ADDRESS")]
     pub http_listen: SocketAddr,
-    /// Whether a Lease in the operator's namespace says which of several operators acts.
+    /// Whether to use leader election among operator replicas, with a Lease in the operator's namespace.
     #[arg(long, env = "OUTRIGGER_LEADER_ELECTION", default_value_t = true, action = ArgAction::Set, value_name = "BOOL")]
     pub leader_election: bool,
     /// The Lease's name.
     #[arg(long, env = "OUTRIGGER_LEASE_NAME", default_value = "outrigger-operator", value_name = "NAME")]
     pub lease_name: String,
-    /// This process among several, as the Lease and the Events name it: the pod's name [default: the host's name].
+    /// This replica's identity in the Lease and in Events: the pod's name [default: the host's name].
     #[arg(long, env = "OUTRIGGER_POD_NAME", value_name = "NAME")]
     pub pod_name: Option<String>,
 }
@@ -119,13 +119,13 @@ impl Operate {
         if overlap * 3 >= leaf {
             return Err(format!(
                 "--certificate-lifetime ({leaf} s) must be more than three times --authority-overlap ({overlap} s), or certificates \
-                 would end before new ones are believed"
+                 would expire before new ones are trusted"
             ));
         }
         if leaf * 3 >= authority {
             return Err(format!(
-                "--authority-lifetime ({authority} s) must be more than three times --certificate-lifetime ({leaf} s), or it would end \
-                 before the certificates that it signed"
+                "--authority-lifetime ({authority} s) must be more than three times --certificate-lifetime ({leaf} s), or the CA \
+                 would expire before the certificates that it signed"
             ));
         }
         Ok(Lifetimes { authority, leaf, overlap })
@@ -138,7 +138,7 @@ fn default_access(text: &str) -> Result<AccessScope, String> {
 
 /// A duration in whole seconds, at least one.
 fn seconds(text: &str) -> Result<i64, String> {
-    let wrong = || format!("{text:?} is no duration: write hours, minutes or seconds, as 2160h or 90m");
+    let wrong = || format!("{text:?} is not a duration: write hours, minutes or seconds, as 2160h or 90m");
     let duration: SignedDuration = text.parse().map_err(|_| wrong())?;
     if duration.as_secs() < 1 || duration.as_secs() > 100 * 8766 * 3600 {
         return Err(format!("{text:?} must be from 1s to 876600h"));
@@ -149,9 +149,9 @@ fn seconds(text: &str) -> Result<i64, String> {
 /// In which form a log is written.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// An object a line, for machines.
+    /// One JSON object per line.
     Json,
-    /// For people.
+    /// Human-readable text.
     Text,
 }
 

@@ -51,7 +51,7 @@ pub enum Command {
     /// Run a manifest until Ctrl-C or `stop`.
     #[command(after_help = UP_EXITS)]
     Up(Up),
-    /// Change the number of voters, as `kubectl scale` would: it stands until the manifest's replicas are edited.
+    /// Change the number of voters, as `kubectl scale` would: it applies until the manifest's replicas are edited.
     #[command(after_help = EXITS)]
     Scale {
         /// Which run.
@@ -61,13 +61,13 @@ pub enum Command {
         #[arg(long, allow_negative_numbers = true)]
         replicas: i32,
     },
-    /// Show what stands.
+    /// Show the cluster's status.
     #[command(after_help = EXITS)]
     Status {
         /// Which run.
         #[command(flatten)]
         target: Target,
-        /// In which form.
+        /// The output format.
         #[arg(short, long, value_enum, default_value_t = Form::Table)]
         output: Form,
     },
@@ -101,14 +101,14 @@ pub enum Command {
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
-    /// Stop the members and the run, and wait for its end; the data stays.
+    /// Stop the members and the run, and wait for it to exit; the data stays.
     #[command(after_help = EXITS)]
     Stop {
         /// Which run.
         #[command(flatten)]
         target: Target,
     },
-    /// Stop, then do with the volumes what spec.deletionPolicy says; a run that is stopped already, too.
+    /// Stop the run if it is up, then retain or delete the volumes according to spec.deletionPolicy.
     #[command(after_help = EXITS)]
     Delete {
         /// Which run.
@@ -124,7 +124,7 @@ pub enum Command {
         /// Which member: 2 for orders-2.
         #[arg(value_parser = ordinal)]
         ordinal: u8,
-        /// Even if the members that are left are no quorum: then nothing is written any more, until the data is put back.
+        /// Even if the remaining members are not a quorum: writes then fail until the data is put back.
         #[arg(long)]
         force: bool,
     },
@@ -188,14 +188,14 @@ pub struct Up {
     /// The sidecar's program [default: outrigger, beside this program].
     #[arg(long, env = "OUTRIGGER_LOCAL_SIDECAR", value_name = "PATH")]
     pub sidecar: Option<PathBuf>,
-    /// A new cluster begins with the keys of this snapshot, an etcd's too; a cluster that exists goes on as it is.
+    /// Restore this snapshot, which may be etcd's, into a new cluster; an existing cluster is unchanged.
     #[arg(long, value_name = "SNAPSHOT")]
     pub restore_from: Option<PathBuf>,
     /// The application: this command runs beside each member, with OUTRIGGER_APP, POD_NAME, POD_IP and DATA_DIR, and its output goes to
     /// logs/NAME-N-app.log. It is started again when it ends, after up to 10 s if it does so often. The manifest needs `application: {}` below `spec`.
     #[arg(long, value_name = "COMMAND")]
     pub app: Option<String>,
-    /// Stop again as soon as the cluster is as the manifest says; exit 1 if it is not in time (--within).
+    /// Stop again as soon as the cluster matches the manifest; exit 1 on a timeout (--within).
     #[arg(long)]
     pub once: bool,
     /// Seconds that --once waits.
@@ -227,7 +227,7 @@ impl Target {
 /// The output format.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// For people.
+    /// Human-readable text.
     Table,
     /// For programs.
     Json,

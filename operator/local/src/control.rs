@@ -113,7 +113,7 @@ pub enum ControlError {
         source: io::Error,
     },
     /// The connection broke.
-    #[error("the run of {name} did not answer")]
+    #[error("the run of {name} did not respond")]
     Broken {
         /// The cluster.
         name: String,
@@ -123,7 +123,7 @@ pub enum ControlError {
     },
     /// The run answers in words that this version does not know.
     #[error(
-        "the run of {name} answers in words that this version does not know: use the same version for both"
+        "the run of {name} sent a response that this version cannot parse: use the same version for both"
     )]
     Foreign {
         /// The cluster.
@@ -184,7 +184,7 @@ impl ControlServer {
     pub async fn close(mut self) {
         self.task.abort();
         if timeout(FAREWELL, self.served.recv()).await.is_err() {
-            tracing::warn!("a caller of the control socket did not take its answer");
+            tracing::warn!("cannot send a response on the control socket");
         }
     }
 }

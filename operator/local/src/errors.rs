@@ -25,7 +25,7 @@ pub enum LocalError {
     #[error(transparent)]
     Record(#[from] RecordError),
     /// Certificates cannot be made or used.
-    #[error("the members' certificates cannot be had")]
+    #[error("cannot load or issue the members' certificates")]
     Certificates {
         /// Why.
         #[source]
@@ -126,7 +126,7 @@ pub enum LocalError {
         path: PathBuf,
     },
     /// The cluster did not settle in time for `--once`.
-    #[error("the cluster was not as the manifest says within {seconds} s; at last: {last}; logs are in {}", logs.display())]
+    #[error("the cluster did not match the manifest within {seconds} s; last state: {last}; logs are in {}", logs.display())]
     NotSettled {
         /// How long it was given.
         seconds: u64,

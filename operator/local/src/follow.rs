@@ -25,7 +25,7 @@ impl Runner {
                 self.adopt(manifest);
             }
             Err(error) => {
-                tracing::warn!(error, "the edited manifest is not followed");
+                tracing::warn!(error, "the edited manifest is not applied");
                 self.manifest_error = Some(error);
             }
         }
@@ -52,7 +52,7 @@ impl Runner {
     fn adopt(&mut self, manifest: Manifest) {
         if manifest.cluster.spec != self.manifest.cluster.spec {
             self.generation = self.generation.saturating_add(1);
-            tracing::info!(generation = self.generation, "following the changed manifest");
+            tracing::info!(generation = self.generation, "applying the changed manifest");
         }
         self.manifest = manifest;
         for (ordinal, member) in &self.members {

@@ -32,7 +32,7 @@ pub enum ManifestError {
         source: std::io::Error,
     },
     /// It is not YAML, or has a duplicate key.
-    #[error("{} is not YAML that an API server would take", path.display())]
+    #[error("{} is not valid Kubernetes YAML", path.display())]
     NotYaml {
         /// The file.
         path: PathBuf,
@@ -303,7 +303,7 @@ mod tests {
     #[test]
     fn what_is_wrong_is_said_with_file_field_rule_and_value() {
         let rows = [
-            ("spec: {", "orders.yaml is not YAML"),
+            ("spec: {", "orders.yaml is not valid"),
             ("", "holds 0 documents"),
             ("a: 1\n---\nb: 2\n", "holds 2 documents"),
             ("kind: Pod\n", "kind: must be RaftCluster (found \"Pod\")"),
@@ -357,7 +357,7 @@ mod tests {
         ] {
             let error = Manifest::parse(Path::new("orders.yaml"), &text, None).unwrap_err();
             let said = outrigger_text::error_chain(&error);
-            assert!(said.starts_with("orders.yaml is not YAML") && said.contains(key), "{said}");
+            assert!(said.starts_with("orders.yaml is not valid") && said.contains(key), "{said}");
         }
     }
 
@@ -370,7 +370,7 @@ mod tests {
         let annotations = spec.template.pointer("/metadata/annotations").unwrap();
         assert_eq!(*annotations, serde_json::json!({"cpu": "given", "memory": "2Gi"}));
         let error = parse(&text.replace("*least", "7"), None).unwrap_err();
-        assert!(error.contains("is not YAML that an API server would take"), "{error}");
+        assert!(error.contains("is not valid Kubernetes YAML"), "{error}");
     }
 
     #[test]

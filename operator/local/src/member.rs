@@ -279,7 +279,7 @@ impl Supervisor {
         if let Some(zone) = &self.zone
             && let Err(error) = zone.publish(&launch.pod, launch.address).await
         {
-            tracing::warn!(pod = launch.pod, %error, "the zone does not have this pod");
+            tracing::warn!(pod = launch.pod, %error, "cannot add this pod to the DNS zone");
         }
         tracing::info!(pod = launch.pod, process, "started");
         self.set(State::Running { process, launch: Arc::clone(launch) });
@@ -289,7 +289,7 @@ impl Supervisor {
         if let Some(zone) = &self.zone
             && let Err(error) = zone.withdraw(pod).await
         {
-            tracing::warn!(pod, %error, "the zone keeps this pod");
+            tracing::warn!(pod, %error, "cannot remove this pod from the DNS zone");
         }
     }
 

@@ -190,7 +190,7 @@ impl Runner {
         made.provisioned_storage = Some(self.manifest.wanted.storage_size.clone());
         self.note_apps(&mut made, context);
         let fields = self.manifest.not_enforced();
-        let message = format!("processes on this machine are not held to {}", fields.join(", "));
+        let message = format!("local processes do not enforce {}", fields.join(", "));
         let wanted = &self.manifest.wanted;
         let not_enforced = if wanted.tls.is_some() || wanted.auth.is_some() {
             Verdict::yes("SecurityIgnored", message)
@@ -198,13 +198,12 @@ impl Runner {
             Verdict::yes("LocalRun", message)
         };
         conditions::upsert(&mut made.conditions, conditions::NOT_ENFORCED, not_enforced, generation, now);
-        let invalid = self
-            .manifest_error
-            .as_ref()
-            .map(|error| Verdict::yes("Refused", format!("the last good manifest is followed: {error}")));
+        let invalid = self.manifest_error.as_ref().map(|error| {
+            Verdict::yes("Refused", format!("the last valid manifest stays in effect: {error}"))
+        });
         let gone = self.manifest_gone.then(|| {
             let path = self.options.manifest.display();
-            Verdict::yes("Gone", format!("{path} is gone: the last one that was read is followed"))
+            Verdict::yes("Gone", format!("{path} is gone: the last one that was read stays in effect"))
         });
         for (kind, verdict) in [(conditions::MANIFEST_INVALID, invalid), (conditions::MANIFEST_GONE, gone)] {
             match verdict {

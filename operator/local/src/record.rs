@@ -73,7 +73,7 @@ pub enum RecordError {
         source: serde_yaml::Error,
     },
     /// The register in it is incomplete or malformed.
-    #[error("{} holds no usable register", path.display())]
+    #[error("{} holds no valid bootstrap state", path.display())]
     Register {
         /// The file.
         path: PathBuf,
@@ -82,7 +82,7 @@ pub enum RecordError {
         source: RegisterError,
     },
     /// The register is no longer what the decision was made on.
-    #[error("the register says \"{found}\", and \"{expected}\" was expected: deciding anew")]
+    #[error("the bootstrap state is \"{found}\", and \"{expected}\" was expected: retrying")]
     Conflict {
         /// What the decision was made on.
         expected: Box<Founding>,
@@ -90,7 +90,7 @@ pub enum RecordError {
         found: Box<Founding>,
     },
     /// The register does not allow this change.
-    #[error("the register cannot go from \"{from}\" to \"{to}\"")]
+    #[error("the bootstrap state cannot change from \"{from}\" to \"{to}\"")]
     Unlawful {
         /// Its present state.
         from: Box<Founding>,

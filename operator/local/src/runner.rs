@@ -210,7 +210,7 @@ impl Runner {
             Request::Scale { replicas } => self.scale(replicas),
             Request::Status => match &self.view {
                 Some(view) => Response::Status { view: Box::new(view.clone()) },
-                None => Response::refused("nothing was seen yet: ask again"),
+                None => Response::refused("no status yet: try again"),
             },
             Request::Wipe { ordinal, force } => self.wipe(Ordinal(ordinal), force).await,
             request @ (Request::Stop | Request::Delete) => return Some(End::Asked(request, answer)),
@@ -232,8 +232,8 @@ impl Runner {
                 && leaves_no_quorum(status, &pod)
             {
                 return Response::refused(format!(
-                    "{} members are in step with a leader, and without {pod} there would be no quorum of {}: its data may be needed; \
-                     wait until the others are in step, or wipe it with --force",
+                    "{} members are in sync with a leader, and without {pod} there would be no quorum of {}: its data may be needed; \
+                     wait until the others are in sync, or wipe it with --force",
                     status.ready_replicas, status.quorum
                 ));
             }

@@ -99,7 +99,7 @@ fn block(view: &View, counters: Counters) -> String {
     if let Some(addresses) = &view.addresses {
         line_of(&mut text, "Addresses", addresses);
     }
-    line_of(&mut text, "Cluster", status.cluster_id.as_deref().unwrap_or("not latched yet"));
+    line_of(&mut text, "Cluster", status.cluster_id.as_deref().unwrap_or("not bootstrapped yet"));
     let tolerance = format!("{} (quorum {} of {})", status.fault_tolerance, status.quorum, status.voters);
     line_of(&mut text, "Tolerates", &tolerance);
     line_of(&mut text, "Service", &format!("{} (DNS {})", view.service, view.dns));
@@ -221,7 +221,7 @@ mod tests {
                 ..RaftClusterStatus::default()
             },
             members: vec![process(0), process(1)],
-            doing: "everything is as the spec says".to_owned(),
+            doing: "the cluster matches the spec".to_owned(),
             trouble: None,
             addresses: None,
             dns: "127.0.1.254:5353".to_owned(),

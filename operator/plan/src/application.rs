@@ -26,8 +26,8 @@ impl fmt::Display for Application {
             Self::Behind => out.write_str("catches up"),
             Self::NotSaved => out.write_str("does not save its state"),
             Self::Absent => out.write_str("is not connected"),
-            Self::Hung(0) => out.write_str("does not take the saved state"),
-            Self::Hung(command) => write!(out, "does not answer command {command}"),
+            Self::Hung(0) => out.write_str("does not load the saved state"),
+            Self::Hung(command) => write!(out, "does not respond to command {command}"),
             Self::Crashing(0) => out.write_str("crashes on the saved state"),
             Self::Crashing(command) => write!(out, "crashes on command {command}"),
         }

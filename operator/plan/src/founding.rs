@@ -93,14 +93,14 @@ impl fmt::Display for Founding {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::None => out.write_str("nothing permitted"),
-            Self::Staging => out.write_str("a snapshot to begin with is wanted, nothing permitted"),
+            Self::Staging => out.write_str("waiting for a snapshot to restore, nothing permitted"),
             Self::Permitted(permit) => {
                 let Permit { cluster, founder, founder_member, size: _, staged } = permit;
                 write!(out, "cluster {cluster} permitted to {founder} (member {founder_member})")?;
                 staged.map_or(Ok(()), |staged| write!(out, " with snapshot {staged}"))
             }
             Self::Abandoning(permit) => write!(out, "cluster {} being abandoned", permit.cluster),
-            Self::Latched(cluster) => write!(out, "cluster {cluster} latched"),
+            Self::Latched(cluster) => write!(out, "cluster {cluster} committed"),
         }
     }
 }

@@ -22,16 +22,16 @@ pub const STUCK_AFTER: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Standing {
     /// It has all but at most [`CAUGHT_UP_ENTRIES`] of the leader's entries, and the leader knows it.
-    #[error("in step with the leader")]
+    #[error("in sync with the leader")]
     InStep,
     /// It did not answer.
-    #[error("silent")]
+    #[error("unreachable")]
     Silent,
     /// It halted on a fault.
     #[error("halted on a fault")]
     Faulted,
     /// It runs no raft node of this cluster (yet, or any more), or the leader's configuration does not have it.
-    #[error("no member of the leader's configuration")]
+    #[error("not a member of the leader's configuration")]
     Outside,
     /// Nobody leads.
     #[error("without a leader")]

@@ -65,8 +65,8 @@ impl Report {
         let lost = || {
             Self::Failed {
             error: match message.and_then(last) {
-                Some(line) => format!("its pod ended early and said: {line}"),
-                None => "its pod was ended before it could report: `kubectl describe` the pod of its Job says by whom".to_owned(),
+                Some(line) => format!("its pod exited early with: {line}"),
+                None => "its pod was terminated before it could report: for the cause, run `kubectl describe` on the pod of its Job".to_owned(),
             },
         }
         };
@@ -85,9 +85,9 @@ mod tests {
         let failed = r#"{"error": "no such bucket", "temporary": false}"#;
         assert_eq!(Report::read(Some(failed)), Report::Failed { error: "no such bucket".to_owned() });
         for (message, said) in [
-            (None, "ended before"),
-            (Some(""), "ended before"),
-            (Some("a\nno flag --x\n"), "said: no flag --x"),
+            (None, "terminated before"),
+            (Some(""), "terminated before"),
+            (Some("a\nno flag --x\n"), "with: no flag --x"),
         ] {
             let report = Report::read(message);
             assert!(report.problem().is_some_and(|problem| problem.contains(said)), "{report:?}");

@@ -69,14 +69,14 @@ pub fn review(
         let why = summary.failure.clone().unwrap_or_default();
         Verdict::no("BackupFailed", format!("the newest backup failed: {why}"))
     } else if schedule.missed_two(waited_since, now) {
-        let said = "two of the schedule's times have passed without a complete backup: look at the RaftBackups (kubectl get rbk)";
+        let said = "two scheduled times have passed without a complete backup: check the RaftBackups (kubectl get rbk)";
         Verdict::no("BackupOverdue", said)
     } else if let (Some(backup), Some(revision)) = (&summary.name, summary.revision) {
         let warning =
             summary.warning.as_ref().map(|warning| format!("; warning: {warning}")).unwrap_or_default();
         Verdict::yes("BackupComplete", format!("{backup} has every key up to revision {revision}{warning}"))
     } else {
-        Verdict::no("NoBackupYet", "the schedule's first time has not come, or its backup is being made")
+        Verdict::no("NoBackupYet", "the first scheduled backup is not due yet, or is in progress")
     };
     Review { summary, create, delete: old, verdict: Some(verdict) }
 }

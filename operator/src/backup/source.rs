@@ -65,7 +65,7 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
         let place = match (&from.s3, &from.persistent_volume_claim) {
             (Some(s3), _) => format!("the bucket {}", s3.bucket),
             (None, claim) => format!(
-                "the claim {}",
+                "the PVC {}",
                 claim.as_ref().map(|claim| claim.claim_name.as_str()).unwrap_or_default()
             ),
         };

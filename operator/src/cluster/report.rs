@@ -17,7 +17,7 @@ use super::recovery::{Previous, Survivor};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unbelievable {
     /// Another member answers at this address.
-    #[error("{found:?} answers in place of {expected:?}: the address was handed to another pod")]
+    #[error("{found:?} responded instead of {expected:?}: the address was reassigned to another pod")]
     OtherName {
         /// Who should have answered.
         expected: String,
@@ -25,14 +25,14 @@ pub enum Unbelievable {
         found: String,
     },
     /// The answer has no member id.
-    #[error("{name} answered without a member id: it has not opened its data directory yet")]
+    #[error("{name} responded without a member id: it has not opened its data directory yet")]
     NoMemberId {
         /// Who answered.
         name: String,
     },
     /// The answer has a phase that this version does not know.
     #[error(
-        "{name} (version {version}) answered with phase {phase}, which this version does not know: upgrade the operator first"
+        "{name} (version {version}) responded with phase {phase}, which this version does not know: upgrade the operator first"
     )]
     UnknownPhase {
         /// Who answered.
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn an_answer_under_another_name_is_not_believed() {
         let error = read("orders-1", status()).unwrap_err();
-        assert!(error.to_string().contains("\"orders-0\" answers in place of \"orders-1\""), "{error}");
+        assert!(error.to_string().contains("\"orders-0\" responded instead of \"orders-1\""), "{error}");
     }
 
     #[test]

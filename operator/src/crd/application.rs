@@ -13,7 +13,7 @@ use super::quantity;
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ApplicationSpec {
-    /// How large its state may grow, and as much again the commands that are kept since it was saved. The client libraries' own part of the state
+    /// The size limit of its state, and separately of the commands retained since the last save. The client libraries' own part of the state
     /// takes up to 6Mi of it.
     #[serde(default = "default_limit", deserialize_with = "quantity::text")]
     #[schemars(schema_with = "quantity::schema")]

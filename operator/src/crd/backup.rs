@@ -15,7 +15,7 @@ use super::meta_schema::{ConditionSchema, TimeSchema};
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSpec {
-    /// Where the files go.
+    /// The backup destination.
     pub to: BackupTarget,
     /// When backups run, in the syntax of a CronJob, such as `0 */6 * * *` or `@daily`. If absent, only a RaftBackup starts one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,10 +31,10 @@ pub struct BackupSpec {
     /// While true, the schedule makes no backups.
     #[serde(default)]
     pub suspend: bool,
-    /// Which of the schedule's files are kept.
+    /// Retention of scheduled backups.
     #[serde(default)]
     pub keep: KeepSpec,
-    /// The account of the pods that make backups, for a cloud's identity instead of a key; the namespace's default when absent.
+    /// The ServiceAccount of the backup pods, for workload identity instead of an access key. Defaults to the namespace's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub service_account_name: Option<String>,
@@ -44,11 +44,11 @@ pub struct BackupSpec {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct KeepSpec {
-    /// So many of the newest.
+    /// Keep this many of the newest backups.
     #[serde(default = "default_last")]
     #[schemars(range(min = 1, max = 10_000))]
     pub last: i32,
-    /// All that are not older than so many days.
+    /// Keep all backups that are at most this many days old.
     #[serde(default)]
     #[schemars(range(min = 0, max = 36_500))]
     pub days: i32,
@@ -69,10 +69,10 @@ impl Default for KeepSpec {
         .reason(Reason::FieldValueInvalid)
 )]
 pub struct BackupTarget {
-    /// A bucket of S3, or of a server that speaks its protocol.
+    /// A bucket of S3 or an S3-compatible server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Target>,
-    /// A volume of this namespace.
+    /// A PVC in this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ClaimTarget>,
 }
@@ -82,7 +82,7 @@ pub struct BackupTarget {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("self.endpoint.startsWith('https://') || (self.allowPlaintext && self.endpoint.startsWith('http://'))")
-        .message("must begin with https://; with allowPlaintext: true, http:// will do, and whoever is on the way reads every key")
+        .message("must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted")
         .field_path(".endpoint")
         .reason(Reason::FieldValueInvalid)
 )]
@@ -100,14 +100,14 @@ pub struct S3Target {
         .message("must be a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens")
         .reason(Reason::FieldValueInvalid))]
     pub bucket: String,
-    /// What the names of all files begin with, such as `prod`.
+    /// The prefix of all object keys, such as `prod`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')")
-        .message("must be names with slashes between them, such as prod/clusters, and none of them . or ..")
+        .message("must be a relative path, such as prod/clusters, without . or .. segments")
         .reason(Reason::FieldValueInvalid))]
     pub prefix: Option<String>,
-    /// Whether the bucket stands in the path and not in the host's name, as most servers other than Amazon's want it.
+    /// Whether to use path-style instead of virtual-hosted-style URLs, as most servers other than Amazon's require.
     #[serde(default)]
     pub path_style: bool,
     /// The Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Absent: the identity of
@@ -115,11 +115,11 @@ pub struct S3Target {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub credentials_secret: Option<String>,
-    /// The ConfigMap whose `ca.crt` the server's certificate is checked with, beside the usual authorities.
+    /// A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub ca_config_map: Option<String>,
-    /// Whether the server may be spoken to without TLS.
+    /// Whether to allow an endpoint without TLS.
     #[serde(default)]
     pub allow_plaintext: bool,
 }
@@ -131,16 +131,16 @@ pub struct ClaimTarget {
     /// The PersistentVolumeClaim. The pods that make backups mount it, wherever they run.
     #[schemars(length(max = 253))]
     pub claim_name: String,
-    /// A folder in it.
+    /// A directory on the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')")
-        .message("must be names with slashes between them, such as prod/clusters, and none of them . or ..")
+        .message("must be a relative path, such as prod/clusters, without . or .. segments")
         .reason(Reason::FieldValueInvalid))]
     pub path: Option<String>,
 }
 
-/// One backup of a cluster: created by a person, or by the schedule.
+/// One backup of a cluster: created manually or by the schedule.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[kube(
     group = "outrigger.dev",
@@ -155,15 +155,15 @@ pub struct ClaimTarget {
     status = "RaftBackupStatus",
     derive = "PartialEq",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster", description = "The RaftCluster"),
-    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "How far it is"),
-    printcolumn(name = "Completed", type_ = "date", json_path = ".status.completedAt", description = "Since when it is complete or failed"),
+    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "The phase of the backup"),
+    printcolumn(name = "Completed", type_ = "date", json_path = ".status.completedAt", description = "When it completed or failed"),
     printcolumn(name = "Keys", type_ = "integer", json_path = ".status.keys", description = "Keys in the file"),
     printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes", description = "The file's length"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", description = "What it waits for, or why it failed", priority = 1),
-    printcolumn(name = "Key", type_ = "string", json_path = ".status.key", description = "The file's name where it is stored", priority = 1),
+    printcolumn(name = "Key", type_ = "string", json_path = ".status.key", description = "The file's name in the backup storage", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 55 && !self.metadata.name.contains('.')")
-        .message("metadata.name must be at most 55 characters and hold no dot: the Job's name is made of it")
+        .message("metadata.name must be at most 55 characters and contain no dot: the Job's name is derived from it")
         .reason(Reason::FieldValueInvalid)
 )]
 #[serde(rename_all = "camelCase")]
@@ -176,12 +176,12 @@ pub struct RaftBackupSpec {
     /// The RaftCluster, in the same namespace. Its spec.backup.to says where the file goes.
     #[schemars(length(max = 40))]
     pub cluster: String,
-    /// Whether a quorum has to agree on what is newest.
+    /// Whether a quorum must confirm that the backup has the latest writes.
     #[serde(default)]
     pub quorum: BackupQuorum,
 }
 
-/// Whether a quorum has to agree on what is newest.
+/// Whether a quorum must confirm that the backup has the latest writes.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BackupQuorum {
     /// The file has everything that was acknowledged before. Without a quorum the backup fails.
@@ -191,7 +191,7 @@ pub enum BackupQuorum {
     NotRequired,
 }
 
-/// What became of a backup.
+/// Most recently observed state of the backup.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RaftBackupStatus {
@@ -201,13 +201,13 @@ pub struct RaftBackupStatus {
     /// What it waits for, or why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// The identity of the cluster that the keys are of.
+    /// The ID of the cluster that was backed up.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// Where the file is: spec.backup.to of the cluster, as it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<BackupTarget>,
-    /// The account that it is reached by.
+    /// The ServiceAccount used to access the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account_name: Option<String>,
     /// The file's name there.
@@ -219,7 +219,7 @@ pub struct RaftBackupStatus {
     /// Keys in the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<i64>,
-    /// The file's length.
+    /// The file's size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
     /// The file's SHA-256, in hexadecimal digits.
@@ -232,7 +232,7 @@ pub struct RaftBackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub started_at: Option<Time>,
-    /// When it was complete, or had failed.
+    /// When it completed or failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub completed_at: Option<Time>,
@@ -243,7 +243,7 @@ pub struct RaftBackupStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// How far a backup is.
+/// The phase of a backup.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupPhase {
     /// No pod is running for it. The message says why if it is blocked.
@@ -268,7 +268,7 @@ impl BackupPhase {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSummary {
-    /// The newest time of the schedule that was followed; at first, when the schedule was seen.
+    /// The last scheduled time that was handled; initially, when the schedule was first observed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub last_scheduled: Option<Time>,
@@ -278,7 +278,7 @@ pub struct BackupSummary {
     /// The newest RaftBackup that is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// When it was complete.
+    /// When the last successful backup completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub last_success: Option<Time>,
@@ -288,17 +288,17 @@ pub struct BackupSummary {
     /// The revision up to which the file has all keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// The file's length.
+    /// The file's size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
     /// Its warnings, for example about files of another cluster with this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// When the newest backup failed that did.
+    /// When a backup last failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub last_failure: Option<Time>,
-    /// Why.
+    /// Why that backup failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }

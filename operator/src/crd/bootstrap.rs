@@ -18,7 +18,7 @@ use super::meta_schema::TimeSchema;
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapSpec {
-    /// A snapshot whose keys it has from the beginning.
+    /// The snapshot to restore.
     pub restore_from: RestoreSource,
 }
 
@@ -46,11 +46,11 @@ pub struct RestoreSource {
     /// Any snapshot file of etcd, wherever it is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<SnapshotLocation>,
-    /// A file of yours: the cluster waits until `kubectl outrigger upload` brings it.
+    /// If true, the cluster waits for a snapshot from `kubectl outrigger upload`.
     #[serde(default)]
     pub upload: bool,
-    /// How many revisions after the file's the cluster begins. Absent: more than can have been written since it was taken, so that no client
-    /// meets a revision twice.
+    /// How many revisions to add to the snapshot's revision. Absent: more than can have been written since it was taken, so that no
+    /// client sees a revision twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_099_511_627_776_i64))]
     pub revision_bump: Option<i64>,
@@ -71,17 +71,17 @@ pub struct RestoreSource {
         .reason(Reason::FieldValueInvalid)
 )]
 pub struct SnapshotLocation {
-    /// In a bucket of S3, or of a server that speaks its protocol.
+    /// In a bucket of S3 or an S3-compatible server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Target>,
-    /// In a volume of this namespace.
+    /// On a PVC in this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ClaimTarget>,
-    /// The file's whole name there, as `kubectl get rbk -o wide` shows it.
+    /// The file's full name there, as `kubectl get rbk -o wide` shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 700))]
     pub key: Option<String>,
-    /// Instead of a name, what the names of a cluster's backups begin with, such as `prod/shop/orders`: the newest is taken.
+    /// Instead of `key`, the prefix of a cluster's backups, such as `prod/shop/orders`: the newest is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 700))]
     pub latest: Option<String>,
@@ -89,7 +89,7 @@ pub struct SnapshotLocation {
     /// field can be added to a running cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_empty_if_none: Option<bool>,
-    /// The account that the file is read by, for a cloud's identity instead of a key; the namespace's default when absent.
+    /// The ServiceAccount of the restore pod, for workload identity instead of an access key. Defaults to the namespace's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub service_account_name: Option<String>,
@@ -109,7 +109,7 @@ impl SnapshotLocation {
 pub struct RestoredStatus {
     /// The file's SHA-256, in hexadecimal digits.
     pub sha256: String,
-    /// When the cluster was founded with it.
+    /// When the cluster was bootstrapped from it.
     #[schemars(with = "TimeSchema")]
     pub at: Time,
     /// The file and its contents.

@@ -20,28 +20,28 @@ use super::quantity;
         .reason(Reason::FieldValueInvalid)
 )]
 pub struct ConsensusSpec {
-    /// How long a silent leader is waited for, 100ms to 60s.
+    /// How long a follower waits without hearing from the leader before it starts an election, 100ms to 60s.
     #[serde(default = "default_election_timeout")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = Rule::new("self.matches('^([0-9]+(ms|s|m))+$') && duration(self) >= duration('100ms') && duration(self) <= duration('60s')")
         .message("must be a duration from 100ms to 60s, such as 1s or 500ms")
         .reason(Reason::FieldValueInvalid))]
     pub election_timeout: String,
-    /// How often a leader is heard from, 10ms to 5s.
+    /// The interval between the leader's heartbeats, 10ms to 5s.
     #[serde(default = "default_heartbeat_interval")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = Rule::new("self.matches('^([0-9]+(ms|s|m))+$') && duration(self) >= duration('10ms') && duration(self) <= duration('5s')")
         .message("must be a duration from 10ms to 5s, such as 100ms")
         .reason(Reason::FieldValueInvalid))]
     pub heartbeat_interval: String,
-    /// How large the key space may grow.
+    /// The storage quota of the key space, including its history.
     #[serde(default = "default_quota", deserialize_with = "quantity::text")]
     #[schemars(schema_with = "quantity::schema")]
     #[x_kube(validation = Rule::new(quantity::rule_within(16 << 20, Some(64 << 30)))
         .message("must be a quantity from 16Mi to 64Gi, such as 512Mi")
         .reason(Reason::FieldValueInvalid))]
     pub quota: String,
-    /// What history of the keys is kept, so that clients can read and watch from a past revision.
+    /// Automatic compaction: how much key history is kept, so that clients can read and watch from a past revision.
     #[serde(default)]
     pub compaction: CompactionSpec,
 }

@@ -12,7 +12,7 @@ use super::{KIND, RaftCluster};
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// A document is not YAML, or has something that no API object can have, such as a duplicate key.
-    #[error("document {document} is not YAML that an API server would take; fix it at the place named below")]
+    #[error("document {document} is not valid Kubernetes YAML; fix it at the place named below")]
     Yaml {
         /// Which document.
         document: usize,
@@ -48,7 +48,7 @@ pub enum LoadError {
         documents: usize,
     },
     /// Two documents have the same name.
-    #[error("{name} stands in the manifest twice, again in document {document}: rename or drop one")]
+    #[error("{name} appears in the manifest twice, again in document {document}: rename or drop one")]
     Twice {
         /// Which document repeats it.
         document: usize,

@@ -65,19 +65,19 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         name = "Leader",
         type_ = "string",
         json_path = ".status.leader.name",
-        description = "The member that leads"
+        description = "The current leader"
     ),
     printcolumn(
         name = "Phase",
         type_ = "string",
         json_path = ".status.phase",
-        description = "For people; machines read conditions"
+        description = "A summary for display; automation should use conditions"
     ),
     printcolumn(
         name = "Version",
         type_ = "string",
         json_path = ".status.version",
-        description = "The software that the members run"
+        description = "The sidecar version that the members run"
     ),
     printcolumn(
         name = "Term",
@@ -102,7 +102,7 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 40 && !self.metadata.name.contains('.')")
-        .message("metadata.name must be at most 40 characters and hold no dot: pod names and labels take the rest of a name's 63 characters")
+        .message("metadata.name must be at most 40 characters and contain no dot: pod names and labels take the rest of a name's 63 characters")
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("has(self.spec.serviceName) ? (has(oldSelf.spec.serviceName) ? self.spec.serviceName == oldSelf.spec.serviceName : self.spec.serviceName == self.metadata.name + '-peers') : (!has(oldSelf.spec.serviceName) || oldSelf.spec.serviceName == self.metadata.name + '-peers')")
         .message("spec.serviceName is immutable: to change it, set spec.deletionPolicy (and persistentVolumeClaimRetentionPolicy.whenDeleted, if present) to Retain, delete the RaftCluster and create it again with the new value; it adopts the retained PVCs")
@@ -122,13 +122,13 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
     validation = rules::unchanged(&["accessModes", "volumeMode"]),
     validation = rules::unchanged(&["volumeAttributesClassName", "volumeName", "selector", "dataSource", "dataSourceRef"]),
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.founding) || !has(oldSelf.status.founding.state) || oldSelf.status.founding.state in ['None', 'Staging'] || (has(self.spec.bootstrap) ? has(oldSelf.spec.bootstrap) && (oldSelf.status.founding.state == 'AbandoningRestore' || self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap) || oldSelf.status.founding.state == 'Latched') || (oldSelf.status.founding.state == 'Latched' && has(self.spec.bootstrap) && has(self.spec.bootstrap.restoreFrom.from) && has(self.spec.bootstrap.restoreFrom.from.startEmptyIfNone) && self.spec.bootstrap.restoreFrom.from.startEmptyIfNone)")
-        .message("spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster")
+        .message("spec.bootstrap is for a new cluster and this one is bootstrapped, or being bootstrapped: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster")
         .field_path(".spec.bootstrap")
         .reason(Reason::FieldValueForbidden)
 )]
 #[x_kube(
     validation = Rule::new(quantity::rule_at_least("self.storage.size", &[(4, "self.consensus.quota")], 512 << 20))
-        .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the log, two snapshots and one being received share the volume")
+        .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the WAL, two snapshots and one being received share the volume")
         .field_path(".storage.size")
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new(format!("!has(self.application) || {}", quantity::rule_at_least("self.storage.size", &[(4, "self.consensus.quota"), (12, "self.application.limit")], 512 << 20)))
@@ -177,7 +177,7 @@ pub struct RaftClusterSpec {
     #[serde(default)]
     pub hibernated: bool,
 
-    /// What becomes of the volumes when the RaftCluster is deleted.
+    /// Whether the PVCs are retained or deleted when the RaftCluster is deleted.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 
@@ -221,7 +221,7 @@ pub struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim_retention_policy: Option<RetentionPolicy>,
 
-    /// The sidecar itself.
+    /// Settings of the sidecar container.
     #[serde(default)]
     pub sidecar: SidecarSpec,
 
@@ -249,7 +249,7 @@ pub struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_service: Option<LeaderServiceSpec>,
 
-    /// The pods' own state machine, which the sidecar feeds on 127.0.0.1:2382; that port is closed when absent.
+    /// Enables the application's replicated state machine, which the sidecar serves on 127.0.0.1:2382. If absent, that port is closed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationSpec>,
 
@@ -257,19 +257,19 @@ pub struct RaftClusterSpec {
     #[serde(default)]
     pub storage: StorageSpec,
 
-    /// How changed members are restarted.
+    /// How pods are updated when their template changes.
     #[serde(default)]
     pub update_strategy: UpdateStrategy,
 
-    /// What is done about a member that does not come back.
+    /// Repair of members that stay unhealthy.
     #[serde(default)]
     pub repair: RepairSpec,
 
-    /// Where backups go, and when they are made; none when absent.
+    /// The destination and schedule of backups. If absent, there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
 
-    /// What a new cluster begins with; no keys when absent.
+    /// The initial data of a new cluster. If absent, it starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
 
@@ -278,7 +278,7 @@ pub struct RaftClusterSpec {
     pub jobs: Option<JobsSpec>,
 }
 
-/// What becomes of the volumes when the RaftCluster is deleted.
+/// Whether the PVCs are retained or deleted when the RaftCluster is deleted.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DeletionPolicy {
     /// The volumes stay.
@@ -292,13 +292,13 @@ pub enum DeletionPolicy {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct SidecarSpec {
-    /// The image; the operator's own version's image when absent.
+    /// The sidecar image. Defaults to the operator's default sidecar image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// Requests and limits. If absent, a new cluster requests 50m of CPU and 128Mi of memory. Set `{}` to request nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<SidecarResources>,
-    /// How much it logs.
+    /// The log level.
     #[serde(default)]
     pub log_level: LogLevel,
     /// Additional environment variables. Settings that the operator manages are rejected.
@@ -314,10 +314,10 @@ pub struct SidecarSpec {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct SidecarResources {
-    /// What is set aside.
+    /// CPU and memory requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests: Option<ResourceLimits>,
-    /// What must not be exceeded.
+    /// CPU and memory limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<ResourceLimits>,
 }
@@ -394,10 +394,10 @@ impl Default for StorageSpec {
     }
 }
 
-/// How changed members are restarted.
+/// How pods are updated when their template changes.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UpdateStrategy {
-    /// The order.
+    /// The type of update: a rolling update with the leader last, or only when you delete a pod.
     #[serde(default, rename = "type")]
     pub kind: UpdateStrategyType,
     /// Whether the application is ready in only one pod at a time. If true, an update continues past pods that are running but not ready.
@@ -416,14 +416,14 @@ pub enum UpdateStrategyType {
     OnDelete,
 }
 
-/// What is done about a member that does not come back.
+/// Repair of members that stay unhealthy.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RepairSpec {
-    /// Whether a lost member's volume is replaced without a person.
+    /// Whether a lost member's volume is replaced automatically.
     #[serde(default)]
     pub policy: RepairMode,
-    /// How long a member is given to come back before its volume is replaced.
+    /// How long a member may stay unhealthy before its volume is replaced.
     #[serde(default = "default_unhealthy_after")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = Rule::new("self.matches('^([0-9]+(ms|s|m|h))+$') && duration(self) >= duration('1s') && duration(self) <= duration('24h')")
@@ -438,7 +438,7 @@ impl Default for RepairSpec {
     }
 }
 
-/// Whether a lost member's volume is replaced without a person.
+/// Whether a lost member's volume is replaced automatically.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RepairMode {
     /// After `unhealthyAfter`, and only while the rest has a quorum.

@@ -20,23 +20,23 @@ use super::leader_service::LeaderServiceStatus;
 use super::meta_schema::{ConditionSchema, TimeSchema};
 use super::recovery::RecoveryStatus;
 
-/// What stands.
+/// Most recently observed state of the cluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RaftClusterStatus {
-    /// The generation of the spec that this speaks of; -1 before an operator has seen the resource.
+    /// The generation of the spec that this status describes; -1 before an operator has seen the resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The cluster's ID. Only `kubectl outrigger recover` changes it.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// The register that decides who founds, changed by compare-and-set only.
+    /// The bootstrap state, which decides which member bootstraps the cluster. Changed only by compare-and-set.
     #[serde(default)]
     pub founding: FoundingStatus,
-    /// The release of the operator that looks after this cluster, as NAMESPACE/LEASE. Others keep away while it is alive.
+    /// The release of the operator that manages this cluster, as NAMESPACE/LEASE. Others ignore the cluster while it is alive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<String>,
-    /// For people; machines read conditions.
+    /// A summary for display; automation should use conditions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
     /// The voters' pods that exist.
@@ -60,7 +60,7 @@ pub struct RaftClusterStatus {
     /// How many voters have to agree.
     #[serde(default)]
     pub quorum: i32,
-    /// How many voters may be lost before writes stop; those that are not in step with the leader count as lost.
+    /// How many voters may be lost before writes stop; those that are not in sync with the leader count as lost.
     #[serde(default)]
     pub fault_tolerance: i32,
     /// The pods' labels, for the scale subresource.
@@ -73,14 +73,14 @@ pub struct RaftClusterStatus {
     /// For each of `spec.volumeClaimTemplates` that has volumes, the size in bytes below which it cannot be set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub provisioned_claim_bytes: BTreeMap<String, i64>,
-    /// The software that the members run; several while they are rolled.
+    /// The sidecar version that the members run; several during a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// What the members' log may hold. It rises some time after all members run a version that understands more; from then on older
+    /// The feature level, which determines what the raft log may contain. It rises some time after all members run a version that understands more; from then on older
     /// versions no longer start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<i32>,
-    /// Who leads.
+    /// The current leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<LeaderStatus>,
     /// The Service of `spec.leaderService`, and the pod that it selects.
@@ -109,19 +109,19 @@ pub struct RaftClusterStatus {
     /// The snapshot that is being restored, until the bootstrap completes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoring: Option<SnapshotStatus>,
-    /// The snapshot that the cluster began with.
+    /// The snapshot that the cluster was restored from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredStatus>,
     /// The current or last run of `kubectl outrigger recover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
-    /// What is being done.
+    /// The operation in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
-    /// How often the operator has begun to delete a pod, a claim or a set. Written before each time, so that of two operators one is refused.
+    /// How often the operator has begun to delete a pod, PVC or StatefulSet. Written before each deletion, so that a concurrent operator gets a conflict.
     #[serde(default)]
     pub disruptions: i64,
-    /// What machines wait on.
+    /// The cluster's conditions, for `kubectl wait` and other automation.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(with = "Vec<ConditionSchema>")]
@@ -132,27 +132,27 @@ pub struct RaftClusterStatus {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct FoundingStatus {
-    /// Where founding stands.
+    /// The stage of the bootstrap.
     #[serde(default)]
     pub state: FoundingState,
-    /// The cluster that was permitted, is latched, or is being abandoned.
+    /// The ID of the cluster that is being bootstrapped, is committed, or is being abandoned.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// The pod that founds.
+    /// The pod of the bootstrap member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founder: Option<String>,
-    /// The member id of the founder's disk.
+    /// The member ID on the bootstrap member's volume.
     #[serde(default, rename = "founderMemberID", skip_serializing_if = "Option::is_none")]
     pub founder_member_id: Option<String>,
-    /// How many initial voters.
+    /// The number of initial voters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<i32>,
-    /// The snapshot file that the cluster begins with: its SHA-256, 64 hexadecimal digits.
+    /// The SHA-256 of the snapshot to restore, as 64 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged_sha256: Option<String>,
 }
 
-/// Where founding stands.
+/// The stage of the bootstrap.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FoundingState {
     /// Nothing was permitted yet.
@@ -172,7 +172,7 @@ pub enum FoundingState {
     Latched,
 }
 
-/// For people; machines read conditions.
+/// A summary for display; automation should use conditions.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// No cluster yet.
@@ -199,7 +199,7 @@ pub enum Phase {
     Hibernated,
 }
 
-/// Who leads.
+/// The current leader.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct LeaderStatus {
@@ -209,7 +209,7 @@ pub struct LeaderStatus {
     pub id: String,
     /// Its term.
     pub term: i64,
-    /// Since when this member leads in this term.
+    /// When this member became the leader in this term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub since: Option<Time>,
@@ -221,14 +221,14 @@ pub struct LeaderStatus {
 pub struct MemberStatus {
     /// The pod.
     pub name: String,
-    /// The member; absent while nobody has answered.
+    /// The member ID; absent until the sidecar has responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// What it is to the cluster.
+    /// The member's raft role.
     pub role: MemberRole,
-    /// Whether it is well.
+    /// The member's health.
     pub health: Health,
-    /// How far it is behind, in steps.
+    /// How far it is behind the leader, as a category.
     pub lag: Lag,
     /// How its application's state machine does; absent without `spec.application`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -236,12 +236,12 @@ pub struct MemberStatus {
     /// The sidecar's version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// What it waits for or suffers from, in its own words.
+    /// What the member is waiting for, or its error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// How an application's state machine does.
+/// The status of the application's state machine.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplicationState {
     /// It has applied what it should have.
@@ -309,14 +309,14 @@ pub enum Lag {
     Unknown,
 }
 
-/// What is being done.
+/// The operation in progress.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationStatus {
     /// Its kind.
     #[serde(rename = "type")]
     pub kind: OperationType,
-    /// The member that it is about, if it is about one.
+    /// The affected member, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
     /// The step, or what is waited for.

@@ -13,15 +13,15 @@ Examples:
   kubectl outrigger transfer orders --to orders-1     move the leadership
   kubectl outrigger backup orders --wait              make a backup now
   kubectl outrigger app show orders                   print the command that crashes the application
-  kubectl outrigger quorum orders                     too few members answer: what can still be done?
+  kubectl outrigger quorum orders                     diagnose a lost quorum
   kubectl outrigger recover orders                    replace a cluster whose quorum is lost permanently
   kubectl outrigger recover orders --from-backup b1   roll it back to a backup
   kubectl outrigger export orders orders-2 -o o.db    save what a stopped member's volume has
-  kubectl outrigger upload orders -f o.db             begin a new RaftCluster with a snapshot, also one of etcd's
+  kubectl outrigger upload orders -f o.db             restore a snapshot, also etcd's, into a new RaftCluster
 
 Exit codes: 0 done, 1 failed, 2 the command line is wrong.";
 
-/// Look at RaftClusters, move their leaders, back them up, and find the way back from a lost quorum.
+/// Inspect RaftClusters, transfer leadership, back them up, and recover from a lost quorum.
 #[derive(Parser, Debug)]
 #[command(name = "kubectl outrigger", bin_name = "kubectl outrigger", version, max_term_width = 120, after_help = EXAMPLES)]
 pub struct Args {
@@ -66,16 +66,16 @@ pub(super) struct Place {
 /// What to do.
 #[derive(Subcommand, Debug)]
 pub(super) enum Verb {
-    /// Show who leads, how each member is, how many more may be lost, and what is wrong.
+    /// Show the leader, each member's health, the fault tolerance, and any problems.
     Status(Status),
     /// Save status, objects, Events and logs to a zip file, without keys or Secrets. Changes nothing.
     Report(Report),
-    /// Move the leadership to a member: runs `outrigger member transfer` in its pod.
+    /// Transfer leadership to a member: runs `outrigger member transfer` in its pod.
     Transfer {
         /// The RaftCluster.
         #[arg(value_parser = name)]
         name: String,
-        /// The pod that shall lead.
+        /// The pod that becomes the leader.
         #[arg(long, value_name = "POD")]
         to: String,
     },
@@ -83,7 +83,7 @@ pub(super) enum Verb {
     Backup(Backup),
     /// Show or skip a command of the application's state machine, or save its state: runs `outrigger app` in a pod.
     App(App),
-    /// Show what each voter has, and what to do when too few of them answer. Changes nothing.
+    /// Show what each voter has, and what to do when too few of them respond. Changes nothing.
     Quorum {
         /// The RaftCluster.
         #[arg(value_parser = name)]
@@ -93,7 +93,7 @@ pub(super) enum Verb {
     Recover(Recover),
     /// Save what a stopped member's volume has as a snapshot file, also without a quorum.
     Export(Export),
-    /// Bring the snapshot that a new RaftCluster waits for (spec.bootstrap.restoreFrom.upload): one of etcd's will do, too.
+    /// Upload the snapshot that a new RaftCluster waits for (spec.bootstrap.restoreFrom.upload); etcd snapshots work too.
     Upload(Upload),
 }
 
@@ -163,10 +163,10 @@ pub(super) struct Backup {
     /// The RaftBackup's name [default: the cluster's, with the time].
     #[arg(long = "name", value_name = "BACKUP")]
     pub(super) backup: Option<String>,
-    /// Wait for its end; fails if the backup does.
+    /// Wait for the backup to finish; fails if the backup does.
     #[arg(long)]
     pub(super) wait: bool,
-    /// Take what one member has, without asking a quorum what is newest.
+    /// Back up one member's data without a quorum; it may lack the latest writes.
     #[arg(long)]
     pub(super) stale: bool,
 }
@@ -231,13 +231,13 @@ pub(super) struct Status {
     /// The RaftCluster.
     #[arg(value_parser = name)]
     pub(super) name: String,
-    /// In which form.
+    /// The output format.
     #[arg(short, long, value_enum, default_value_t = Form::Table)]
     pub(super) output: Form,
     /// Show it again whenever it changes, until Ctrl-C.
     #[arg(short, long)]
     pub(super) watch: bool,
-    /// Run nothing in a pod: no MATCH, LAG in steps, no CONTACT. For who has no right to pods/exec.
+    /// Run nothing in a pod: omits MATCH and CONTACT, and shows LAG as a category. Needs no RBAC permission for pods/exec.
     #[arg(long)]
     pub(super) no_exec: bool,
 }
@@ -260,14 +260,14 @@ fn name(text: &str) -> Result<String, String> {
         Some(("rcl" | "raftcluster" | "raftclusters" | "raftcluster.outrigger.dev", name)) => {
             Ok(name.to_owned())
         }
-        Some((kind, _)) => Err(format!("{kind} is no RaftCluster: give its name alone, or rcl/NAME")),
+        Some((kind, _)) => Err(format!("{kind} is not a RaftCluster: give its name alone, or rcl/NAME")),
     }
 }
 
 /// In which form something is printed.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// For people.
+    /// Human-readable text.
     Table,
     /// For programs; with --watch, one object a line.
     Json,

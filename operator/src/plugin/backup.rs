@@ -29,7 +29,7 @@ pub(super) async fn backup(reader: &ClusterReader<'_>, how: &Backup) -> Result<(
     api.create(&PostParams::default(), &wanted).await.map_err(api_error(what))?;
     if !how.wait {
         let said = format!(
-            "raftbackup.outrigger.dev/{name} created; `kubectl get rbk {name} -n {} -w` shows how far it is",
+            "raftbackup.outrigger.dev/{name} created; `kubectl get rbk {name} -n {} -w` shows its progress",
             reader.namespace
         );
         output::line(&mut io::stdout(), &said).ok();

@@ -81,7 +81,7 @@ impl ClusterReader<'_> {
         let live = if exec {
             self.live(&cluster, &pods).await
         } else {
-            Live::Unknown("nobody was asked (--no-exec)".to_owned())
+            Live::Unknown("no member was queried (--no-exec)".to_owned())
         };
         pods.extend(learners);
         Ok(Seen { cluster, pods, live })
@@ -100,11 +100,10 @@ impl ClusterReader<'_> {
                 Ok(said) if said.leads() => return Live::Leader(Box::new(said)),
                 Ok(said) => {
                     why = format!(
-                        "{pod} does not lead{}",
-                        said.leader_name()
-                            .map_or(" and knows of nobody who does".to_owned(), |leader| format!(
-                                ", and says that {leader} does"
-                            ))
+                        "{pod} is not the leader{}",
+                        said.leader_name().map_or(" and knows of no leader".to_owned(), |leader| format!(
+                            ", and reports {leader} as the leader"
+                        ))
                     );
                     first(&mut left, said.leader_name());
                 }

@@ -47,7 +47,7 @@ pub enum PluginError {
     },
     /// The cluster says nowhere where its backups go.
     #[error(
-        "RaftCluster {name} says nowhere where its backups go: set its spec.backup.to (docs/operating/backup-restore.md)"
+        "RaftCluster {name} has no backup destination: set its spec.backup.to (docs/operating/backup-restore.md)"
     )]
     NoStore {
         /// The cluster.
@@ -77,16 +77,16 @@ pub enum PluginError {
         namespace: String,
     },
     /// A member has no claim.
-    #[error("there is no claim {claim}: `kubectl get pvc` lists those that are left")]
+    #[error("there is no PVC {claim}: `kubectl get pvc` lists those that are left")]
     NoClaim {
         /// The claim.
         claim: String,
     },
     /// The cluster waits for no file.
     #[error(
-        "RaftCluster {name} waits for no file: {}",
+        "RaftCluster {name} is not waiting for an upload: {}",
         if *exists {
-            "it has its data already, or is just being founded, and nothing that exists is overwritten; upload into a RaftCluster of another name, or \
+            "it has its data already, or is being bootstrapped, and existing data is never overwritten; upload into a RaftCluster of another name, or \
              delete this one and its sidecars' PVCs first (docs/operating/backup-restore.md)"
         } else {
             "its spec has no bootstrap.restoreFrom.upload: true"
@@ -102,7 +102,7 @@ pub enum PluginError {
     #[error("the template of the cluster's StatefulSet cannot be read")]
     Template(#[source] serde_json::Error),
     /// A pod has the name that an export needs.
-    #[error("the pod {pod} is in the way: `kubectl delete pod {pod}` if nobody needs it")]
+    #[error("the pod {pod} already exists: `kubectl delete pod {pod}` if it is not in use")]
     InTheWay {
         /// The pod.
         pod: String,
@@ -140,7 +140,7 @@ pub enum PluginError {
         said: String,
     },
     /// There is no right to run a command in a pod.
-    #[error("{said} (running a command in {pod} needs the rights get and create on pods/exec)")]
+    #[error("{said} (running a command in {pod} needs the RBAC permissions get and create on pods/exec)")]
     Exec {
         /// The pod.
         pod: String,
@@ -165,7 +165,7 @@ pub enum PluginError {
         source: std::io::Error,
     },
     /// A command in a pod took too long.
-    #[error("{pod} did not answer within {seconds} s")]
+    #[error("{pod} did not respond within {seconds} s")]
     Late {
         /// The pod.
         pod: String,
@@ -182,7 +182,7 @@ pub enum PluginError {
     },
     /// The member's answer cannot be read.
     #[error(
-        "{pod} answered in a form that this version of the plugin does not know; take the operator's version of it"
+        "{pod} sent a response that this version of the plugin cannot parse; use the plugin of the operator's version"
     )]
     Unreadable {
         /// The pod.
@@ -232,7 +232,7 @@ mod tests {
         let error = kube::Error::Api(Box::new(Status::failure(forbidden, "Forbidden").with_code(403)));
         let shown = PluginError::of_exec("orders-0", &error);
         let wanted = format!(
-            "{forbidden} (running a command in orders-0 needs the rights get and create on pods/exec)"
+            "{forbidden} (running a command in orders-0 needs the RBAC permissions get and create on pods/exec)"
         );
         assert_eq!(error_chain(&shown), wanted);
         let absent =

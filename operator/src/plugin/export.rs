@@ -56,7 +56,7 @@ pub(super) async fn export(reader: &ClusterReader<'_>, how: &Export) -> Result<(
     }
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(reader.client.clone(), reader.namespace);
     let claim = claim_name(member);
-    let what = || format!("reading the claim {claim}");
+    let what = || format!("reading the PVC {claim}");
     if claims.get_opt(&claim).await.map_err(api_error(what))?.is_none() {
         return Err(PluginError::NoClaim { claim });
     }
@@ -183,7 +183,7 @@ async fn receive(api: &Api<Pod>, worker: &str, file: &Path) -> Result<u64, Plugi
     let ((), saved) = tokio::try_join!(said, saved)?;
     saved.ok_or_else(|| {
         let said = complaint.trim();
-        let said = if said.is_empty() { "the file did not arrive whole: try again" } else { said };
+        let said = if said.is_empty() { "the download is incomplete: try again" } else { said };
         refused(worker, said)
     })
 }

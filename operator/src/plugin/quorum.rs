@@ -138,7 +138,7 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
 pub(super) async fn claims(reader: &ClusterReader<'_>) -> Result<Vec<PersistentVolumeClaim>, PluginError> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(reader.client.clone(), reader.namespace);
     let selected = ListParams::default().labels(&format!("{CLUSTER_LABEL}={}", reader.name));
-    let what = || format!("listing the claims of {}/{}", reader.namespace, reader.name);
+    let what = || format!("listing the PVCs of {}/{}", reader.namespace, reader.name);
     Ok(claims.list(&selected).await.map_err(api_error(what))?.items)
 }
 

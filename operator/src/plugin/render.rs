@@ -7,7 +7,7 @@ use crate::output::{add_applications, age, line_of, role, table};
 /// Everything on one screen.
 pub(super) fn render(view: &View) -> String {
     let mut text = format!("RaftCluster {}/{}: {}\n", view.namespace, view.name, phase(view));
-    line_of(&mut text, "Cluster", view.cluster_id.as_deref().unwrap_or("not founded yet"));
+    line_of(&mut text, "Cluster", view.cluster_id.as_deref().unwrap_or("not bootstrapped yet"));
     line_of(&mut text, "Voters", &voters(view));
     if view.learners > 0 {
         line_of(&mut text, "Learners", &format!("{} of {} in sync", view.ready_learners, view.learners));
@@ -62,7 +62,7 @@ fn phase(view: &View) -> String {
 fn voters(view: &View) -> String {
     let wanted =
         if view.voters == view.replicas { String::new() } else { format!(" ({} wanted)", view.replicas) };
-    format!("{}{wanted}, {} in step, quorum {}", view.voters, view.in_step, view.quorum)
+    format!("{}{wanted}, {} in sync, quorum {}", view.voters, view.in_step, view.quorum)
 }
 
 fn leader(view: &View) -> String {
@@ -72,7 +72,7 @@ fn leader(view: &View) -> String {
         text.push_str(&format!(", for {}", age(seconds)));
     }
     if let Some(other) = &leader.status_says {
-        text.push_str(&format!(", by its own word; the status still says {other}"));
+        text.push_str(&format!(", as it reports itself; the status still says {other}"));
     }
     text
 }
@@ -83,8 +83,8 @@ fn can_lose(view: &View) -> String {
     match (view.voters, is_available, view.can_lose) {
         (0, _, _) if view.cluster_id.is_none() => "nothing yet: there is no cluster to lose".to_owned(),
         _ if view.phase == Some(Phase::Hibernated) => "nothing: the cluster is hibernated".to_owned(),
-        (0, _, _) => "no more: no member answers".to_owned(),
-        (_, false, _) => "no more: writes wait already".to_owned(),
+        (0, _, _) => "no more: no member responds".to_owned(),
+        (_, false, _) => "no more: writes are already blocked".to_owned(),
         (_, true, ..=0) => "no more: the next loss stops writes".to_owned(),
         (_, true, 1) => "1 more voter".to_owned(),
         (_, true, more) => format!("{more} more voters"),
@@ -104,7 +104,7 @@ fn stale(view: &View) -> Option<String> {
     match seen {
         Some(seen) if seen >= wanted => None,
         Some(seen) => Some(format!(
-            "the spec is of generation {wanted}, the status speaks of {seen}: is the operator running?"
+            "the spec is at generation {wanted}, but observedGeneration is {seen}: is the operator running?"
         )),
         None => Some(
             "no operator has written a status: is it running, and does it watch this namespace?".to_owned(),
@@ -154,7 +154,7 @@ fn trouble(view: &View) -> String {
     if view.trouble.is_empty() {
         let paused = view.phase == Some(Phase::Paused);
         let but = if paused { ", but spec.paused is true: nothing is changed" } else { "" };
-        return format!("Conditions: all as wished{but}\n");
+        return format!("Conditions: all healthy{but}\n");
     }
     let rows: Vec<Vec<String>> = view
         .trouble

@@ -332,7 +332,7 @@ fn trouble(status: &RaftClusterStatus, now: &Time) -> Vec<ConditionView> {
             kind: kind.to_owned(),
             status: "Unknown".to_owned(),
             reason: "NotWritten".to_owned(),
-            message: "no operator has looked at this RaftCluster yet".to_owned(),
+            message: "no operator has reconciled this RaftCluster yet".to_owned(),
             for_seconds: None,
         });
     let found = status

@@ -291,7 +291,7 @@ fn a_quorum_whose_data_is_gone_needs_a_person_and_is_no_repair() {
     let wait = wait(&facts);
     assert!(wait.needs_a_person());
     let said = wait.to_string();
-    assert!(said.starts_with("1 of the 2 voters"), "{said}");
+    assert!(said.starts_with("no quorum, so writes fail: 1 of the 2"), "{said}");
     assert!(said.ends_with("; without the cluster's data: orders-1, orders-2"), "{said}");
 }
 

@@ -16,14 +16,14 @@ pub enum Wait {
     #[error("spec.paused is true: nothing is changed")]
     Paused,
     /// Founding needs every pod's answer.
-    #[error("waiting for {} to answer: founding needs every pod, because a silent one may hold a cluster", pods.join(", "))]
+    #[error("waiting for {} to respond: bootstrap needs every pod, because an unreachable one may hold an existing cluster", pods.join(", "))]
     PodsSilent {
         /// The silent ones.
         pods: Vec<String>,
     },
     /// A pod is neither empty nor a member of anything that could be adopted.
     #[error(
-        "{pod} is {phase:?} and belongs to no cluster that could be adopted; give it an empty volume to have a cluster founded"
+        "{pod} is {phase:?} and belongs to no cluster that could be adopted; give it an empty volume to bootstrap a new cluster"
     )]
     NotEmpty {
         /// The pod.
@@ -32,7 +32,7 @@ pub enum Wait {
         phase: MemberPhase,
     },
     /// The volumes carry the mark of a cluster, but no member reports it.
-    #[error("the volumes of {} carry cluster {cluster}, but no member reports it: no second cluster is founded over it; restore the data, or delete the volumes. After an interrupted recovery the data is still on them: see docs/operating/disaster-recovery.md", pods.join(", "))]
+    #[error("the volumes of {} carry cluster {cluster}, but no member reports it: no new cluster is bootstrapped over it; restore the data, or delete the volumes. After an interrupted recovery the data is still on them: see docs/operating/disaster-recovery.md", pods.join(", "))]
     VolumesCarryCluster {
         /// The cluster.
         cluster: ClusterId,
@@ -50,7 +50,7 @@ pub enum Wait {
     },
     /// A cluster that was never formed is reported, but not who founded it.
     #[error(
-        "members report cluster {cluster}, which was never formed, and none knows who founded it; wipe their volumes to found anew"
+        "members report cluster {cluster}, which was never initialized, and none knows its bootstrap member; wipe their volumes to bootstrap again"
     )]
     UnknownFounder {
         /// The cluster.
@@ -58,7 +58,7 @@ pub enum Wait {
     },
     /// The founder's disk refuses the cluster.
     #[error(
-        "{pod} has abandoned cluster {cluster}, which it was permitted to found; wipe its volume to found anew"
+        "{pod} has abandoned cluster {cluster}, which it was chosen to bootstrap; wipe its volume to bootstrap again"
     )]
     FounderAbandoned {
         /// The founder.
@@ -67,7 +67,7 @@ pub enum Wait {
         cluster: ClusterId,
     },
     /// The founder is given the snapshot that the cluster begins with.
-    #[error("{pod} is given the snapshot that the cluster begins with: {snapshot}")]
+    #[error("{pod} is receiving the snapshot to restore: {snapshot}")]
     Staging {
         /// The founder.
         pod: String,
@@ -76,14 +76,14 @@ pub enum Wait {
     },
     /// A person brings the snapshot that the cluster begins with.
     #[error(
-        "waits for the snapshot that the cluster begins with: bring it with `kubectl outrigger upload {cluster} -f FILE`"
+        "waiting for the snapshot to restore: upload it with `kubectl outrigger upload {cluster} -f FILE`"
     )]
     AwaitsUpload {
         /// The RaftCluster's name.
         cluster: String,
     },
     /// The snapshot that the cluster shall begin with cannot be had or read.
-    #[error("no cluster is founded, because the snapshot {snapshot} cannot be restored: {problem}")]
+    #[error("bootstrap is blocked, because the snapshot {snapshot} cannot be restored: {problem}")]
     RestoreFailed {
         /// Which snapshot.
         snapshot: String,
@@ -92,8 +92,8 @@ pub enum Wait {
     },
     /// A restore was begun, its founder's disk was lost, and the spec names no snapshot any more.
     #[error(
-        "cluster {cluster} was to begin with a snapshot, its founder's disk was lost, and the spec names no snapshot any more: no empty \
-         cluster is founded in its place"
+        "cluster {cluster} was being restored from a snapshot, its bootstrap member's volume was lost, and the spec no longer names a snapshot: \
+         no empty cluster is bootstrapped in its place"
     )]
     RestoreRemoved {
         /// The cluster that was given up.
@@ -121,7 +121,7 @@ pub enum Wait {
     },
     /// The initial voters are joining.
     #[error(
-        "founding cluster {cluster}: {reported} of {needed} needed voters have applied the final configuration"
+        "bootstrapping cluster {cluster}: {reported} of {needed} needed voters have applied the final configuration"
     )]
     Forming {
         /// The cluster.
@@ -145,8 +145,8 @@ pub enum Wait {
     },
     /// Too few voters answer.
     #[error(
-        "{answering} of the {needed} voters that a quorum needs answer: nothing is written{}{}",
-        named("silent", silent),
+        "no quorum, so writes fail: {answering} of the {needed} required voters reachable{}{}",
+        named("unreachable", silent),
         named("without the cluster's data", empty)
     )]
     QuorumSilent {
@@ -160,14 +160,14 @@ pub enum Wait {
         empty: Vec<String>,
     },
     /// A quorum answers; nobody leads.
-    #[error("a quorum answers ({answering} voters) and none of them leads yet")]
+    #[error("a quorum is reachable ({answering} voters), but no leader is elected yet")]
     NoLeader {
         /// How many answer.
         answering: usize,
     },
     /// A quorum answers, but all of its members are drained: they vote and never campaign.
     #[error(
-        "nobody may lead: {} drained, which lasts until a restart: restart {first}",
+        "no voter can become leader: {} drained, which lasts until a restart: restart {first}",
         plural(pods),
         first = pods.first().map_or("it", String::as_str)
     )]
@@ -179,7 +179,7 @@ pub enum Wait {
     #[error("a membership change is in flight")]
     ConfigurationChanging,
     /// The present configuration is not yet on a majority's disks.
-    #[error("{reported} of {needed} needed voters have the present configuration on their disks")]
+    #[error("{reported} of {needed} needed voters have persisted the current configuration")]
     ConfigurationNotDurable {
         /// How many have.
         reported: usize,
@@ -187,7 +187,7 @@ pub enum Wait {
         needed: usize,
     },
     /// The voters are not changed while one that stays is not in step.
-    #[error("not scaling while {} of the voters that stay {} not in step: repair first", pods.join(", "), if pods.len() == 1 { "is" } else { "are" })]
+    #[error("not scaling while {} of the remaining voters {} not in sync: repair first", pods.join(", "), if pods.len() == 1 { "is" } else { "are" })]
     ScaleRefused {
         /// The pods that are silent, behind or not matched.
         pods: Vec<String>,
@@ -211,13 +211,13 @@ pub enum Wait {
         member: MemberId,
     },
     /// Members that are silent, behind or not matched by the leader while there is nothing else to do.
-    #[error("{} not in step", plural(pods))]
+    #[error("{} not in sync", plural(pods))]
     MembersUnwell {
         /// The names.
         pods: Vec<String>,
     },
     /// A faulted member, or one whose node is lost, is replaced later.
-    #[error("{pod} {}; its volume is replaced once it has been so for {} s (spec.repair.unhealthyAfter)", brief(fault), after.as_secs())]
+    #[error("{pod} {}; its volume is replaced if this lasts for {} s (spec.repair.unhealthyAfter)", brief(fault), after.as_secs())]
     RepairLater {
         /// The pod.
         pod: String,
@@ -244,8 +244,8 @@ pub enum Wait {
     },
     /// A member has committed entries that an elected leader contradicts: the others may have lost acknowledged writes.
     #[error(
-        "{pod} has data that the other members contradict, and may be the only one to have it: no volume is replaced before a \
-         person has saved it; it {}",
+        "{pod} has data that the other members contradict, and may be the only one to have it: no volume is replaced \
+         until you have saved it; it {}",
         brief(fault)
     )]
     Diverged {
@@ -273,7 +273,7 @@ pub enum Wait {
     },
     /// A faulted member cannot be replaced without losing the quorum.
     #[error(
-        "{pod} {}; its volume is kept: {answering} others can be counted on and a quorum needs {needed}",
+        "{pod} {}; its volume is kept: {answering} other voters are healthy and a quorum needs {needed}",
         brief(fault)
     )]
     RepairRefused {
@@ -291,7 +291,7 @@ pub enum Wait {
     Hibernated,
     /// Outdated pods are restarted when fewer other clusters restart theirs.
     #[error(
-        "pods run with an old template; it is not their turn yet: other clusters roll, and only so many at once (--rolls-at-once of the operator)"
+        "the rolling update is queued: the limit of concurrent rollouts is reached (the operator's --rolls-at-once)"
     )]
     RollQueued,
     /// A restarted pod shows that the present template may not work: no other pod gets it.
@@ -318,8 +318,8 @@ pub enum Wait {
     },
     /// Not all pods are stopped, or the only one, while volumes vanish with them.
     #[error(
-        "the volume claims of {} were deleted, and the data vanishes when the pods stop: bring it to new volumes first, by restarting one pod \
-         after the other, each once all are in step (a sole member needs spec.replicas: 3 before)",
+        "the PVCs of {} were deleted, and the data is lost when the pods stop: move it to new volumes first, by restarting one \
+         pod at a time, each once all are in sync (scale a single member to spec.replicas: 3 first)",
         pods.join(", ")
     )]
     VolumesTerminating {
@@ -327,7 +327,10 @@ pub enum Wait {
         pods: Vec<String>,
     },
     /// Only a person restarts the outdated pods.
-    #[error("{} outdated; spec.updateStrategy.type is OnDelete: restart by hand", plural(pods))]
+    #[error(
+        "{} outdated; spec.updateStrategy.type is OnDelete: delete the pods manually, one at a time",
+        plural(pods)
+    )]
     RestartByHand {
         /// The names.
         pods: Vec<String>,

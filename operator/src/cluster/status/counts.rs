@@ -73,7 +73,7 @@ impl<'a> Counts<'a> {
 
     /// How many voters are in step, and which pods are not and why.
     pub(super) fn in_words(&self) -> String {
-        let head = format!("{} of {} voters are in step", self.well, self.voters);
+        let head = format!("{} of {} voters are in sync", self.well, self.voters);
         let unwell = self.unwell.iter().map(|(pod, why)| format!("{pod}: {why}"));
         let drained = self.drained.iter().map(|pod| format!("{pod}: drained, may not lead"));
         unwell.chain(drained).fold(head, |text, said| format!("{text}; {said}"))

@@ -123,20 +123,20 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
 #[must_use]
 pub fn text(decision: &Decision) -> String {
     match decision {
-        Decision::Settled => "everything is as the spec says".to_owned(),
+        Decision::Settled => "the cluster matches the spec".to_owned(),
         Decision::Wait(wait) => wait.to_string(),
         Decision::Act(step) => match step {
             Step::SetPods { from, to } => format!("pods: {from} → {to}"),
-            Step::WriteFounding { next, .. } => format!("register: {next}"),
-            Step::Stage { pod, .. } => format!("pod {pod} gets the snapshot that the cluster begins with"),
-            Step::Unstage { pod, .. } => format!("pod {pod} drops a snapshot that is not wanted any more"),
-            Step::Found { permit, .. } => format!("{} founds cluster {}", permit.founder, permit.cluster),
-            Step::Abandon { pod, cluster } => format!("pod {pod} forgets cluster {cluster}"),
+            Step::WriteFounding { next, .. } => format!("bootstrap state: {next}"),
+            Step::Stage { pod, .. } => format!("pod {pod} receives the snapshot to restore"),
+            Step::Unstage { pod, .. } => format!("pod {pod} discards a snapshot that is no longer needed"),
+            Step::Found { permit, .. } => format!("{} bootstraps cluster {}", permit.founder, permit.cluster),
+            Step::Abandon { pod, cluster } => format!("pod {pod} abandons cluster {cluster}"),
             Step::Form { cluster, .. } => format!("cluster {cluster} begins to serve"),
             Step::Admit { roster, .. } => {
-                format!("roster: {}", roster.keys().cloned().collect::<Vec<_>>().join(", "))
+                format!("desired membership: {}", roster.keys().cloned().collect::<Vec<_>>().join(", "))
             }
-            Step::Transfer { to, .. } => format!("leadership goes to pod {to}"),
+            Step::Transfer { to, .. } => format!("transferring leadership to pod {to}"),
             Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
             Step::Recover(step) => recovery::text(step),
             Step::Learners(step) => format!("learners: {}", text(&Decision::Act((**step).clone()))),

@@ -217,7 +217,7 @@ fn a_follower_that_the_leader_cannot_match_is_lost_and_named() {
     assert_eq!((status.ready_replicas, status.fault_tolerance), (2, 0));
     assert!(holds(&status, "Degraded") && holds(&status, "Available") && !holds(&status, "Ready"));
     let said = condition(&status, "Degraded");
-    assert!(said.contains("2 of 3 voters are in step; orders-2: the leader has not matched"), "{said}");
+    assert!(said.contains("2 of 3 voters are in sync; orders-2: the leader has not matched"), "{said}");
     assert_eq!((status.members[2].health, status.members[2].lag), (Health::OutOfStep, Lag::Unknown));
     assert!(status.members[2].message.as_ref().unwrap().contains("not matched"));
 }
@@ -351,7 +351,7 @@ fn a_paused_cluster_is_ready_only_if_nothing_is_left_to_do_and_calls_nobody_sile
     let status = of(&facts, &RaftClusterStatus::default(), 1);
     assert!(!holds(&status, "Ready") && holds(&status, "Available"), "the scale is not done");
     let available = status.conditions.iter().find(|condition| condition.type_ == "Available").unwrap();
-    assert_eq!(available.message, "3 of 3 voters are in step");
+    assert_eq!(available.message, "3 of 3 voters are in sync");
 }
 
 #[test]
@@ -381,7 +381,7 @@ fn a_roll_is_one_operation_from_its_first_pod_to_its_last() {
     assert_eq!(operation.kind, crate::crd::OperationType::Update);
     assert_eq!(operation.started_at, begun.operation.unwrap().started_at, "it is the same one");
     assert!(
-        operation.step.starts_with("1 of 3 pods run the new template; orders-2 is not in step"),
+        operation.step.starts_with("1 of 3 pods run the new template; orders-2 is not in sync"),
         "{operation:?}"
     );
     let mut dead = healthy(3);

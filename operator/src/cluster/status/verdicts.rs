@@ -86,7 +86,7 @@ pub(super) fn space_low(
     } else {
         let pods: Vec<_> = full.into_iter().map(|(pod, _)| pod).collect();
         let said = format!(
-            "the disk is full in {}: writes go on while a majority of the members has room; raise spec.storage.size, or free space",
+            "the disk is full in {}: writes continue while a majority of the members has free space; raise spec.storage.size, or free space",
             pods.join(", ")
         );
         Some(Verdict::yes("DiskFull", said))

@@ -35,7 +35,7 @@ pub(crate) async fn follow(
     let spec = BackupSpec { suspend: spec.suspend || wanted.hibernated, ..spec.clone() };
     if let Err(error) = try_to_follow(client, (wanted, &spec), status, context).await {
         let (namespace, name, error) = (&wanted.namespace, &wanted.name, error_chain(&error));
-        tracing::warn!(namespace, %name, error, "the backups of this RaftCluster cannot be looked after");
+        tracing::warn!(namespace, %name, error, "cannot reconcile the backups of this RaftCluster");
     }
 }
 

@@ -79,7 +79,8 @@ pub(crate) async fn state(
     let report = match (report, ended.reason.as_deref()) {
         // Its pods are gone by then.
         (Report::Failed { .. }, Some("DeadlineExceeded")) => Report::Failed {
-            error: "its Job did not end in time: look at where the files are stored, and at the network on the way there".to_owned(),
+            error: "its Job did not finish in time: check the backup storage and the network path to it"
+                .to_owned(),
         },
         (report, _) => report,
     };

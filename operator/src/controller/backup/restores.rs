@@ -133,7 +133,7 @@ fn staging(job: JobState, name: &str, progress: Progress) -> Staging {
     match job {
         JobState::Missing | JobState::Lost => Staging::Idle,
         JobState::Foreign => {
-            Staging::Failed(format!("the Job {name} belongs to somebody else: rename or delete it"))
+            Staging::Failed(format!("the Job {name} has another owner: rename or delete it"))
         }
         JobState::Pending { generation, .. } if generation != current => Staging::Idle,
         JobState::Pending { why: Some(why), .. } => Staging::Failed(why),

@@ -125,9 +125,9 @@ impl Elector {
                 Ok(Err(kube::Error::Api(status))) if matches!(status.code, 401 | 403) => {
                     return Err(kube::Error::Api(status));
                 }
-                Ok(Err(error)) => tracing::warn!(%error, "the Lease cannot be looked at"),
+                Ok(Err(error)) => tracing::warn!(%error, "cannot read the Lease"),
                 Err(_) => {
-                    tracing::warn!(within = ?ATTEMPT, "the API server does not say who holds the Lease")
+                    tracing::warn!(within = ?ATTEMPT, "the API server did not report who holds the Lease")
                 }
             }
             sleep_until(began + EVERY).await;
@@ -155,7 +155,7 @@ impl Elector {
                 Ok(Ok(Outcome::Contended)) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "the Lease was not renewed"),
                 Err(_) => {
-                    tracing::warn!("the API server did not answer in time, and the Lease was not renewed")
+                    tracing::warn!("the API server did not respond in time, and the Lease was not renewed")
                 }
             }
             if renewed.elapsed() >= RENEWED_WITHIN {
@@ -225,8 +225,8 @@ impl Elector {
         let written = self.write(json!({"holderIdentity": null, "renewTime": micros()}));
         match timeout_at(Instant::now() + ATTEMPT, written).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the Lease was not given back; it ends by itself"),
-            Err(_) => tracing::warn!("the Lease was not given back in time; it ends by itself"),
+            Ok(Err(error)) => tracing::warn!(%error, "the Lease was not released; it will expire"),
+            Err(_) => tracing::warn!("the Lease was not released in time; it will expire"),
         }
     }
 }

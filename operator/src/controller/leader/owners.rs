@@ -84,7 +84,7 @@ impl Owners {
                         namespace,
                         name,
                         owner,
-                        "another release of the operator looks after this RaftCluster: nothing is done"
+                        "another release of the operator manages this RaftCluster: skipping it"
                     );
                     rivals.left_to = Some(owner.clone());
                 }
@@ -95,7 +95,7 @@ impl Owners {
                 namespace,
                 name,
                 owner,
-                "the release that looked after this RaftCluster is gone: this one does from now on"
+                "the release that managed this RaftCluster is gone: taking over"
             );
         }
         rivals.left_to = None;
@@ -112,8 +112,8 @@ impl Owners {
             return Ok(());
         }
         let said = format!(
-            "the operator {release} watches this RaftCluster, too, and does nothing: {owner} looks after it; uninstall one of the two, or give \
-             them watchNamespaces that have none in common"
+            "the operator {release} watches this RaftCluster, too, and does nothing: {owner} manages it; uninstall one of the two, \
+             or give them watchNamespaces that do not overlap"
         );
         let (said, now) = (Verdict::yes("TwoOperators", said), Time(Timestamp::now()));
         let generation = live.metadata.generation;
@@ -158,7 +158,7 @@ impl Owners {
                     look.at = now;
                 }
                 Err(error) => {
-                    tracing::warn!(owner, %error, "it cannot be read whether this release of the operator is alive");
+                    tracing::warn!(owner, %error, "cannot check whether this release of the operator is alive");
                     // Start anew: the Lease may have changed while it could not be read.
                     others.remove(owner);
                     return false;

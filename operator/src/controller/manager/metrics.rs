@@ -87,9 +87,9 @@ impl Default for Metrics {
         let seconds = Histogram::new(exponential_buckets(1e-3, 2.0, 15));
         let (reconciles, calls) = (Family::default(), Family::default());
         let (clusters, conditions, leads) = (Family::default(), Family::default(), Gauge::default());
-        registry.register("reconciles", "Passes over one cluster, by how they ended", reconciles.clone());
-        registry.register("reconcile_seconds", "Duration of a pass over one cluster", seconds.clone());
-        registry.register("api_calls", "Calls to the API server, by verb", calls.clone());
+        registry.register("reconciles", "Reconciles of one cluster, by result", reconciles.clone());
+        registry.register("reconcile_seconds", "Duration of a reconcile of one cluster", seconds.clone());
+        registry.register("api_calls", "Requests to the API server, by verb", calls.clone());
         registry.register("clusters", "RaftClusters, by phase", clusters.clone());
         registry.register(
             "condition",
@@ -110,7 +110,7 @@ impl Default for Metrics {
         );
         registry.register(
             "backup_size_bytes",
-            "The length of a RaftCluster's newest backup",
+            "The size of a RaftCluster's newest backup",
             backup_bytes.clone(),
         );
         registry.register("leading", "1 while this process holds the Lease", leads.clone());

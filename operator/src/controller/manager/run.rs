@@ -289,7 +289,12 @@ async fn reconcile(cluster: Arc<Seen>, shared: Arc<Shared>) -> Result<Action, Pa
         Err(PassError::Unreadable(error)) => {
             passed(Outcome::Failed);
             let error = error.to_string();
-            tracing::error!(namespace, name, error, "this RaftCluster cannot be read and is left alone");
+            tracing::error!(
+                namespace,
+                name,
+                error,
+                "this RaftCluster cannot be parsed and is not reconciled"
+            );
             shared.tools.teller.tell(&*cluster, vec![events::unreadable(&error)]).await;
             Ok(Action::await_change())
         }
@@ -309,7 +314,7 @@ async fn reconcile(cluster: Arc<Seen>, shared: Arc<Shared>) -> Result<Action, Pa
             let wait = backoff(kept.failures);
             kept.failures = kept.failures.saturating_add(1);
             let said = outrigger_text::error_chain(&error);
-            tracing::warn!(namespace, name, error = said, again_in = ?wait, "the pass failed");
+            tracing::warn!(namespace, name, error = said, again_in = ?wait, "reconcile failed");
             Ok(Action::requeue(wait))
         }
     }

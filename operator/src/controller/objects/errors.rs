@@ -35,7 +35,7 @@ pub(crate) enum PassError {
     Certificate(#[from] UnusableError),
     /// The pass took too long: a call hangs.
     #[error(
-        "the pass did not end within {0:?}: the API server, or a member, takes calls and does not answer"
+        "the reconcile did not finish within {0:?}: the API server or a member accepts requests and does not respond"
     )]
     Hangs(Duration),
     /// The resource has a form that this operator does not know.
@@ -124,7 +124,7 @@ pub enum ControllerError {
     )]
     Unavailable(#[source] Box<kube::Error>),
     /// The system refuses signal handlers.
-    #[error("signals cannot be listened to")]
+    #[error("cannot install signal handlers")]
     Signals(#[source] std::io::Error),
     /// The HTTP port is taken.
     #[error("cannot listen on {address} for probes and metrics: name another with --http-listen")]
@@ -137,15 +137,15 @@ pub enum ControllerError {
     },
     /// The Lease cannot be made or read.
     #[error(
-        "the Lease that says which operator leads cannot be used: check the rights on leases.coordination.k8s.io in the operator's namespace, or run with --leader-election=false"
+        "the leader election Lease cannot be used: check the RBAC permissions on leases.coordination.k8s.io in the operator's namespace, or run with --leader-election=false"
     )]
     Lease(#[source] Box<kube::Error>),
     /// Another operator leads now.
-    #[error("the Lease is lost: another operator leads; this one ends, and starts again as a stand-by")]
+    #[error("the Lease is lost: another operator leads; this one exits and restarts as a standby")]
     LeaseLost,
     /// A resource may not be read.
     #[error(
-        "{resource} may not be read in {place}: does it exist? `helm upgrade` gives the operator its rights in each of watchNamespaces"
+        "{resource} may not be read in {place}: does it exist? `helm upgrade` grants the operator its RBAC permissions in each of watchNamespaces"
     )]
     NoRights {
         /// The resource's plural.

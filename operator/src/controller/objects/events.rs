@@ -45,18 +45,18 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
         notes.push(if let Some(restored) = &now.restored {
             Note::normal("Restored", format!("cluster {cluster} was restored from {restored}"))
         } else if before.founding.state == FoundingState::None {
-            Note::normal(
-                "TakenUp",
-                format!("cluster {cluster} is taken up again, with the data that its members have"),
-            )
+            Note::normal("TakenUp", format!("cluster {cluster} was adopted with its members' existing data"))
         } else {
-            Note::normal("Founded", format!("cluster {cluster} is founded, and no other one ever will be"))
+            Note::normal("Founded", format!("cluster {cluster} was bootstrapped"))
         });
     }
     if let Some(leader) = &now.leader
         && before.leader.as_ref().map(|before| &before.id) != Some(&leader.id)
     {
-        notes.push(Note::normal("LeaderElected", format!("{} leads in term {}", leader.name, leader.term)));
+        notes.push(Note::normal(
+            "LeaderElected",
+            format!("{} is the leader in term {}", leader.name, leader.term),
+        ));
     }
     notes.extend(leader_service(before, now));
     notes.extend(operation(before, now));
@@ -160,7 +160,8 @@ fn begun(operation: &OperationStatus) -> Note {
 
 /// An operation that another one replaces may not be complete.
 fn ended(kind: OperationType, next: Option<OperationType>) -> Note {
-    let outcome = next.map_or_else(|| "is over".to_owned(), |next| format!("gives way to {}", named(next)));
+    let outcome =
+        next.map_or_else(|| "is over".to_owned(), |next| format!("is superseded by {}", named(next)));
     Note::normal(format!("{}Ended", named(kind)), format!("{} {outcome}", named(kind)))
 }
 
@@ -251,7 +252,7 @@ fn stalled(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option<Note> 
 pub(crate) fn unreadable(why: &str) -> Note {
     Note::warning(
         "Unreadable",
-        format!("this resource is left alone until it is mended, and its members go on as they are: {why}"),
+        format!("this resource is not reconciled until it is fixed, and its members keep running: {why}"),
     )
 }
 
@@ -280,7 +281,7 @@ impl Teller {
         for note in notes {
             let reason = note.reason.clone();
             if let Err(error) = api.create(&PostParams::default(), &self.event(of, &namespace, note)).await {
-                tracing::warn!(reason, %error, "an Event was not taken");
+                tracing::warn!(reason, %error, "cannot publish an Event");
             }
         }
     }

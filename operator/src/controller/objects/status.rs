@@ -65,7 +65,7 @@ fn restored(live: &RaftCluster) -> Option<RestoredStatus> {
 pub(crate) fn note_skipped_restore(status: &mut RaftClusterStatus, is_wanted: bool, context: Context<'_>) {
     let is_skipped = is_wanted && status.cluster_id.is_some() && status.restored.is_none();
     let said = is_skipped.then(|| {
-        let said = "the volumes that were found have a cluster, which was taken up with its own data: spec.bootstrap.restoreFrom has no effect; \
+        let said = "the existing volumes hold a cluster, which was adopted with its own data: spec.bootstrap.restoreFrom has no effect; \
                     for the snapshot, create a RaftCluster of another name, or delete this one with its sidecars' PVCs first";
         Verdict::yes("VolumesHadACluster", said)
     });
@@ -136,7 +136,7 @@ pub(crate) fn note_growth(status: &mut RaftClusterStatus, growing: Option<&str>,
 pub(crate) fn note_starting(status: &mut RaftClusterStatus, pods: &[String], context: Context<'_>) {
     if !pods.is_empty() {
         let said = format!(
-            "all members are in step; waiting for containers to start, or for the sidecar's readiness probe, in {}",
+            "all members are in sync; waiting for containers to start, or for the sidecar's readiness probe, in {}",
             pods.join(", ")
         );
         note_under_way(status, Verdict::yes("PodsStarting", said), context);

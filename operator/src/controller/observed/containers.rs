@@ -101,10 +101,10 @@ fn trouble(pod: &KubePod, event: Option<&str>, now: Timestamp) -> Option<Trouble
             || "it has no limit: its node had none left".to_owned(),
             |limit| format!("its limit is {limit}"),
         );
-        format!("container {name} was killed for want of memory (OOMKilled; {limit})")
+        format!("container {name} ran out of memory (OOMKilled; {limit})")
     } else {
         let why = event.or(end.reason.as_deref()).unwrap_or("no reason is known");
-        format!("container {name} ended with exit code {} ({why})", end.exit_code)
+        format!("container {name} terminated with exit code {} ({why})", end.exit_code)
     };
     Some(Trouble { text, out_of_memory })
 }

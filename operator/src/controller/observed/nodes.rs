@@ -96,7 +96,7 @@ pub(super) async fn lost_nodes_of(client: &Client, claim: &PersistentVolumeClaim
     match lost.await {
         Ok(lost) => lost,
         Err(error) => {
-            tracing::warn!(volume, %error, "it cannot be read whether the node of this volume is still there: it is not taken for lost");
+            tracing::warn!(volume, %error, "cannot check whether the node of this volume still exists: assuming that it does");
             None
         }
     }

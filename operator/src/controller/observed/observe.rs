@@ -94,8 +94,7 @@ pub(crate) async fn selected(
     let set =
         sets.get_opt(&set_name).await.doing(|| format!("reading StatefulSet {namespace}/{set_name}"))?;
     let pods = pods.list(&selected).await.doing(|| format!("listing the pods of {namespace}/{name}"))?;
-    let claims =
-        claims.list(&selected).await.doing(|| format!("listing the claims of {namespace}/{name}"))?;
+    let claims = claims.list(&selected).await.doing(|| format!("listing the PVCs of {namespace}/{name}"))?;
     let uid = set.as_ref().and_then(|set| set.uid());
     let is_adopting = |set: &StatefulSet| {
         let seen = set.status.as_ref().and_then(|status| status.observed_generation);

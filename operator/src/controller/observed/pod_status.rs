@@ -114,7 +114,7 @@ pub(crate) fn why_no_address(pod: &KubePod, claim: Option<&PersistentVolumeClaim
         .filter(|claim| claim.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Bound"));
     let unbound = unbound.map_or(String::new(), |claim| {
         let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref()).unwrap_or("none");
-        format!("; its claim {} is not bound (storage class {class})", claim.name_any())
+        format!("; its PVC {} is not bound (storage class {class})", claim.name_any())
     });
     format!("the pod has no address yet{why}{unbound}")
 }

@@ -67,7 +67,7 @@ async fn reconcile(seen: Arc<Seen<RaftBackup>>, tools: Arc<Tools>) -> Result<Act
                 namespace,
                 backup = name,
                 error = error_chain(&error),
-                "this backup could not be looked after"
+                "cannot reconcile this backup"
             );
             Ok(Action::requeue(LOOK_AGAIN))
         }
@@ -127,7 +127,7 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
             return Ok(Action::await_change());
         }
         JobState::Foreign => {
-            Next::Fail(format!("the Job {job} belongs to somebody else: create a RaftBackup of another name"))
+            Next::Fail(format!("the Job {job} has another owner: create a RaftBackup of another name"))
         }
         JobState::Missing => next(tools, &live).await?,
     };
@@ -195,18 +195,18 @@ async fn next(tools: &Tools, live: &RaftBackup) -> Result<Next, PassError> {
         return Ok(Next::Leave);
     }
     let Some(spec) = cluster.spec.backup.clone() else {
-        let said = "says nowhere where its backups go: set its spec.backup.to, and create another RaftBackup";
+        let said = "has no backup destination: set its spec.backup.to, and create another RaftBackup";
         return Ok(Next::Fail(format!("the RaftCluster {name} {said}")));
     };
     if cluster.spec.hibernated {
         return Ok(Next::Fail(format!("the RaftCluster {name} is hibernated: none of its members runs")));
     }
     if status.is_none_or(|status| status.cluster_id.is_none()) {
-        return Ok(Next::Wait(format!("waits until {name} is founded")));
+        return Ok(Next::Wait(format!("waiting for {name} to be bootstrapped")));
     }
     Ok(match admission(live, status.and_then(|status| status.backup.as_ref())) {
         Admission::Run => Next::Begin(Box::new(cluster), Box::new(spec)),
-        Admission::Wait => Next::Wait(format!("waits until the schedule of {name} reaches its time")),
+        Admission::Wait => Next::Wait(format!("waiting for the scheduled time of {name}")),
         Admission::Past => Next::Fail(
             "not run, because its scheduled time has passed; if this object was recreated, the file of the original is unaffected".to_owned(),
         ),

@@ -111,7 +111,7 @@ impl Executor<'_> {
         let mark = json!({"metadata": {"annotations": {CLUSTER_ANNOTATION: cluster.to_string()}}});
         let how = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let patched = api.patch(claim, &how, &Patch::Merge(&mark)).await;
-        patched.map(drop).doing(|| format!("marking the claim {}/{claim}", self.namespace))
+        patched.map(drop).doing(|| format!("marking the PVC {}/{claim}", self.namespace))
     }
 }
 
@@ -129,13 +129,13 @@ pub(crate) async fn keep_claims(
     for (pod, mark) in changes {
         let Some(claim) = claims.get_mut(&pod) else { continue };
         let name = claim.name_any();
-        tracing::warn!(claim = name, mark, "whether this claim is kept has changed");
+        tracing::warn!(claim = name, mark, "the keep mark of this PVC changed");
         // The version ensures that the mark goes to the claim that was observed.
         let version = claim.resource_version();
         let mark = json!({"metadata": {"resourceVersion": version, "annotations": {KEEP_ANNOTATION: mark}}});
         let how = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let patched = api.patch(&name, &how, &Patch::Merge(&mark)).await;
-        *claim = patched.doing(|| format!("marking the claim {namespace}/{name}"))?;
+        *claim = patched.doing(|| format!("marking the PVC {namespace}/{name}"))?;
         if is_kept(claim) {
             facts.kept.insert(pod)
         } else {

@@ -448,7 +448,7 @@ impl Turn<'_> {
         if tended.differed && !self.acts() {
             status::note_differs(&mut made, context);
         } else if tended.differed || !observed.sets().all(Observed::is_set_taken_up) {
-            let said = "objects were written, and whoever acts on them has yet to see it";
+            let said = "waiting for Kubernetes to observe the updated resources";
             status::note_under_way(&mut made, Verdict::yes("Changing", said), context);
         }
         status::note_growth(&mut made, tended.growing.as_deref(), context);

@@ -125,7 +125,7 @@ impl<'a> Executor<'a> {
                     "ownerReferences": owners,
                     "resourceVersion": claim.resource_version(),
                 }});
-                self.patch_claim(&claim.name_any(), patch, "naming the owners of").await?;
+                self.patch_claim(&claim.name_any(), patch, "setting the owner references of").await?;
             }
         }
         Ok(())
@@ -141,7 +141,7 @@ impl<'a> Executor<'a> {
         for claim in self.observed.claims.values() {
             if is_prunable(claim, wanted) {
                 let patch = json!({"metadata": {"labels": {INSTANCE_LABEL: null}}});
-                self.patch_claim(&claim.name_any(), patch, "taking a label off").await?;
+                self.patch_claim(&claim.name_any(), patch, "removing a label from").await?;
             }
         }
         let mut tended = Tended::default();
@@ -216,18 +216,20 @@ impl<'a> Executor<'a> {
                     let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
                     self.try_patch(claim, patch, "growing", tended).await?;
                 }
-                tended.growing = Some(format!("{} grow to {size}", names.join(", ")));
+                tended.growing = Some(format!("resizing {} to {size}", names.join(", ")));
             }
             Growth::Recreate { claims: names, set } => {
                 tended.due.set |= set;
                 tended.due.unbound.extend(named(&names).into_iter().cloned());
-                tended.growing = Some(format!("{} are made again with {size}", names.join(", ")));
+                tended.growing = Some(format!("recreating {} with {size}", names.join(", ")));
             }
             Growth::Set => {
                 // A hibernated cluster has no pods that anything could happen to.
                 tended.due.set |= settled || (wanted.hibernated && self.observed.pods.is_empty());
-                tended.growing =
-                    Some("the StatefulSet is made again for it once nothing else is under way".to_owned());
+                tended.growing = Some(
+                    "the StatefulSet is recreated with the new size once no other operation is in progress"
+                        .to_owned(),
+                );
             }
         }
         // The file system of most volumes grows only while a pod uses it.
@@ -235,7 +237,7 @@ impl<'a> Executor<'a> {
         let used: Vec<&PersistentVolumeClaim> = used.map(|(_, claim)| *claim).collect();
         let growing = still_growing(size, &used);
         if !growing.is_empty() {
-            tended.growing = Some(format!("{} grow to {size}", growing.join(", ")));
+            tended.growing = Some(format!("resizing {} to {size}", growing.join(", ")));
         }
         Ok(())
     }
@@ -268,7 +270,7 @@ impl<'a> Executor<'a> {
         tracing::info!(set = name, "recreating it with new claim templates; its pods stay");
         let deleted = api.delete(&name, &how).await.map(drop);
         fail_point::reached("set-orphaned");
-        deleted.doing(|| format!("remaking StatefulSet {}/{name}", self.namespace))
+        deleted.doing(|| format!("recreating StatefulSet {}/{name}", self.namespace))
     }
 
     /// Whether a scale-down has removed a PVC's pod, and nothing protects the PVC.
@@ -297,7 +299,7 @@ impl<'a> Executor<'a> {
         let api: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), self.namespace);
         let how = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let patched = api.patch(claim, &how, &Patch::Merge(&patch)).await;
-        patched.map(drop).doing(|| format!("{doing} the claim {}/{claim}", self.namespace))
+        patched.map(drop).doing(|| format!("{doing} the PVC {}/{claim}", self.namespace))
     }
 }
 

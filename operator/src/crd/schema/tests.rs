@@ -225,15 +225,15 @@ fn a_backup_has_one_place_to_go_to_and_every_mistake_is_named() {
         (json!({}), "spec.backup.to", "required"),
         (json!({"to": {}}), "spec.backup.to", "one of s3 and persistentVolumeClaim"),
         (with(json!({"endpoint": "http://s3.example"})), "spec.backup.to.s3.endpoint", "allowPlaintext"),
-        (with(json!({"prefix": "a/../b"})), "spec.backup.to.s3.prefix", "names with slashes"),
-        (with(json!({"prefix": "/a"})), "spec.backup.to.s3.prefix", "names with slashes"),
+        (with(json!({"prefix": "a/../b"})), "spec.backup.to.s3.prefix", "a relative path"),
+        (with(json!({"prefix": "/a"})), "spec.backup.to.s3.prefix", "a relative path"),
         (with(json!({"bucket": "A"})), "spec.backup.to.s3.bucket", "bucket's name"),
         (json!({"to": s3(), "schedule": "hourly"}), "spec.backup.schedule", "five fields"),
         (json!({"to": s3(), "keep": {"last": 0}}), "spec.backup.keep.last", "from 1 to 10000"),
         (
             json!({"to": {"persistentVolumeClaim": {"claimName": "a", "path": ".."}}}),
             "spec.backup.to.persistentVolumeClaim.path",
-            "names with slashes",
+            "a relative path",
         ),
     ];
     for (backup, field, rule) in rows {

@@ -45,12 +45,12 @@ fn advice(found: &Found) -> String {
         return "There is no cluster yet, and nothing to lose.".to_owned();
     }
     if members >= quorum {
-        return format!("{members} of {voters} voters answer, and {quorum} are a quorum: nothing is lost.");
+        return format!("{members} of {voters} voters respond, and {quorum} are a quorum: nothing is lost.");
     }
     let missing = quorum - members;
     let returns = |voter: &&Voter| voter.may_return() && found.majority.names.contains(&voter.name);
     let back: Vec<&str> = found.voters.iter().filter(returns).map(|voter| voter.name.as_str()).collect();
-    let head = format!("{members} of {voters} voters answer, and a quorum needs {quorum}.");
+    let head = format!("{members} of {voters} voters respond, and a quorum needs {quorum}.");
     if back.len() >= missing {
         let which = if back.len() == missing { "" } else { "any " };
         let next = if found.is_hibernated {
@@ -147,7 +147,7 @@ mod tests {
         let mut learner = answers("orders-2", (2, 12), 8);
         learner.votes = false;
         let text = said(vec![silent("orders-0", false), answers("orders-1", (2, 9), 5), learner], None);
-        assert!(text.contains("1 of 3 voters answer") && text.contains("orders-2 has the newest"), "{text}");
+        assert!(text.contains("1 of 3 voters respond") && text.contains("orders-2 has the newest"), "{text}");
     }
 
     #[test]

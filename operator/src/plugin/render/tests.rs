@@ -16,7 +16,7 @@ fn a_healthy_cluster_fits_on_one_screen() {
     let wanted = "\
 RaftCluster shop/orders: Healthy
 Cluster:   8f3c0000000000aa
-Voters:    3, 3 in step, quorum 2
+Voters:    3, 3 in sync, quorum 2
 Leader:    orders-1 (b1) in term 14, for 60m
 Can lose:  1 more voter
 Operation: none
@@ -27,7 +27,7 @@ orders-0   Follower   Ready    997     3     40ms      node-1   Running   0
 orders-1   Leader     Ready    1000    0     -         node-2   Running   2
 orders-2   Follower   Ready    1000    0     never     node-3   Running   0
 
-Conditions: all as wished
+Conditions: all healthy
 ";
     assert_eq!(render(&healthy()), wanted);
 }
@@ -50,7 +50,7 @@ fn a_cluster_in_trouble_says_what_and_since_when() {
     status["operation"] = json!({"type": "Repair", "member": "orders-2", "step": "orders-2 is\njoining", "startedAt": "2026-03-01T11:59:48Z"});
     status["members"][2] = json!({"name": "orders-2", "role": "Unknown", "health": "Silent", "lag": "Unknown", "message": "the pod has no address yet"});
     status["conditions"][0] = json!({
-        "type": "Ready", "status": "False", "reason": "MembersUnwell", "message": "orders-2 is not in step",
+        "type": "Ready", "status": "False", "reason": "MembersUnwell", "message": "orders-2 is not in sync",
         "lastTransitionTime": "2026-03-01T11:58:50Z",
     });
     let mut seen = seen(&status);
@@ -59,11 +59,11 @@ fn a_cluster_in_trouble_says_what_and_since_when() {
     let wanted = "\
 RaftCluster shop/orders: Degraded
 Cluster:   8f3c0000000000aa
-Voters:    3, 2 in step, quorum 2
+Voters:    3, 2 in sync, quorum 2
 Leader:    orders-1 (b1) in term 14, for 60m
 Can lose:  no more: the next loss stops writes
 Operation: Repair orders-2: orders-2 is joining (for 12s)
-Stale:     the spec is of generation 7, the status speaks of 6: is the operator running?
+Stale:     the spec is at generation 7, but observedGeneration is 6: is the operator running?
 Unheard:   no MATCH, LAG in entries and CONTACT: pods is forbidden (…)
 
 MEMBER     ROLE       HEALTH   MATCH   LAG       CONTACT   NODE     POD       RESTARTS   MESSAGE
@@ -72,7 +72,7 @@ orders-1   Leader     Ready    -       None      -         node-2   Running   2
 orders-2   -          Silent   -       Unknown   -         -        none      0          the pod has no address yet
 
 CONDITION   STATUS   FOR   REASON          MESSAGE
-Ready       False    70s   MembersUnwell   orders-2 is not in step
+Ready       False    70s   MembersUnwell   orders-2 is not in sync
 ";
     assert_eq!(render(&view(&seen, &now())), wanted);
 }
@@ -80,10 +80,10 @@ Ready       False    70s   MembersUnwell   orders-2 is not in step
 #[test]
 fn how_many_more_may_be_lost() {
     let rows = [
-        (0, false, 0, "no more: no member answers"),
-        (3, false, 0, "no more: writes wait already"),
+        (0, false, 0, "no more: no member responds"),
+        (3, false, 0, "no more: writes are already blocked"),
         // If the status contradicts itself, the worse case is shown.
-        (3, false, 1, "no more: writes wait already"),
+        (3, false, 1, "no more: writes are already blocked"),
         (1, true, 0, "no more: the next loss stops writes"),
         (3, true, 1, "1 more voter"),
         (5, true, 2, "2 more voters"),
@@ -110,9 +110,9 @@ fn what_the_lines_say() {
             View { higher_level: Some(higher), ..healthy() },
             "Level:     1; 2 waits for a newer version of orders-0 (0.1.0)\n",
         ),
-        (View { replicas: 5, ..healthy() }, "Voters:    3 (5 wanted), 3 in step, quorum 2\n"),
+        (View { replicas: 5, ..healthy() }, "Voters:    3 (5 wanted), 3 in sync, quorum 2\n"),
         (View { leader: None, ..healthy() }, "Leader:    none\n"),
-        (View { cluster_id: None, ..healthy() }, "Cluster:   not founded yet\n"),
+        (View { cluster_id: None, ..healthy() }, "Cluster:   not bootstrapped yet\n"),
         (View { operation: Some(scaling), ..healthy() }, "Operation: ScaleUp: pods: 3 → 5\n"),
         (
             View { observed_generation: None, ..healthy() },
@@ -120,7 +120,7 @@ fn what_the_lines_say() {
         ),
         (
             View { phase: Some(Phase::Paused), ..healthy() },
-            "Conditions: all as wished, but spec.paused is true: nothing is changed\n",
+            "Conditions: all healthy, but spec.paused is true: nothing is changed\n",
         ),
     ];
     for (view, wanted) in rows {
@@ -136,7 +136,7 @@ fn a_leader_that_the_status_does_not_know_yet_is_told_of() {
     let text = render(&view(&seen(&status), &now()));
     assert!(
         text.contains(
-            "Leader:    orders-1 (b1) in term 14, by its own word; the status still says orders-0\n"
+            "Leader:    orders-1 (b1) in term 14, as it reports itself; the status still says orders-0\n"
         ),
         "{text}"
     );

@@ -30,9 +30,9 @@ pub(in crate::plugin) fn healthy_status() -> Value {
             member("orders-2", "b2", "Follower", "Ready"),
         ],
         "conditions": [
-            condition("Ready", "True", "Settled", "everything is as the spec says"),
-            condition("Available", "True", "Settled", "3 of 3 voters are in step"),
-            condition("Stalled", "False", "Settled", "everything is as the spec says"),
+            condition("Ready", "True", "Settled", "the cluster matches the spec"),
+            condition("Available", "True", "Settled", "3 of 3 voters are in sync"),
+            condition("Stalled", "False", "Settled", "the cluster matches the spec"),
         ],
     })
 }

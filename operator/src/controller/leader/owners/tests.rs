@@ -69,7 +69,7 @@ async fn a_second_release_keeps_away_from_the_clusters_of_the_first_and_says_so_
     }
     assert_eq!(api.writes(), before + 1, "the condition");
     let said = conflict(&api).unwrap();
-    assert!(said.contains("second/outrigger") && said.contains("first/outrigger looks after it"), "{said}");
+    assert!(said.contains("second/outrigger") && said.contains("first/outrigger manages it"), "{said}");
     assert_eq!(operator(&api), "first/outrigger");
     // The second one is uninstalled.
     for _ in 0..12 {

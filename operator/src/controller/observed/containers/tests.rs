@@ -51,22 +51,17 @@ fn why_a_container_ended_is_told_while_it_is_down_and_for_a_while_after() {
     let pulling = json!({"waiting": {"reason": "ImagePullBackOff", "message": "no such image"}});
     let killed = end(137, "OOMKilled", JUST_NOW);
     let rows = [
-        (
-            &running,
-            killed.clone(),
-            None,
-            Some("was killed for want of memory (OOMKilled; its limit is 64Mi)"),
-        ),
+        (&running, killed.clone(), None, Some("ran out of memory (OOMKilled; its limit is 64Mi)")),
         (&running, end(137, "OOMKilled", LONG_AGO), None, None),
-        (&crashing, end(3, "Error", LONG_AGO), None, Some("ended with exit code 3 (Error)")),
+        (&crashing, end(3, "Error", LONG_AGO), None, Some("terminated with exit code 3 (Error)")),
         (
             &running,
             end(137, "Error", JUST_NOW),
             Some("Container x failed liveness probe, will be restarted"),
-            Some("ended with exit code 137 (Container x failed liveness probe, will be restarted)"),
+            Some("terminated with exit code 137 (Container x failed liveness probe, will be restarted)"),
         ),
         (&pulling, json!({}), None, Some("waits: ImagePullBackOff: no such image")),
-        (&killed, json!({}), None, Some("was killed for want of memory (OOMKilled; its limit is 64Mi)")),
+        (&killed, json!({}), None, Some("ran out of memory (OOMKilled; its limit is 64Mi)")),
         (&running, json!({}), None, None),
     ];
     for (state, last, probe, wanted) in rows {
@@ -145,7 +140,7 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     let killed = pod("64Mi", &json!({"running": {}}), &end(137, "OOMKilled", JUST_NOW));
     tell(&mut status, &observed(killed), 0, context);
     let message = status.members[0].message.clone().unwrap();
-    assert!(message.starts_with("no answer; container outrigger-sidecar was killed"), "{message}");
+    assert!(message.starts_with("no answer; container outrigger-sidecar ran out"), "{message}");
     let told: Vec<(&str, &str)> =
         status.conditions.iter().map(|found| (found.type_.as_str(), found.reason.as_str())).collect();
     assert_eq!(told, [("ContainersFailing", "OutOfMemory"), ("Undersized", "MemoryLimit")]);
