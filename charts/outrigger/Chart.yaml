@@ -1,6 +1,6 @@
 apiVersion: v2
 name: outrigger
-description: A consensus sidecar for any application on Kubernetes, and the operator that looks after it.
+description: A consensus sidecar for any application on Kubernetes, and the operator that manages it.
 type: application
 # The chart's own version; appVersion is the operator's and the sidecar's, and so their images' tag.
 version: 0.1.0
