@@ -62,7 +62,7 @@ fn check_owner(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
 async fn peer_tls(config: &Config, metrics: &Arc<Metrics>) -> anyhow::Result<Option<Arc<PeerTls>>> {
     let Some(source) = config.peer_tls.clone() else {
         tracing::warn!(
-            "peers and the admin service are plain: whoever reaches {} may change the cluster; give certificates with --peer-tls-dir",
+            "peers and the admin service are plaintext: anyone who can reach {} can change the cluster; give certificates with --peer-tls-dir",
             config.listen_peer
         );
         return Ok(None);
@@ -217,7 +217,7 @@ async fn live(
             told?;
             clients.stop.cancel();
             if tokio::time::timeout(CLOSE_TIMEOUT, clients.closed.cancelled()).await.is_err() {
-                tracing::debug!("some clients' calls were still under way");
+                tracing::debug!("some clients' calls were still in flight");
             }
             stop.cancel();
             life.await?
@@ -226,7 +226,7 @@ async fn live(
     listeners_stop.cancel();
     let closed = async { while servers.join_next().await.is_some() {} };
     if tokio::time::timeout(CLOSE_TIMEOUT, closed).await.is_err() {
-        tracing::debug!("some calls were still under way");
+        tracing::debug!("some calls were still in flight");
     }
     lived?;
     tracing::info!("stopped");

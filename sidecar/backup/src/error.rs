@@ -30,12 +30,12 @@ pub enum StoreError {
     Settings(String),
     /// A key leads out of the store, or has empty parts.
     #[error(
-        "{0:?} is no key of a file: write FOLDER/FILE, without a slash at an end, empty parts or dots alone"
+        "{0:?} is not a valid object key: write FOLDER/FILE, without a slash at an end, empty parts or dots alone"
     )]
     Key(String),
     /// Nobody answers.
     #[error(
-        "the store {endpoint} is not reached: {problem}; check --s3-endpoint (s3.endpoint) and the network's policies"
+        "the store {endpoint} is not reached: {problem}; check --s3-endpoint (s3.endpoint) and the NetworkPolicies"
     )]
     Unreachable {
         /// The store's URL.
@@ -118,7 +118,7 @@ pub enum StoreError {
         code: String,
     },
     /// The store cannot do it now.
-    #[error("the store {endpoint} cannot do it now ({code}): try again later")]
+    #[error("the store {endpoint} is temporarily unavailable ({code}): try again later")]
     Busy {
         /// The store's URL.
         endpoint: String,
@@ -134,7 +134,7 @@ pub enum StoreError {
         code: String,
     },
     /// The answer is none of S3's.
-    #[error("{endpoint} does not answer as S3 does: check --s3-endpoint (s3.endpoint)")]
+    #[error("{endpoint} does not respond like an S3 server: check --s3-endpoint (s3.endpoint)")]
     Answer {
         /// The store's URL.
         endpoint: String,
@@ -143,7 +143,7 @@ pub enum StoreError {
     #[error("there is no file {0:?} in the store: `outrigger backup list` shows those that are there")]
     Missing(String),
     /// There is one with this key already.
-    #[error("there is a file {0:?} in the store already, and none is ever written over")]
+    #[error("there is a file {0:?} in the store already, and backups are never overwritten")]
     Exists(String),
     /// The local file cannot be read.
     #[error("{path:?} cannot be read")]
@@ -158,7 +158,7 @@ pub enum StoreError {
     #[error("what the store sent could not be kept")]
     Kept(#[source] io::Error),
     /// The folder's disk is full.
-    #[error("the folder {path:?} is full: delete old backups, or enlarge its claim")]
+    #[error("the folder {path:?} is full: delete old backups, or expand its PVC")]
     Full {
         /// The folder.
         path: PathBuf,

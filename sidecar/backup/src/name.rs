@@ -19,7 +19,7 @@ const STAMP_BYTES: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The cluster's name has another form.
-    #[error("{0:?} is no cluster's name: write NAMESPACE/CLUSTER")]
+    #[error("{0:?} is not a cluster name: write NAMESPACE/CLUSTER")]
     Cluster(String),
     /// A label or an attempt has letters that a key may not have.
     #[error(

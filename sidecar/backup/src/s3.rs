@@ -169,7 +169,7 @@ impl Bucket {
             Some(problem @ Trouble::UnknownAuthority) => StoreError::Certificate {
                 endpoint,
                 problem: problem.to_string(),
-                fix: "name its authority with --s3-ca-file (s3.caConfigMap)",
+                fix: "pass its CA with --s3-ca-file (s3.caConfigMap)",
             },
             Some(problem @ Trouble::Certificate(_)) => StoreError::Certificate {
                 endpoint,
@@ -226,7 +226,7 @@ fn host_of(endpoint: &str, allow_plaintext: bool) -> Result<String, StoreError> 
     // What is before an `@` may be a secret.
     let given = endpoint.rsplit('@').next().unwrap_or_default();
     let refused = |problem| StoreError::Endpoint { given: given.to_owned(), problem };
-    let uri: Uri = endpoint.parse().map_err(|_| refused("it is no URL: write https://HOST"))?;
+    let uri: Uri = endpoint.parse().map_err(|_| refused("it is not a URL: write https://HOST"))?;
     match uri.scheme_str() {
         Some("https") => {}
         Some("http") if allow_plaintext => {}
@@ -235,7 +235,7 @@ fn host_of(endpoint: &str, allow_plaintext: bool) -> Result<String, StoreError> 
                 "it has no TLS: write https://, or allow it with --s3-allow-plaintext (s3.allowPlaintext)",
             ));
         }
-        Some(_) | None => return Err(refused("it is no URL: write https://HOST")),
+        Some(_) | None => return Err(refused("it is not a URL: write https://HOST")),
     }
     let authority = uri.authority().filter(|_| uri.path() == "/" && uri.query().is_none());
     let authority = authority

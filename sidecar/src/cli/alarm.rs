@@ -33,7 +33,7 @@ async fn disarm(
     show(left.header.as_ref(), &cleared, output)?;
     for alarm in &left.alarms {
         note(&format!(
-            "{} stands until there is space again: `outrigger status` of that member says what is full",
+            "{} stays active until there is space again: `outrigger status` of that member says what is full",
             in_words(alarm)
         ));
     }

@@ -15,7 +15,7 @@ use self::endpoints::{ASKING, EndpointArgs};
 use crate::cli::output::Format;
 use crate::config::RunArgs;
 
-/// The consensus sidecar, and the commands that ask a running one.
+/// The consensus sidecar, and the CLI for a running one.
 #[derive(Debug, Parser)]
 #[command(name = "outrigger", version, max_term_width = 120)]
 #[command(after_help = "Exit codes: 0 done, 1 failed, 2 bad usage.")]
@@ -24,7 +24,7 @@ pub struct Cli {
     #[command(flatten)]
     pub(super) endpoints: EndpointArgs,
 
-    /// How to answer
+    /// Output format
     #[arg(short = 'o', long = "output", value_name = "FORMAT", global = true, help_heading = ASKING, default_value = "table")]
     pub(super) format: Format,
 
@@ -55,25 +55,25 @@ pub(super) enum AskVerb {
     /// Read keys
     #[command(after_help = GET_HELP)]
     Get(GetArgs),
-    /// Print the writes of keys as they happen, until Ctrl-C
+    /// Watch keys and print their events, until Ctrl-C
     #[command(after_help = WATCH_HELP)]
     Watch(WatchArgs),
     /// Write a key
     Put(PutArgs),
     /// Delete keys
     Del(DelArgs),
-    /// Compare, then do one of two lists of operations, in one revision
+    /// Run a transaction: compare, then apply the success or the failure operations atomically
     #[command(after_long_help = TXN_HELP)]
     Txn(TxnArgs),
-    /// Drop history below a revision
+    /// Compact the history below a revision
     Compaction {
-        /// Reading at it stays legal, below it does not
+        /// Oldest revision to keep
         revision: i64,
     },
-    /// Leases, at whose end their keys are deleted: grant, revoke, keep-alive, timetolive, list
+    /// Leases, whose keys are deleted when they expire: grant, revoke, keep-alive, timetolive, list
     #[command(subcommand, after_help = LEASE_HELP)]
     Lease(LeaseVerb),
-    /// Alarms, for which writes are refused: list, disarm
+    /// Alarms, which block writes: list, disarm
     #[command(subcommand)]
     Alarm(AlarmVerb),
     /// Members: list, remove, transfer
@@ -88,12 +88,12 @@ pub(super) enum AskVerb {
     /// Snapshots, in etcd's format: save, status, export
     #[command(subcommand)]
     Snapshot(SnapshotVerb),
-    /// Snapshots in a bucket of S3 or a folder: save, list, fetch, stage
+    /// Backups in an S3 bucket or a folder: save, list, fetch, stage
     #[command(subcommand, arg = client::without_key_flag())]
     Backup(Box<BackupVerb>),
-    /// Hand the leadership over, never campaign again in this run, keep serving: for a pod's preStop hook
+    /// Transfer leadership and stop campaigning until restart, but keep serving: for a pod's preStop hook
     Drain,
-    /// The log on disk, offline: dump
+    /// Inspect the WAL offline: dump
     #[command(subcommand)]
     Wal(WalVerb),
     /// Data directories that a recovery has replaced: list, delete
@@ -129,70 +129,70 @@ impl AskVerb {
 pub(super) enum LeaseVerb {
     /// Grant a lease, and print its id
     Grant {
-        /// How long it lives without being kept alive, in seconds
+        /// TTL in seconds
         #[arg(value_parser = clap::value_parser!(i64).range(1..=9_000_000_000))]
         seconds: i64,
-        /// The id in hexadecimal; drawn by chance if left out
+        /// The id in hexadecimal; random if omitted
         #[arg(long, allow_hyphen_values = true)]
         id: Option<String>,
     },
-    /// End a lease, and delete its keys
+    /// Revoke a lease, and delete its keys
     Revoke {
         /// The lease's id
         #[arg(allow_hyphen_values = true)]
         id: String,
     },
-    /// Give a lease its full time again and again, until Ctrl-C
+    /// Keep renewing a lease, until Ctrl-C
     KeepAlive {
         /// The lease's id
         #[arg(allow_hyphen_values = true)]
         id: String,
-        /// Do it one time
+        /// Renew once and exit
         #[arg(long)]
         once: bool,
     },
-    /// Show how long a lease still lives
+    /// Show a lease's remaining TTL
     Timetolive {
         /// The lease's id
         #[arg(allow_hyphen_values = true)]
         id: String,
-        /// Its keys, too, one a line
+        /// Also list the attached keys, one per line
         #[arg(long)]
         keys: bool,
     },
-    /// The ids of all leases
+    /// List the ids of all leases
     List,
 }
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(super) enum AlarmVerb {
-    /// Those that stand now, with the member that each is about
+    /// List the active alarms and their members
     List,
-    /// Clear those that clients raised; a shortage of space ends by itself once there is space
+    /// Disarm the alarms that clients raised; a NOSPACE alarm for lack of space clears automatically once there is space
     Disarm,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberVerb {
-    /// Everyone that the member knows
+    /// List the members that this member knows
     List,
-    /// Drop a member from roster and configuration
+    /// Remove a member from the desired membership and the Raft configuration
     Remove {
         /// The pod's name, or the id in hexadecimal
         member: String,
     },
-    /// Move the leadership
+    /// Transfer leadership
     Transfer {
-        /// The pod's name, or the id in hexadecimal; the best voter if left out
+        /// The pod's name, or the id in hexadecimal; the best voter if omitted
         to: Option<String>,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MetadataVerb {
-    /// Every key, one a line
+    /// List all keys, one per line
     List,
-    /// A key's value
+    /// Print a key's value
     Get {
         /// The key
         key: String,
@@ -201,7 +201,7 @@ pub(super) enum MetadataVerb {
     Put {
         /// The key, at most 256 bytes
         key: String,
-        /// The value as JSON, at most 64 KiB, a text with its quotes; read from standard input if left out
+        /// The value as JSON (strings need quotes), at most 64 KiB; read from standard input if omitted
         value: Option<String>,
     },
     /// Delete a key
@@ -213,20 +213,20 @@ pub(super) enum MetadataVerb {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SnapshotVerb {
-    /// Write the member's state into a file
+    /// Save a snapshot of the member to a file
     ///
-    /// It is a snapshot as etcd has it: `outrigger run --found --restore-from FILE` begins a cluster with it, and so does `etcdutl snapshot restore FILE`.
+    /// The file is in etcd's snapshot format: restore it with `outrigger run --found --restore-from FILE` or `etcdutl snapshot restore FILE`.
     Save {
-        /// The file; it is replaced once the snapshot is whole
+        /// The file; it is replaced once the snapshot is complete
         file: PathBuf,
     },
-    /// Write a snapshot of a stopped member's data directory, for a new cluster after the quorum is lost for good
+    /// Export a snapshot from a stopped member's data directory, to recover from a permanent loss of quorum
     ///
-    /// It has every entry of the member's log, also the last ones, which the others may not have. Writes that reached only the lost members are not in it.
+    /// It includes every entry of the member's WAL, even the last ones, which other members may not have. Writes that reached only the lost members are missing.
     Export {
         /// The data directory; no process may use it
         dir: PathBuf,
-        /// The file; it is replaced once the snapshot is whole. `-` is standard output
+        /// The file; it is replaced once the snapshot is complete. `-` is standard output
         file: PathBuf,
         /// With `-`: a folder with room for the file
         #[arg(long, value_name = "DIR", default_value = "/tmp")]
@@ -235,9 +235,9 @@ pub(super) enum SnapshotVerb {
         #[arg(long)]
         when_asked: bool,
     },
-    /// Give a snapshot to a member with an empty disk, for a cluster that begins with it
+    /// Upload a snapshot to a member with an empty disk, to bootstrap a cluster from it
     Stage(StageFileArgs),
-    /// Read a snapshot of this program or of etcd as a restore would, and say what it has
+    /// Verify an Outrigger or etcd snapshot as a restore would, and summarize its contents
     Status {
         /// The file; gzip and zip are decompressed into TMPDIR
         file: PathBuf,
@@ -246,7 +246,7 @@ pub(super) enum SnapshotVerb {
 
 #[derive(Debug, Args)]
 pub(super) struct StageFileArgs {
-    /// The file; `-` is standard input, of which --bytes and --sha256 say how it must be
+    /// The file; `-` is standard input, which requires --bytes and --sha256
     pub(super) file: PathBuf,
     /// With `-`: the file's length
     #[arg(long, value_name = "N", requires = "sha256")]
@@ -254,14 +254,14 @@ pub(super) struct StageFileArgs {
     /// With `-`: the file's SHA-256
     #[arg(long, value_name = "HEX", requires = "bytes")]
     pub(super) sha256: Option<String>,
-    /// What the member's status says about where the file is from [default: the file's name]
+    /// The file's source, as shown in the member's status [default: the file's name]
     #[arg(long, value_name = "TEXT")]
     pub(super) source: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum WalVerb {
-    /// Show what is in a member's log
+    /// Show the contents of a member's WAL
     ///
     /// Changes nothing, and may be used beside a running member. In the order of the files: the identity (cluster, member,
     /// boot), each segment with its size and the index that it begins at, each frame (one write to the disk) with its
@@ -297,10 +297,10 @@ pub(super) struct KeyArgs {
     /// The end of the range, exclusive
     #[arg(conflicts_with_all = ["prefix", "from_key"])]
     pub(super) range_end: Option<String>,
-    /// Every key that begins with KEY
+    /// All keys with the prefix KEY
     #[arg(long, conflicts_with = "from_key")]
     pub(super) prefix: bool,
-    /// Every key from KEY on
+    /// All keys greater than or equal to KEY
     #[arg(long)]
     pub(super) from_key: bool,
 }
@@ -309,28 +309,28 @@ pub(super) struct KeyArgs {
 pub(super) struct GetArgs {
     #[command(flatten)]
     pub(super) keys: KeyArgs,
-    /// At most so many keys; 0 for all
+    /// Maximum number of keys; 0 for no limit
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(super) limit: i64,
-    /// As of this revision; 0 for now
+    /// Read at this revision; 0 for the latest
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     pub(super) rev: i64,
-    /// Answer from the asked member alone, without its leader: it may be behind
+    /// Serializable read: served locally without the leader, so it may be stale
     #[arg(long)]
     pub(super) serializable: bool,
-    /// Keys without values
+    /// Print only the keys
     #[arg(long)]
     pub(super) keys_only: bool,
-    /// The number of keys alone
+    /// Print only the number of keys
     #[arg(long)]
     pub(super) count_only: bool,
-    /// Values without keys
+    /// Print only the values
     #[arg(long, conflicts_with = "keys_only")]
     pub(super) print_value_only: bool,
     /// Sort by
     #[arg(long, value_enum, default_value = "key")]
     pub(super) sort_by: SortBy,
-    /// Sort from the greatest down
+    /// Sort in descending order
     #[arg(long)]
     pub(super) descending: bool,
 }
@@ -339,10 +339,10 @@ pub(super) struct GetArgs {
 pub(super) struct WatchArgs {
     #[command(flatten)]
     pub(super) keys: KeyArgs,
-    /// Begin with the writes of this revision; 0 for those from now on
+    /// Revision to start watching from; 0 for new events only
     #[arg(long, value_name = "REVISION", default_value_t = 0, value_parser = outrigger_text::at_least::<i64, 0>)]
     pub(super) rev: i64,
-    /// Show the pair that stood before, too
+    /// Also show the previous key-value pair
     #[arg(long)]
     pub(super) prev_kv: bool,
 }
@@ -360,12 +360,12 @@ pub(super) enum SortBy {
 pub(super) struct PutArgs {
     /// The key
     pub(super) key: String,
-    /// The value; read from standard input if left out
+    /// The value; read from standard input if omitted
     pub(super) value: Option<String>,
-    /// Delete the key when this lease ends; its id as `lease grant` printed it
+    /// Attach the key to this lease; its id as `lease grant` printed it
     #[arg(long, value_name = "ID")]
     pub(super) lease: Option<String>,
-    /// Answer with the pair that stood before
+    /// Return the previous key-value pair
     #[arg(long)]
     pub(super) prev_kv: bool,
 }
@@ -374,20 +374,20 @@ pub(super) struct PutArgs {
 pub(super) struct DelArgs {
     #[command(flatten)]
     pub(super) keys: KeyArgs,
-    /// Answer with the pairs that stood before
+    /// Return the deleted key-value pairs
     #[arg(long)]
     pub(super) prev_kv: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct TxnArgs {
-    /// One line each, an empty one between the sections; read from standard input if left out
+    /// One line each, with an empty line between sections; read from standard input if omitted
     pub(super) lines: Vec<String>,
 }
 
 const GET_HELP: &str = "\
-With -o json: {header, kvs, more, count}. Each of kvs has `key` and `value` as texts where they are valid UTF-8, and else
-`key_base64` and `value_base64` in their stead; create_revision, mod_revision and version are numbers, lease is an id as `lease grant` prints it, or null.";
+With -o json: {header, kvs, more, count}. Each of kvs has `key` and `value` as strings where they are valid UTF-8, and else
+`key_base64` and `value_base64` instead; create_revision, mod_revision and version are numbers, lease is an id as `lease grant` prints it, or null.";
 
 const WATCH_HELP: &str = r#"One line a write: its revision, PUT or DELETE, the key and the value; BEFORE is the pair that a write replaced. Bytes that are no
 text stand as \xNN, and long values are cut. With -o json each line is an object {revision, type, kv, prev_kv} with everything, its pairs

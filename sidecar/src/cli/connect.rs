@@ -67,7 +67,7 @@ impl Within {
     /// # Errors
     /// The member's error, or `DEADLINE_EXCEEDED`.
     pub(super) async fn answer<T>(self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-        let late = |_| Err(Status::deadline_exceeded(format!("no whole answer within {:?}", self.0)));
+        let late = |_| Err(Status::deadline_exceeded(format!("no complete response within {:?}", self.0)));
         tokio::time::timeout(self.0, call).await.unwrap_or_else(late)
     }
 }
@@ -230,7 +230,7 @@ impl Endpoints {
     /// Connects to the first address that answers.
     async fn dial(&self, address: &str, ends: Option<&Ends>) -> Result<Channel, String> {
         let dialled = tokio::time::timeout(self.timeout, async {
-            let mut last = "its name leads nowhere".to_owned();
+            let mut last = "its name does not resolve".to_owned();
             let resolved = tokio::net::lookup_host(address).await.map_err(|error| error.to_string())?;
             for at in resolved {
                 match dial::connect(address, at, ends.map(|ends| (ends, Expected::AnyMember))).await {
@@ -240,7 +240,7 @@ impl Endpoints {
             }
             Err(last)
         });
-        dialled.await.unwrap_or_else(|_| Err("it did not answer in time".to_owned()))
+        dialled.await.unwrap_or_else(|_| Err("it did not respond in time".to_owned()))
     }
 
     async fn connect_plaintext(&self, address: &str) -> Result<Channel, CliError> {
@@ -303,7 +303,7 @@ fn beside(named: &str, known: u16, wanted: u16) -> Option<String> {
 fn named<'a, T>(address: Option<&'a T>, what: &str, flag: &str, other: &str) -> Result<&'a T, CliError> {
     address.ok_or_else(|| {
         CliError::Usage(format!(
-            "this command asks {what}, which {other} does not tell here, since its port is no usual one: name it with {flag} \
+            "this command needs {what}, which cannot be derived from {other} because its port is not a default one: pass {flag} \
              HOST:PORT"
         ))
     })

@@ -48,7 +48,7 @@ pub(super) enum CliError {
     Silent { endpoint: String, problem: String },
     /// The client's own certificate cannot be used.
     #[error(
-        "--tls-dir {directory:?}: the certificates cannot be used (files of another name are named by --tls-name)"
+        "--tls-dir {directory:?}: the certificates cannot be used (set --tls-name if the files have another name)"
     )]
     Certificates {
         directory: PathBuf,
@@ -71,7 +71,7 @@ pub(super) enum CliError {
     },
     /// The events to watch are compacted.
     #[error(
-        "the writes from revision {asked} on are compacted in part: start with --rev {oldest}, the oldest that is left (`outrigger get` shows how keys stand now)"
+        "the writes from revision {asked} on are compacted in part: start with --rev {oldest}, the oldest that is left (`outrigger get` shows the current values)"
     )]
     Compacted {
         /// The revision from which on events were wanted.
@@ -93,7 +93,7 @@ pub(super) enum CliError {
     )]
     SaveTimedOut(std::time::Duration),
     /// There is no such lease.
-    #[error("there is no lease {0}: it was revoked, or its time was over")]
+    #[error("there is no lease {0}: it was revoked or has expired")]
     NoLease(String),
     /// The member cancelled a watch.
     #[error("the member cancelled the watch: {reason}{hint}", reason = .0, hint = auth_hint(.0))]
@@ -139,7 +139,7 @@ pub(super) enum CliError {
         total: u64,
     },
     /// Standard output failed.
-    #[error("the answer could not be written")]
+    #[error("the output could not be written")]
     Output(#[from] io::Error),
     /// The runtime could not be made.
     #[error("the runtime could not be started")]
@@ -184,14 +184,14 @@ pub(super) enum CliError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// No member could be asked for a snapshot.
-    #[error("no member gives a snapshot: {}", problems.join("; "))]
+    #[error("no member provided a snapshot: {}", problems.join("; "))]
     NoSnapshot {
         /// What each of them said.
         problems: Vec<String>,
     },
     /// The store gives other bytes than it was sent.
     #[error(
-        "the store gives other bytes for {key:?} than were sent there: that file was not kept; look at the store's disks"
+        "the data read back from {key:?} differs from what was uploaded: that file was not kept; check the store's disks"
     )]
     Altered {
         /// The file.
@@ -335,7 +335,7 @@ impl CliError {
                 "; a write may still have been applied: read before writing again, or wait longer with --timeout"
             }
             Code::DeadlineExceeded | Code::Cancelled => "; nothing was changed: wait longer with --timeout",
-            Code::Aborted => "; something changed meanwhile: look at the status and decide anew",
+            Code::Aborted => "; something changed meanwhile: check the status before retrying",
             Code::Unimplemented => "; is this the right port? keys are on 2379, members and status on 2380",
             // A port with TLS either closes a plain connection at once, or sends a TLS alert instead of an HTTP/2
             // frame.

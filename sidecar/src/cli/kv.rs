@@ -156,7 +156,7 @@ pub(super) async fn put(endpoints: &Endpoints, args: PutArgs, output: &mut Outpu
 /// `Usage` for what is no hexadecimal number.
 pub(super) fn lease_id(text: &str) -> Result<i64, CliError> {
     i64::from_str_radix(text, 16).map_err(|_| {
-        CliError::Usage(format!("the lease {text:?} is no hexadecimal id: write it as it was granted"))
+        CliError::Usage(format!("the lease {text:?} is not a hexadecimal id: write it as it was granted"))
     })
 }
 

@@ -47,7 +47,7 @@ async fn grant(
     let answer = asked.within.answer(asked.client.lease_grant(request)).await;
     let answer = answer.map_err(|status| asked.refused(&status))?.into_inner();
     if answer.ttl != seconds {
-        note(&format!("granted for {} seconds, the shortest time of this cluster", answer.ttl));
+        note(&format!("granted for {} seconds, the minimum TTL of this cluster", answer.ttl));
     }
     match output.format() {
         Format::Json => output.json(&json!({

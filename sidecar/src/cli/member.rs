@@ -34,7 +34,7 @@ fn select(status: &v1::StatusResponse, given: &str) -> Result<(u64, String), Cli
     u64::from_str_radix(digits, 16).map(|id| (id, String::new())).map_err(|_| {
         let names: Vec<&str> = status.members.iter().map(|member| member.name.as_str()).collect();
         CliError::Usage(format!(
-            "{given:?} is no member's name and no hexadecimal id: the members are {}",
+            "{given:?} is neither a member's name nor a hexadecimal id: the members are {}",
             names.join(", ")
         ))
     })

@@ -180,7 +180,7 @@ impl Draft {
         let target = &regular_file(target)?;
         let mut name = target.file_name().map(ToOwned::to_owned).unwrap_or_default();
         if name.is_empty() {
-            return Err(CliError::Usage(format!("{target:?} is no file's name: name the file to write")));
+            return Err(CliError::Usage(format!("{target:?} is not a file name: name the file to write")));
         }
         name.push(".part");
         let draft = target.with_file_name(name);
@@ -240,8 +240,8 @@ fn regular_file(path: &Path) -> Result<PathBuf, CliError> {
     match std::fs::metadata(path) {
         Ok(found) if found.is_file() => Ok(std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())),
         Ok(found) if found.is_dir() => Err(refused("is a directory")),
-        Ok(_) => Err(refused("is no regular file and would be replaced by one")),
-        Err(_) if path.is_symlink() => Err(refused("is a link that leads nowhere")),
+        Ok(_) => Err(refused("is not a regular file and would be replaced by one")),
+        Err(_) if path.is_symlink() => Err(refused("is a dangling symbolic link")),
         // If no file can be created there, creating it fails later.
         Err(_) => Ok(path.to_owned()),
     }
@@ -304,9 +304,11 @@ mod tests {
         assert_eq!(std::fs::read(&path).unwrap(), b"abc");
         let _listening = std::os::unix::net::UnixListener::bind(&socket).unwrap();
         std::fs::remove_file(&path).unwrap();
-        for (given, problem) in
-            [(socket, "no regular file"), (link, "leads nowhere"), (dir.path().to_owned(), "a directory")]
-        {
+        for (given, problem) in [
+            (socket, "not a regular file"),
+            (link, "dangling symbolic link"),
+            (dir.path().to_owned(), "a directory"),
+        ] {
             let refusal = Draft::create(&given).unwrap_err().to_string();
             assert!(refusal.contains(problem), "{refusal}");
         }

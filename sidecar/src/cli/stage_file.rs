@@ -32,10 +32,11 @@ pub(super) async fn stage(
     match output.format() {
         Format::Json => output.json(&json!({ "keys": keys, "revision": revision, "bytes": bytes }))?,
         Format::Table => {
-            output.line(&format!("{keys} keys at revision {revision}, {bytes} bytes: staged, for a cluster that begins with them"))?;
+            output.line(&format!(
+                "{keys} keys at revision {revision}, {bytes} bytes: staged, to bootstrap a cluster from"
+            ))?;
             if let Some(Staged { keys, source, .. }) = before {
-                output
-                    .line(&format!("it takes the place of {keys} keys that were staged before: {source}"))?;
+                output.line(&format!("it replaces {keys} keys that were staged before: {source}"))?;
             }
         }
     }
@@ -64,7 +65,7 @@ fn find(args: &StageFileArgs) -> Result<Opened, CliError> {
     if path.as_os_str() == "-" {
         let (Some(bytes), Some(sha256)) = (args.bytes, &args.sha256) else {
             return Err(CliError::Usage(
-                "the file comes by standard input: say how it must be with --bytes and --sha256".to_owned(),
+                "the file is read from standard input: pass --bytes and --sha256".to_owned(),
             ));
         };
         // Standard input may stay open after the file.
@@ -79,7 +80,8 @@ fn find(args: &StageFileArgs) -> Result<Opened, CliError> {
 }
 
 fn unhex(text: &str) -> Result<Vec<u8>, CliError> {
-    let wrong = || CliError::Usage(format!("--sha256 {text:?} is no SHA-256: 64 hexadecimal digits"));
+    let wrong =
+        || CliError::Usage(format!("--sha256 {text:?} is not a SHA-256: expected 64 hexadecimal digits"));
     let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes());
     bytes.ok().filter(|bytes| bytes.len() == 32).ok_or_else(wrong)
 }

@@ -97,7 +97,7 @@ fn of_node(status: &StatusJson) -> Vec<(&'static str, String)> {
     if status.disk_full {
         lines.push((
             "disk",
-            "full: free space or grow the volume; writes go on while a majority has room".to_owned(),
+            "full: free space or grow the volume; writes continue while a majority has space".to_owned(),
         ));
     }
     if let Some(application) = &status.application {

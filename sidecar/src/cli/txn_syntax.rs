@@ -50,7 +50,7 @@ pub(super) fn parse(text: &str) -> Result<pb::TxnRequest, SyntaxError> {
 
 fn compare(line: &str) -> Result<pb::Compare, String> {
     let fix = |problem: &str| format!("{problem}; {COMPARE_FIX}");
-    let (target, rest) = line.split_once('(').ok_or_else(|| fix("it is no compare"))?;
+    let (target, rest) = line.split_once('(').ok_or_else(|| fix("it is not a comparison"))?;
     let (key, rest) = word(rest.trim_start(), &[')'])?;
     let rest = rest.trim_start().strip_prefix(')').ok_or_else(|| fix("the parenthesis is not closed"))?;
     let rest = rest.trim_start();
@@ -66,7 +66,7 @@ fn compare(line: &str) -> Result<pb::Compare, String> {
     .ok_or_else(|| fix("there is no operator"))?;
     let (given, rest) = word(rest.trim_start(), &[])?;
     if !rest.trim().is_empty() {
-        return Err(fix("there is something behind the value"));
+        return Err(fix("unexpected text after the value"));
     }
     if key.is_empty() {
         return Err(fix("the key is empty"));
@@ -84,7 +84,7 @@ fn compare(line: &str) -> Result<pb::Compare, String> {
 fn compare_target(target: &str, given: Vec<u8>) -> Result<(CompareTarget, TargetUnion), String> {
     let number = |radix: u32| {
         let text = String::from_utf8_lossy(&given).into_owned();
-        i64::from_str_radix(&text, radix).map_err(|_| format!("{text:?} is no number"))
+        i64::from_str_radix(&text, radix).map_err(|_| format!("{text:?} is not a number"))
     };
     Ok(match target {
         "value" | "val" => (CompareTarget::Value, TargetUnion::Value(Bytes::from(given))),
@@ -132,9 +132,9 @@ fn operation(line: &str) -> Result<pb::RequestOp, String> {
         (b"del", [key]) => del(key, None, &flags)?,
         (b"del", [key, end]) => del(key, Some(end), &flags)?,
         (b"put" | b"get" | b"del", _) => {
-            return Err(format!("it has {} words behind the verb; {OPERATION_FIX}", arguments.len()));
+            return Err(format!("it has {} words after the verb; {OPERATION_FIX}", arguments.len()));
         }
-        (_, _) => return Err(format!("it is no operation; {OPERATION_FIX}")),
+        (_, _) => return Err(format!("it is not an operation; {OPERATION_FIX}")),
     };
     Ok(pb::RequestOp { request: Some(request) })
 }
@@ -218,7 +218,7 @@ fn unquote(text: &str) -> Result<(Vec<u8>, &str), String> {
                 Some((place, 'x')) => {
                     let digits = text.get(place + 1..place + 3).unwrap_or_default();
                     let byte = u8::from_str_radix(digits, 16)
-                        .map_err(|_| format!("\\x{digits} is no byte; write two hexadecimal digits"))?;
+                        .map_err(|_| format!("\\x{digits} is not a byte; write two hexadecimal digits"))?;
                     bytes.push(byte);
                     chars.nth(1);
                 }
@@ -320,20 +320,20 @@ mod tests {
     #[test]
     fn what_is_not_understood_is_named_with_its_line_and_the_way_to_write_it() {
         for (text, line, part) in [
-            ("mod k > 0", 1, "it is no compare"),
+            ("mod k > 0", 1, "it is not a comparison"),
             ("mod(k > 0", 1, "the parenthesis is not closed"),
             ("mod(k) ~ 0", 1, "there is no operator"),
-            ("mod(k) > many", 1, "\"many\" is no number"),
+            ("mod(k) > many", 1, "\"many\" is not a number"),
             ("size(k) > 1", 1, "the target \"size\" is not known"),
             ("value(\"k) = v", 1, "a quote is not closed"),
-            ("value(\"k\") = \"v\" w", 1, "there is something behind the value"),
+            ("value(\"k\") = \"v\" w", 1, "unexpected text after the value"),
             ("value(\"\") = v", 1, "the key is empty"),
             ("value(\"\\q\") = v", 1, "the escape \\q is not known"),
-            ("value(\"\\xg0\") = v", 1, "is no byte"),
-            ("\nput a", 2, "it has 1 words behind the verb"),
-            ("\nset a b", 2, "it is no operation"),
+            ("value(\"\\xg0\") = v", 1, "is not a byte"),
+            ("\nput a", 2, "it has 1 words after the verb"),
+            ("\nset a b", 2, "it is not an operation"),
             ("\nget a --size", 2, "get has no flag --size"),
-            ("\nput a b --lease=zz", 2, "no hexadecimal id"),
+            ("\nput a b --lease=zz", 2, "not a hexadecimal id"),
             ("\ndel a b --prefix", 2, "exclude each other"),
             ("\ndel a --keys-only", 2, "del has no flag --keys-only"),
             ("\n\n\nput a b", 4, "three sections only"),

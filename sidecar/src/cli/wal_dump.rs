@@ -37,7 +37,7 @@ pub(super) fn dump(dir: &Path, output: &mut Output) -> Result<(), CliError> {
     .map_err(CliError::Disk)?;
     if segments == 0 {
         return Err(CliError::Usage(format!(
-            "{}: there is no log in it: name a member's data directory (--data-dir of `outrigger run`)",
+            "{}: there is no WAL in it: name a member's data directory (--data-dir of `outrigger run`)",
             dir.display()
         )));
     }

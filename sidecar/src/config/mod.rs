@@ -209,7 +209,7 @@ pub enum ConfigError {
         problem: String,
     },
     /// The file has a key that is no setting.
-    #[error("--config {path:?}: `{key}` is no setting; the nearest is `{nearest}`")]
+    #[error("--config {path:?}: `{key}` is not a setting; the nearest is `{nearest}`")]
     UnknownKey {
         /// The file's path.
         path: String,

@@ -28,7 +28,7 @@ pub(super) fn log_format(text: &str) -> Result<LogFormat, Problem> {
     match text {
         "text" => Ok(LogFormat::Text),
         "json" => Ok(LogFormat::Json),
-        _ => Err(problem("it is no log format", "write text or json")),
+        _ => Err(problem("unknown log format", "write text or json")),
     }
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, Problem> {
             _ => return Err(problem(format!("its unit {unit:?} is not known"), FIX)),
         };
         let add = |number: f64| total.checked_add(Duration::try_from_secs_f64(number * unit_seconds).ok()?);
-        total = number.parse().ok().and_then(add).ok_or_else(|| problem("it is no duration", FIX))?;
+        total = number.parse().ok().and_then(add).ok_or_else(|| problem("it is not a duration", FIX))?;
         if tail.is_empty() {
             return Ok(total);
         }
@@ -83,13 +83,13 @@ pub(super) fn bytes(text: &str) -> Result<u64, Problem> {
     let scale = u32::try_from(fraction.len()).ok().and_then(|decimals| 10_u128.checked_pow(decimals));
     // Without a unit, a point is more likely a thousands separator.
     let valid = digits.zip(scale).filter(|_| shift > 0 || number == whole);
-    let (digits, scale) = valid.ok_or_else(|| problem("it is no number of bytes", FIX))?;
+    let (digits, scale) = valid.ok_or_else(|| problem("it is not a size in bytes", FIX))?;
     u64::try_from((u128::from(digits) << shift).div_ceil(scale))
-        .map_err(|_| problem("it is beyond 64 bits", FIX))
+        .map_err(|_| problem("it does not fit in 64 bits", FIX))
 }
 
 pub(super) fn number(text: &str) -> Result<u32, Problem> {
-    text.parse().map_err(|_| problem("it is no whole number", "write digits alone, as 3"))
+    text.parse().map_err(|_| problem("it is not a whole number", "write digits alone, as 3"))
 }
 
 /// Also etcd's spellings, such as `True` and `t`.
@@ -106,9 +106,9 @@ pub(super) fn listen(text: &str) -> Result<SocketAddr, Problem> {
     const FIX: &str = "write IP:PORT, as 0.0.0.0:2379 or [::]:2379";
     let address: SocketAddr = text
         .parse()
-        .map_err(|_| problem("it is no IP address with a port (names are not resolved here)", FIX))?;
+        .map_err(|_| problem("it is not an IP address with a port (names are not resolved here)", FIX))?;
     if address.port() == 0 {
-        return Err(problem("port 0 would be another one at each start", FIX));
+        return Err(problem("port 0 would pick a different port at each start", FIX));
     }
     Ok(address)
 }
@@ -118,7 +118,7 @@ pub(super) fn server(text: &str, default_port: u16) -> Result<SocketAddr, Proble
     if let Ok(ip) = text.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, default_port));
     }
-    listen(text).map_err(|_| problem("it is no IP address", "write IP or IP:PORT, as 10.96.0.10:53"))
+    listen(text).map_err(|_| problem("it is not an IP address", "write IP or IP:PORT, as 10.96.0.10:53"))
 }
 
 /// A name of DNS: labels of letters, digits, dashes (and underscores, which services use), at most 253 bytes.
@@ -134,7 +134,7 @@ pub(super) fn dns_name(text: &str) -> Result<String, Problem> {
             && !label.starts_with('-')
             && !label.ends_with('-');
         if !fits {
-            return Err(problem(format!("its label {label:?} is not one of DNS"), FIX));
+            return Err(problem(format!("its label {label:?} is not a valid DNS label"), FIX));
         }
     }
     Ok(text.to_owned())
@@ -153,13 +153,14 @@ pub(crate) fn host_port(text: &str, fix: &str) -> Result<(String, Option<u16>), 
     let (host, port) = match text.rsplit_once(':') {
         // The last group may be meant as a port: the text is ambiguous.
         Some((host, port)) if is_ipv6(host) => {
-            return Err(problem(format!("an IPv6 address stands in brackets: [{host}]:{port}"), fix));
+            return Err(problem(format!("an IPv6 address needs brackets: [{host}]:{port}"), fix));
         }
         Some(_) if is_ipv6(text) => {
-            return Err(problem(format!("an IPv6 address stands in brackets: [{text}]:PORT"), fix));
+            return Err(problem(format!("an IPv6 address needs brackets: [{text}]:PORT"), fix));
         }
         Some((host, port)) => {
-            let port = port.parse().map_err(|_| problem(format!("its port {port:?} is no port"), fix))?;
+            let port =
+                port.parse().map_err(|_| problem(format!("invalid port {port:?}: expected 1-65535"), fix))?;
             (host, Some(nonzero(port, fix)?))
         }
         None => (text, None),
@@ -182,7 +183,7 @@ fn nonzero(port: u16, fix: &str) -> Result<u16, Problem> {
 
 fn check_reachable(ip: IpAddr, fix: &str) -> Result<(), Problem> {
     if ip.to_canonical().is_unspecified() {
-        Err(problem(format!("nobody can reach {ip}"), fix))
+        Err(problem(format!("{ip} is not a reachable address"), fix))
     } else {
         Ok(())
     }

@@ -107,7 +107,8 @@ impl Config {
     /// All invalid settings.
     pub fn from_layers(layers: &Layers) -> Result<Self, ConfigErrors> {
         let mut reader = Reader { layers, errors: Vec::new() };
-        let name = reader.required("name", "the pod's name, as the roster has it", parse::dns_name);
+        let name =
+            reader.required("name", "the pod's name, as listed in the desired membership", parse::dns_name);
         let data_dir = reader.required("data-dir", "a directory on the member's own volume", |text| {
             path(text, "/var/lib/outrigger")
         });
@@ -220,18 +221,18 @@ impl Founding {
         let found = reader.with("found", false, parse::switch);
         let initial = reader.optional("initial-members", members);
         if let (Some(_), false) = (initial, found) {
-            let text = "it is given without --found, and only a founding by hand counts members";
+            let text = "it is given without --found, and only applies to a manual bootstrap";
             reader.wrong("initial-members", problem(text, "add --found, or leave it out"));
         }
         let from = reader.optional("restore-from", |text| path(text, "/backup/orders.db"));
         if from.is_some() && !found {
-            let text = "it is given without --found, and only a founding begins with a snapshot";
+            let text = "it is given without --found, and a snapshot is only restored at bootstrap";
             reader.wrong("restore-from", problem(text, "add --found, or leave it out"));
         }
         let bump = reader.optional("restore-revision-bump", |text| {
             let bump = text
                 .parse()
-                .map_err(|_| problem("it is no whole number", "write digits alone, as 1000000000"))?;
+                .map_err(|_| problem("it is not a whole number", "write digits alone, as 1000000000"))?;
             within(bump, 1, 1 << 40, "1 to 1099511627776")
         });
         if bump.is_some() && from.is_none() {
@@ -248,7 +249,7 @@ fn retention(reader: &mut Reader<'_>) -> Option<Retention> {
     let counts_revisions = reader.with("auto-compaction-mode", false, |text| match text {
         "periodic" => Ok(false),
         "revision" => Ok(true),
-        _ => Err(problem("it is no mode", "write periodic or revision")),
+        _ => Err(problem("it is not a mode", "write periodic or revision")),
     });
     let usual = Some(Retention::Age(Duration::from_secs(3600)));
     reader.with("auto-compaction-retention", usual, |text| {
@@ -257,7 +258,8 @@ fn retention(reader: &mut Reader<'_>) -> Option<Retention> {
         }
         if counts_revisions {
             let fix = "write one from 1 to 1000000000, as 10000, or 0 for all";
-            let revisions = parse::number(text).map_err(|_| problem("it is no number of revisions", fix))?;
+            let revisions =
+                parse::number(text).map_err(|_| problem("it is not a number of revisions", fix))?;
             let revisions = within(revisions, 1, 1_000_000_000, "1 to 1000000000, or 0 for all")?;
             return Ok(Some(Retention::Revisions(revisions.into())));
         }
@@ -327,7 +329,7 @@ impl Sizes {
         let segment = reader.with("wal-segment-bytes", (64 * MIB).max(least), |text| {
             let segment = parse::bytes(text)?;
             if segment % BLOCK != 0 {
-                return Err(problem("it is no multiple of 4KiB", "write whole MiB, as 64MiB"));
+                return Err(problem("it is not a multiple of 4KiB", "write whole MiB, as 64MiB"));
             }
             if segment < REQUESTS_A_SEGMENT * request {
                 // No frame spans segments, so a request larger than a segment would end the member that writes it.

@@ -37,32 +37,36 @@ const fn setting(
 
 /// Every setting, in the order of the help.
 pub static SETTINGS: &[Setting] = &[
-    setting("name", "NAME", None, "This member's name: the pod's, as in the roster"),
+    setting("name", "NAME", None, "This member's name: the pod's name, as listed in the desired membership"),
     setting(
         "data-dir",
         "DIR",
         None,
-        "Directory of the log, the snapshots and the identity; locked while it is used",
+        "Directory of the WAL, the snapshots and the member's identity; locked while in use",
     ),
     setting(
         "listen-client",
         "IP:PORT",
         Some("[::]:2379"),
-        "Where clients (etcd v3, gRPC and HTTP) are served; [::] takes IPv4 in, too",
+        "Address to listen on for clients (etcd v3, gRPC and HTTP); [::] includes IPv4",
     ),
-    setting("listen-peer", "IP:PORT", Some("[::]:2380"), "Where peers and the admin service are served"),
+    setting(
+        "listen-peer",
+        "IP:PORT",
+        Some("[::]:2380"),
+        "Address to listen on for peers and the admin service",
+    ),
     setting(
         "listen-http",
         "IP:PORT",
         Some("[::]:2381"),
-        "Where probes, metrics and the JSON status are served",
+        "Address to listen on for probes, metrics and the JSON status",
     ),
     setting(
         "listen-app",
         "IP:PORT",
         None,
-        "Where an application in this pod, with a state machine of its own, is served: outrigger.v1.Consensus, plain, on a loopback address \
-         as 127.0.0.1:2382 [default: nowhere]",
+        "Loopback address, such as 127.0.0.1:2382, to listen on for an application with its own state machine (outrigger.v1.Consensus, plaintext) [default: off]",
     ),
     setting(
         "advertise-peer",
@@ -89,13 +93,13 @@ pub static SETTINGS: &[Setting] = &[
         "DIR",
         None,
         "Directory of this member's certificate for the peer and admin port: NAME.crt, NAME.key and ca.crt, as a Secret is \
-         mounted; it is looked at again every few seconds. Without it that port is plain [default: plain]",
+         mounted; checked for changes every few seconds [default: no TLS on that port]",
     ),
     setting(
         "peer-tls-name",
         "NAME",
         None,
-        "With --peer-tls-dir: the files' name, where one directory serves several members [default: tls]",
+        "With --peer-tls-dir: the base name of the files, when one directory serves several members [default: tls]",
     ),
     setting(
         "cert-file",
@@ -196,7 +200,7 @@ pub static SETTINGS: &[Setting] = &[
         "max-txn-ops",
         "N",
         Some("128"),
-        "Most comparisons, or operations of one branch, in a transaction. Above 128, writes need feature level 2",
+        "Maximum number of comparisons, or of operations per branch, in a transaction. Above 128, writes need feature level 2",
     ),
     setting(
         "watch-progress-notify-interval",
@@ -208,35 +212,38 @@ pub static SETTINGS: &[Setting] = &[
         "max-client-connections",
         "N",
         Some("16384"),
-        "Most connections to the client port, 1 to 1000000; fewer if the process may not open enough files. A low memory limit lowers the default",
+        "Maximum connections to the client port, 1 to 1000000; fewer if the process may not open enough files. A low memory limit lowers the default",
     ),
     setting(
         "max-concurrent-streams",
         "N",
         Some("32768"),
-        "Most concurrent streams on one client connection; 0 for no limit",
+        "Maximum concurrent streams on one client connection; 0 for no limit",
     ),
     setting(
         "max-watch-streams",
         "N",
         Some("40000"),
-        "Most watch streams on this member, and as many lease keepalive streams, 1 to 10000000. One connection gets up to 7/16 of them. A low memory limit lowers the default",
+        "Maximum watch streams on this member, and as many lease keepalive streams, 1 to 10000000. One connection gets up to 7/16 of them. A low memory limit lowers the default",
     ),
     setting(
         "http-token-file",
         "FILE",
         None,
-        "File of a token of at least 16 bytes: with it as a bearer token, members are removed and metadata is written over HTTP \
-         too, from anywhere and in plain text. Without it only the admin socket, admin.sock in --data-dir, takes changes",
+        "File with a bearer token of at least 16 bytes that allows removing members and writing metadata over plaintext HTTP, from any address. Without it only the admin socket, admin.sock in --data-dir, accepts changes",
     ),
-    setting("dns-server", "IP[:PORT]", None, "DNS server to ask [default: the system's; default port: 53]"),
-    setting("cluster-size", "N", Some("1"), "Pods that the founding expects, 1 to 99; shown in the status"),
+    setting("dns-server", "IP[:PORT]", None, "DNS server to query [default: the system's; default port: 53]"),
+    setting(
+        "cluster-size",
+        "N",
+        Some("1"),
+        "Number of pods expected at bootstrap, 1 to 99; shown in the status",
+    ),
     setting(
         "found",
         "",
         None,
-        "Found the cluster by hand: on an empty disk, once all seeds that DNS names answer empty, and --initial-members are there; \
-         on a founded disk a no-op",
+        "Bootstrap the cluster manually, once all peers in DNS report an empty disk and --initial-members are present; ignored if this disk belongs to a cluster",
     ),
     setting(
         "initial-members",
@@ -248,14 +255,13 @@ pub static SETTINGS: &[Setting] = &[
         "restore-from",
         "FILE",
         None,
-        "With --found: begin with the keys of a snapshot, an etcd's or one of `snapshot save`; on a founded disk a no-op",
+        "With --found: restore a snapshot from etcd or `snapshot save`; ignored if this disk belongs to a cluster",
     ),
     setting(
         "restore-revision-bump",
         "N",
         None,
-        "With --restore-from: how many revisions after the snapshot's the new cluster begins, 1 to 1099511627776; more than were written since it was taken, \
-         so that no client meets a revision twice [default: 1000000000, and 20000 for each second since then]",
+        "With --restore-from: amount to add to the snapshot's revision, 1 to 1099511627776; must exceed the revisions written since it was taken, so that no client sees a revision twice [default: 1000000000, and 20000 for each second since then]",
     ),
     setting(
         "retired-clusters",
@@ -273,39 +279,37 @@ pub static SETTINGS: &[Setting] = &[
         "heartbeat-interval",
         "DURATION",
         Some("100ms"),
-        "One tick, 10ms to 10s; the same on every member",
+        "Time between heartbeats (one Raft tick), 10ms to 10s; the same on every member",
     ),
     setting(
         "election-timeout",
         "DURATION",
         Some("1s"),
-        "Silence of the leader's machine until an election, at least 3 heartbeats, at most 60s (a leader whose process dies \
-         is replaced faster)",
+        "Time without a heartbeat from the leader before an election starts, at least 3 heartbeats, at most 60s (a leader whose process exits is replaced sooner)",
     ),
     setting(
         "request-timeout",
         "DURATION",
         Some("5s"),
-        "How long a request may wait for its answer, at least --election-timeout, at most 10m",
+        "Time before a request times out, at least --election-timeout, at most 10m",
     ),
     setting(
         "raise-level-after",
         "DURATION",
         Some("10m"),
-        "How long all members must have run a version that understands more before the cluster makes use of it, 0s to 720h: until then \
-         the older version can be put back",
+        "How long all members must have run a newer version before the cluster's feature level is raised, 0s to 720h; until then a rollback is possible",
     ),
     setting(
         "snapshot-every-bytes",
         "BYTES",
         Some("64MiB"),
-        "Take a snapshot when the entries since the last one outgrow this and that one's size, 1MiB to 64GiB",
+        "Take a snapshot when the entries since the last one exceed both this size and that snapshot's size, 1MiB to 64GiB",
     ),
     setting(
         "wal-segment-bytes",
         "BYTES",
         Some("64MiB"),
-        "Size of a log segment, a multiple of 4KiB from 1MiB to 1GiB, at least 4 times the largest --max-request-bytes of any \
+        "Size of a WAL segment, a multiple of 4KiB from 1MiB to 1GiB, at least 4 times the largest --max-request-bytes of any \
          member",
     ),
     setting(
@@ -318,7 +322,7 @@ pub static SETTINGS: &[Setting] = &[
         "quota-bytes",
         "BYTES",
         Some("0"),
-        "How large the key space may grow, with its history, 32KiB to 64GiB: beyond it only reads, deletes and compactions \
+        "Storage quota of the keyspace with its history, 32KiB to 64GiB: beyond it only reads, deletes and compactions \
          are served; 0 for 2GiB",
     ),
     setting(
@@ -332,7 +336,7 @@ pub static SETTINGS: &[Setting] = &[
         "app-limit-bytes",
         "BYTES",
         Some("16MiB"),
-        "With --listen-app: how large the application's log of commands may grow, and as much again its saved state, 1MiB to 256MiB; \
+        "With --listen-app: size limit of the application's command log and, separately, of its saved state, 1MiB to 256MiB; \
          the same on every member. Beyond it commands are refused",
     ),
     setting(
@@ -357,21 +361,20 @@ pub static SETTINGS: &[Setting] = &[
         "auto-compaction-retention",
         "TIME|N",
         Some("1h"),
-        "History that is kept: what was written in this time, 1m to 720h (a number alone is hours), or so many revisions; 0 for all. Once four fifths \
-         of the quota are used it goes earlier",
+        "History to keep: a duration, 1m to 720h (a bare number is hours), or a number of revisions; 0 keeps all. Compaction runs earlier once 80% of the quota is used",
     ),
     setting(
         "log-level",
         "LEVEL",
         Some("info"),
-        "error, warn, info, debug, trace (the last two of this program's own lines), or directives as `info,h2=debug`",
+        "error, warn, info, debug, trace (the last two for Outrigger's own logs only), or directives such as `info,h2=debug`",
     ),
     setting("log-format", "FORMAT", Some("text"), "text or json, on standard error"),
     setting(
         "worker-threads",
         "N",
         None,
-        "Threads that serve, 1 to 64; the log and the applier have their own [default: 1]",
+        "Threads that serve requests, 1 to 64; the WAL and the applier have their own [default: 1]",
     ),
     setting(
         "exit-with-stdin",

@@ -20,7 +20,7 @@ pub enum FileError {
         source: io::Error,
     },
     /// Its pages contradict each other.
-    #[error("the snapshot {path:?} is damaged, or none: take another one")]
+    #[error("the snapshot {path:?} is damaged or not a snapshot: use another one")]
     Pages {
         /// Its path.
         path: PathBuf,
@@ -30,14 +30,14 @@ pub enum FileError {
     },
     /// Bytes changed since it was written.
     #[error(
-        "the snapshot {path:?} has another checksum than it was saved with: it was changed or cut since; take another copy"
+        "the snapshot {path:?} has another checksum than it was saved with: it was modified or truncated since; take another copy"
     )]
     Checksum {
         /// Its path.
         path: PathBuf,
     },
     /// It is a file of bbolt, but not etcd's.
-    #[error("{path:?} is no snapshot of etcd's: {what}")]
+    #[error("{path:?} is not an etcd snapshot: {what}")]
     Content {
         /// Its path.
         path: PathBuf,

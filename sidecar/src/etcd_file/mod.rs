@@ -136,7 +136,7 @@ pub fn tell_of(found: &Found, state: &SavedState, file: &str) {
     if !found.has_checksum {
         tracing::warn!(
             file,
-            "the snapshot has no checksum: nobody knows whether its keys and values are whole"
+            "the snapshot has no checksum: the integrity of its keys and values cannot be verified"
         );
     }
     if found.has_users {

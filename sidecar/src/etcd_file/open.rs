@@ -28,7 +28,7 @@ impl<'a> Opened<'a> {
         let failed = |source| FileError::Io { path: path.to_owned(), source };
         // Opening a pipe would wait for its other end.
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
-            return Err(Problem::Content("it is no regular file").at(path));
+            return Err(Problem::Content("it is not a regular file").at(path));
         }
         let mut file = File::open(path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();

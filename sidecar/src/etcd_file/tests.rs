@@ -129,7 +129,7 @@ fn what_is_no_snapshot_is_refused_with_what_it_lacks() {
         "a length that no file has"
     );
     let folder = tempfile::tempdir().unwrap();
-    assert!(read(folder.path()).unwrap_err().to_string().contains("no regular file"));
+    assert!(read(folder.path()).unwrap_err().to_string().contains("not a regular file"));
     let missing = read(std::path::Path::new("/no/such/file")).unwrap_err().to_string();
     assert!(missing.contains("/no/such/file"), "{missing}");
 }

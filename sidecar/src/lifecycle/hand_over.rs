@@ -25,6 +25,6 @@ pub(super) async fn hand_over(node: &NodeHandle) {
         drop(statuses.wait_for(|status| status.leader != Some(own)).await);
     };
     if tokio::time::timeout(TRANSFER_TIMEOUT, moved).await.is_err() {
-        tracing::warn!("the leadership could not be moved in time; stopping with it");
+        tracing::warn!("the leadership transfer timed out; stopping as the leader");
     }
 }

@@ -386,8 +386,7 @@ fn tell_of_a_tear(torn: &TornTail) {
         .map_or_else(|| "none, the disk is full".to_owned(), |copy| copy.display().to_string());
     tracing::warn!(
         file = %torn.path.display(), offset = torn.offset, bytes = torn.bytes, copy,
-        "the log's last frame does not validate and is left out. A crash tears a frame that nobody was told \
-         of; a disk that lost what it had synced may take an acknowledged one"
+        "the log's last frame does not validate and is left out. After a crash it was never acknowledged; if the disk lost synced data, it may have been"
     );
 }
 

@@ -51,13 +51,13 @@ pub enum LifecycleError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// A founding or a joining could not be written.
-    #[error("the first frame of the log cannot be written")]
+    #[error("the first frame of the WAL cannot be written")]
     FirstFrame(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The snapshot that the cluster is to begin with cannot be used.
     #[error("the cluster is not founded, because it is to begin with a snapshot (--restore-from)")]
     Restore(#[from] FileError),
     /// The disk failed while the log was read back.
-    #[error("the disk failed while the log was read back: check the volume; nothing was changed")]
+    #[error("the disk failed while the WAL was read: check the volume; nothing was changed")]
     Disk(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The system cannot start a thread.
     #[error("a thread cannot be started")]

@@ -262,7 +262,7 @@ impl ApplicationMetrics {
         self.divergence.register(to);
         to.register(
             "app_state",
-            "1 for how the application does (docs/guides/state-machine.md)",
+            "1 for the application's current state (docs/guides/state-machine.md)",
             self.state.clone(),
         );
         to.register(
@@ -271,8 +271,12 @@ impl ApplicationMetrics {
             self.position.clone(),
         );
         to.register("app_last_command", "The last command of the application", self.last.clone());
-        to.register("app_commands_bytes", "What the kept commands cost", self.commands_bytes.clone());
-        to.register("app_limit_bytes", "What they, and a saved state, may take", self.limit_bytes.clone());
+        to.register("app_commands_bytes", "Size of the retained commands", self.commands_bytes.clone());
+        to.register(
+            "app_limit_bytes",
+            "Size limit of the retained commands, and of a saved state",
+            self.limit_bytes.clone(),
+        );
         to.register(
             "app_snapshot_command",
             "The last command in the saved state",

@@ -20,8 +20,8 @@ impl LeaseMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
         to.register("leases", "Leases that stand", self.standing.clone());
         to.register("lease_granted", "Leases granted", self.granted.clone());
-        to.register("lease_revoked", "Leases that clients ended", self.revoked.clone());
-        to.register("lease_expired", "Leases that ended because their time was over", self.expired.clone());
+        to.register("lease_revoked", "Leases revoked by clients", self.revoked.clone());
+        to.register("lease_expired", "Leases that expired", self.expired.clone());
         to.register("lease_renewed", "Leases kept alive by this member's clients", self.renewed.clone());
     }
 

@@ -98,13 +98,13 @@ pub(super) fn build() -> Metrics {
 fn register_log(to: &mut Registry, log: &LogMetrics, apply: &ApplyMetrics) {
     to.register(
         "wal_fsync_seconds",
-        "Duration of the log's fdatasync, one a frame",
+        "Duration of WAL fdatasync calls, one per frame",
         log.fsync_seconds.clone(),
     );
     to.register("wal_frames", "Frames made durable", log.frames.clone());
-    to.register("wal_written_bytes", "Bytes of the frames made durable", log.bytes_written.clone());
-    to.register("wal_size_bytes", "Size of the log's segments on disk", log.wal_bytes.clone());
-    to.register("wal_segments", "Segments of the log on disk", log.segments.clone());
+    to.register("wal_written_bytes", "Bytes of WAL frames synced to disk", log.bytes_written.clone());
+    to.register("wal_size_bytes", "Size of the WAL segments on disk", log.wal_bytes.clone());
+    to.register("wal_segments", "Number of WAL segments on disk", log.segments.clone());
     to.register("snapshot_size_bytes", "Size of the newest durable snapshot", log.snapshot_bytes.clone());
     to.register("snapshot_index", "Applied index of the newest durable snapshot", log.snapshot_index.clone());
     to.register("snapshots_taken", "Snapshots made by this member", log.snapshots_taken.clone());
@@ -114,7 +114,7 @@ fn register_log(to: &mut Registry, log: &LogMetrics, apply: &ApplyMetrics) {
 }
 
 fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics) {
-    to.register("grpc_requests", "Answers of the client port by method and code", services.grpc.clone());
+    to.register("grpc_requests", "Responses on the client port by method and code", services.grpc.clone());
     to.register(
         "client_connections",
         "Open connections to the client port",
@@ -128,7 +128,7 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
     );
     to.register(
         "peer_calls_refused",
-        "Calls of peers refused before anything of them was read, by reason",
+        "Peer requests rejected before they were read, by reason",
         services.refused_peers.clone(),
     );
     to.register(
@@ -140,7 +140,7 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
     to.register("kv_revision", "Revision of the published key space", raft.revision.clone());
     to.register(
         "kv_compacted_revision",
-        "Revision below which history is dropped",
+        "Revision below which history is compacted",
         raft.compacted_revision.clone(),
     );
     to.register("kv_keys", "Live keys", raft.keys.clone());
@@ -151,12 +151,12 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
     );
     to.register(
         "kv_quota_bytes",
-        "Size beyond which only what does not grow is served",
+        "Storage quota; beyond it, requests that grow the keyspace are rejected",
         raft.kv_quota.clone(),
     );
     to.register(
         "nospace",
-        "1 while the NOSPACE alarm stands for this cause: the disk, the log's reserve, or the quota",
+        "1 while the NOSPACE alarm is active for this cause: the disk, the WAL's reserve, or the quota",
         raft.no_space.clone(),
     );
     to.register(
@@ -174,24 +174,24 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
 fn register_tls(to: &mut Registry, tls: &TlsMetrics) {
     to.register(
         "peer_tls_certificate_expiry_seconds",
-        "When this member's certificate for the peer port expires, in seconds since 1970; 0 on a plain port",
+        "When this member's certificate for the peer port expires, in seconds since 1970; 0 without peer TLS",
         tls.expiry.clone(),
     );
-    to.register("peer_tls_reloads", "New certificates that were taken into use", tls.reloads.clone());
+    to.register("peer_tls_reloads", "Successful reloads of the peer certificates", tls.reloads.clone());
     to.register(
         "peer_tls_reload_failures",
-        "New certificates that were broken and kept out",
+        "Reloads of the peer certificates that failed because they were invalid",
         tls.reload_failures.clone(),
     );
     to.register(
         "peer_tls_handshake_failures",
-        "Connections to the peer port without a certificate that is believed",
+        "Connections to the peer port without a trusted certificate",
         tls.handshake_failures.clone(),
     );
 }
 
 fn register_raft(to: &mut Registry, raft: &RaftMetrics) {
-    to.register("member", "Always 1: who this member is", raft.info.clone());
+    to.register("member", "Always 1; the labels identify this member", raft.info.clone());
     to.register("raft_has_leader", "1 if a leader is known", raft.has_leader.clone());
     to.register("raft_is_leader", "1 if this member leads", raft.is_leader.clone());
     to.register("raft_leader", "1 for the member that is known to lead", raft.leader.clone());
@@ -201,7 +201,7 @@ fn register_raft(to: &mut Registry, raft: &RaftMetrics) {
     to.register("raft_leader_changes", "Changes of leader that this member saw", raft.leader_changes.clone());
     to.register(
         "peer_messages_refused",
-        "Messages of peers that were garbage, or that no member of this version sends: dropped unread",
+        "Peer messages dropped because they were malformed or of a kind that this version never sends",
         raft.refused_messages.clone(),
     );
     to.register("raft_commit_index", "Highest index known to be committed", raft.commit.clone());

@@ -39,18 +39,14 @@ impl WatchMetrics {
     }
 
     pub(super) fn register(&self, to: &mut Registry) {
-        to.register("watch_streams", "Open streams of watches", self.streams.clone());
+        to.register("watch_streams", "Open watch streams", self.streams.clone());
         to.register("watchers", "Watchers on all streams", self.watchers.clone());
         to.register(
             "watchers_behind",
-            "Watchers that lack events: they read old ones, or their clients read slowly",
+            "Unsynced watchers: they are catching up on history, or their clients read slowly",
             self.behind.clone(),
         );
-        to.register(
-            "watch_queued_bytes",
-            "Events that wait for clients of watches to read",
-            self.queued_bytes.clone(),
-        );
+        to.register("watch_queued_bytes", "Events queued for watch clients", self.queued_bytes.clone());
         to.register("watch_events", "Events sent to watchers", self.sent_events.clone());
         to.register(
             "watchers_compacted",
@@ -59,7 +55,7 @@ impl WatchMetrics {
         );
         to.register(
             "watch_progress_requests",
-            "Requests of clients for the revision up to which their watchers have everything",
+            "Watch progress requests from clients",
             self.progress_requests.clone(),
         );
     }

@@ -81,7 +81,7 @@ async fn only_an_empty_folder_of_a_working_store_counts_as_no_backup() -> Result
         (in_bucket, ("OUTRIGGER_ALLOW_NONE", "false"), "there is no file"),
         (in_bucket, ("OUTRIGGER_S3_BUCKET", "none"), "no bucket"),
         (in_bucket, ("AWS_SECRET_ACCESS_KEY", "wrong"), "SignatureDoesNotMatch"),
-        (in_bucket, ("OUTRIGGER_S3_ENDPOINT", web.as_str()), "does not answer as S3"),
+        (in_bucket, ("OUTRIGGER_S3_ENDPOINT", web.as_str()), "does not respond like an S3 server"),
         (in_bucket, ("OUTRIGGER_LATEST", "prod/shop/carts"), "there is no file"),
         (in_bucket, ("OUTRIGGER_LATEST", "shop/carts"), "files in \"prod/shop/carts\""),
         (in_folder, ("OUTRIGGER_OWN_FOLDER", "prod/shop/carts"), "files in \"prod/shop/carts\""),

@@ -132,7 +132,10 @@ async fn an_empty_disk_is_sent_a_whole_backup_that_fits() -> Result<()> {
     for (flags, words) in [
         (["--sha256", &other], "is wanted"),
         (["--quota-bytes", "1000000"], "more than the quota"),
-        (["--key", "shop/orders/0000000000000001/requested/20261129T115959Z-a-1.db"], "is no snapshot"),
+        (
+            ["--key", "shop/orders/0000000000000001/requested/20261129T115959Z-a-1.db"],
+            "is not an etcd snapshot",
+        ),
         (["--latest", "shop/order"], "there is no file"),
     ] {
         let flags = if flags[0].starts_with("--q") || flags[0].starts_with("--s") {

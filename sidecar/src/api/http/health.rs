@@ -193,7 +193,7 @@ fn step(facts: &ReadyFacts, is_held: bool) -> Step {
 /// Fails with the reason why the member is not ready.
 fn verdict(facts: &ReadyFacts, is_held: bool) -> Result<(), String> {
     obstacle(facts, is_held)?;
-    if is_held { Ok(()) } else { Err("catching up: no linearizable read has gone through yet".to_owned()) }
+    if is_held { Ok(()) } else { Err("catching up: no linearizable read has succeeded yet".to_owned()) }
 }
 
 /// Fails with the reason why the member is not ready, apart from the read.

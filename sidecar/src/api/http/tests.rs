@@ -86,7 +86,7 @@ async fn a_formed_member_is_ready_once_a_read_has_gone_through() {
     });
     let (code, text) = call(&looked_at(refused).await, "GET", "/readyz", "").await;
     assert_eq!(code, 503);
-    assert!(text.contains("no linearizable read has gone through"), "{text}");
+    assert!(text.contains("no linearizable read has succeeded"), "{text}");
 
     let app = looked_at(answering(testing::leader_status(), Ok(AdminReply::Done))).await;
     assert_eq!(call(&app, "GET", "/readyz", "").await, (200, "ready\n".to_owned()));
@@ -112,7 +112,7 @@ async fn a_lost_leader_counts_after_its_time_whoever_asked_before() {
     // Once it is not ready, a leader is not enough: it must prove that it has caught up.
     readiness.look(&with(310, &readiness).context).await;
     let (code, text) = asked(with(0, &readiness)).await;
-    assert!(code == 503 && text.contains("no linearizable read has gone through"), "{code} {text}");
+    assert!(code == 503 && text.contains("no linearizable read has succeeded"), "{code} {text}");
     readiness.look(&led.context).await;
     assert_eq!(asked(with(0, &readiness)).await.0, 200);
 }

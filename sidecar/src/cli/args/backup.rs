@@ -7,28 +7,28 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// The help's heading for the options that say where backups are.
-const STORE: &str = "The store of backups: a bucket of S3, or a folder";
+const STORE: &str = "Backup store: an S3 bucket or a folder";
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BackupVerb {
     /// Save a snapshot of a running cluster in the store
     ///
-    /// A follower that is in step is asked, else the leader; another member if one fails. The file has every write that was acknowledged before. It is
-    /// decoded as a restore would, sent, read back and compared. It is called
+    /// The snapshot comes from a follower that is in sync, else the leader; another member is tried if one fails. It has every write acknowledged before. It is
+    /// decoded as a restore would, uploaded, read back and compared. Its name is
     /// PREFIX/NAMESPACE/CLUSTER/CLUSTER-ID/scheduled/20261129T120000Z-LABEL-ATTEMPT.db, or `requested` in place of `scheduled`.
     Save(SaveArgs),
     /// Show the backups of a cluster, the newest first
     List(ListArgs),
-    /// Copy a backup into a local file, which is there once it was checked and decoded
+    /// Download a backup to a local file, which appears only after it is verified
     Fetch(FetchArgs),
-    /// Give a backup to a member with an empty disk, for a cluster that begins with it
+    /// Upload a backup to a member with an empty disk, to bootstrap a cluster from it
     Stage(StageArgs),
 }
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = CREDENTIALS)]
 pub(in crate::cli) struct StoreArgs {
-    /// The server, as https://s3.eu.example [default: AWS's own of the region]
+    /// The S3 endpoint, such as https://s3.eu.example [default: the AWS endpoint of the region]
     #[arg(long, value_name = "URL", help_heading = STORE, env = "OUTRIGGER_S3_ENDPOINT")]
     pub(in crate::cli) s3_endpoint: Option<String>,
     /// The region of the bucket
@@ -37,26 +37,26 @@ pub(in crate::cli) struct StoreArgs {
     /// The bucket
     #[arg(long, value_name = "BUCKET", help_heading = STORE, env = "OUTRIGGER_S3_BUCKET")]
     pub(in crate::cli) s3_bucket: Option<String>,
-    /// What the keys of all files begin with
+    /// Prefix of all object keys
     #[arg(long, value_name = "PREFIX", help_heading = STORE, env = "OUTRIGGER_S3_PREFIX", default_value = "")]
     pub(in crate::cli) s3_prefix: String,
-    /// The bucket is in the URL's path instead of its host name, as most servers but AWS's want it
+    /// Use path-style URLs, which most servers other than AWS require
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_PATH_STYLE")]
     pub(in crate::cli) s3_path_style: bool,
-    /// Authorities that sign the server's certificate, besides the public ones, in PEM
+    /// CA certificates to trust in addition to the public ones, in PEM
     #[arg(long, value_name = "FILE", help_heading = STORE, env = "OUTRIGGER_S3_CA_FILE")]
     pub(in crate::cli) s3_ca_file: Option<PathBuf>,
-    /// Accept http://: whoever is on the way reads every key
+    /// Allow http://: anyone on the network path can read every key
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_ALLOW_PLAINTEXT")]
     pub(in crate::cli) s3_allow_plaintext: bool,
-    /// After how long without a byte from or to the server an attempt ends
+    /// Abort an attempt after this long without traffic to or from the server
     #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_S3_TIMEOUT", default_value = "60s")]
     pub(in crate::cli) s3_timeout: String,
     /// How long to retry connecting to the store and the members; a new pod may have to wait for its NetworkPolicy
     /// [default: 45s for save and stage, 0s for list and fetch]
     #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_CONNECT_RETRY")]
     pub(in crate::cli) connect_retry: Option<String>,
-    /// In place of a bucket: a folder, as a mounted claim
+    /// Use a folder, such as a mounted PVC, instead of a bucket
     #[arg(long, value_name = "DIR", help_heading = STORE, env = "OUTRIGGER_FOLDER", conflicts_with = "s3_bucket")]
     pub(in crate::cli) folder: Option<PathBuf>,
     /// With --folder: the path of all files in it; symbolic links are not followed
@@ -85,26 +85,26 @@ pub(in crate::cli) struct SaveArgs {
     /// The cluster
     #[arg(long, value_name = "NAMESPACE/CLUSTER", env = "OUTRIGGER_CLUSTER")]
     pub(in crate::cli) name: String,
-    /// What the backup is called: a part of the file's name
+    /// The backup's label, used in the file name
     #[arg(long, value_name = "TEXT", env = "OUTRIGGER_LABEL")]
     pub(in crate::cli) label: String,
-    /// What no other try of the same second has: a part of the file's name [default: this machine's name, which is the pod's]
+    /// Distinguishes attempts in the same second, used in the file name [default: the host name, which is the pod's name]
     #[arg(long, value_name = "TEXT", env = "OUTRIGGER_ATTEMPT")]
     pub(in crate::cli) attempt: Option<String>,
-    /// Where the file is until it is sent: it needs the room for it
+    /// Directory for the temporary file; needs enough space for the snapshot
     #[arg(long, value_name = "DIR", env = "OUTRIGGER_WORK_DIR")]
     pub(in crate::cli) work_dir: PathBuf,
-    /// It is one of a schedule: --keep-last and --keep-days delete older ones of it
+    /// Mark the backup as scheduled: --keep-last and --keep-days delete older scheduled backups
     #[arg(long, env = "OUTRIGGER_SCHEDULED")]
     pub(in crate::cli) scheduled: bool,
-    /// Take what one member has, also without a quorum: the newest writes may be missing
+    /// Back up one member's state, even without a quorum: the newest writes may be missing
     #[arg(long, env = "OUTRIGGER_STALE")]
     pub(in crate::cli) stale: bool,
-    /// With --scheduled: keep so many of the schedule's newest files; without this and --keep-days all stay
+    /// With --scheduled: keep this many of the newest scheduled backups; without this and --keep-days all are kept
     #[arg(long, value_name = "N", env = "OUTRIGGER_KEEP_LAST")]
     #[arg(value_parser = outrigger_text::at_least::<u32, 1>)]
     pub(in crate::cli) keep_last: Option<u32>,
-    /// With --scheduled: keep all of the schedule's files that are younger than so many days, too
+    /// With --scheduled: also keep all scheduled backups younger than this many days
     #[arg(long, value_name = "N", env = "OUTRIGGER_KEEP_DAYS")]
     pub(in crate::cli) keep_days: Option<u32>,
     /// With --keep-last or --keep-days: also keep all files taken since this time, such as 2026-11-29T12:00:00Z
@@ -119,7 +119,7 @@ pub(in crate::cli) struct SaveArgs {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ReportArgs {
-    /// Write what was done, or why not, into this file as JSON of at most 4,000 bytes: a Job's /dev/termination-log
+    /// Write the result or the error to this file as JSON of at most 4,000 bytes: a Job's /dev/termination-log
     #[arg(long = "report", value_name = "FILE", env = "OUTRIGGER_REPORT")]
     pub(in crate::cli) file: Option<PathBuf>,
 }
@@ -148,7 +148,7 @@ pub(in crate::cli) struct FetchArgs {
 pub(in crate::cli) struct StageArgs {
     #[command(flatten)]
     pub(in crate::cli) store: StoreArgs,
-    /// The backup's key, as `outrigger backup list` shows it; any other snapshot of etcd's will do, too
+    /// The backup's key, as `outrigger backup list` shows it, or the key of any etcd snapshot
     #[arg(long, value_name = "KEY", env = "OUTRIGGER_KEY", required_unless_present = "latest")]
     pub(in crate::cli) key: Option<String>,
     /// The newest backup in this folder of the store and below it, as PREFIX/NAMESPACE/CLUSTER
@@ -163,19 +163,19 @@ pub(in crate::cli) struct StageArgs {
     /// The admin port of the member
     #[arg(long, value_name = "HOST:PORT", env = "OUTRIGGER_MEMBER")]
     pub(in crate::cli) member: String,
-    /// The member's id, as its status has it
+    /// The member's id, as shown in its status
     #[arg(long, value_name = "HEX", env = "OUTRIGGER_MEMBER_ID", value_parser = hexadecimal)]
     pub(in crate::cli) member_id: u64,
-    /// Where the file is until it is sent: it needs the room for it
+    /// Directory for the temporary file; needs enough space for the snapshot
     #[arg(long, value_name = "DIR", env = "OUTRIGGER_WORK_DIR")]
     pub(in crate::cli) work_dir: PathBuf,
-    /// What the file's SHA-256 must be
+    /// Expected SHA-256 of the file
     #[arg(long, value_name = "HEX", env = "OUTRIGGER_SHA256")]
     pub(in crate::cli) sha256: Option<String>,
-    /// What the member's status says about where the file is from [default: the backup's key]
+    /// The file's source, as shown in the member's status [default: the backup's key]
     #[arg(long, value_name = "TEXT", env = "OUTRIGGER_SOURCE")]
     pub(in crate::cli) source: Option<String>,
-    /// What the new cluster's keys may take
+    /// Storage quota of the new cluster
     #[arg(long, value_name = "N", env = "OUTRIGGER_QUOTA_BYTES")]
     pub(in crate::cli) quota_bytes: Option<u64>,
     #[command(flatten)]

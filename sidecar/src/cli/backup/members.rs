@@ -40,7 +40,7 @@ async fn ask_all(endpoints: &Endpoints, members: &[String]) -> Result<Vec<Candid
         match answer {
             Ok(status) if is_serving(&status) => answers.push(Candidate { address: address.clone(), status }),
             Ok(status) => {
-                problems.push(format!("{address} serves nobody: {}{}", status.waiting_for, status.fault))
+                problems.push(format!("{address} is not serving: {}{}", status.waiting_for, status.fault))
             }
             // The certificate is the same for every member.
             Err(error @ CliError::Certificates { .. }) => return Err(error),

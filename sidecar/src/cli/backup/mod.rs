@@ -199,7 +199,7 @@ fn work_file(directory: &Path, name: &str) -> Result<WorkFile, CliError> {
         return Ok(WorkFile(directory.join(name)));
     }
     Err(CliError::Usage(format!(
-        "--work-dir {directory:?} is no directory: name one with room for the snapshot"
+        "--work-dir {directory:?} is not a directory: name one with enough space for the snapshot"
     )))
 }
 

@@ -23,7 +23,7 @@ impl Ports {
         let app = reader.optional("listen-app", |text| match parse::listen(text)? {
             address if address.ip().is_loopback() => Ok(address),
             _ => Err(problem(
-                "whoever reaches this port decides what the application's state becomes",
+                "anyone who can reach this port controls the application's state",
                 "write a loopback address, as 127.0.0.1:2382",
             )),
         });

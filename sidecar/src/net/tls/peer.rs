@@ -79,7 +79,7 @@ impl PeerTls {
         if let Err(error) = material.check(now()) {
             tracing::error!(
                 directory = %source.directory.display(), error = error_chain(&error),
-                "peers will not believe this member's certificate until a good one is there"
+                "peers will not trust this member's certificate until it is replaced with a valid one"
             );
         }
         let own = material.identity().clone();

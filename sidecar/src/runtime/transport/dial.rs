@@ -44,7 +44,7 @@ pub enum DialError {
         address: String,
     },
     /// The TLS handshake failed, or the certificate does not name the expected peer.
-    #[error("{address} ({ip}) is not believed: {source}")]
+    #[error("{address} ({ip}) is not trusted: {source}")]
     Tls {
         /// The address as given.
         address: String,

@@ -63,7 +63,7 @@ pub enum IdentityError {
     },
     /// The identity file does not validate.
     #[error(
-        "{} is damaged: without it nobody knows whose log this is. Restore it, or move the whole directory away and let \
+        "{} is damaged: without it the WAL's owner is unknown. Restore it, or move the whole directory away and let \
          this member join as a new one",
         path.display()
     )]
