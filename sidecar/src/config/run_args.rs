@@ -28,7 +28,7 @@ impl Args for RunArgs {
             if setting.value_name.is_empty() {
                 arg.num_args(0..=1).require_equals(true).default_missing_value("true").value_name("BOOL")
             } else {
-                arg.value_name(setting.value_name)
+                arg.value_name(setting.value_name).allow_negative_numbers(true)
             }
         });
         command.arg(file).args(args)
