@@ -18,11 +18,11 @@ spec:
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: How far it is
+    - description: The phase of the backup
       jsonPath: .status.phase
       name: Phase
       type: string
-    - description: Since when it is complete or failed
+    - description: When it completed or failed
       jsonPath: .status.completedAt
       name: Completed
       type: date
@@ -39,7 +39,7 @@ spec:
       name: Message
       priority: 1
       type: string
-    - description: The file's name where it is stored
+    - description: The file's name in the backup storage
       jsonPath: .status.key
       name: Key
       priority: 1
@@ -53,7 +53,7 @@ spec:
         description: 'One backup of a RaftCluster: all keys as a snapshot file of etcd, stored where the cluster''s spec.backup.to says.'
         properties:
           spec:
-            description: 'One backup of a cluster: created by a person, or by the schedule.'
+            description: 'One backup of a cluster: created manually or by the schedule.'
             properties:
               cluster:
                 description: The RaftCluster, in the same namespace. Its spec.backup.to says where the file goes.
@@ -61,7 +61,7 @@ spec:
                 type: string
               quorum:
                 default: Required
-                description: Whether a quorum has to agree on what is newest.
+                description: Whether a quorum must confirm that the backup has the latest writes.
                 enum:
                 - Required
                 - NotRequired
@@ -74,20 +74,20 @@ spec:
               reason: FieldValueForbidden
               rule: self == oldSelf
           status:
-            description: What became of a backup.
+            description: Most recently observed state of the backup.
             nullable: true
             properties:
               bytes:
-                description: The file's length.
+                description: The file's size in bytes.
                 format: int64
                 nullable: true
                 type: integer
               clusterID:
-                description: The identity of the cluster that the keys are of.
+                description: The ID of the cluster that was backed up.
                 nullable: true
                 type: string
               completedAt:
-                description: When it was complete, or had failed.
+                description: When it completed or failed.
                 format: date-time
                 nullable: true
                 type: string
@@ -145,7 +145,7 @@ spec:
                 nullable: true
                 type: string
               phase:
-                description: How far a backup is.
+                description: The phase of a backup.
                 enum:
                 - Pending
                 - Running
@@ -159,7 +159,7 @@ spec:
                 nullable: true
                 type: integer
               serviceAccountName:
-                description: The account that it is reached by.
+                description: The ServiceAccount used to access the file.
                 nullable: true
                 type: string
               sha256:
@@ -176,7 +176,7 @@ spec:
                 nullable: true
                 properties:
                   persistentVolumeClaim:
-                    description: A volume of this namespace.
+                    description: A PVC in this namespace.
                     nullable: true
                     properties:
                       claimName:
@@ -184,24 +184,24 @@ spec:
                         maxLength: 253
                         type: string
                       path:
-                        description: A folder in it.
+                        description: A directory on the volume.
                         maxLength: 256
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - message: must be names with slashes between them, such as prod/clusters, and none of them . or ..
+                        - message: must be a relative path, such as prod/clusters, without . or .. segments
                           reason: FieldValueInvalid
                           rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
                     required:
                     - claimName
                     type: object
                   s3:
-                    description: A bucket of S3, or of a server that speaks its protocol.
+                    description: A bucket of S3 or an S3-compatible server.
                     nullable: true
                     properties:
                       allowPlaintext:
                         default: false
-                        description: Whether the server may be spoken to without TLS.
+                        description: Whether to allow an endpoint without TLS.
                         type: boolean
                       bucket:
                         description: The bucket. It must exist.
@@ -212,7 +212,7 @@ spec:
                           reason: FieldValueInvalid
                           rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                       caConfigMap:
-                        description: The ConfigMap whose `ca.crt` the server's certificate is checked with, beside the usual authorities.
+                        description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -229,15 +229,15 @@ spec:
                         type: string
                       pathStyle:
                         default: false
-                        description: Whether the bucket stands in the path and not in the host's name, as most servers other than Amazon's want it.
+                        description: Whether to use path-style instead of virtual-hosted-style URLs, as most servers other than Amazon's require.
                         type: boolean
                       prefix:
-                        description: What the names of all files begin with, such as `prod`.
+                        description: The prefix of all object keys, such as `prod`.
                         maxLength: 256
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - message: must be names with slashes between them, such as prod/clusters, and none of them . or ..
+                        - message: must be a relative path, such as prod/clusters, without . or .. segments
                           reason: FieldValueInvalid
                           rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
                       region:
@@ -251,7 +251,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .endpoint
-                      message: 'must begin with https://; with allowPlaintext: true, http:// will do, and whoever is on the way reads every key'
+                      message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
                       reason: FieldValueInvalid
                       rule: self.endpoint.startsWith('https://') || (self.allowPlaintext && self.endpoint.startsWith('http://'))
                 type: object
@@ -265,7 +265,7 @@ spec:
         title: RaftBackup
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must be at most 55 characters and hold no dot: the Job''s name is made of it'
+        - message: 'metadata.name must be at most 55 characters and contain no dot: the Job''s name is derived from it'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 55 && !self.metadata.name.contains('.')
     served: true

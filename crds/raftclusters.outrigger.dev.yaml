@@ -22,15 +22,15 @@ spec:
       jsonPath: .status.readyReplicas
       name: Ready
       type: integer
-    - description: The member that leads
+    - description: The current leader
       jsonPath: .status.leader.name
       name: Leader
       type: string
-    - description: For people; machines read conditions
+    - description: A summary for display; automation should use conditions
       jsonPath: .status.phase
       name: Phase
       type: string
-    - description: The software that the members run
+    - description: The sidecar version that the members run
       jsonPath: .status.version
       name: Version
       type: string
@@ -166,13 +166,13 @@ spec:
                   reason: FieldValueInvalid
                   rule: '!has(self.from) || self.from.size() == 0 || !has(self.scope) || self.scope in [''Namespace'', ''Peers'']'
               application:
-                description: The pods' own state machine, which the sidecar feeds on 127.0.0.1:2382; that port is closed when absent.
+                description: Enables the application's replicated state machine, which the sidecar serves on 127.0.0.1:2382. If absent, that port is closed.
                 nullable: true
                 properties:
                   limit:
                     default: 16Mi
                     description: |-
-                      How large its state may grow, and as much again the commands that are kept since it was saved. The client libraries' own part of the state
+                      The size limit of its state, and separately of the commands retained since the last save. The client libraries' own part of the state
                       takes up to 6Mi of it.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
@@ -199,25 +199,25 @@ spec:
                     type: string
                 type: object
               backup:
-                description: Where backups go, and when they are made; none when absent.
+                description: The destination and schedule of backups. If absent, there are none.
                 nullable: true
                 properties:
                   keep:
                     default:
                       days: 0
                       last: 14
-                    description: Which of the schedule's files are kept.
+                    description: Retention of scheduled backups.
                     properties:
                       days:
                         default: 0
-                        description: All that are not older than so many days.
+                        description: Keep all backups that are at most this many days old.
                         format: int32
                         maximum: 36500.0
                         minimum: 0.0
                         type: integer
                       last:
                         default: 14
-                        description: So many of the newest.
+                        description: Keep this many of the newest backups.
                         format: int32
                         maximum: 10000.0
                         minimum: 1.0
@@ -233,7 +233,7 @@ spec:
                       reason: FieldValueInvalid
                       rule: self.matches('^\\s*(\\S+(\\s+\\S+){4}|@(yearly|annually|monthly|weekly|daily|midnight|hourly|every +\\S+))\\s*$')
                   serviceAccountName:
-                    description: The account of the pods that make backups, for a cloud's identity instead of a key; the namespace's default when absent.
+                    description: The ServiceAccount of the backup pods, for workload identity instead of an access key. Defaults to the namespace's default.
                     maxLength: 253
                     nullable: true
                     type: string
@@ -247,10 +247,10 @@ spec:
                     nullable: true
                     type: string
                   to:
-                    description: Where the files go.
+                    description: The backup destination.
                     properties:
                       persistentVolumeClaim:
-                        description: A volume of this namespace.
+                        description: A PVC in this namespace.
                         nullable: true
                         properties:
                           claimName:
@@ -258,24 +258,24 @@ spec:
                             maxLength: 253
                             type: string
                           path:
-                            description: A folder in it.
+                            description: A directory on the volume.
                             maxLength: 256
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: must be names with slashes between them, such as prod/clusters, and none of them . or ..
+                            - message: must be a relative path, such as prod/clusters, without . or .. segments
                               reason: FieldValueInvalid
                               rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
                         required:
                         - claimName
                         type: object
                       s3:
-                        description: A bucket of S3, or of a server that speaks its protocol.
+                        description: A bucket of S3 or an S3-compatible server.
                         nullable: true
                         properties:
                           allowPlaintext:
                             default: false
-                            description: Whether the server may be spoken to without TLS.
+                            description: Whether to allow an endpoint without TLS.
                             type: boolean
                           bucket:
                             description: The bucket. It must exist.
@@ -286,7 +286,7 @@ spec:
                               reason: FieldValueInvalid
                               rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                           caConfigMap:
-                            description: The ConfigMap whose `ca.crt` the server's certificate is checked with, beside the usual authorities.
+                            description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
                             maxLength: 253
                             nullable: true
                             type: string
@@ -303,15 +303,15 @@ spec:
                             type: string
                           pathStyle:
                             default: false
-                            description: Whether the bucket stands in the path and not in the host's name, as most servers other than Amazon's want it.
+                            description: Whether to use path-style instead of virtual-hosted-style URLs, as most servers other than Amazon's require.
                             type: boolean
                           prefix:
-                            description: What the names of all files begin with, such as `prod`.
+                            description: The prefix of all object keys, such as `prod`.
                             maxLength: 256
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: must be names with slashes between them, such as prod/clusters, and none of them . or ..
+                            - message: must be a relative path, such as prod/clusters, without . or .. segments
                               reason: FieldValueInvalid
                               rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
                           region:
@@ -325,7 +325,7 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .endpoint
-                          message: 'must begin with https://; with allowPlaintext: true, http:// will do, and whoever is on the way reads every key'
+                          message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
                           reason: FieldValueInvalid
                           rule: self.endpoint.startsWith('https://') || (self.allowPlaintext && self.endpoint.startsWith('http://'))
                     type: object
@@ -337,11 +337,11 @@ spec:
                 - to
                 type: object
               bootstrap:
-                description: What a new cluster begins with; no keys when absent.
+                description: The initial data of a new cluster. If absent, it starts empty.
                 nullable: true
                 properties:
                   restoreFrom:
-                    description: A snapshot whose keys it has from the beginning.
+                    description: The snapshot to restore.
                     properties:
                       backup:
                         description: A RaftBackup of this namespace that is complete.
@@ -353,17 +353,17 @@ spec:
                         nullable: true
                         properties:
                           key:
-                            description: The file's whole name there, as `kubectl get rbk -o wide` shows it.
+                            description: The file's full name there, as `kubectl get rbk -o wide` shows it.
                             maxLength: 700
                             nullable: true
                             type: string
                           latest:
-                            description: 'Instead of a name, what the names of a cluster''s backups begin with, such as `prod/shop/orders`: the newest is taken.'
+                            description: 'Instead of `key`, the prefix of a cluster''s backups, such as `prod/shop/orders`: the newest is restored.'
                             maxLength: 700
                             nullable: true
                             type: string
                           persistentVolumeClaim:
-                            description: In a volume of this namespace.
+                            description: On a PVC in this namespace.
                             nullable: true
                             properties:
                               claimName:
@@ -371,24 +371,24 @@ spec:
                                 maxLength: 253
                                 type: string
                               path:
-                                description: A folder in it.
+                                description: A directory on the volume.
                                 maxLength: 256
                                 nullable: true
                                 type: string
                                 x-kubernetes-validations:
-                                - message: must be names with slashes between them, such as prod/clusters, and none of them . or ..
+                                - message: must be a relative path, such as prod/clusters, without . or .. segments
                                   reason: FieldValueInvalid
                                   rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
                             required:
                             - claimName
                             type: object
                           s3:
-                            description: In a bucket of S3, or of a server that speaks its protocol.
+                            description: In a bucket of S3 or an S3-compatible server.
                             nullable: true
                             properties:
                               allowPlaintext:
                                 default: false
-                                description: Whether the server may be spoken to without TLS.
+                                description: Whether to allow an endpoint without TLS.
                                 type: boolean
                               bucket:
                                 description: The bucket. It must exist.
@@ -399,7 +399,7 @@ spec:
                                   reason: FieldValueInvalid
                                   rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                               caConfigMap:
-                                description: The ConfigMap whose `ca.crt` the server's certificate is checked with, beside the usual authorities.
+                                description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
                                 maxLength: 253
                                 nullable: true
                                 type: string
@@ -416,15 +416,15 @@ spec:
                                 type: string
                               pathStyle:
                                 default: false
-                                description: Whether the bucket stands in the path and not in the host's name, as most servers other than Amazon's want it.
+                                description: Whether to use path-style instead of virtual-hosted-style URLs, as most servers other than Amazon's require.
                                 type: boolean
                               prefix:
-                                description: What the names of all files begin with, such as `prod`.
+                                description: The prefix of all object keys, such as `prod`.
                                 maxLength: 256
                                 nullable: true
                                 type: string
                                 x-kubernetes-validations:
-                                - message: must be names with slashes between them, such as prod/clusters, and none of them . or ..
+                                - message: must be a relative path, such as prod/clusters, without . or .. segments
                                   reason: FieldValueInvalid
                                   rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
                               region:
@@ -438,11 +438,11 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - fieldPath: .endpoint
-                              message: 'must begin with https://; with allowPlaintext: true, http:// will do, and whoever is on the way reads every key'
+                              message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
                               reason: FieldValueInvalid
                               rule: self.endpoint.startsWith('https://') || (self.allowPlaintext && self.endpoint.startsWith('http://'))
                           serviceAccountName:
-                            description: The account that the file is read by, for a cloud's identity instead of a key; the namespace's default when absent.
+                            description: The ServiceAccount of the restore pod, for workload identity instead of an access key. Defaults to the namespace's default.
                             maxLength: 253
                             nullable: true
                             type: string
@@ -465,8 +465,8 @@ spec:
                           rule: '!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)'
                       revisionBump:
                         description: |-
-                          How many revisions after the file's the cluster begins. Absent: more than can have been written since it was taken, so that no client
-                          meets a revision twice.
+                          How many revisions to add to the snapshot's revision. Absent: more than can have been written since it was taken, so that no
+                          client sees a revision twice.
                         format: int64
                         maximum: 1099511627776.0
                         minimum: 1.0
@@ -474,7 +474,7 @@ spec:
                         type: integer
                       upload:
                         default: false
-                        description: 'A file of yours: the cluster waits until `kubectl outrigger upload` brings it.'
+                        description: If true, the cluster waits for a snapshot from `kubectl outrigger upload`.
                         type: boolean
                     type: object
                     x-kubernetes-validations:
@@ -547,7 +547,7 @@ spec:
                     default:
                       mode: Periodic
                       retention: 1h
-                    description: What history of the keys is kept, so that clients can read and watch from a past revision.
+                    description: 'Automatic compaction: how much key history is kept, so that clients can read and watch from a past revision.'
                     properties:
                       mode:
                         default: Periodic
@@ -574,7 +574,7 @@ spec:
                       rule: self.mode != 'Revision' || (self.retention.matches('^[0-9]{3,9}$') && int(self.retention) >= 100 && int(self.retention) <= 100000000)
                   electionTimeout:
                     default: 1s
-                    description: How long a silent leader is waited for, 100ms to 60s.
+                    description: How long a follower waits without hearing from the leader before it starts an election, 100ms to 60s.
                     maxLength: 16
                     type: string
                     x-kubernetes-validations:
@@ -583,7 +583,7 @@ spec:
                       rule: self.matches('^([0-9]+(ms|s|m))+$') && duration(self) >= duration('100ms') && duration(self) <= duration('60s')
                   heartbeatInterval:
                     default: 100ms
-                    description: How often a leader is heard from, 10ms to 5s.
+                    description: The interval between the leader's heartbeats, 10ms to 5s.
                     maxLength: 16
                     type: string
                     x-kubernetes-validations:
@@ -592,7 +592,7 @@ spec:
                       rule: self.matches('^([0-9]+(ms|s|m))+$') && duration(self) >= duration('10ms') && duration(self) <= duration('5s')
                   quota:
                     default: 512Mi
-                    description: How large the key space may grow.
+                    description: The storage quota of the key space, including its history.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -607,7 +607,7 @@ spec:
                   rule: '!self.electionTimeout.matches(''^([0-9]+(ms|s|m))+$'') || !self.heartbeatInterval.matches(''^([0-9]+(ms|s|m))+$'') || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)'
               deletionPolicy:
                 default: Retain
-                description: What becomes of the volumes when the RaftCluster is deleted.
+                description: Whether the PVCs are retained or deleted when the RaftCluster is deleted.
                 enum:
                 - Retain
                 - Delete
@@ -872,18 +872,18 @@ spec:
                 default:
                   policy: Automatic
                   unhealthyAfter: 5m
-                description: What is done about a member that does not come back.
+                description: Repair of members that stay unhealthy.
                 properties:
                   policy:
                     default: Automatic
-                    description: Whether a lost member's volume is replaced without a person.
+                    description: Whether a lost member's volume is replaced automatically.
                     enum:
                     - Automatic
                     - Manual
                     type: string
                   unhealthyAfter:
                     default: 5m
-                    description: How long a member is given to come back before its volume is replaced.
+                    description: How long a member may stay unhealthy before its volume is replaced.
                     maxLength: 16
                     type: string
                     x-kubernetes-validations:
@@ -989,7 +989,7 @@ spec:
               sidecar:
                 default:
                   logLevel: info
-                description: The sidecar itself.
+                description: Settings of the sidecar container.
                 properties:
                   env:
                     description: Additional environment variables. Settings that the operator manages are rejected.
@@ -1018,12 +1018,12 @@ spec:
                     nullable: true
                     type: boolean
                   image:
-                    description: The image; the operator's own version's image when absent.
+                    description: The sidecar image. Defaults to the operator's default sidecar image.
                     nullable: true
                     type: string
                   logLevel:
                     default: info
-                    description: How much it logs.
+                    description: The log level.
                     enum:
                     - error
                     - warn
@@ -1036,7 +1036,7 @@ spec:
                     nullable: true
                     properties:
                       limits:
-                        description: What must not be exceeded.
+                        description: CPU and memory limits.
                         nullable: true
                         properties:
                           cpu:
@@ -1054,7 +1054,7 @@ spec:
                               rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 0.0'
                         type: object
                       requests:
-                        description: What is set aside.
+                        description: CPU and memory requests.
                         nullable: true
                         properties:
                           cpu:
@@ -1206,7 +1206,7 @@ spec:
               updateStrategy:
                 default:
                   type: LeaderLast
-                description: How changed members are restarted.
+                description: How pods are updated when their template changes.
                 properties:
                   activeStandby:
                     description: |-
@@ -1216,7 +1216,7 @@ spec:
                     type: boolean
                   type:
                     default: LeaderLast
-                    description: The order.
+                    description: 'The type of update: a rolling update with the leader last, or only when you delete a pod.'
                     enum:
                     - LeaderLast
                     - OnDelete
@@ -1448,7 +1448,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .storage.size
-              message: 'spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the log, two snapshots and one being received share the volume'
+              message: 'spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the WAL, two snapshots and one being received share the volume'
               reason: FieldValueInvalid
               rule: '!(string(self.storage.size) != self.storage.size || isQuantity(self.storage.size)) || !(string(self.consensus.quota) != self.consensus.quota || isQuantity(self.consensus.quota)) || (string(self.storage.size) == self.storage.size ? quantity(self.storage.size).asApproximateFloat() : double(self.storage.size)) + 0.5 > 4.0 * (string(self.consensus.quota) == self.consensus.quota ? quantity(self.consensus.quota).asApproximateFloat() : double(self.consensus.quota)) + 536870912.0'
             - fieldPath: .storage.size
@@ -1474,7 +1474,7 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What stands.
+            description: Most recently observed state of the cluster.
             nullable: true
             properties:
               backup:
@@ -1482,12 +1482,12 @@ spec:
                 nullable: true
                 properties:
                   bytes:
-                    description: The file's length.
+                    description: The file's size in bytes.
                     format: int64
                     nullable: true
                     type: integer
                   failure:
-                    description: Why.
+                    description: Why that backup failed.
                     nullable: true
                     type: string
                   key:
@@ -1495,12 +1495,12 @@ spec:
                     nullable: true
                     type: string
                   lastFailure:
-                    description: When the newest backup failed that did.
+                    description: When a backup last failed.
                     format: date-time
                     nullable: true
                     type: string
                   lastScheduled:
-                    description: The newest time of the schedule that was followed; at first, when the schedule was seen.
+                    description: The last scheduled time that was handled; initially, when the schedule was first observed.
                     format: date-time
                     nullable: true
                     type: string
@@ -1509,7 +1509,7 @@ spec:
                     nullable: true
                     type: string
                   lastSuccess:
-                    description: When it was complete.
+                    description: When the last successful backup completed.
                     format: date-time
                     nullable: true
                     type: string
@@ -1533,7 +1533,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: What machines wait on.
+                description: The cluster's conditions, for `kubectl wait` and other automation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1569,17 +1569,17 @@ spec:
                 x-kubernetes-list-type: map
               disruptions:
                 default: 0
-                description: How often the operator has begun to delete a pod, a claim or a set. Written before each time, so that of two operators one is refused.
+                description: How often the operator has begun to delete a pod, PVC or StatefulSet. Written before each deletion, so that a concurrent operator gets a conflict.
                 format: int64
                 type: integer
               faultTolerance:
                 default: 0
-                description: How many voters may be lost before writes stop; those that are not in step with the leader count as lost.
+                description: How many voters may be lost before writes stop; those that are not in sync with the leader count as lost.
                 format: int32
                 type: integer
               featureLevel:
                 description: |-
-                  What the members' log may hold. It rises some time after all members run a version that understands more; from then on older
+                  The feature level, which determines what the raft log may contain. It rises some time after all members run a version that understands more; from then on older
                   versions no longer start.
                 format: int32
                 nullable: true
@@ -1587,32 +1587,32 @@ spec:
               founding:
                 default:
                   state: None
-                description: The register that decides who founds, changed by compare-and-set only.
+                description: The bootstrap state, which decides which member bootstraps the cluster. Changed only by compare-and-set.
                 properties:
                   clusterID:
-                    description: The cluster that was permitted, is latched, or is being abandoned.
+                    description: The ID of the cluster that is being bootstrapped, is committed, or is being abandoned.
                     nullable: true
                     type: string
                   founder:
-                    description: The pod that founds.
+                    description: The pod of the bootstrap member.
                     nullable: true
                     type: string
                   founderMemberID:
-                    description: The member id of the founder's disk.
+                    description: The member ID on the bootstrap member's volume.
                     nullable: true
                     type: string
                   size:
-                    description: How many initial voters.
+                    description: The number of initial voters.
                     format: int32
                     nullable: true
                     type: integer
                   stagedSha256:
-                    description: 'The snapshot file that the cluster begins with: its SHA-256, 64 hexadecimal digits.'
+                    description: The SHA-256 of the snapshot to restore, as 64 hexadecimal digits.
                     nullable: true
                     type: string
                   state:
                     default: None
-                    description: Where founding stands.
+                    description: The stage of the bootstrap.
                     enum:
                     - None
                     - Staging
@@ -1629,7 +1629,7 @@ spec:
                 nullable: true
                 type: integer
               leader:
-                description: Who leads.
+                description: The current leader.
                 nullable: true
                 properties:
                   id:
@@ -1639,7 +1639,7 @@ spec:
                     description: The pod.
                     type: string
                   since:
-                    description: Since when this member leads in this term.
+                    description: When this member became the leader in this term.
                     format: date-time
                     nullable: true
                     type: string
@@ -1686,7 +1686,7 @@ spec:
                   description: One pod, as a member.
                   properties:
                     application:
-                      description: How an application's state machine does.
+                      description: The status of the application's state machine.
                       enum:
                       - Live
                       - CatchingUp
@@ -1697,7 +1697,7 @@ spec:
                       nullable: true
                       type: string
                     health:
-                      description: Whether it is well.
+                      description: The member's health.
                       enum:
                       - Ready
                       - Draining
@@ -1709,11 +1709,11 @@ spec:
                       - Removed
                       type: string
                     id:
-                      description: The member; absent while nobody has answered.
+                      description: The member ID; absent until the sidecar has responded.
                       nullable: true
                       type: string
                     lag:
-                      description: How far it is behind, in steps.
+                      description: How far it is behind the leader, as a category.
                       enum:
                       - None
                       - Small
@@ -1721,14 +1721,14 @@ spec:
                       - Unknown
                       type: string
                     message:
-                      description: What it waits for or suffers from, in its own words.
+                      description: What the member is waiting for, or its error.
                       nullable: true
                       type: string
                     name:
                       description: The pod.
                       type: string
                     role:
-                      description: What it is to the cluster.
+                      description: The member's raft role.
                       enum:
                       - Leader
                       - Follower
@@ -1756,16 +1756,16 @@ spec:
                 nullable: true
                 type: boolean
               observedGeneration:
-                description: The generation of the spec that this speaks of; -1 before an operator has seen the resource.
+                description: The generation of the spec that this status describes; -1 before an operator has seen the resource.
                 format: int64
                 nullable: true
                 type: integer
               operation:
-                description: What is being done.
+                description: The operation in progress.
                 nullable: true
                 properties:
                   member:
-                    description: The member that it is about, if it is about one.
+                    description: The affected member, if any.
                     nullable: true
                     type: string
                   startedAt:
@@ -1792,11 +1792,11 @@ spec:
                 - type
                 type: object
               operator:
-                description: The release of the operator that looks after this cluster, as NAMESPACE/LEASE. Others keep away while it is alive.
+                description: The release of the operator that manages this cluster, as NAMESPACE/LEASE. Others ignore the cluster while it is alive.
                 nullable: true
                 type: string
               phase:
-                description: For people; machines read conditions.
+                description: A summary for display; automation should use conditions.
                 enum:
                 - Founding
                 - Healthy
@@ -1862,29 +1862,29 @@ spec:
                     nullable: true
                     properties:
                       clusterID:
-                        description: The cluster that was permitted, is latched, or is being abandoned.
+                        description: The ID of the cluster that is being bootstrapped, is committed, or is being abandoned.
                         nullable: true
                         type: string
                       founder:
-                        description: The pod that founds.
+                        description: The pod of the bootstrap member.
                         nullable: true
                         type: string
                       founderMemberID:
-                        description: The member id of the founder's disk.
+                        description: The member ID on the bootstrap member's volume.
                         nullable: true
                         type: string
                       size:
-                        description: How many initial voters.
+                        description: The number of initial voters.
                         format: int32
                         nullable: true
                         type: integer
                       stagedSha256:
-                        description: 'The snapshot file that the cluster begins with: its SHA-256, 64 hexadecimal digits.'
+                        description: The SHA-256 of the snapshot to restore, as 64 hexadecimal digits.
                         nullable: true
                         type: string
                       state:
                         default: None
-                        description: Where founding stands.
+                        description: The stage of the bootstrap.
                         enum:
                         - None
                         - Staging
@@ -1949,11 +1949,11 @@ spec:
                 format: int32
                 type: integer
               restored:
-                description: The snapshot that the cluster began with.
+                description: The snapshot that the cluster was restored from.
                 nullable: true
                 properties:
                   at:
-                    description: When the cluster was founded with it.
+                    description: When the cluster was bootstrapped from it.
                     format: date-time
                     type: string
                   sha256:
@@ -2034,7 +2034,7 @@ spec:
                 nullable: true
                 type: string
               version:
-                description: The software that the members run; several while they are rolled.
+                description: The sidecar version that the members run; several during a rolling update.
                 nullable: true
                 type: string
               voters:
@@ -2053,7 +2053,7 @@ spec:
         title: RaftCluster
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must be at most 40 characters and hold no dot: pod names and labels take the rest of a name''s 63 characters'
+        - message: 'metadata.name must be at most 40 characters and contain no dot: pod names and labels take the rest of a name''s 63 characters'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40 && !self.metadata.name.contains('.')
         - fieldPath: .spec.serviceName
@@ -2089,7 +2089,7 @@ spec:
           reason: FieldValueForbidden
           rule: '!has(oldSelf.status) || !has(oldSelf.status.replicas) || oldSelf.status.replicas == 0 || !has(oldSelf.status.provisionedClaimBytes) || !has(self.spec.volumeClaimTemplates) || !has(oldSelf.spec.volumeClaimTemplates) || self.spec.volumeClaimTemplates.all(t, !(t.metadata.name in oldSelf.status.provisionedClaimBytes) || oldSelf.spec.volumeClaimTemplates.all(o, o.metadata.name != t.metadata.name || ((has(t.spec.volumeAttributesClassName) ? has(o.spec.volumeAttributesClassName) && t.spec.volumeAttributesClassName == o.spec.volumeAttributesClassName : !has(o.spec.volumeAttributesClassName)) && (has(t.spec.volumeName) ? has(o.spec.volumeName) && t.spec.volumeName == o.spec.volumeName : !has(o.spec.volumeName)) && (has(t.spec.selector) ? has(o.spec.selector) && t.spec.selector == o.spec.selector : !has(o.spec.selector)) && (has(t.spec.dataSource) ? has(o.spec.dataSource) && t.spec.dataSource == o.spec.dataSource : !has(o.spec.dataSource)) && (has(t.spec.dataSourceRef) ? has(o.spec.dataSourceRef) && t.spec.dataSourceRef == o.spec.dataSourceRef : !has(o.spec.dataSourceRef)))))'
         - fieldPath: .spec.bootstrap
-          message: 'spec.bootstrap is for a new cluster and this one is founded, or being founded: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster'
+          message: 'spec.bootstrap is for a new cluster and this one is bootstrapped, or being bootstrapped: create another RaftCluster to restore a snapshot; only a source with startEmptyIfNone can be set on a running cluster'
           reason: FieldValueForbidden
           rule: '!has(oldSelf.status) || !has(oldSelf.status.founding) || !has(oldSelf.status.founding.state) || oldSelf.status.founding.state in [''None'', ''Staging''] || (has(self.spec.bootstrap) ? has(oldSelf.spec.bootstrap) && (oldSelf.status.founding.state == ''AbandoningRestore'' || self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap) || oldSelf.status.founding.state == ''Latched'') || (oldSelf.status.founding.state == ''Latched'' && has(self.spec.bootstrap) && has(self.spec.bootstrap.restoreFrom.from) && has(self.spec.bootstrap.restoreFrom.from.startEmptyIfNone) && self.spec.bootstrap.restoreFrom.from.startEmptyIfNone)'
     selectableFields:

@@ -814,8 +814,8 @@ spec:
           for: 30s
           labels: {severity: critical}
           annotations:
-            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: too few voters answer, and it takes no writes"
-            description: "Begin with: kubectl outrigger quorum {{ $labels.name }} -n {{ $labels.namespace }}. Delete no pod and no volume before."
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: quorum is lost, and it accepts no writes"
+            description: "Begin with: kubectl outrigger quorum {{ $labels.name }} -n {{ $labels.namespace }}. Do not delete any pod or PVC before that."
             runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#quorum-lost
         - alert: OutriggerUnavailable
           expr: |
@@ -825,7 +825,7 @@ spec:
           for: 1m
           labels: {severity: critical}
           annotations:
-            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} takes no writes"
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} accepts no writes"
             description: "The reason: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#first-steps
         - alert: OutriggerDiverged
@@ -853,7 +853,7 @@ spec:
             unless on (namespace, name) outrigger:hibernated
           labels: {severity: critical}
           annotations:
-            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: somebody has deleted its claims, and the data goes with its pods"
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its PVCs were deleted, and the data is lost when its pods stop"
             description: "Make a backup now: kubectl outrigger backup {{ $labels.name }} -n {{ $labels.namespace }} --wait"
             runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#deleted-pvcs
         - alert: OutriggerNoReadyApplication
@@ -871,7 +871,7 @@ spec:
           for: 5m
           labels: {severity: critical}
           annotations:
-            summary: "No Outrigger operator works: clusters serve, and nobody repairs or scales them"
+            summary: "No Outrigger operator is active: clusters keep serving, but are not repaired or scaled"
             description: "Look at the operators' pods and logs, and at their Lease."
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#operator
         - alert: OutriggerStalled
@@ -880,8 +880,8 @@ spec:
             unless on (namespace, name) outrigger:hibernated
           labels: {severity: warning}
           annotations:
-            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} waits for a person"
-            description: "What for: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} needs manual intervention"
+            description: "For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#reasons
         - alert: OutriggerSidecarTooOld
           expr: |
@@ -900,7 +900,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
-            description: "The member that is not in step: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            description: "The member that is not in sync: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#member-status
         - alert: OutriggerRolloutStuck
           # The condition turns true after ten minutes without progress.
@@ -962,7 +962,7 @@ spec:
             unless on (namespace, name) outrigger:hibernated
           labels: {severity: warning}
           annotations:
-            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} soon needs more room ({{ $labels.condition }})"
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} is running out of capacity ({{ $labels.condition }})"
             description: "Which, and where: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook_url: https://wiki.example/outrigger/operating/scaling.md#quota-and-memory
         - alert: OutriggerPodsFailing
@@ -985,7 +985,7 @@ spec:
           for: 1m
           labels: {severity: critical}
           annotations:
-            summary: "Member {{ $labels.instance }} knows no leader"
+            summary: "Member {{ $labels.instance }} has no leader"
             description: "Seen by the member itself, so it needs no operator."
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#quorum-and-membership
         - alert: OutriggerFrequentLeaderChanges
@@ -1043,7 +1043,7 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: "Member {{ $labels.instance }}: a client has raised an alarm, which stops writes"
-            description: "etcdctl alarm list names it, and etcdctl alarm disarm ends it."
+            description: "etcdctl alarm list names it, and etcdctl alarm disarm clears it."
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#out-of-space
         - alert: OutriggerOutOfSpace
           expr: |
@@ -1062,8 +1062,8 @@ spec:
           for: 1h
           labels: {severity: warning}
           annotations:
-            summary: "The certificate of member {{ $labels.instance }} ends in less than ten days"
-            description: "It is renewed after two thirds of its time: is the operator running, and may it write Secrets?"
+            summary: "The certificate of member {{ $labels.instance }} expires in less than ten days"
+            description: "It is renewed after two thirds of its lifetime. Check that the operator is running and has the RBAC permissions to write Secrets."
             runbook_url: https://wiki.example/outrigger/operating/certificates.md#tls-errors
         - alert: OutriggerMemberNotScraped
           expr: |
