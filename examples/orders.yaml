@@ -1,4 +1,4 @@
-# A consensus cluster of three, as small as it gets. On Kubernetes, where the operator is installed (README.md):
+# A minimal cluster of three members. On Kubernetes, with the operator installed (README.md):
 #
 #   kubectl apply -f examples/orders.yaml
 #
@@ -17,7 +17,7 @@ spec:
   access: {scope: Namespace} # who can connect: Pod, Namespace, Peers or Open. secure.yaml adds TLS and users.
 
   # paused: true            # nothing is changed while this is true; the status stays live
-  deletionPolicy: Retain # Retain keeps the volumes when the cluster is deleted, Delete removes them
+  deletionPolicy: Retain # Retain keeps the PVCs when the cluster is deleted, Delete removes them
 
   sidecar:
     logLevel: info # error, warn, info, debug, trace
@@ -26,20 +26,20 @@ spec:
     #   limits: {memory: 1800Mi}
 
   consensus:
-    electionTimeout: 1s # how long a silent machine is waited for; a process that dies is noticed at once
+    electionTimeout: 1s # how long followers wait for an unreachable leader; a process that exits is detected at once
     heartbeatInterval: 100ms # at most a fifth of electionTimeout
-    quota: 512Mi # how large the key space may grow; writes are refused beyond it
+    quota: 512Mi # storage quota of the keyspace; writes are rejected beyond it
     # compaction: {mode: Periodic, retention: 1h} # history to read and watch from; or {mode: Revision, retention: "10000"}, or {mode: None}
 
   storage:
-    size: 4Gi # at least 4 × quota + 512Mi: the log, two snapshots and one being received
+    size: 4Gi # at least 4 × quota + 512Mi: the WAL, two snapshots and one being received
     # storageClassName: fast  # the default class when absent
 
   updateStrategy:
-    type: LeaderLast # changed members restart one at a time, the leader last; OnDelete leaves it to you
+    type: LeaderLast # rolling update, one member at a time, the leader last; with OnDelete you delete the pods
 
   repair:
-    policy: Automatic # a member whose disk is beyond use gets an empty volume, while the rest has a quorum…
+    policy: Automatic # a member whose disk is unusable gets an empty volume, if the others have a quorum…
     unhealthyAfter: 5m # …and only after this long; Manual never does
 
   # The pod that the sidecar runs beside; without one, the sidecar is the whole pod. `local` runs no containers; on Kubernetes this is an

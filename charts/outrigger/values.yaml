@@ -2,11 +2,11 @@
 
 # The operator's image.
 image:
-  # Registry and name, without a tag. A mirror is named here and in sidecar.image.
+  # Registry and name, without a tag. To use a mirror, set this and sidecar.image.repository.
   repository: outrigger-operator
   # The tag; the chart's appVersion when empty.
   tag: ""
-  # sha256:…; wins over the tag when it is given.
+  # sha256:…; takes precedence over the tag.
   digest: ""
   # Always, IfNotPresent or Never.
   pullPolicy: IfNotPresent
@@ -23,31 +23,31 @@ sidecar:
     repository: outrigger
     # The tag; the chart's appVersion when empty.
     tag: ""
-    # sha256:…; wins over the tag when it is given.
+    # sha256:…; takes precedence over the tag.
     digest: ""
 
-# Operators: one acts, the others wait to take over. 1 is enough where minutes without repairs and scaling do no harm: clusters
+# Operator replicas: one is the leader, the others are on standby. 1 is enough if minutes without repairs and scaling are acceptable: clusters
 # serve without any operator.
 replicas: 2
 
-# Whether evictions leave one operator alone. Has no effect with one replica, which it would make undrainable.
+# A PodDisruptionBudget that keeps one operator pod available. Has no effect with one replica, where it would block node drains.
 podDisruptionBudget:
   enabled: true
 
-# The namespaces whose RaftClusters are looked after. Empty: all of them, by a ClusterRole. Otherwise by a Role in each, which must exist
+# The namespaces whose RaftClusters are managed. Empty: all, with a ClusterRole. Otherwise a Role is created in each, and they must exist
 # when the chart is installed; of the other namespaces the operator then sees Leases only, and cluster-wide
 # nodes and PersistentVolumes. Two releases must have none in common, and only one of them has crds.install: true.
 watchNamespaces: []
 
-# How many clusters restart outdated pods at once, one pod each, the leader last. An upgrade that brings another sidecar makes the pods of all
-# clusters outdated that name no image themselves. A roll that does not come forward for ten minutes is no longer counted.
+# Maximum number of clusters in a rolling update at once (one pod each, the leader last). An upgrade with a new sidecar image updates all
+# clusters that set no image themselves. A rolling update that makes no progress for ten minutes is no longer counted.
 rollsAtOnce: 5
 
-# The DNS domain of the Kubernetes cluster, as kubelets are told (--cluster-domain). Members find each other by it.
+# The DNS domain of the Kubernetes cluster (the kubelet's --cluster-domain). Members use it for peer discovery.
 clusterDomain: cluster.local
 
 # Whether the platform chooses the users and groups of pods and refuses ids outside a namespace's range, as OpenShift does. true: the operator and
-# the members name none. auto: so where the API server serves security.openshift.io; `helm template` asks none, so say true or false there.
+# the members set no ids. auto: true if the API server serves security.openshift.io; `helm template` cannot detect that, so set true or false.
 # A change restarts the members of all clusters, one at a time.
 openshift: auto
 
@@ -58,17 +58,17 @@ defaultAccess: Open
 # The NetworkPolicy of each RaftCluster. It restricts the peer port to the members, their Jobs and the operator, and the client port as
 # spec.access says.
 networkPolicy:
-  # false: none is made. For a network plugin that does not know port ranges (endPort), and so closes your applications' ports. Members
-  # and the operator prove themselves by certificates either way. The scopes Namespace and Peers of spec.access then have no effect.
+  # false: none is created. For a network plugin without port ranges (endPort), which would block your applications' ports. Members
+  # and the operator authenticate with certificates either way. The scopes Namespace and Peers of spec.access then have no effect.
   enabled: true
 
-# The certificates that members and the operator speak under; the operator makes and renews them. Hours, minutes or seconds.
+# The mutual TLS certificates of members and the operator, which issues and renews them. Durations in hours, minutes or seconds.
 certificates:
-  # How long a member's is good. It is renewed, without a restart, when two thirds of that are over.
+  # Lifetime of a member's certificate. It is renewed, without a restart, after two thirds of that time.
   lifetime: 2160h
-  # How long a cluster's certificate authority is good. It is replaced when two thirds of that are over.
+  # Lifetime of a cluster's CA. It is rotated after two thirds of that time.
   authorityLifetime: 87600h
-  # How long a new authority is believed before it signs, and the former one after: longer than any kubelet takes to bring a changed
+  # How long a new CA is trusted before it signs, and the old CA afterwards. Must exceed the time that a kubelet takes to sync a changed
   # Secret into a pod.
   authorityOverlap: 1h
 
@@ -76,23 +76,23 @@ certificates:
 log:
   # error, warn, info, debug or trace.
   level: info
-  # json, an object a line, or text.
+  # json (one object per line) or text.
   format: json
 
-# What the operators tell of themselves at /metrics, port 8080: passes, their durations and failures, calls to the API server, clusters by
+# The operator's metrics at /metrics, port 8080: reconciles, their durations and failures, API server requests, clusters by
 # phase. Each member has metrics of its own, on port 2381 of its pod.
 metrics:
   # A headless Service, RELEASE-metrics.
   service:
     enabled: true
-    # Its annotations, for a Prometheus that goes by prometheus.io/scrape.
+    # Its annotations, for a Prometheus that discovers targets by prometheus.io/scrape.
     annotations: {}
-  # A ServiceMonitor over that Service. Needs the Prometheus operator's definitions.
+  # A ServiceMonitor for that Service. Needs the Prometheus Operator's CRDs.
   serviceMonitor:
     enabled: false
     # More labels: those that your Prometheus selects by.
     labels: {}
-    # How often it is asked.
+    # The scrape interval.
     interval: 30s
   # PodMonitors for the voters and the learners of all RaftClusters in watchNamespaces. Needs the Prometheus Operator's CRDs.
   podMonitor:
@@ -122,25 +122,25 @@ metrics:
 
 # The CustomResourceDefinitions of RaftClusters, RaftBackups and RaftUsers.
 crds:
-  # Whether the chart brings them, and upgrades them with itself. They are kept when the chart is uninstalled: deleting them would
+  # Whether the chart installs and upgrades the CRDs. They are kept when the chart is uninstalled: deleting them would
   # delete every RaftCluster. false: apply the files of crds/ yourself, before each upgrade.
   install: true
 
-# The account that the operator acts by.
+# The operator's ServiceAccount.
 serviceAccount:
-  # Whether the chart makes it. false: `name` has to exist; the chart still gives it its rights.
+  # Whether the chart creates it. false: `name` must exist; the chart still grants it its RBAC permissions.
   create: true
   # Its name; the release's when empty.
   name: ""
   # Its annotations, for example for a cloud's identity.
   annotations: {}
 
-# Rights of people.
+# RBAC permissions of users.
 rbac:
-  # Whether who has Kubernetes's own roles view, edit or admin in a namespace may also see, or see and change, its RaftClusters.
+  # Whether to aggregate access to RaftClusters into the built-in ClusterRoles: read for view, read and write for edit and admin.
   aggregate: true
 
-# What an operator is given. Its memory grows with the number of RaftClusters; a limit of the processor would only delay repairs.
+# The operator's requests and limits. Its memory grows with the number of RaftClusters; a CPU limit would only delay repairs.
 resources:
   requests:
     cpu: 20m
@@ -149,11 +149,11 @@ resources:
     memory: 256Mi
 
 # The operators' pods.
-# More labels; those that select the pods cannot be changed.
+# More labels; the selector labels cannot be changed.
 podLabels: {}
 # More annotations.
 podAnnotations: {}
-# A PriorityClass. system-cluster-critical needs a namespace whose quota admits it; without a class an operator waits for room like any pod.
+# A PriorityClass. system-cluster-critical needs a namespace whose ResourceQuota allows it. Empty: the default priority.
 priorityClassName: ""
 # Labels that a node must have.
 nodeSelector: {}
