@@ -210,8 +210,8 @@ async fn live(
         lived = &mut life => lived?,
         failed = servers.join_next() => {
             let failed = failed.unwrap_or(Ok(Ok(())));
-            failed.context("a listener's task failed")?.context("a listener ended by itself")?;
-            anyhow::bail!("a listener ended by itself")
+            failed.context("a listener's task failed")?.context("a listener stopped unexpectedly")?;
+            anyhow::bail!("a listener stopped unexpectedly")
         }
         told = told_to_stop(exit_with_stdin) => {
             told?;

@@ -34,7 +34,7 @@ pub(crate) enum Trouble {
     UnknownAuthority,
     #[error("{0}")]
     Certificate(String),
-    #[error("no byte moved for too long")]
+    #[error("the connection stalled: no data was transferred")]
     Stalled,
     #[error("{status} {code}")]
     Refused { status: u16, code: String },

@@ -35,7 +35,7 @@ pub enum StoreError {
     Key(String),
     /// Nobody answers.
     #[error(
-        "the store {endpoint} is not reached: {problem}; check --s3-endpoint (s3.endpoint) and the NetworkPolicies"
+        "cannot reach the store {endpoint}: {problem}; check --s3-endpoint (s3.endpoint) and the NetworkPolicies"
     )]
     Unreachable {
         /// The store's URL.
@@ -55,7 +55,7 @@ pub enum StoreError {
     },
     /// No byte moved for too long.
     #[error(
-        "the store {endpoint} stalled: no byte moved for {seconds} s; try again, or look at the store and the network to it"
+        "the store {endpoint} stalled: no data was transferred for {seconds} s; try again, or check the store and the network to it"
     )]
     Stalled {
         /// The store's URL.

@@ -73,11 +73,11 @@ fn rises_when(older: &str) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipRefusal {
     /// A change is under way; ask again when it is done.
-    #[error("a configuration change is in progress: wait until it is applied, then ask again")]
+    #[error("a configuration change is in progress: wait until it is applied, then retry")]
     ConfChangeInProgress,
     /// The compare-and-set failed.
     #[error(
-        "stale configuration index {expected}: it is {actual} now; read the status again and decide anew"
+        "stale configuration index {expected}: it is {actual} now; read the status again before retrying"
     )]
     StaleConfiguration {
         /// What the caller expected.
@@ -94,7 +94,7 @@ pub enum MembershipRefusal {
         given: ClusterId,
     },
     /// The name is not in the roster.
-    #[error("{name} is not admitted: add it to the roster (scale the RaftCluster up) first")]
+    #[error("{name} is not admitted: add it to the desired membership (scale the RaftCluster up) first")]
     NotAdmitted {
         /// The joiner's name.
         name: String,
@@ -108,7 +108,7 @@ pub enum MembershipRefusal {
         id: MemberId,
     },
     /// The name's holder has not been silent for long enough to be replaced, or the leader is too new to know.
-    #[error("{name} is held by member {id:016x}, of which it is not known yet whether it is gone: ask again", id = .id.0)]
+    #[error("{name} is held by member {id:016x}, which may still be running: retry later", id = .id.0)]
     HolderUndecided {
         /// The name.
         name: String,
@@ -123,8 +123,8 @@ pub enum MembershipRefusal {
     MemberNotFound,
     /// Removal by id would also remove the other member of that name: its replacement, or the member that it replaces.
     #[error(
-        "{name} is held by member {other:016x} beside {id:016x}: the one whose process is gone goes by itself once the other \
-         has caught up; name {name} to remove both",
+        "{name} is held by member {other:016x} beside {id:016x}: the one that is down is removed automatically once the other has \
+         caught up; pass {name} to remove both",
         other = .other.0, id = .id.0
     )]
     NameHeldTwice {
@@ -150,7 +150,7 @@ pub enum MembershipRefusal {
         silent: String,
     },
     /// The roster has no voter or too many, or a bad or repeated name.
-    #[error("the roster is invalid: {reason}")]
+    #[error("the desired membership is invalid: {reason}")]
     InvalidRoster {
         /// What is wrong.
         reason: Cow<'static, str>,
@@ -181,11 +181,11 @@ pub enum MembershipRefusal {
     AlreadyFormed,
     /// Nobody can take the leadership over.
     #[error(
-        "no voter can take the leadership: each one is silent, too far behind, or draining; a learner never leads"
+        "no voter can take the leadership: each one is unreachable, too far behind, or draining; a learner never leads"
     )]
     NoTransferee,
     /// The requested voter is draining, and will not take the leadership.
-    #[error("{name} is draining and takes no leadership until it is restarted: name another voter")]
+    #[error("{name} is draining and cannot become the leader until it is restarted: name another voter")]
     TransfereeDrains {
         /// The voter.
         name: String,
@@ -226,7 +226,7 @@ pub enum Fatal {
         understood: Level,
     },
     /// A committed conf change does not fit the present configuration; a correct leader never proposes one.
-    #[error("committed entry {index} changes the configuration into none that can be")]
+    #[error("committed entry {index} is an invalid configuration change")]
     UnfitChange {
         /// The entry's index.
         index: Index,
@@ -236,9 +236,9 @@ pub enum Fatal {
     },
     /// The leader's log contradicts an entry that is committed here.
     #[error(
-        "entry {index} is committed here in term {held}, and leader {leader:016x} has another there, of term {told}: one of \
-         the two lost acknowledged data. This member neither votes nor serves; look at what it has (outrigger wal dump) \
-         before its volume is replaced, for nobody else may have it",
+        "entry {index} is committed here in term {held}, and leader {leader:016x} has another there, of term {told}: one of the two \
+         lost acknowledged data. This member neither votes nor serves; inspect its WAL (outrigger wal dump) before its volume is \
+         replaced, because it may hold the only copy",
         leader = .leader.0
     )]
     Diverged {
@@ -253,9 +253,9 @@ pub enum Fatal {
     },
     /// The leader has heard from another boot of this member, which this disk does not know.
     #[error(
-        "leader {leader:016x} has heard from start {known} of this member, and this is start {own}: an older copy of the volume was put \
-         back, or a copy of it runs elsewhere. What was voted and acknowledged there is not here, so that this member neither votes nor \
-         serves: end the other one, and give this member an empty volume",
+        "leader {leader:016x} has heard from start {known} of this member, and this is start {own}: an older copy of the volume was \
+         restored, or a copy of it runs elsewhere. Votes and acknowledged writes of that copy are missing here, so this member \
+         neither votes nor serves: stop the other one, and give this member an empty volume",
         leader = .leader.0
     )]
     RolledBack {

@@ -40,7 +40,7 @@ pub struct Founding {
 pub enum FoundingRefusal {
     /// The founding names another disk.
     #[error(
-        "this disk is member {disk:016x}, the request names {given:016x}: read the status again and found with the id that it tells",
+        "this disk is member {disk:016x}, the request names {given:016x}: read the status again and bootstrap with the id that it reports",
         disk = .disk.0, given = .given.0
     )]
     WrongMember {
@@ -50,14 +50,14 @@ pub enum FoundingRefusal {
         given: MemberId,
     },
     /// The disk has abandoned that cluster for ever.
-    #[error("this disk abandoned cluster {cluster:016x}: mint a new cluster id", cluster = .cluster.0)]
+    #[error("this disk abandoned cluster {cluster:016x}: generate a new cluster id", cluster = .cluster.0)]
     Abandoned {
         /// The cluster.
         cluster: ClusterId,
     },
     /// An empty cluster would be founded in place of one that begins with the staged file.
     #[error(
-        "snapshot {sha256} is staged on this disk: begin the cluster with it (FoundFrom), or drop it first (Stage with total_bytes 0)"
+        "snapshot {sha256} is staged on this disk: bootstrap the cluster from it (FoundFrom), or drop it first (Stage with total_bytes 0)"
     )]
     HasStaged {
         /// The staged file's digest.
@@ -65,7 +65,7 @@ pub enum FoundingRefusal {
     },
     /// The staged file is not the one that the cluster is to begin with.
     #[error(
-        "the cluster is to begin with snapshot {wanted}, and this disk has {}: stage that file first",
+        "the cluster is to be restored from snapshot {wanted}, and this disk has {}: stage that file first",
         found.map_or_else(|| "none".to_owned(), |found| found.to_string())
     )]
     OtherFile {
@@ -75,7 +75,7 @@ pub enum FoundingRefusal {
         found: Option<Sha256>,
     },
     /// The roster or the seeds are not usable.
-    #[error("the founding is invalid: {reason}")]
+    #[error("the bootstrap request is invalid: {reason}")]
     Invalid {
         /// What is wrong.
         reason: &'static str,
@@ -171,7 +171,7 @@ pub fn check(founding: &Founding, own: &Route, abandoned: &[ClusterId]) -> Resul
     let mut names: Vec<&str> = founding.roster.iter().map(|entry| entry.name.as_str()).collect();
     names.sort_unstable();
     if names.windows(2).any(|pair| pair.first() == pair.last()) {
-        return Err(FoundingRefusal::Invalid { reason: "the roster has a name twice" });
+        return Err(FoundingRefusal::Invalid { reason: "the desired membership lists a name twice" });
     }
     if !founding.roster.iter().any(|entry| entry.name == own.name && !entry.role.is_learner()) {
         let reason = "the roster does not have the founder as a voter";

@@ -35,10 +35,10 @@ pub enum RecoveryError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The snapshot that the log continues from cannot be restored.
-    #[error("the snapshot that the log stands on cannot be restored")]
+    #[error("the snapshot that the WAL starts from cannot be restored")]
     Snapshot(#[from] SnapshotError),
     /// Entries that the log says it has are not in it.
-    #[error("the log's entries {first}..{end} cannot be replayed: entry {first} is not there")]
+    #[error("WAL entries {first}..{end} cannot be replayed: entry {first} is missing")]
     Gap {
         /// The first one.
         first: Index,
@@ -46,7 +46,7 @@ pub enum RecoveryError {
         end: Index,
     },
     /// A committed entry does not decode, or does not fit the state.
-    #[error("the log cannot be replayed")]
+    #[error("the WAL cannot be replayed")]
     Rebuild(#[from] Fatal),
 }
 

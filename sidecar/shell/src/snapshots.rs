@@ -25,7 +25,7 @@ pub enum SnapshotError {
     #[error(transparent)]
     Header(#[from] HeaderError),
     /// The snapshot is no longer wanted.
-    #[error("the writing of the snapshot was cut off")]
+    #[error("writing the snapshot was interrupted")]
     CutOff,
     /// The chunks cannot be restored.
     #[error("the snapshot cannot be restored")]

@@ -26,7 +26,7 @@ pub(super) enum CliError {
     Config(ConfigErrors),
     /// Nobody answers at the endpoint.
     #[error(
-        "nobody answers at {endpoint}: check that a member runs there, or name another with {flag} (`outrigger-local env NAME` prints where those of a local run are)"
+        "cannot connect to {endpoint}: check that a member runs there, or name another with {flag} (`outrigger-local env NAME` prints where those of a local run are)"
     )]
     Unreachable {
         endpoint: String,
@@ -40,11 +40,11 @@ pub(super) enum CliError {
     NoEndpoint { problems: Vec<String> },
     /// There is no secure connection to the admin port.
     #[error(
-        "{endpoint} is not reached under the certificate of --tls-dir: {problem}; check that a member of that cluster runs there, and that this is its admin port (2380)"
+        "cannot connect to {endpoint} with the certificate of --tls-dir: {problem}; check that a member of that cluster runs there, and that this is its admin port (2380)"
     )]
     Unbelieved { endpoint: String, problem: String },
     /// There is no connection to a member.
-    #[error("{endpoint} is not reached: {problem}")]
+    #[error("cannot connect to {endpoint}: {problem}")]
     Silent { endpoint: String, problem: String },
     /// The client's own certificate cannot be used.
     #[error(
@@ -151,7 +151,7 @@ pub(super) enum CliError {
     #[error("{0:#}")]
     Member(anyhow::Error),
     /// The log has damage that no crash can cause.
-    #[error("the log in {dir:?} is damaged, and a member would halt on it: {}; give that member an empty volume, and it gets the data from the others", damages.join("; "))]
+    #[error("the WAL in {dir:?} is damaged, and a member would halt on it: {}; give that member an empty volume, and it gets the data from the others", damages.join("; "))]
     Damaged {
         /// The data directory.
         dir: PathBuf,

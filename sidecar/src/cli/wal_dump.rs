@@ -82,7 +82,7 @@ fn line(item: &Item) -> String {
                     .map_or("header DAMAGED".to_string(), |version| format!("format version {version}")),
             };
             let cut = segment.cut_from().map_or(String::new(), |made| {
-                format!("  DAMAGED, cut from outside: it was made with {made} bytes")
+                format!("  DAMAGED, truncated externally: it was created with {made} bytes")
             });
             format!(
                 "segment {}  {}  {} bytes  {header}{cut}",

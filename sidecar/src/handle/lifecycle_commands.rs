@@ -130,7 +130,7 @@ pub enum LifecycleRefusal {
     Founding(#[from] FoundingRefusal),
     /// The disk belongs to a cluster already.
     #[error(
-        "this disk belongs to cluster {cluster:016x} already: it cannot found another; to start over, give it an empty data directory",
+        "this disk belongs to cluster {cluster:016x} already: it cannot bootstrap another; to start over, give it an empty data directory",
         cluster = .cluster.0
     )]
     AlreadyFounded {
@@ -153,15 +153,15 @@ pub enum LifecycleRefusal {
         waiting_for: String,
     },
     /// More snapshots are asked for than are taken at once.
-    #[error("other snapshots are being taken from this member: ask again once one is saved")]
+    #[error("other snapshots are being taken from this member: retry once one is saved")]
     ManySnapshots,
     /// A file is being received already.
-    #[error("another snapshot is being staged on this disk: wait until it is, then ask again")]
+    #[error("another snapshot is being staged on this disk: retry when that has finished")]
     Staging,
     /// The file is longer than one whose keys fit into the quota.
     #[error(
-        "the snapshot has {bytes} bytes, and at most {limit_bytes} are taken with this quota: raise --quota-bytes (spec.consensus.quota), \
-         or defragment the etcd that it is from"
+        "the snapshot has {bytes} bytes, and at most {limit_bytes} are accepted with this quota: raise --quota-bytes \
+         (spec.consensus.quota), or defragment the etcd that it is from"
     )]
     FileTooLong {
         /// Its length.
@@ -176,6 +176,6 @@ pub enum LifecycleRefusal {
     #[error("the data directory could not be read or written")]
     Disk(#[source] std::io::Error),
     /// The lifecycle is busy or gone.
-    #[error("the member is starting or stopping: ask again")]
+    #[error("the member is starting or stopping: retry later")]
     Busy,
 }

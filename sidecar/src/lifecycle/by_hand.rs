@@ -41,14 +41,14 @@ pub(super) fn found(
     if let Some(first) = silent.first() {
         let (count, all) = (silent.len(), seeds.len() + silent.len());
         return Err(format!(
-            "{count} of the {all} seeds that DNS names do not answer ({first} ...), and may belong to a cluster"
+            "{count} of the {all} seeds in DNS do not respond ({first} ...), and may belong to a cluster"
         ));
     }
     let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
     let by_name: BTreeMap<&str, &Seed> =
         others().filter(|seed| seed.name != own.name).map(|seed| (seed.name.as_str(), seed)).collect();
     if by_name.len() + 1 < wanted {
-        return Err(format!("{} of {wanted} empty members answer", by_name.len() + 1));
+        return Err(format!("{} of {wanted} empty members respond", by_name.len() + 1));
     }
     let seeds: Vec<Route> = by_name
         .values()

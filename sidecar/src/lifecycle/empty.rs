@@ -39,7 +39,7 @@ impl Lifecycle {
         let own = self.own_route()?;
         self.reclaim_removed(super::data_dir_care::KEPT_ASIDE).await?;
         self.inspect_previous().await?;
-        self.stand(Phase::Empty, "asking the seeds who is there".to_string());
+        self.stand(Phase::Empty, "discovering peers".to_string());
         let stop = self.stop.clone();
         loop {
             let round = tokio::select! {
@@ -62,13 +62,13 @@ impl Lifecycle {
                     self.dir().begin_anew(MemberId(draw()))?;
                     tracing::warn!(
                         old = format!("{:016x}", own.id.0),
-                        "let in and removed before this member came to know: it takes another id"
+                        "this member was admitted and removed before it finished joining: taking a new id"
                     );
                     return Ok(Next::Again);
                 }
                 Round::Found(founding) => match self.found(founding, &own, None).await? {
                     Ok(()) => return Ok(Next::Again),
-                    Err(refusal) => self.stand(Phase::Empty, format!("waiting to be founded: {refusal}")),
+                    Err(refusal) => self.stand(Phase::Empty, format!("waiting for bootstrap: {refusal}")),
                 },
                 Round::Wait { phase, waiting_for } => self.stand(phase, waiting_for),
             }
@@ -175,7 +175,7 @@ async fn look_round(life: &Lifecycle, own: &Route) -> Round {
         // The founder of a cluster of one member has nobody to ask.
         Err(DiscoveryError::NotConfigured) if life.config.found == Some(1) => (Vec::new(), Vec::new()),
         Err(error) => {
-            let waiting_for = format!("waiting to be founded or for a seed to join through: {error}");
+            let waiting_for = format!("waiting for bootstrap or for a seed to join through: {error}");
             return Round::Wait { phase: Phase::Empty, waiting_for };
         }
     };
@@ -203,10 +203,10 @@ async fn look_round(life: &Lifecycle, own: &Route) -> Round {
                 let cluster = ClusterId(draw());
                 return Round::Found(Founding { cluster, member: own.id, roster, seeds });
             }
-            Err(reason) => format!("waiting to found: {reason}"),
+            Err(reason) => format!("waiting to bootstrap: {reason}"),
         },
         None => format!(
-            "waiting to be founded: {} of {} seeds answer, none is a member",
+            "waiting for bootstrap: {} of {} seeds respond, none is a member",
             seeds.len(),
             asked.len()
         ),
@@ -226,7 +226,7 @@ async fn ask_to_join(life: &Lifecycle, members: &[&Seed], own: &Route, abandoned
             Err(status) => refusal = format!("{} says: {}", seed.name, status.message()),
         }
     }
-    Round::Wait { phase: Phase::Joining, waiting_for: format!("waiting to be let in: {refusal}") }
+    Round::Wait { phase: Phase::Joining, waiting_for: format!("waiting to be admitted: {refusal}") }
 }
 
 /// Answers a command, whose caller may be gone.

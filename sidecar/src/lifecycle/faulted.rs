@@ -94,7 +94,7 @@ pub async fn stay(stop: &CancellationToken, commands: &mut Commands) {
         match command {
             None => return,
             Some(LifecycleCommand::Snapshot { reply }) => {
-                let waiting_for = "it halted on its disk".to_string();
+                let waiting_for = "it halted because its data cannot be used".to_string();
                 answer(reply, Err(LifecycleRefusal::NoNode { waiting_for }));
             }
             Some(LifecycleCommand::Draft { reply, .. }) => answer(reply, Err(LifecycleRefusal::Busy)),

@@ -133,7 +133,7 @@ impl Lifecycle {
             End::Removed => {
                 let aside = self.dir().move_aside(MemberId(draw()))?;
                 tracing::warn!(aside = %aside.display(), "removed from the cluster: the old data is kept aside");
-                self.stand(Phase::Removed, "removed; asking to join anew".to_string());
+                self.stand(Phase::Removed, "removed; rejoining as a new member".to_string());
                 Ok(Next::Again)
             }
         }
@@ -386,7 +386,7 @@ fn tell_of_a_tear(torn: &TornTail) {
         .map_or_else(|| "none, the disk is full".to_owned(), |copy| copy.display().to_string());
     tracing::warn!(
         file = %torn.path.display(), offset = torn.offset, bytes = torn.bytes, copy,
-        "the log's last frame does not validate and is left out. After a crash it was never acknowledged; if the disk lost synced data, it may have been"
+        "the last WAL frame is invalid and is discarded. After a crash it was never acknowledged; if the disk lost synced data, it may have been"
     );
 }
 
@@ -396,7 +396,7 @@ fn ended(exit: Result<Exit, tokio::task::JoinError>) -> End {
         Ok(Exit::Removed) => End::Removed,
         Ok(Exit::Stopped) => End::Told,
         Ok(Exit::Fatal(fatal @ (Fatal::Diverged { .. } | Fatal::RolledBack { .. }))) => End::Halted(fatal),
-        Ok(Exit::Fatal(fatal)) => crate::process::fatal::exit("consensus cannot go on", &fatal),
+        Ok(Exit::Fatal(fatal)) => crate::process::fatal::exit("consensus cannot continue", &fatal),
         Err(error) => crate::process::fatal::exit("the driver ended", &error),
     }
 }

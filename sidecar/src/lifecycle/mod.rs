@@ -54,7 +54,7 @@ pub enum LifecycleError {
     #[error("the first frame of the WAL cannot be written")]
     FirstFrame(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The snapshot that the cluster is to begin with cannot be used.
-    #[error("the cluster is not founded, because it is to begin with a snapshot (--restore-from)")]
+    #[error("cannot bootstrap the cluster from the snapshot (--restore-from)")]
     Restore(#[from] FileError),
     /// The disk failed while the log was read back.
     #[error("the disk failed while the WAL was read: check the volume; nothing was changed")]
@@ -141,7 +141,7 @@ impl Lifecycle {
         if let (Some(cluster), Some((file, _))) = (self.identity().cluster, &self.config.restore) {
             tracing::warn!(
                 file = %file.display(), cluster = format!("{:016x}", cluster.0),
-                "this disk belongs to a cluster already, so the snapshot of --restore-from is not used; a new cluster begins with it on an empty --data-dir"
+                "this disk belongs to a cluster already, so the snapshot of --restore-from is not used; restoring it requires an empty --data-dir"
             );
         }
         loop {

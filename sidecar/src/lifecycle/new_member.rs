@@ -90,7 +90,7 @@ impl NewMember {
                 ),
                 None => founding::found(ground, &self.own, &roster, &seeds, &state),
             })?;
-            tracing::info!(cluster = format!("{:016x}", cluster.0), "cluster founded on this disk");
+            tracing::info!(cluster = format!("{:016x}", cluster.0), "cluster bootstrapped on this disk");
             Ok(Ok(()))
         };
         tokio::task::spawn_blocking(work).await?

@@ -51,7 +51,7 @@ async fn status(dialer: &Dialer, address: String) -> Option<Seed> {
     let answer = match tokio::time::timeout(STATUS_TIMEOUT, question).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(error)) => {
-            tracing::debug!(address, error, "a seed does not answer");
+            tracing::debug!(address, error, "a seed does not respond");
             return None;
         }
         Err(_) => return None,
@@ -88,10 +88,10 @@ pub(super) async fn join(
     };
     let answer = tokio::time::timeout(JOIN_TIMEOUT, question)
         .await
-        .map_err(|_| Status::deadline_exceeded("no answer to the join"))??
+        .map_err(|_| Status::deadline_exceeded("no response to the join request"))??
         .into_inner();
     if answer.cluster_id != seed.cluster.0 {
-        return Err(Status::failed_precondition("the answer is another cluster's"));
+        return Err(Status::failed_precondition("the response is from another cluster"));
     }
     Ok(answer
         .members

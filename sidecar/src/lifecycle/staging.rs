@@ -39,7 +39,7 @@ impl Lifecycle {
         let kept = match received {
             Some((draft, staged)) => {
                 tracing::info!(
-                    sha256 = %staged.sha256, source = staged.source, keys = staged.keys, "a snapshot waits for a founding"
+                    sha256 = %staged.sha256, source = staged.source, keys = staged.keys, "a snapshot is staged for bootstrap"
                 );
                 let kept = self.with_dir(move |dir| dir.keep_staged(staged)).await;
                 drop(draft);

@@ -40,7 +40,7 @@ pub enum DiscoveryError {
         name: String,
     },
     /// The name exists and has no address.
-    #[error("DNS answers nothing for {name}: the name exists, but has no address records")]
+    #[error("DNS returned no addresses for {name}: the name exists, but has no address records")]
     Empty {
         /// The name.
         name: String,

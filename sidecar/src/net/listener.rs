@@ -134,7 +134,7 @@ fn open_files() -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::debug!(%error, "the limit of open files stays as it is");
+        tracing::debug!(%error, "cannot raise the open file limit");
     }
     let files = getrlimit(Resource::Nofile).current;
     files.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX))
@@ -211,8 +211,8 @@ impl Acceptor {
                 tracing::warn!(
                     port,
                     connections = self.limits.connections,
-                    "the port has all the connections that it serves: a new one replaces an idle one without open \
-                     streams, or is refused. For the client port, see --max-client-connections"
+                    "the port has reached its connection limit: a new one replaces an idle one without open streams, or is refused. \
+                     For the client port, see --max-client-connections"
                 );
             }
             let Some(place) = admission.place else { continue };
@@ -223,7 +223,7 @@ impl Acceptor {
 
     fn prepare(&self, stream: &TcpStream) {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "a connection's packets may wait for each other");
+            tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
         // The kernel's own timeout also covers data in its send buffer, which no timeout here would see.
         if let Err(error) = SockRef::from(stream).set_tcp_user_timeout(Some(self.limits.unread)) {
@@ -285,7 +285,7 @@ impl<S: AsyncRead + Unpin, I: Unpin> AsyncRead for Connection<S, I> {
         {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "the connection did not speak in time",
+                "the connection sent no request in time",
             )));
         }
         ready!(this.bursts.poll_turn(cx));

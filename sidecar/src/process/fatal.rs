@@ -9,7 +9,7 @@ pub const EXIT_STATUS: i32 = 70;
 
 /// Logs the error and ends the process.
 pub fn exit(what: &str, error: &(dyn Error + 'static)) -> ! {
-    tracing::error!(error = outrigger_text::error_chain(error), "{what}; the process ends");
+    tracing::error!(error = outrigger_text::error_chain(error), "{what}; the process exits");
     std::process::exit(EXIT_STATUS)
 }
 
@@ -20,7 +20,7 @@ pub fn end_on_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
-        tracing::error!(%panic, "a thread panicked; the process ends");
+        tracing::error!(%panic, "a thread panicked; the process exits");
         std::process::exit(EXIT_STATUS);
     }));
 }

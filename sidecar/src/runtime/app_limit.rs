@@ -24,7 +24,7 @@ pub async fn run(member: ProcessHandle, bytes: u64) {
         }
         let command = Command::new(KvOp::SetAppLimit(SetAppLimit { bytes }));
         match node.propose(command).await {
-            Ok(_) => tracing::info!(bytes, "the application's commands may take this much"),
+            Ok(_) => tracing::info!(bytes, "set the size limit of the application's commands"),
             Err(refusal) => tracing::debug!(%refusal, "the limit of the application's commands was not set"),
         }
     }

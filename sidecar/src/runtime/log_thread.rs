@@ -201,7 +201,7 @@ impl<L: DurableLog, O: ObserveSync> Worker<L, O> {
             if let Some(index) = release
                 && let Err(error) = self.log.release_below(index)
             {
-                crate::process::fatal::exit("segments of the log cannot be released", error.as_ref());
+                crate::process::fatal::exit("WAL segments cannot be released", error.as_ref());
             }
             if stop {
                 return;
@@ -225,10 +225,9 @@ impl<L: DurableLog, O: ObserveSync> Worker<L, O> {
                     Err(mpsc::RecvTimeoutError::Timeout) => {}
                     Err(mpsc::RecvTimeoutError::Disconnected) => return None,
                 },
-                Err(error) => crate::process::fatal::exit(
-                    "a spare segment of the log cannot be made ready",
-                    error.as_ref(),
-                ),
+                Err(error) => {
+                    crate::process::fatal::exit("a spare WAL segment cannot be prepared", error.as_ref())
+                }
             }
         }
     }
@@ -240,7 +239,7 @@ impl<L: DurableLog, O: ObserveSync> Worker<L, O> {
         let started = Instant::now();
         let appended = match self.log.append(batches) {
             Ok(appended) => appended,
-            Err(error) => crate::process::fatal::exit("the log cannot be written", error.as_ref()),
+            Err(error) => crate::process::fatal::exit("the WAL cannot be written", error.as_ref()),
         };
         let took = started.elapsed();
         // The driver may have ended: what is durable stays durable.

@@ -35,8 +35,8 @@ pub enum VolumeLost {
     },
     /// A part of it is another file or directory now.
     #[error(
-        "{} was replaced while this member was running: what it writes goes to files that nobody will read again. Start it \
-         again on what stands there now, if that is meant to be its data directory",
+        "{} was replaced while this member was running: what it writes goes to files that nobody will read again. Start it again on \
+         the new directory, if that is meant to be its data directory",
         path.display()
     )]
     Replaced {
@@ -97,7 +97,7 @@ fn told(path: &Path, error: &io::Error) -> Result<(), VolumeLost> {
     if [NotFound, NotADirectory, StaleNetworkFileHandle].contains(&error.kind()) {
         return Err(VolumeLost::Deleted { path: path.to_path_buf() });
     }
-    tracing::warn!(%error, path = %path.display(), "the data directory cannot be looked at");
+    tracing::warn!(%error, path = %path.display(), "the data directory cannot be checked");
     Ok(())
 }
 
@@ -134,7 +134,7 @@ impl VolumeWatch {
     pub fn stop(self) {
         drop(self.stop);
         if self.thread.join().is_err() {
-            tracing::error!("the thread that looks at the data directory panicked");
+            tracing::error!("the thread that checks the data directory panicked");
         }
     }
 }

@@ -50,14 +50,14 @@ pub struct Identity {
 pub enum IdentityError {
     /// The text has another form.
     #[error(
-        "{0:?} is no name of Outrigger's: outrigger://NAMESPACE/CLUSTER/ and then member/POD, operator, job/backup or job/restore"
+        "{0:?} is not an Outrigger identity: expected outrigger://NAMESPACE/CLUSTER/ and then member/POD, operator, job/backup or job/restore"
     )]
     Malformed(String),
     /// The certificate cannot be read.
     #[error("the certificate cannot be read: {0}")]
     Certificate(String),
     /// The certificate has no name, or more than one.
-    #[error("the certificate has {0} names of Outrigger's (outrigger://…) and must have one")]
+    #[error("the certificate has {0} Outrigger identities (outrigger://…) and must have one")]
     Count(usize),
 }
 

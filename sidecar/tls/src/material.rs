@@ -44,7 +44,7 @@ pub enum MaterialError {
         problem: String,
     },
     /// The key belongs to another certificate, or is of an unsupported type.
-    #[error("the key and the certificate do not fit together")]
+    #[error("the key does not match the certificate")]
     Mismatched(#[source] rustls::Error),
     /// The certificate has no valid name.
     #[error(transparent)]
@@ -53,7 +53,7 @@ pub enum MaterialError {
     #[error(transparent)]
     Validity(#[from] ValidityError),
     /// No trusted authority has signed the certificate, or it has expired or is not valid yet.
-    #[error("the certificate does not stand: {0}")]
+    #[error("the certificate is not valid: {0}")]
     Untrusted(#[source] rustls::Error),
 }
 

@@ -174,7 +174,7 @@ fn broken_material_is_named() {
         (Pem { authorities: b"\n".to_vec(), ..good.clone() }, "the authorities' file cannot be read"),
         (
             Pem { key: pem(&ours, name(), fresh(), &[&ours]).key, ..good.clone() },
-            "the key and the certificate do not fit together",
+            "the key does not match the certificate",
         ),
         (
             Pem {

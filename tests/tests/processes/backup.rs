@@ -300,7 +300,7 @@ async fn a_schedule_keeps_its_newest_files_and_every_refusal_names_its_remedy() 
         (backup.with("OUTRIGGER_S3_ENDPOINT", &stalled), vec!["--s3-allow-plaintext"], false),
         (
             backup.with("OUTRIGGER_S3_ENDPOINT", &nobody).with("OUTRIGGER_CONNECT_RETRY", "1s"),
-            vec!["is not reached", "refused"],
+            vec!["cannot reach the store", "refused"],
             true,
         ),
         (

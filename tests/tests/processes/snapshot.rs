@@ -124,7 +124,7 @@ async fn a_snapshot_of_a_real_etcd_founds_a_cluster_of_three() -> Result<()> {
     let mut process = Process::spawn(spec)?;
     ensure!(process.ended(STEP).await?.code() == Some(1));
     let log = process.log();
-    ensure!(log.contains("/no/such/file") && log.contains("the cluster is not founded"), "{log}");
+    ensure!(log.contains("/no/such/file") && log.contains("cannot bootstrap the cluster"), "{log}");
 
     let spec = founder(&cluster, file)?;
     cluster.member_mut(0)?.process = Some(Process::spawn(spec)?);

@@ -64,7 +64,7 @@ async fn loopback_changes_nothing_and_a_command_beside_the_member_needs_no_addre
     let said = command(&dir, &["status"])?;
     assert!(!said.status.success());
     let said = String::from_utf8(said.stderr)?;
-    assert!(said.contains("nobody answers at unix:") && said.contains("refused"), "{said}");
+    assert!(said.contains("cannot connect to unix:") && said.contains("refused"), "{said}");
     cluster.spawn(0)?;
     cluster.until(0, "the leader again", |status| status.role() == v1::Role::Leader).await?;
     assert_eq!(answer(&dir, &["metadata", "list"])?, "size\n");

@@ -118,10 +118,10 @@ impl Eq for Kept {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaveRefusal {
     /// Another save was faster, or has taken over.
-    #[error("another save of the application's state is under way, or done")]
+    #[error("another save of the application's state is in progress or complete")]
     Replaced,
     /// The state has more bytes than its limit.
-    #[error("the application's state has more bytes than it may have")]
+    #[error("the application's state exceeds its size limit")]
     TooLarge,
 }
 

@@ -169,7 +169,7 @@ fn check_roster(roster: &[RosterEntry]) -> Result<(), MembershipRefusal> {
     let mut names: Vec<&str> = roster.iter().map(|entry| entry.name.as_str()).collect();
     names.sort_unstable();
     if names.windows(2).any(|pair| pair.first() == pair.last()) {
-        return invalid("a name stands in it twice");
+        return invalid("it lists a name twice");
     }
     if names.iter().any(|name| name.is_empty() || name.len() > 253) {
         return invalid("a name is empty or longer than 253 bytes");

@@ -262,11 +262,11 @@ pub(crate) fn check_metadata(
 ) -> Result<(), MembershipRefusal> {
     let invalid = |reason: &'static str| Err(MembershipRefusal::InvalidMetadata { reason: reason.into() });
     if key.is_empty() || key.len() > MAX_METADATA_KEY_BYTES {
-        return invalid("a key has 1 to 256 bytes");
+        return invalid("a key must have 1 to 256 bytes");
     }
     let Some(value) = value else { return Ok(()) };
     if value.len() > MAX_METADATA_VALUE_BYTES {
-        return invalid("a value has at most 64 KiB");
+        return invalid("a value must be at most 64 KiB");
     }
     let others = || held.iter().filter(|(other, _)| *other != key);
     if others().count() >= MAX_METADATA_KEYS {
@@ -275,7 +275,7 @@ pub(crate) fn check_metadata(
     let size_bytes: usize = others().map(|(key, value)| key.len() + value.len()).sum();
     if size_bytes + key.len() + value.len() > MAX_METADATA_BYTES {
         return invalid(
-            "all keys and values together have at most 1 MiB: delete one first, or put large values into the store",
+            "all keys and values together must be at most 1 MiB: delete one first, or put large values into the store",
         );
     }
     Ok(())

@@ -15,7 +15,7 @@ use crate::handle::lifecycle_commands::{Beginning, Founding, FoundingRefusal, Li
 /// `InvalidArgument` for 0.
 pub(super) fn cluster(id: u64) -> Result<ClusterId, Status> {
     if id == 0 {
-        return Err(Status::invalid_argument("cluster_id is 0: send the id that Status tells"));
+        return Err(Status::invalid_argument("cluster_id is 0: send the id that Status reports"));
     }
     Ok(ClusterId(id))
 }
@@ -67,10 +67,10 @@ pub(super) fn beginning(request: v1::FoundFromRequest) -> Result<(v1::FoundReque
     let v1::FoundFromRequest { founding, sha256, revision_bump } = request;
     let founding = founding.ok_or_else(|| Status::invalid_argument("founding is missing"))?;
     let sha256 = sha256.as_ref().try_into().map(Sha256);
-    let sha256 = sha256.map_err(|_| Status::invalid_argument("sha256 has another length than 32 bytes"))?;
+    let sha256 = sha256.map_err(|_| Status::invalid_argument("sha256 must be 32 bytes long"))?;
     if revision_bump < 0 {
         return Err(Status::invalid_argument(
-            "revision_bump is negative: clients would meet old revisions again",
+            "revision_bump is negative: clients would see old revisions again",
         ));
     }
     Ok((founding, Beginning { sha256, revision_bump: Some(revision_bump).filter(|bump| *bump != 0) }))
@@ -126,7 +126,7 @@ pub(super) fn join(request: v1::JoinRequest) -> Result<AdminRequest, Status> {
     {
         if empty {
             return Err(Status::invalid_argument(format!(
-                "{field} is empty: a joiner tells id, name and address"
+                "{field} is empty: a joining member must send id, name and address"
             )));
         }
     }

@@ -106,7 +106,7 @@ fn is_anonymous<T>(request: &Request<T>) -> bool {
 
 /// The node's reply does not match the request: an internal bug, not the caller's error.
 fn mismatched() -> Status {
-    Status::internal("the answer is not of the request's kind")
+    Status::internal("the response type does not match the request")
 }
 
 fn configuration(reply: &AdminReply) -> Result<u64, Status> {

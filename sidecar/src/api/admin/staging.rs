@@ -76,7 +76,7 @@ fn check_source(source: &str) -> Result<(), Status> {
 fn promise(first: v1::StageRequest) -> Result<(Promise, Bytes), Status> {
     let v1::StageRequest { member_id: _, total_bytes, sha256, source, chunk } = first;
     let sha256 = sha256.as_ref().try_into().map(Sha256);
-    let sha256 = sha256.map_err(|_| invalid("sha256 has another length than 32 bytes"))?;
+    let sha256 = sha256.map_err(|_| invalid("sha256 must be 32 bytes long"))?;
     check_source(&source)?;
     Ok((Promise { total_bytes, sha256, source }, chunk))
 }
@@ -119,7 +119,7 @@ async fn receive(
     if sum.finish().as_ref() == promise.sha256.0 {
         Ok(())
     } else {
-        Err(invalid("the file has another SHA-256 than was said: it changed on its way; send it again"))
+        Err(invalid("the file does not match the given SHA-256: it changed in transit; send it again"))
     }
 }
 

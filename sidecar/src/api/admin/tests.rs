@@ -46,7 +46,7 @@ async fn the_status_answers_on_an_empty_disk_and_says_what_it_waits_for() {
     let standing = ProcessState {
         phase: Phase::Empty,
         member: MemberId(9),
-        waiting_for: "waiting to be founded".into(),
+        waiting_for: "waiting for bootstrap".into(),
         abandoned: vec![ClusterId(5)],
         boot_nonce: 3,
         ..ProcessState::default()
@@ -56,7 +56,7 @@ async fn the_status_answers_on_an_empty_disk_and_says_what_it_waits_for() {
     assert_eq!(answer.phase(), v1::Phase::Empty);
     assert_eq!((answer.cluster_id, answer.member_id, answer.boot_nonce), (0, 9, 3));
     assert_eq!((answer.name.as_str(), answer.address.as_str()), ("orders-0", "orders-0.orders-peers:2380"));
-    assert_eq!((answer.waiting_for.as_str(), &answer.abandoned), ("waiting to be founded", &vec![5]));
+    assert_eq!((answer.waiting_for.as_str(), &answer.abandoned), ("waiting for bootstrap", &vec![5]));
     assert_eq!(answer.role(), v1::Role::Unspecified);
 }
 

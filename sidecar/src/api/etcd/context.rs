@@ -206,11 +206,11 @@ fn why_not(member: &ProcessHandle) -> ClientError {
         return ClientError::NotServing(standing.waiting_for);
     }
     let why = match standing.phase {
-        Phase::Empty => "this member waits to be founded or to find a member to join through",
-        Phase::Joining => "this member waits to be admitted",
+        Phase::Empty => "this member is waiting for bootstrap, or for a member to join through",
+        Phase::Joining => "this member is waiting to be admitted",
         Phase::Member => "this member is starting or stopping",
         Phase::Removed => "this member was removed from the cluster",
-        Phase::Faulted => "this member halted on its disk: ask for its status",
+        Phase::Faulted => "this member halted because its data cannot be used: see `outrigger status`",
     };
     ClientError::NotServing(why.to_owned())
 }

@@ -211,9 +211,10 @@ fn membership(refusal: &MembershipRefusal) -> (Code, &'static str) {
         | MembershipRefusal::NotReadyToForm { .. }
         | MembershipRefusal::TooOld { .. }
         | MembershipRefusal::AlreadyFormed
-        | MembershipRefusal::InvalidMetadata { .. } => {
-            (Code::FailedPrecondition, "the membership refuses: see the member's own status for the reason")
-        }
+        | MembershipRefusal::InvalidMetadata { .. } => (
+            Code::FailedPrecondition,
+            "the membership change was refused: see the member's own status for the reason",
+        ),
     }
 }
 
@@ -234,7 +235,7 @@ impl From<ClientError> for Status {
             ClientError::TooLarge => (Code::InvalidArgument, "request is too large"),
             ClientError::AnswerTooLarge => (
                 Code::ResourceExhausted,
-                "the answer is larger than 4 GiB: ask for a part with a limit (what the request writes is written)",
+                "the response is larger than 4 GiB: request fewer keys with a limit (the request's writes were applied)",
             ),
             ClientError::UnknownEnum { field, value } => {
                 return Status::invalid_argument(format!("etcdserver: {field} {value} is not known"));
@@ -265,7 +266,7 @@ impl From<ClientError> for Status {
                 Code::FailedPrecondition,
                 "authentication cannot be disabled under --require-auth: set spec.auth.enabled to false, or restart without the flag",
             ),
-            ClientError::Mismatched => (Code::Internal, "the answer is not of the request's kind"),
+            ClientError::Mismatched => (Code::Internal, "the response type does not match the request"),
         };
         Status::new(code, format!("etcdserver: {text}"))
     }
@@ -335,9 +336,9 @@ mod tests {
                 "etcdserver: cluster ID mismatch",
             ),
             (
-                ClientError::NotServing("waiting to be founded".into()),
+                ClientError::NotServing("waiting for bootstrap".into()),
                 Code::Unavailable,
-                "etcdserver: no leader: waiting to be founded",
+                "etcdserver: no leader: waiting for bootstrap",
             ),
             (
                 ClientError::Faulted("segment 3 is damaged".into()),

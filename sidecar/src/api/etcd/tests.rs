@@ -212,12 +212,12 @@ async fn a_request_beyond_the_limit_is_too_large_whether_it_is_decoded_or_not() 
 #[tokio::test]
 async fn a_member_that_does_not_serve_yet_says_what_it_waits_for() {
     let standing =
-        ProcessState { waiting_for: "waiting to be founded: 2 of 3 answer".into(), ..Default::default() };
+        ProcessState { waiting_for: "waiting for bootstrap: 2 of 3 answer".into(), ..Default::default() };
     let mut client = KvClient::new(serve(testing::nodeless(standing), 1024).await.channel);
     let refused = client.put(put("a")).await.unwrap_err();
     assert_eq!(
         (refused.code(), refused.message()),
-        (Code::Unavailable, "etcdserver: no leader: waiting to be founded: 2 of 3 answer")
+        (Code::Unavailable, "etcdserver: no leader: waiting for bootstrap: 2 of 3 answer")
     );
     let unformed = NodeStatus { formed: false, ..testing::leader_status() };
     let member = testing::scripted(unformed, always(Ok(OpAnswer::Put { before: Selection::default() })));

@@ -69,7 +69,7 @@ impl Refused {
         match self {
             Self::NoTokens => {
                 let text = format!(
-                    "changes are not taken on this port, where nobody is known: {instead}; --http-token-file allows them here"
+                    "changes are not accepted on this unauthenticated port: {instead}; --http-token-file allows them here"
                 );
                 failure(StatusCode::FORBIDDEN, &text)
             }

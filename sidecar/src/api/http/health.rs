@@ -205,7 +205,7 @@ fn obstacle(facts: &ReadyFacts, is_held: bool) -> Result<(), String> {
         Err(text.to_owned())
     };
     match facts.phase {
-        Phase::Empty => return waiting("waiting to be founded, or to find a member to join through"),
+        Phase::Empty => return waiting("waiting for bootstrap, or for a member to join through"),
         Phase::Joining => return waiting("waiting to be admitted"),
         Phase::Removed => return waiting("removed from the cluster; waiting to be admitted again"),
         Phase::Faulted => return Err(format!("faulted: {}", facts.fault)),
@@ -229,7 +229,7 @@ fn obstacle(facts: &ReadyFacts, is_held: bool) -> Result<(), String> {
     }
     let limit = if is_held { LAG_LIMIT } else { LAG_CAUGHT_UP };
     if node.lag > limit {
-        return Err(format!("{} committed entries are not applied yet, at most {limit} may be", node.lag));
+        return Err(format!("{} committed entries are not applied yet; the limit is {limit}", node.lag));
     }
     Ok(())
 }
@@ -266,7 +266,7 @@ mod tests {
     fn each_thing_that_is_waited_for_is_named() {
         let in_phase = |phase| ReadyFacts { phase, ..member(None) };
         let table = [
-            (in_phase(Phase::Empty), "waiting to be founded, or to find a member to join through"),
+            (in_phase(Phase::Empty), "waiting for bootstrap, or for a member to join through"),
             (
                 ReadyFacts { waiting_for: "2 of 3 seeds answer".into(), ..in_phase(Phase::Empty) },
                 "2 of 3 seeds answer",

@@ -69,11 +69,11 @@ async fn call(app: &Router, method: &str, path: &str, body: &str) -> (u16, Strin
 
 #[tokio::test]
 async fn an_empty_disk_is_alive_and_not_ready_and_says_why() {
-    let standing = ProcessState { waiting_for: "waiting to be founded".into(), ..ProcessState::default() };
+    let standing = ProcessState { waiting_for: "waiting for bootstrap".into(), ..ProcessState::default() };
     let app = app(testing::nodeless(standing));
     assert_eq!(call(&app, "GET", "/livez", "").await.0, 200);
     let (code, text) = call(&app, "GET", "/readyz", "").await;
-    assert_eq!((code, text.as_str()), (503, "not ready: waiting to be founded\n"));
+    assert_eq!((code, text.as_str()), (503, "not ready: waiting for bootstrap\n"));
 }
 
 #[tokio::test]

@@ -173,7 +173,7 @@ impl Places {
         if let Some(state) = slowest {
             tracing::info!(
                 unread_bytes = unread(&state),
-                "a client leaves its answers unread: its connection is closed to make room"
+                "a client does not read its responses: closing its connection to make room"
             );
             state.close();
         } else {

@@ -83,7 +83,7 @@ async fn shake_hands(
             return Some(Connection::new(stream, limits, Caller::Named(seen)));
         }
         Ok(Err(error)) => error,
-        Err(_) => io::Error::new(io::ErrorKind::TimedOut, "the handshake took too long"),
+        Err(_) => io::Error::new(io::ErrorKind::TimedOut, "the handshake timed out"),
     };
     tls.metrics().tls_handshake_failed();
     told.refused(from, &refused);

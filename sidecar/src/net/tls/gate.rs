@@ -130,7 +130,7 @@ impl Guard {
             Some(Caller::Named(seen)) if seen.cluster == self.own.cluster => seen,
             Some(Caller::Named(_) | Caller::Unknown) | None => {
                 self.metrics.peer_refused("no_certificate");
-                return Err(Status::unauthenticated("this port demands a certificate of its cluster"));
+                return Err(Status::unauthenticated("this port requires a certificate of its cluster"));
             }
         };
         let allowed = allowed(path);
@@ -139,7 +139,7 @@ impl Guard {
         }
         let expected = allowed.in_words();
         self.metrics.peer_refused("wrong_certificate");
-        tracing::warn!(%seen, expected, path, "a call under a certificate that may not make it: refused");
+        tracing::warn!(%seen, expected, path, "refused a request that its certificate does not authorize");
         Err(Status::permission_denied(format!("{path} is for {expected}; the certificate is {seen}'s")))
     }
 }

@@ -83,7 +83,7 @@ impl PeerTls {
             );
         }
         let own = material.identity().clone();
-        tracing::info!(identity = %own, authorities = material.authorities(), "peers and the admin service speak mutual TLS");
+        tracing::info!(identity = %own, authorities = material.authorities(), "peers and the admin service use mutual TLS");
         metrics.tls_expiry(material.validity().until);
         let ends = ArcSwap::from_pointee(Ends::new(Arc::new(material))?);
         Ok((Arc::new(Self { source, own, ends, metrics }), pem))
@@ -132,7 +132,7 @@ impl Reload for PeerTls {
         self.metrics.tls_reload_failed();
         tracing::error!(
             directory = %self.source.directory.display(), error = error_chain(error),
-            "new certificates cannot be used; the present ones stay"
+            "new certificates cannot be used; the previous ones stay in use"
         );
     }
 

@@ -50,7 +50,7 @@ impl PeerService {
     fn acceptor(&self) -> Result<Arc<Acceptor>, Status> {
         self.acceptor
             .load_full()
-            .ok_or_else(|| Status::unavailable("this process is no member of a cluster yet"))
+            .ok_or_else(|| Status::unavailable("this process is not a member of a cluster yet"))
     }
 }
 

@@ -33,7 +33,7 @@ enum SendError {
     Silent { address: String },
     #[error("{address} refused the handshake: {text}")]
     Refused { address: String, code: Code, text: String },
-    #[error("{address} is not the member that is meant: {reason}")]
+    #[error("{address} is not the expected member: {reason}")]
     WrongPeer { address: String, reason: &'static str },
 }
 
@@ -120,7 +120,7 @@ impl Sender {
         let mut answers = client.exchange(frames).await.map_err(refused)?.into_inner();
         let first = answers.message().await.map_err(refused)?;
         let Some(ExchangeResponse { kind: Some(exchange_response::Kind::Hello(hello)) }) = first else {
-            return Err(self.wrong_peer("its first answer is no hello"));
+            return Err(self.wrong_peer("its first response is not a hello"));
         };
         self.verify(&hello)?;
         self.dialer.met(&self.route.address, at);
@@ -135,10 +135,10 @@ impl Sender {
             return Err(self.wrong_peer("it belongs to another cluster"));
         }
         if hello.from != self.route.id.0 {
-            return Err(self.wrong_peer("another member answers there"));
+            return Err(self.wrong_peer("another member runs there"));
         }
         if hello.to != self.local.own.id.0 {
-            return Err(self.wrong_peer("it answers to another member"));
+            return Err(self.wrong_peer("its response is addressed to another member"));
         }
         Ok(())
     }

@@ -50,7 +50,7 @@ enum TransferError {
     Snapshot(#[from] AccessError),
     #[error("the peer refused: {}", .0.message())]
     Refused(#[from] Status),
-    #[error("nothing moved for {PROGRESS_TIMEOUT:?}")]
+    #[error("no progress for {PROGRESS_TIMEOUT:?}")]
     Stalled,
     #[error("the receiver did not confirm the complete file within {0:?}")]
     Unconfirmed(Duration),
@@ -266,7 +266,7 @@ impl SnapshotReceiver {
             chunk.target.ok_or_else(|| Status::invalid_argument("a first chunk without a target"))?;
         let from = verify(local, caller, &Claim::of_target(&target))?;
         if local.node.status().leader.is_some_and(|leader| leader != from) {
-            return Err(Status::failed_precondition("snapshots are taken from the leader alone"));
+            return Err(Status::failed_precondition("snapshots are accepted only from the leader"));
         }
         let Ok(only) = Arc::clone(&self.one_at_a_time).try_lock_owned() else {
             return Err(Status::resource_exhausted("another snapshot is being received: resume later"));
@@ -287,7 +287,7 @@ impl SnapshotReceiver {
                 });
                 return end
                     .await
-                    .unwrap_or_else(|_| Err(Status::internal("the check of the snapshot was cut off")));
+                    .unwrap_or_else(|_| Err(Status::internal("the snapshot verification was interrupted")));
             }
             chunk = next(&mut stream).await?;
         }

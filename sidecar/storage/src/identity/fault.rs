@@ -42,6 +42,6 @@ pub(super) fn load(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Fault>, Ide
     let Some(bytes) = read_file(fs, &path, MAX_FILE_BYTES)? else { return Ok(None) };
     Ok(Some(decode_fault(&bytes).unwrap_or_else(|| Fault {
         kind: FaultKind::Diverged,
-        text: format!("this member halted for good, and {} no longer says on what", path.display()),
+        text: format!("this member halted permanently, and {} no longer records why", path.display()),
     })))
 }

@@ -81,8 +81,8 @@ pub enum IdentityError {
     },
     /// There is a log, but no identity.
     #[error(
-        "data directory {} holds a log but no identity file: restore it, or move the whole directory away and let this \
-         member join as a new one",
+        "data directory {} holds a WAL but no identity file: restore it, or move the whole directory away and let this member join \
+         as a new one",
         dir.display()
     )]
     Lost {
@@ -103,16 +103,16 @@ pub enum IdentityError {
         wanted: ClusterId,
     },
     /// The cluster's founding was abandoned.
-    #[error("the founding of cluster {id:016x} was abandoned: it is refused for ever", id = cluster.0)]
+    #[error("the bootstrap of cluster {id:016x} was abandoned: this id cannot be used again", id = cluster.0)]
     Abandoned {
         /// The cluster.
         cluster: ClusterId,
     },
     /// The id 0 is not valid.
-    #[error("0 is no id of a member or a cluster: draw one that is not")]
+    #[error("0 is not a valid member or cluster id: generate another one")]
     ZeroId,
     /// The requested new member id is the one that the directory already has.
-    #[error("member id {id:016x} was used by this directory before: draw a new one, ids are never reused", id = member.0)]
+    #[error("member id {id:016x} was used by this directory before: generate a new one, ids are never reused", id = member.0)]
     ReusedId {
         /// The id.
         member: MemberId,

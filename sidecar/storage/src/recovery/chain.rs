@@ -117,7 +117,7 @@ fn refuse_cut_file(
         path: path.to_path_buf(),
         offset: len,
         reason: format!(
-            "the file ends there, though it was made with {least} bytes: it was cut from outside"
+            "the file ends there, though it was created with {least} bytes: it was truncated externally"
         ),
     })
 }
@@ -160,7 +160,7 @@ pub(super) fn link(setup: &Setup, mut probed: Vec<Probed>) -> Result<Chain, Open
             return Err(OpenError::Corruption {
                 path: segment.path,
                 offset: FIRST_FRAME_OFFSET,
-                reason: "its first frame does not validate, though a later segment goes on from it"
+                reason: "its first frame does not validate, though a later segment continues from it"
                     .to_owned(),
             });
         };
@@ -181,7 +181,7 @@ fn refuse_lost_segment(segment: &Probed, missing: Option<&PathBuf>) -> Result<()
         (Some(_), None) => Err(OpenError::Corruption {
             path: segment.path.clone(),
             offset: 0,
-            reason: "it holds frames, but no later segment goes on from it".to_owned(),
+            reason: "it holds frames, but no later segment continues from it".to_owned(),
         }),
     }
 }

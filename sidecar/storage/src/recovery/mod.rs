@@ -121,7 +121,7 @@ fn tail_rests(setup: &Setup, chain: &chain::Chain, replay: &Replay) -> Result<Ve
             Some((rest, (offset, reason))) => Err(OpenError::Corruption {
                 path: rest.path.clone(),
                 offset,
-                reason: format!("frame {} is due there: {reason}", replay.end.frame + 1),
+                reason: format!("frame {} is expected there: {reason}", replay.end.frame + 1),
             }),
             None => Ok(rests),
         };

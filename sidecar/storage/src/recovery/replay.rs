@@ -72,7 +72,7 @@ impl Replay {
             let at = (segment.path.as_path(), offset);
             if header.number != self.end.frame + 1 {
                 let expected = self.end.frame + 1;
-                let reason = format!("frame {} stands where frame {expected} is due", header.number);
+                let reason = format!("frame {} was found where frame {expected} is expected", header.number);
                 return Err(OpenError::Corruption { path: segment.path.clone(), offset, reason });
             }
             let expected = (offset == FIRST_FRAME_OFFSET && !is_first).then(|| self.state.preamble(before));
@@ -90,7 +90,7 @@ impl Replay {
                 path: segment.path.clone(),
                 offset: self.end.end,
                 reason: format!(
-                    "frame {} does not validate, though the next segment goes on from frame {}",
+                    "frame {} does not validate, though the next segment continues from frame {}",
                     self.end.frame + 1,
                     seal.frame
                 ),

@@ -80,8 +80,8 @@ pub enum OpenError {
     },
     /// The log is gone although the member belongs to a cluster.
     #[error(
-        "{} holds no log, though this member belongs to a cluster: it forgot its vote and must not speak under its id; \
-         put the log back, or replace the member with one on an empty disk",
+        "{} holds no WAL, though this member belongs to a cluster: it has lost its vote and must not run with its id; restore the \
+         WAL, or replace the member with one on an empty disk",
         dir.display()
     )]
     Empty {
@@ -89,7 +89,7 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// A segment is valid, but has another format version.
-    #[error("{} is whole and has format version {version}, which this version cannot read: run the newer one", path.display())]
+    #[error("{} is intact and has format version {version}, which this version cannot read: run the newer one", path.display())]
     Version {
         /// The segment.
         path: PathBuf,
@@ -120,7 +120,7 @@ pub enum OpenError {
     },
     /// The snapshot that the log continues from is missing or damaged.
     #[error(
-        "the snapshot at index {} (term {}) that the log stands on cannot be used",
+        "the snapshot at index {} (term {}) that the WAL starts from cannot be used",
         mark.index,
         mark.term
     )]
@@ -133,8 +133,8 @@ pub enum OpenError {
     },
     /// There is a hole between the snapshot and the first entry.
     #[error(
-        "the log begins at entry {first}, but the snapshot ends at {snapshot}: segments are missing; put them back, or \
-         replace this member with one on an empty disk"
+        "the WAL begins at entry {first}, but the snapshot ends at {snapshot}: segments are missing; put them back, or replace this \
+         member with one on an empty disk"
     )]
     EntriesMissing {
         /// The snapshot's index, 0 if there is none.
@@ -170,7 +170,7 @@ pub enum OpenError {
         expected: MemberId,
     },
     /// The log's valid end could not be sealed off from a torn tail.
-    #[error("the log's valid end cannot be sealed behind a torn tail")]
+    #[error("the WAL cannot be sealed after a torn write")]
     Seal(#[source] WriteError),
     /// The disk failed.
     #[error(transparent)]

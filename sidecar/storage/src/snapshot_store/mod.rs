@@ -142,7 +142,7 @@ pub enum StoreError {
         limit: usize,
     },
     /// A received piece does not continue the file; send from `expected`.
-    #[error("a piece at byte {found} was received where byte {expected} is due: send from there")]
+    #[error("a piece at byte {found} was received where byte {expected} is expected: send from there")]
     OutOfOrder {
         /// The offset due.
         expected: u64,
@@ -150,7 +150,7 @@ pub enum StoreError {
         found: u64,
     },
     /// A received piece was damaged on the way; send it again.
-    #[error("the piece at byte {offset} was damaged on its way: send it again")]
+    #[error("the piece at byte {offset} was damaged in transit: send it again")]
     BadPiece {
         /// Its offset.
         offset: u64,

@@ -183,7 +183,7 @@ impl Chunks {
         let crc = crc32c::crc32c_append(self.crc, &tail);
         if trailer.chunks != self.number || trailer.payload_bytes != self.payload_bytes || trailer.crc != crc
         {
-            return Err(self.reader.damaged(self.offset, "the trailer does not fit what stands before it"));
+            return Err(self.reader.damaged(self.offset, "the trailer does not match the data before it"));
         }
         Ok(())
     }

@@ -15,10 +15,10 @@ pub enum WriteError {
     #[error("the disk is full: free space, compact, or grow the volume")]
     NoSpace(#[source] IoFailure),
     /// The disk failed: what it holds is unknown, so the process must end and recover.
-    #[error("the log cannot be written: the process must end and recover from what the disk holds")]
+    #[error("the WAL cannot be written: the process must exit and recover from what the disk holds")]
     Io(#[source] IoFailure),
     /// An earlier error closed the writer.
-    #[error("the log's writer failed before and writes no more: restart the process")]
+    #[error("the WAL writer stopped after an earlier failure: restart the process")]
     Poisoned,
     /// Something does not fit a segment.
     #[error("{what} takes {bytes} bytes, more than the {limit} that fit a segment: raise the segment size")]

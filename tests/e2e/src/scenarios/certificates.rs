@@ -79,7 +79,7 @@ async fn who_may_what(sealed: &Subject, stranger: &Subject, at: &str) -> Result<
     ensure!(refused.to_string().contains("PermissionDenied"), "{refused}");
     let refused = stranger.outrigger("stranger-0", &asked("status")).await.err();
     let refused = refused.context("another cluster's certificate is believed")?;
-    ensure!(refused.to_string().contains("is not reached under the certificate"), "{refused}");
+    ensure!(refused.to_string().contains("with the certificate of --tls-dir"), "{refused}");
     // No certificate, and no TLS at all.
     let url = format!("http://{at}/");
     let plain = ["exec", "sealed-0", "-c", "app", "--", "/busybox", "wget", "-qO-", &url];

@@ -72,7 +72,7 @@ pub(super) fn start(answers: Answers, source: impl Source, room: Room) -> Stream
         if write(answers, source, frames).await == End::TooSlow
             && let Ok(connection) = connection.await
         {
-            tracing::info!("an answer is read too slowly: its connection is closed");
+            tracing::info!("a client reads a response too slowly: closing its connection");
             // Pieces that the client does not read stay in memory until its connection is closed.
             connection.close();
         }

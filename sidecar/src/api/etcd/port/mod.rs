@@ -75,7 +75,7 @@ pub async fn serve_clients(
                 }
                 () = &mut shutdown => break true,
                 () = &mut leaves => {
-                    tracing::info!("no member any more: clients are sent elsewhere");
+                    tracing::info!("no longer a member: closing client connections");
                     break false;
                 }
             }
