@@ -46,24 +46,28 @@ pub struct Progress {
     pub crc: u32,
 }
 
+/// Where the cache had a value when it was last read. Another value may have taken the slot since.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CacheSlot(pub u32);
+
 /// Reads the values of one file, and verifies each checksum.
 ///
 /// A member that cannot read a value can neither apply nor serve, so a failed read does not return.
 pub trait ValueSource: Send + Sync + Debug {
-    /// Reads a value through the cache. May block.
-    fn read(&self, extent: Extent) -> Bytes;
+    /// Reads a value through the cache, and updates its slot. May block.
+    fn read(&self, extent: Extent, slot: &mut CacheSlot) -> Bytes;
 
     /// Reads a value for a pass over the whole keyspace, without caching it. May block.
     fn read_once(&self, extent: Extent) -> Bytes;
 
     /// As [`ValueSource::read`], but returns `None` instead of waiting for the disk.
-    fn try_read(&self, extent: Extent) -> Option<Bytes>;
+    fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes>;
 
     /// Reads the `len` bytes after `progress`, and advances it. The last part is returned only if the whole value was intact.
     fn read_part(&self, extent: Extent, progress: &mut Progress, len: u32, access: Access) -> Option<Bytes> {
         let value = match access {
-            Access::Blocking => self.read(extent),
-            Access::NonBlocking => self.try_read(extent)?,
+            Access::Blocking => self.read_once(extent),
+            Access::NonBlocking => self.try_read(extent, &mut CacheSlot::default())?,
         };
         let start = progress.bytes as usize;
         progress.bytes += len;
@@ -90,6 +94,15 @@ pub struct Place {
     pub file: Arc<ValueFile>,
     /// The offset in it.
     pub offset: u32,
+    pub(crate) slot: CacheSlot,
+}
+
+impl Place {
+    /// The place of a value that was not read yet.
+    #[must_use]
+    pub fn new(file: Arc<ValueFile>, offset: u32) -> Self {
+        Self { file, offset, slot: CacheSlot::default() }
+    }
 }
 
 /// Where new values go.

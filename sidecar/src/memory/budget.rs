@@ -192,7 +192,7 @@ impl Budget {
         let entries_up_to = |full: u64| size(entries, usize::try_from(full).unwrap_or(usize::MAX)) as u64;
         let outgoing_bytes = size(entries, peers.outgoing_bytes);
         let sixteenth = |limit: u64| usize::try_from(limit / 16).unwrap_or(usize::MAX);
-        let value_cache_bytes = limit_bytes.map_or(32 * MIB, sixteenth).clamp(2 * MIB, 256 * MIB);
+        let value_cache_bytes = limit_bytes.map_or(64 * MIB, sixteenth).clamp(2 * MIB, 256 * MIB);
         Self {
             limit_bytes,
             value_cache_bytes,

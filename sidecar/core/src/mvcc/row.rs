@@ -18,7 +18,7 @@ use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use triomphe::ThinArc;
 
-use crate::values::{Access, Extent, Place, Value, ValueFile, ValueFiles};
+use crate::values::{Access, CacheSlot, Extent, Place, Value, ValueFile, ValueFiles, ValueSource};
 
 const FIXED_BYTES: usize = 13;
 const TOMBSTONE: u8 = 1;
@@ -53,7 +53,7 @@ pub(crate) struct Meta {
 
 /// A version of a key, or a tombstone. Cloning shares it.
 ///
-/// Only the place of a stored value can change, when the value is copied to another file.
+/// Only the place of a stored value can change, when the value is cached or copied to another file.
 #[derive(Clone)]
 pub(crate) struct Row(ThinArc<Mutex<Option<Place>>, u8>);
 
@@ -132,7 +132,7 @@ impl Row {
         } else {
             let (packed, mut place) = bytes.split_at_checked(bytes.len().checked_sub(PLACE_BYTES)?)?;
             let file = Arc::clone(files.get(&place.get_u64_le())?);
-            Self::new(packed, Some(Place { file, offset: place.get_u32_le() }))
+            Self::new(packed, Some(Place::new(file, place.get_u32_le())))
         };
         let (key, mut rest) = row.split()?;
         let is_sound = match flags {
@@ -155,6 +155,7 @@ impl Row {
     }
 
     /// The key, and what follows it.
+    #[inline]
     fn split(&self) -> Option<(&[u8], &[u8])> {
         let mut rest = self.as_ref().get(FIXED_BYTES..)?;
         // Nearly all keys are below 128 bytes, so their length takes one byte; a search compares many keys, so this case is fast.
@@ -225,20 +226,33 @@ impl Row {
         self.0.header.header.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls `with` on the file of a stored value, while the value cannot move.
-    fn with_file<T>(&self, with: impl FnOnce(&Arc<ValueFile>) -> T) -> Option<(T, Extent)> {
+    /// Calls `with` on the place of a stored value, while the value cannot move.
+    fn with_place<T>(&self, with: impl FnOnce(&Place) -> T) -> Option<(T, Extent)> {
         let (len, crc) = self.descriptor()?;
-        self.place().as_ref().map(|place| (with(&place.file), Extent { offset: place.offset, len, crc }))
+        self.place().as_ref().map(|place| (with(place), Extent { offset: place.offset, len, crc }))
     }
 
     /// The file ID and the extent of a stored value.
     pub(crate) fn location(&self) -> Option<(u64, Extent)> {
-        self.with_file(|file| file.id)
+        self.with_place(|place| place.file.id)
     }
 
     /// The file and the extent of a stored value.
     pub(crate) fn file(&self) -> Option<(Arc<ValueFile>, Extent)> {
-        self.with_file(Arc::clone)
+        self.with_place(|place| Arc::clone(&place.file))
+    }
+
+    /// Calls `read` for a stored value, and remembers the cache slot that it leaves.
+    fn read_cached<T>(&self, read: impl FnOnce(&dyn ValueSource, Extent, &mut CacheSlot) -> T) -> Option<T> {
+        let (before, extent) = self.with_place(Place::clone)?;
+        let mut slot = before.slot;
+        let value = read(&*before.file.source, extent, &mut slot);
+        if slot != before.slot
+            && let Some(place) = self.place().as_mut()
+        {
+            place.slot = slot;
+        }
+        Some(value)
     }
 
     /// Points a stored row to a copy of its value.
@@ -248,16 +262,16 @@ impl Row {
 
     /// The value; empty in a tombstone. May block.
     pub(crate) fn value(&self) -> Value<'_> {
-        match self.with_file(Arc::clone) {
-            Some((file, extent)) => Value::Read(file.source.read(extent)),
+        match self.read_cached(|source, extent, slot| source.read(extent, slot)) {
+            Some(value) => Value::Read(value),
             None => Value::Inline(self.unpack().2),
         }
     }
 
     /// The value, unless that would block.
     pub(crate) fn try_value(&self) -> Option<Value<'_>> {
-        match self.with_file(Arc::clone) {
-            Some((file, extent)) => file.source.try_read(extent).map(Value::Read),
+        match self.read_cached(|source, extent, slot| source.try_read(extent, slot)) {
+            Some(value) => value.map(Value::Read),
             None => Some(Value::Inline(self.unpack().2)),
         }
     }
@@ -272,7 +286,7 @@ impl Row {
 
     /// The value, for a pass over all rows. May block.
     pub(crate) fn value_once(&self) -> Cow<'_, [u8]> {
-        match self.with_file(Arc::clone) {
+        match self.file() {
             Some((file, extent)) => Cow::Owned(file.source.read_once(extent).into()),
             None => Cow::Borrowed(self.unpack().2),
         }

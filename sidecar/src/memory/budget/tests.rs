@@ -33,7 +33,7 @@ fn without_a_limit_every_buffer_has_its_full_size() {
     let budget = Budget::new(None, &DEFAULT);
     let expected = Budget {
         limit_bytes: None,
-        value_cache_bytes: 32 * MIB,
+        value_cache_bytes: 64 * MIB,
         client_connections: 16_384,
         watch_streams: 40_000,
         other_connections: 1024,

@@ -12,7 +12,7 @@ use super::properties::{apply, check, command};
 use crate::level::Level;
 use crate::mvcc::{Command, ExpandedChunk, KeySpace, KvOp, OpAnswer, View};
 use crate::state_machine::StateMachine;
-use crate::values::{Extent, Place, ValueFile, ValueFiles, ValueSource, ValueStore, Values};
+use crate::values::{CacheSlot, Extent, Place, ValueFile, ValueFiles, ValueSource, ValueStore, Values};
 
 #[derive(Debug, Default)]
 struct Contents {
@@ -22,18 +22,18 @@ struct Contents {
 }
 
 impl ValueSource for Contents {
-    fn read(&self, extent: Extent) -> Bytes {
+    fn read_once(&self, extent: Extent) -> Bytes {
         let value = self.bytes.lock().unwrap()[extent.offset as usize..extent.end() as usize].to_vec();
         assert_eq!(crc32c::crc32c(&value), extent.crc);
         value.into()
     }
 
-    fn read_once(&self, extent: Extent) -> Bytes {
-        self.read(extent)
+    fn read(&self, extent: Extent, _: &mut CacheSlot) -> Bytes {
+        self.read_once(extent)
     }
 
-    fn try_read(&self, extent: Extent) -> Option<Bytes> {
-        (!self.is_cold.load(Ordering::Relaxed)).then(|| self.read(extent))
+    fn try_read(&self, extent: Extent, _: &mut CacheSlot) -> Option<Bytes> {
+        (!self.is_cold.load(Ordering::Relaxed)).then(|| self.read_once(extent))
     }
 }
 
@@ -54,7 +54,7 @@ impl ValueStore for Store {
         }
         let mut bytes = self.contents.bytes.lock().unwrap();
         bytes.extend(value);
-        Some(Place { file: Arc::clone(&self.file), offset: (bytes.len() - value.len()) as u32 })
+        Some(Place::new(Arc::clone(&self.file), (bytes.len() - value.len()) as u32))
     }
 }
 

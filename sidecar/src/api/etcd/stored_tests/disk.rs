@@ -8,7 +8,9 @@ use bytes::Bytes;
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::{KeySpace, View};
 use outrigger_core::state_machine::StateMachine as _;
-use outrigger_core::values::{Access, Extent, Place, Progress, ValueFile, ValueSource, ValueStore, Values};
+use outrigger_core::values::{
+    Access, CacheSlot, Extent, Place, Progress, ValueFile, ValueSource, ValueStore, Values,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Disk {
@@ -67,7 +69,7 @@ impl Disk {
 }
 
 impl ValueSource for Disk {
-    fn read(&self, extent: Extent) -> Bytes {
+    fn read(&self, extent: Extent, _: &mut CacheSlot) -> Bytes {
         self.cached_reads.fetch_add(1, SeqCst);
         self.read_once(extent)
     }
@@ -76,7 +78,7 @@ impl ValueSource for Disk {
         self.get(extent.offset, extent.len, Access::Blocking).unwrap()
     }
 
-    fn try_read(&self, extent: Extent) -> Option<Bytes> {
+    fn try_read(&self, extent: Extent, _: &mut CacheSlot) -> Option<Bytes> {
         self.get(extent.offset, extent.len, Access::NonBlocking)
     }
 
@@ -98,6 +100,6 @@ impl ValueStore for Store {
     fn append(&self, value: &[u8]) -> Option<Place> {
         let mut contents = self.0.contents.lock().unwrap();
         contents.extend_from_slice(value);
-        Some(Place { file: self.1.clone(), offset: (contents.len() - value.len()) as u32 })
+        Some(Place::new(self.1.clone(), (contents.len() - value.len()) as u32))
     }
 }

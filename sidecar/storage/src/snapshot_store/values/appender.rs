@@ -89,7 +89,7 @@ impl Appender {
         let mut current = self.current();
         if let Some(Entry { handle, file }) = &*current {
             if let Some(offset) = table.unless_full(file.append(value, file_bytes))? {
-                return Some(Place { file: Arc::clone(handle), offset });
+                return Some(Place::new(Arc::clone(handle), offset));
             }
             table.unless_full(file.close())?;
             *current = None;
@@ -97,7 +97,7 @@ impl Appender {
         let id = table.last_id.fetch_add(1, Ordering::Relaxed) + 1;
         let entry = current.insert(table.add(table.unless_full(OpenFile::create(&table.shared, id))?));
         let offset = table.unless_full(entry.file.append(value, MAX_FILE_BYTES))??;
-        Some(Place { file: Arc::clone(&entry.handle), offset })
+        Some(Place::new(Arc::clone(&entry.handle), offset))
     }
 
     /// Writes all values so that a snapshot can refer to them. Returns false if the disk is full.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
-use outrigger_core::values::{Access, Extent, Progress, ValueSource};
+use outrigger_core::values::{Access, CacheSlot, Extent, Progress, ValueSource};
 use outrigger_mutants::mutant;
 
 use super::super::StoreError;
@@ -268,20 +268,20 @@ fn is_intact(value: &[u8], extent: Extent) -> bool {
 }
 
 impl ValueSource for OpenFile {
-    fn read(&self, extent: Extent) -> Bytes {
-        let key = (self.id, extent.offset);
-        self.shared.cache.get(key).unwrap_or_else(|| self.shared.cache.insert(key, self.read_or_fail(extent)))
+    fn read(&self, extent: Extent, slot: &mut CacheSlot) -> Bytes {
+        let (cache, key) = (&self.shared.cache, (self.id, extent.offset));
+        cache.get(key, *slot).unwrap_or_else(|| cache.offer(key, self.read_or_fail(extent), slot))
     }
 
     fn read_once(&self, extent: Extent) -> Bytes {
         self.read_or_fail(extent).into()
     }
 
-    fn try_read(&self, extent: Extent) -> Option<Bytes> {
-        let key = (self.id, extent.offset);
-        self.shared.cache.get(key).or_else(|| {
+    fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes> {
+        let (cache, key) = (&self.shared.cache, (self.id, extent.offset));
+        cache.get(key, *slot).or_else(|| {
             let value = self.try_read_unchecked(extent)?;
-            is_intact(&value, extent).then(|| self.shared.cache.insert(key, value))
+            is_intact(&value, extent).then(|| cache.offer(key, value, slot))
         })
     }
 

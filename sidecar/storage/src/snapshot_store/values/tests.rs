@@ -281,8 +281,8 @@ fn the_cache_is_bounded_and_saves_reads() {
             1
         );
     };
-    (0..10).for_each(|_| read(0));
-    assert_eq!(member.store.values().stats().file_reads, 1);
+    (0..10).for_each(|_| (0..3).for_each(read));
+    assert_eq!(member.store.values().stats().file_reads, 3);
     (0..2000).for_each(read);
     let cache_bytes = member.store.values().stats().cache_bytes;
     assert!((1 << 19..=1 << 20).contains(&cache_bytes), "{cache_bytes}");
