@@ -398,7 +398,7 @@ mod tests {
             assert_eq!(found, (client.map(list), admin), "{endpoint:?} {admin_endpoint:?}");
         }
         let error = named::<String>(None, "the admin port", "--admin-endpoint", "--endpoint").unwrap_err();
-        assert!(error.exit_code() == 2 && error.to_string().contains("with --admin-endpoint"), "{error}");
+        assert!(error.exit_code() == 2 && error.to_string().contains("pass --admin-endpoint"), "{error}");
     }
 
     #[test]

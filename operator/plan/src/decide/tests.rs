@@ -609,7 +609,7 @@ fn on_a_lost_node(seconds: u64) -> Facts {
 fn a_member_on_a_lost_node_is_replaced_when_its_time_is_over_and_the_others_can_do_without_it() {
     let said = wait(&on_a_lost_node(299)).to_string();
     assert!(
-        said.starts_with("orders-2 needs node-7, which is gone or not ready; its volume is replaced once"),
+        said.starts_with("orders-2 needs node-7, which is gone or not ready; its volume is replaced if"),
         "{said}"
     );
     let replaced = Step::ReplaceVolume { pod: Ordinal(2), lost_node: true };
