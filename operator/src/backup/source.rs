@@ -62,10 +62,11 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
             (Some(key), _) => File::Key(key.clone()),
             (None, latest) => File::Latest(latest.clone().unwrap_or_default()),
         };
+        // The name is stored with a staged file and hashed into the Job's name, so its words must not change.
         let place = match (&from.s3, &from.persistent_volume_claim) {
             (Some(s3), _) => format!("the bucket {}", s3.bucket),
             (None, claim) => format!(
-                "the PVC {}",
+                "the claim {}",
                 claim.as_ref().map(|claim| claim.claim_name.as_str()).unwrap_or_default()
             ),
         };
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn two_places_never_have_the_same_name() {
+    fn each_place_has_its_own_name_which_is_the_same_in_every_release() {
         let claim = |name: &str| json!({"claimName": name});
         let files = [
             json!({"from": {"persistentVolumeClaim": claim("a"), "key": "x"}}),
@@ -180,9 +181,14 @@ mod tests {
             json!({"from": {"s3": {"endpoint": "https://a", "bucket": "abc"}, "key": "x"}}),
             json!({"upload": true}),
         ];
-        let names: std::collections::BTreeSet<String> =
-            files.into_iter().map(|file| source(&of(file), None).unwrap().name).collect();
-        assert_eq!(names.len(), 5, "{names:?}");
+        let released = [
+            "x in the claim a",
+            "x in the claim b",
+            "the newest below x in the claim a",
+            "x in the bucket abc",
+            "the file of `kubectl outrigger upload`",
+        ];
+        assert_eq!(files.map(|file| source(&of(file), None).unwrap().name), released);
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub(super) enum AskVerb {
     /// Leases, whose keys are deleted when they expire: grant, revoke, keep-alive, timetolive, list
     #[command(subcommand, after_help = LEASE_HELP)]
     Lease(LeaseVerb),
-    /// Alarms, which block writes: list, disarm
+    /// Alarms, which restrict writes: list, disarm
     #[command(subcommand)]
     Alarm(AlarmVerb),
     /// Members: list, remove, transfer

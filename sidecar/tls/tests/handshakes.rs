@@ -182,7 +182,7 @@ fn broken_material_is_named() {
                 key: ours.issued().key.clone().into(),
                 ..good.clone()
             },
-            "the certificate has 0 names",
+            "the certificate has 0 Outrigger identities",
         ),
     ];
     for (pem, text) in broken {

@@ -273,7 +273,7 @@ pub enum Wait {
     },
     /// A faulted member cannot be replaced without losing the quorum.
     #[error(
-        "{pod} {}; its volume is kept: {answering} other voters are healthy and a quorum needs {needed}",
+        "{pod} {}; its volume is kept: {answering} other voters are available and a quorum needs {needed}",
         brief(fault)
     )]
     RepairRefused {
@@ -328,7 +328,7 @@ pub enum Wait {
     },
     /// Only a person restarts the outdated pods.
     #[error(
-        "{} outdated; spec.updateStrategy.type is OnDelete: delete the pods manually, one at a time",
+        "{} outdated; spec.updateStrategy.type is OnDelete: delete the pods manually, one at a time, each once all members are in sync",
         plural(pods)
     )]
     RestartByHand {

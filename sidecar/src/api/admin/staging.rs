@@ -253,7 +253,7 @@ mod tests {
             (change(|parts| drop(parts.pop())), "shorter than total_bytes"),
             (change(|parts| parts.insert(1, Ok(v1::StageRequest::default()))), "a part is empty"),
             (change(|parts| parts[0].as_mut().unwrap().total_bytes -= 1), "longer than total_bytes"),
-            (change(|parts| parts.swap(1, 2)), "another SHA-256"),
+            (change(|parts| parts.swap(1, 2)), "does not match the given SHA-256"),
             (change(|parts| parts[1] = Err(Status::cancelled("gone"))), "gone"),
             (parts(&bytes[..bytes.len() / 2]), "snapshot"),
         ];

@@ -235,7 +235,7 @@ impl From<ClientError> for Status {
             ClientError::TooLarge => (Code::InvalidArgument, "request is too large"),
             ClientError::AnswerTooLarge => (
                 Code::ResourceExhausted,
-                "the response is larger than 4 GiB: request fewer keys with a limit (the request's writes were applied)",
+                "the response is larger than 4 GiB: request fewer keys with a limit (any writes in the request were applied)",
             ),
             ClientError::UnknownEnum { field, value } => {
                 return Status::invalid_argument(format!("etcdserver: {field} {value} is not known"));
