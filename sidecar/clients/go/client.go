@@ -96,6 +96,9 @@ func dial(address string) (*grpc.ClientConn, error) {
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		// A dead member is noticed by pings, as the member notices a dead application.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		// Fixed HTTP/2 windows. By default they grow with the sender's speed, and then hold much of a saved state that is loaded slowly.
+		grpc.WithStaticStreamWindowSize(2<<20),
+		grpc.WithStaticConnWindowSize(4<<20),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: pause, Multiplier: 1.6, MaxDelay: time.Second}, MinConnectTimeout: time.Second}),
 	)
 	if err != nil {

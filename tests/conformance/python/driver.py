@@ -7,11 +7,13 @@ import logging
 import os
 import sys
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable
 from typing import Any, BinaryIO
 
 import outrigger
+from outrigger.snapshot import Spool
 
 IS_ODD = "DRIVER_ODD" in os.environ
 NESTED_TIMEOUT_SECONDS = 5
@@ -153,8 +155,21 @@ def respond(request: dict[str, Any]) -> None:
         print(json.dumps({"id": request["id"], **response}), flush=True)
 
 
+def slow_down_the_disk() -> None:
+    append = Spool.append
+
+    def slowly(self: Spool, data: bytes | memoryview) -> None:
+        time.sleep(0.01)
+        append(self, data)
+
+    Spool.append = slowly  # type: ignore[method-assign]
+
+
 logging.basicConfig(level=logging.INFO)
 mode = os.environ.get("DRIVER_MODE", "bytes")
+if mode == "slow-disk":
+    slow_down_the_disk()
+    mode = "stream"
 app: Any = outrigger.connect() if mode == "client" else outrigger.start({"bytes": Machine, "stream": StreamingMachine, "other": OtherMachine}[mode])
 started.set()
 for line in sys.stdin:

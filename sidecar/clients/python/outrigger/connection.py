@@ -22,6 +22,9 @@ OPTIONS = [
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.max_reconnect_backoff_ms", 1_000),
     ("grpc.initial_reconnect_backoff_ms", 50),
+    # A fixed HTTP/2 window. By default it grows with the sender's speed, and then holds much of a saved state that is loaded slowly.
+    ("grpc.http2.bdp_probe", 0),
+    ("grpc.http2.lookahead_bytes", 2 * 1024 * 1024),
     # Otherwise channels to one address share a connection.
     ("grpc.use_local_subchannel_pool", 1),
     # The member is in this pod.
