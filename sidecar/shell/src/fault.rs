@@ -94,6 +94,7 @@ const fn of_file(error: &StoreError) -> FaultKind {
         StoreError::NotFound { .. }
         | StoreError::Damaged { .. }
         | StoreError::DamagedValues { .. }
+        | StoreError::MissingValues { .. }
         | StoreError::OtherSnapshot { .. } => FaultKind::Damaged,
         StoreError::OtherCluster { .. } => FaultKind::Identity,
         StoreError::Version { .. }

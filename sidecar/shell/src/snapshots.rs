@@ -42,6 +42,7 @@ impl SnapshotError {
                 StoreError::NotFound { .. }
                 | StoreError::Damaged { .. }
                 | StoreError::DamagedValues { .. }
+                | StoreError::MissingValues { .. }
                 | StoreError::Version { .. }
                 | StoreError::OtherCluster { .. }
                 | StoreError::OtherSnapshot { .. }

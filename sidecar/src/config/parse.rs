@@ -55,6 +55,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, Problem> {
             "m" => 60.0,
             "h" => 3600.0,
             "" => return Err(problem("it has no unit", FIX)),
+            _ if number.is_empty() => return Err(problem("it is not a duration", FIX)),
             _ => return Err(problem(format!("its unit {unit:?} is not known"), FIX)),
         };
         let add = |number: f64| total.checked_add(Duration::try_from_secs_f64(number * unit_seconds).ok()?);
@@ -76,6 +77,7 @@ pub(super) fn bytes(text: &str) -> Result<u64, Problem> {
         "KiB" | "Ki" | "K" => 10,
         "MiB" | "Mi" | "M" => 20,
         "GiB" | "Gi" | "G" => 30,
+        _ if number.is_empty() => return Err(problem("it is not a size in bytes", FIX)),
         unit => return Err(problem(format!("its unit {unit:?} is not known"), FIX)),
     };
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));

@@ -233,6 +233,9 @@ fn every_bad_value_is_named_with_its_flag_its_source_and_a_fix() {
         (&["--request-timeout", "500ms"], "out of range", "at least --election-timeout (1000 ms)"),
         (&["--snapshot-every-bytes", "10"], "out of range", "1MiB to 64GiB"),
         (&["--snapshot-every-bytes", "1TB"], "its unit \"TB\" is not known", "as 64MiB"),
+        (&["--memory-limit", "-1"], "it is not a size in bytes", "as 64MiB"),
+        (&["--memory-limit", "abc"], "it is not a size in bytes", "as 64MiB"),
+        (&["--request-timeout", "soon"], "it is not a duration", "as 100ms"),
         (&["--wal-segment-bytes", "1000001"], "not a multiple of 4KiB", "whole MiB"),
         (
             &["--wal-segment-bytes", "4MiB"],

@@ -97,7 +97,7 @@ pub enum StoreError {
         /// What is wrong.
         reason: &'static str,
     },
-    /// A value file is missing or does not validate.
+    /// A value file does not validate.
     #[error("value file {} is damaged at byte {offset}: {reason}", path.display())]
     DamagedValues {
         /// The file.
@@ -105,6 +105,14 @@ pub enum StoreError {
         /// Where, in bytes.
         offset: u64,
         /// What is wrong.
+        reason: &'static str,
+    },
+    /// A value file was set aside after a value in it failed its checksum, or is gone.
+    #[error("value file {} cannot be used: {reason}", path.display())]
+    MissingValues {
+        /// The file.
+        path: PathBuf,
+        /// Why it is not there.
         reason: &'static str,
     },
     /// The file is valid, but has another format version.
@@ -177,6 +185,7 @@ impl StoreError {
             Self::NotFound { .. }
             | Self::Damaged { .. }
             | Self::DamagedValues { .. }
+            | Self::MissingValues { .. }
             | Self::Version { .. }
             | Self::OtherCluster { .. }
             | Self::OtherSnapshot { .. }

@@ -102,8 +102,12 @@ impl OpenFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let was_renamed =
                     shared.fs.exists(&path.with_extension(DAMAGED)).naming("look for", &path)?;
-                let reason = if was_renamed { "a value failed its checksum" } else { "the file is missing" };
-                return Err(damaged(0, reason));
+                let reason = if was_renamed {
+                    "a value failed its checksum, and the file was renamed to end in .damaged"
+                } else {
+                    "it is missing"
+                };
+                return Err(StoreError::MissingValues { path, reason });
             }
             opened => opened.naming("open", &path)?,
         };

@@ -252,6 +252,7 @@ fn a_damaged_value_is_never_returned_and_faults_the_next_start() {
         error.contains("values-00000000000000000002") && error.contains("failed its checksum"),
         "{error}"
     );
+    assert!(error.contains(".damaged") && !error.contains("at byte"), "{error}");
 }
 
 #[test]
