@@ -89,10 +89,15 @@ impl Source for Chunks {
     async fn next(mut self, answers: &Answers) -> Result<(Self, Vec<Bytes>), ClientError> {
         let published = self.node.view().await.ok_or(Refusal::Stopped)?;
         let held = Arc::clone(&answers.held);
+        // The end of a message is sent on its own, because the next message may fail.
+        let pieces = if self.unsent.is_empty() { answers.pieces_in_a_turn() } else { 1 };
         let encode = move || {
-            self.advance(&published.kv, &held)?;
-            let chunk = self.take();
-            Ok((self, chunk))
+            let mut chunks = Vec::new();
+            for _ in 0..pieces {
+                self.advance(&published.kv, &held)?;
+                chunks.extend(self.take());
+            }
+            Ok((self, chunks))
         };
         answers.encode(encode).await?
     }

@@ -240,9 +240,10 @@ impl Source for Message {
     }
 
     async fn next(mut self, answers: &Answers) -> Result<(Self, Vec<Bytes>), ClientError> {
-        let held = Arc::clone(&answers.held);
+        let (held, pieces) = (Arc::clone(&answers.held), answers.pieces_in_a_turn());
         let encode = move || {
-            let chunks = self.take(PIECE_BYTES, &held);
+            let piece = |_| (!self.is_over()).then(|| self.take(PIECE_BYTES, &held));
+            let chunks = (0..pieces).map_while(piece).flatten().collect();
             (self, chunks)
         };
         answers.encode(encode).await

@@ -36,6 +36,11 @@ const SMALL: Effort = Effort { rows: 64, bytes: 32 << 10 };
 const TINY: Effort = Effort { rows: 1, bytes: 1 << 10 };
 /// Answers evaluated at the same time, and pieces encoded at the same time; sorting takes 16 bytes a row.
 pub(super) const EVALUATED_AT_ONCE: usize = 2;
+/// While at most [`FEW_RESPONSES`] large responses are in flight, a turn encodes this many pieces. Handing a piece to another thread costs
+/// half as much as encoding it.
+const PIECES_OF_FEW: usize = 4;
+/// So only this many responses ever hold more pieces than the memory budget counts, together under 1 MiB.
+const FEW_RESPONSES: usize = 2;
 /// Small answers whose values are read from the disk at the same time.
 const READ_AT_ONCE: usize = 16;
 /// How long a request waits for a place among the large answers.
@@ -62,6 +67,7 @@ pub(super) struct Answers {
     encoding: Arc<Semaphore>,
     reading: Arc<Semaphore>,
     streaming: Arc<Semaphore>,
+    max_streaming: usize,
     waiting: Arc<Semaphore>,
     load: Load,
     held: Arc<HeldValues>,
@@ -73,6 +79,7 @@ impl Answers {
             evaluating: Arc::new(Semaphore::new(EVALUATED_AT_ONCE)),
             encoding: Arc::new(Semaphore::new(EVALUATED_AT_ONCE)),
             streaming: Arc::new(Semaphore::new(buffers.large_responses)),
+            max_streaming: buffers.large_responses,
             waiting: Arc::new(Semaphore::new(buffers.waiting_calls())),
             reading: Arc::new(Semaphore::new(READ_AT_ONCE)),
             load,
@@ -191,6 +198,12 @@ impl Answers {
             Box::pin(self.load.lowered()).await;
         }
         is_small
+    }
+
+    /// How many pieces the next turn may encode.
+    fn pieces_in_a_turn(&self) -> usize {
+        let in_flight = self.max_streaming - self.streaming.available_permits();
+        if in_flight <= FEW_RESPONSES { PIECES_OF_FEW } else { 1 }
     }
 
     /// Encodes a piece of an answer, which may sort a range again.

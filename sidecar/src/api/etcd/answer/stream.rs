@@ -33,7 +33,7 @@ pub(super) trait Source: Sized + Send + 'static {
     /// Whether everything was encoded.
     fn is_over(&self) -> bool;
 
-    /// The next bytes, about [`PIECE_BYTES`], on another thread.
+    /// Encodes the next pieces of about [`PIECE_BYTES`] on another thread.
     ///
     /// # Errors
     /// What ends the call instead.
