@@ -107,8 +107,7 @@ impl Config {
     /// All invalid settings.
     pub fn from_layers(layers: &Layers) -> Result<Self, ConfigErrors> {
         let mut reader = Reader { layers, errors: Vec::new() };
-        let name =
-            reader.required("name", "the pod's name, as listed in the desired membership", parse::dns_name);
+        let name = reader.required("name", "the name of this member's pod", parse::dns_name);
         let data_dir = reader.required("data-dir", "a directory on the member's own volume", |text| {
             path(text, "/var/lib/outrigger")
         });
