@@ -149,7 +149,7 @@ async fn rollback(release: Release) -> Result<()> {
     upgrade.restart(&[0, 1, 2], &Version { raise_level_after: "1h", ..Version::current()? }).await?;
     writes::force_snapshot(&upgrade.cluster).await?;
     for ordinal in [2, 1, 0] {
-        upgrade.restart(&[ordinal], &old).await?;
+        upgrade.restart(&[ordinal], &Version::for_rollback(release)?).await?;
     }
     check_members(&upgrade.cluster, old.features, &upgrade.before).await?;
     upgrade.restart(&[0, 1, 2], &Version::current()?).await?;
@@ -223,7 +223,7 @@ impl Version {
         })
     }
 
-    /// Without a delay, a sole member may raise the level to what the newer version reported, before it has reported its own.
+    /// Without a delay, a rolled-back leader may raise the level to what the newer version reported, before it has reported its own.
     fn for_rollback(release: Release) -> Result<Self> {
         Ok(Self { raise_level_after: "1h", ..Self::of(release)? })
     }
