@@ -250,6 +250,8 @@ impl Node {
         let patience = if is_formed { u64::from(self.config.election_ticks) } else { 1 };
         let (liveness, now) = (self.liveness(), self.elections.now());
         let next_level = level::next(self.members.membership(), self.members.conf_state(), &liveness);
+        // After a rollback, the membership has this member's earlier level until it has announced its present one.
+        let next_level = next_level.filter(|level| *level <= self.config.own.level);
         let next_level = self.peers.agreed_level(next_level, now, self.config.raise_level_after_ticks);
         let facts = Facts {
             membership: self.members.membership(),

@@ -40,6 +40,19 @@ fn the_level_rises_when_the_last_member_is_replaced_and_the_older_version_no_lon
     cluster.until("the same journal", |cluster| cluster.journal(3) == cluster.journal(1));
 }
 
+#[test]
+fn a_rolled_back_leader_does_not_raise_the_level_to_the_one_that_it_announced_before() {
+    let mut cluster = Cluster::formed(&["a"]);
+    let announced = |cluster: &Cluster| cluster.members[&MemberId(1)].node.status().members[0].route.level;
+    restart(&mut cluster, 1, HIGHER).unwrap();
+    cluster.until("the upgrade is announced", |cluster| announced(cluster) == HIGHER);
+    restart(&mut cluster, 1, Level::FIRST).unwrap();
+    cluster.members.get_mut(&MemberId(1)).unwrap().node.config.raise_level_after_ticks = 0;
+    cluster.until("the rollback is announced", |cluster| announced(cluster) == Level::FIRST);
+    cluster.put(1, "more").unwrap();
+    assert_eq!(levels(&cluster), [Level::FIRST]);
+}
+
 /// Gives member 1 a handshake without a boot count from member 3, as a level 0 release sends it.
 fn handshake_of_level_zero(cluster: &mut Cluster, nonce: u64) {
     let route = Route { level: Level::ZERO, ..route(3, "c") };
