@@ -93,7 +93,7 @@ impl fmt::Display for Founding {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::None => out.write_str("nothing permitted"),
-            Self::Staging => out.write_str("waiting for a snapshot to restore, nothing permitted"),
+            Self::Staging => out.write_str("waiting for a snapshot to restore"),
             Self::Permitted(permit) => {
                 let Permit { cluster, founder, founder_member, size: _, staged } = permit;
                 write!(out, "cluster {cluster} permitted to {founder} (member {founder_member})")?;

@@ -36,7 +36,11 @@ pub(super) fn render(view: &View) -> String {
         line_of(&mut text, "Stale", &stale);
     }
     if let Some(why) = &view.leader_unheard {
-        line_of(&mut text, "Unheard", &format!("no MATCH, LAG in entries and CONTACT: {}", one_line(why)));
+        line_of(
+            &mut text,
+            "Unheard",
+            &format!("MATCH, LAG and CONTACT need the leader's status: {}", one_line(why)),
+        );
     }
     text.push('\n');
     text.push_str(&members(view));

@@ -78,7 +78,7 @@ pub(super) struct LeaderView {
 pub(super) struct BackupView {
     pub(super) name: String,
     pub(super) seconds_ago: i64,
-    /// How many revisions were written since; absent if the leader's own status is.
+    /// How many revisions were written since; absent if the leader's own status is, or a recovery has skipped revisions since.
     pub(super) revisions_since: Option<i64>,
 }
 
@@ -208,11 +208,13 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
 
 fn backup(status: &RaftClusterStatus, said: Option<&StatusJson>, now: &Time) -> Option<BackupView> {
     let newest = status.backup.as_ref()?;
+    let skipped_to = status.recovery.as_ref().map_or(0, |recovery| recovery.revision);
     Some(BackupView {
         name: newest.name.clone()?,
         seconds_ago: since(newest.last_success.as_ref(), now)?,
         revisions_since: said
             .zip(newest.revision)
+            .filter(|(said, revision)| *revision >= skipped_to || said.revision < skipped_to)
             .map(|(said, revision)| said.revision.saturating_sub(revision).max(0)),
     })
 }

@@ -264,7 +264,10 @@ fn options(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec) -> Vec<(
         let since = schedule.oldest_of_last(count, slot(live).unwrap_or_else(Timestamp::now));
         options.push(("OUTRIGGER_KEEP_SINCE", since.to_string()));
     }
-    if cluster.status.as_ref().is_some_and(|status| status.restored.is_some()) {
+    let status = cluster.status.as_ref();
+    let recovery = status.and_then(|status| status.recovery.as_ref());
+    let is_recovered = recovery.is_some_and(|recovery| !recovery.retired_clusters.is_empty());
+    if is_recovered || status.is_some_and(|status| status.restored.is_some()) {
         options.push(("OUTRIGGER_RESTORED", "true".to_owned()));
     }
     options

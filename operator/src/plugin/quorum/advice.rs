@@ -50,7 +50,7 @@ fn advice(found: &Found) -> String {
     let missing = quorum - members;
     let returns = |voter: &&Voter| voter.may_return() && found.majority.names.contains(&voter.name);
     let back: Vec<&str> = found.voters.iter().filter(returns).map(|voter| voter.name.as_str()).collect();
-    let head = format!("{members} of {voters} voters respond, and a quorum needs {quorum}.");
+    let head = format!("{members} of {voters} voters respond with their data, and a quorum needs {quorum}.");
     if back.len() >= missing {
         let which = if back.len() == missing { "" } else { "any " };
         let next = if found.is_hibernated {

@@ -41,6 +41,27 @@ fn the_newest_backup_says_what_would_be_lost_without_the_rest() {
 }
 
 #[test]
+fn the_revisions_that_a_recovery_skips_do_not_count_as_writes() {
+    for (backup_revision, expected) in
+        [(7, "complete 3h ago\n"), (1000, "complete 3h ago, 2 revisions ago\n")]
+    {
+        let mut status = healthy_status();
+        status["backup"] =
+            json!({"name": "nightly", "lastSuccess": "2026-03-01T09:00:00Z", "revision": backup_revision});
+        status["recovery"] = json!({
+            "attempt": 1, "stage": "Complete", "lastTransitionTime": "2026-03-01T08:00:00Z", "pods": 3,
+            "clusterID": "00000000000000c0", "revision": 1000,
+        });
+        let mut seen = seen(&status);
+        if let Live::Leader(said) = &mut seen.live {
+            said.revision = 1002;
+        }
+        let text = render(&view(&seen, &now()));
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
 fn a_cluster_in_trouble_says_what_and_since_when() {
     let mut status = healthy_status();
     status["phase"] = json!("Degraded");
@@ -64,7 +85,7 @@ Leader:    orders-1 (b1) in term 14, for 60m
 Can lose:  no more: the next loss stops writes
 Operation: Repair orders-2: orders-2 is joining (for 12s)
 Stale:     the spec is at generation 7, but observedGeneration is 6: is the operator running?
-Unheard:   no MATCH, LAG in entries and CONTACT: pods is forbidden (…)
+Unheard:   MATCH, LAG and CONTACT need the leader's status: pods is forbidden (…)
 
 MEMBER     ROLE       HEALTH   MATCH   LAG       CONTACT   NODE     POD       RESTARTS   MESSAGE
 orders-0   Follower   Ready    -       None      -         node-1   Running   0

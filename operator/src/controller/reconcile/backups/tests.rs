@@ -99,6 +99,22 @@ async fn a_scheduled_backup_keeps_the_files_of_the_last_times() {
 }
 
 #[tokio::test]
+async fn a_recovered_cluster_is_not_warned_about_the_backups_of_its_predecessor() {
+    for (stage, retired, is_restored) in
+        [("Complete", vec!["00000000000000c0"], true), ("Refused", vec![], false)]
+    {
+        let api = api("scheduled");
+        let recovery = json!({
+            "attempt": 1, "stage": stage, "lastTransitionTime": "2026-11-29T10:00:00Z", "pods": 3,
+            "clusterID": "00000000000000c0", "retiredClusters": retired,
+        });
+        edit(&api, CLUSTER, |cluster| cluster["status"]["recovery"] = recovery);
+        reconciled(&api).await;
+        assert_eq!(api.get(JOB).unwrap().to_string().contains("OUTRIGGER_RESTORED"), is_restored, "{stage}");
+    }
+}
+
+#[tokio::test]
 async fn a_backup_is_pending_until_its_pod_runs_and_picks_up_a_corrected_spec() {
     let api = api("scheduled");
     assert_eq!(reconciled(&api).await.phase, Some(BackupPhase::Pending));
