@@ -36,10 +36,10 @@ const SMALL: Effort = Effort { rows: 64, bytes: 32 << 10 };
 const TINY: Effort = Effort { rows: 1, bytes: 1 << 10 };
 /// Answers evaluated at the same time, and pieces encoded at the same time; sorting takes 16 bytes a row.
 pub(super) const EVALUATED_AT_ONCE: usize = 2;
-/// While at most [`FEW_RESPONSES`] large responses are in flight, a turn encodes this many pieces. Handing a piece to another thread costs
-/// half as much as encoding it.
+/// While at most [`FEW_RESPONSES`] large responses are in flight, the blocking pool encodes this many pieces at a time, which saves
+/// thread wake-ups.
 const PIECES_OF_FEW: usize = 4;
-/// So only this many responses ever hold more pieces than the memory budget counts, together under 1 MiB.
+/// At most this many responses hold more pieces than the memory budget counts. The excess is under 1 MiB in total.
 const FEW_RESPONSES: usize = 2;
 /// Small answers whose values are read from the disk at the same time.
 const READ_AT_ONCE: usize = 16;
