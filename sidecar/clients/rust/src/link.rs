@@ -156,4 +156,18 @@ mod tests {
         link.connected();
         link.check_conflict().unwrap();
     }
+
+    #[tokio::test]
+    async fn a_waiting_request_does_not_report_the_error_of_a_replaced_stream() {
+        let link = Mutex::new(Link::default());
+        let time_out = async || wait_for(&link, Instant::now(), Link::route).await.unwrap_err().to_string();
+        lock(&link).disconnected(&Status::unavailable("connection refused"), "Queue");
+        let error = time_out().await;
+        assert!(error.contains("connection refused"), "{error}");
+
+        lock(&link).connected();
+        let error = time_out().await;
+        assert!(error.contains("has not received the whole state"), "{error}");
+        assert!(!error.contains("connection refused"), "{error}");
+    }
 }
