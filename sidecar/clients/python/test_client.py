@@ -290,6 +290,22 @@ class FailureTest(MemberTest):
         self.assertEqual((ran.returncode, failure.operation, failure.number), (1, failure.APPLY, 1))
         self.assertRegex(failure.error, "ValueError.*five")
 
+    def test_a_grpc_error_from_apply_ends_the_process_and_the_command_is_not_reapplied(self) -> None:
+        ran = self.run_program("""
+import grpc
+class Caller(Counter):
+    def apply(self, command):
+        if super().apply(command) != b"1":
+            print("reapplied", flush=True)
+            os._exit(1)
+        return grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]).unary_unary("/unknown.Service/Call")(command)
+outrigger.start(Caller, address).propose(b"1", timeout=None)
+""")
+        self.assertEqual((ran.returncode, ran.stdout), (1, ""), ran.stderr)
+        (failure,) = self.member.failures
+        self.assertEqual((failure.operation, failure.number), (failure.APPLY, 1))
+        self.assertIn("UNIMPLEMENTED", failure.error)
+
 
 class ForkTest(MemberTest):
     CHILDREN = """
