@@ -2,11 +2,15 @@ package store
 
 import (
 	"compress/gzip"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	bolterrors "go.etcd.io/bbolt/errors"
 	"google.golang.org/protobuf/proto"
 
 	"outrigger.dev/client/internal/testhook"
@@ -65,4 +69,24 @@ func TestAReleasedFileOpensAndThenKeepsKeyDigests(t *testing.T) {
 	if err != nil || string(state.Data) != "abc" || len(state.Sessions) != 3 || state.Sessions[0].Digest != 0 || state.Sessions[2].Digest != 42 {
 		t.Fatal(&state, err)
 	}
+}
+
+// Two opens in one process conflict like those of two processes, because the lock belongs to the open file. The clock is fake.
+func TestOpenFailsIfTheFileStaysLocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "state.db")
+		holder := must(Open(path, &journal{}))
+		defer holder.Close()
+		// Releases an Open that would otherwise hang.
+		defer time.AfterFunc(time.Minute, func() { holder.Close() }).Stop()
+
+		store, err := Open(path, &journal{})
+		if err == nil {
+			store.Close()
+			t.Fatal("Open waited until the file was unlocked")
+		}
+		if !errors.Is(err, bolterrors.ErrTimeout) {
+			t.Fatal(err)
+		}
+	})
 }
