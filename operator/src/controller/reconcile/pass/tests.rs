@@ -1,5 +1,7 @@
 //! Whole reconciles against a fake API server. The pods have no addresses, so no member is called.
 
+mod renewal;
+
 use std::num::NonZeroU16;
 
 use serde_json::{Value, json};
@@ -11,6 +13,7 @@ use crate::crd::AccessScope;
 const CLUSTER: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftclusters/orders";
 const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/orders";
 const CORE: &str = "/api/v1/namespaces/shop";
+const LIFETIMES: Lifetimes = Lifetimes { authority: 900_000, leaf: 90_000, overlap: 3600 };
 
 fn list(items: &[Value]) -> Value {
     json!({"metadata": {}, "items": items})
@@ -57,7 +60,7 @@ async fn reconcile_with(api: &FakeApi, network_policies: bool) -> RaftClusterSta
             network_policies,
             default_access: AccessScope::Namespace,
         },
-        lifetimes: Lifetimes { authority: 900_000, leaf: 90_000, overlap: 3600 },
+        lifetimes: LIFETIMES,
         teller: Teller::new(client.clone(), "test"),
         rolls: RolloutSlots::new(NonZeroU16::MIN),
         owners: Owners::new(client.clone(), None),
