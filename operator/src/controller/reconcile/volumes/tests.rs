@@ -161,6 +161,31 @@ async fn an_applications_pvcs_grow_before_the_stateful_set_is_recreated() {
 }
 
 #[tokio::test]
+async fn an_expansion_does_not_wait_for_pvcs_left_by_a_scale_down() {
+    let api = running();
+    let larger = json!({"storage": {"size": "8Gi"}, "volumeClaimTemplates": [template("data", "8Gi")]});
+    let set_capacity = |name: &str, size: &str| {
+        edit(&api, name, |claim| claim["status"]["capacity"] = json!({"storage": size}));
+    };
+    for name in ["outrigger-data-db-0", "outrigger-data-db-1", "data-db-0", "data-db-1"] {
+        set_capacity(name, "1Gi");
+    }
+    let mut set = api.get(SET).unwrap();
+    reconcile(&api, &larger).await;
+    // The StatefulSet as it is recreated.
+    for template in set["spec"]["volumeClaimTemplates"].as_array_mut().unwrap() {
+        template["spec"]["resources"]["requests"]["storage"] = json!("8Gi");
+    }
+    api.put(SET, set);
+    // Only a mounted file system is expanded, so the PVCs of `db-1` keep their capacity.
+    for name in ["outrigger-data-db-0", "data-db-0"] {
+        assert!(reconcile(&api, &larger).await.growing.is_some(), "{name} is not expanded yet");
+        set_capacity(name, "8Gi");
+    }
+    assert_eq!(reconcile(&api, &larger).await.growing, None);
+}
+
+#[tokio::test]
 async fn a_corrected_template_recreates_only_unbound_pvcs_that_came_from_it() {
     let mut corrected = template("data", "1Gi");
     corrected["spec"]["storageClassName"] = json!("fast");
