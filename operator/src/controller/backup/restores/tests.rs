@@ -25,7 +25,7 @@ fn cluster(is_optional: bool) -> RaftCluster {
     .unwrap()
 }
 
-/// Creates the restore Job for the first member, and returns its path.
+/// Creates the restore Job for the first member, or deletes an existing one, and returns its path.
 async fn create_job(api: &FakeApi, live: &RaftCluster) -> String {
     let (wanted, member) = (validate(live).unwrap(), fixture::member(0));
     let settings = Settings {
@@ -124,4 +124,48 @@ async fn a_restored_cluster_names_the_file_its_time_and_its_keys() {
         "{text}"
     );
     assert_eq!(status.restoring, None);
+}
+
+#[tokio::test]
+async fn a_job_rejected_by_a_limit_range_is_recreated_after_the_quota_is_lowered() {
+    let api = FakeApi::default();
+    let [large, small] = [(1, "512Mi"), (2, "64Mi")].map(|(generation, quota)| {
+        let mut live = cluster(false);
+        (live.metadata.generation, live.spec.consensus.quota) = (Some(generation), quota.to_owned());
+        live
+    });
+    let pods = fixture::facts(3, Founding::Staging, fixture::empty).pods;
+    let state = async |live: &RaftCluster| {
+        let restore =
+            wanted(&api.client(), (live, &validate(live).unwrap()), &Founding::Staging, &pods).await;
+        restore.unwrap().unwrap().staging
+    };
+    let memory_limit = |path: &str| -> u64 {
+        let pod = &api.get(path).unwrap()["spec"]["template"]["spec"];
+        pod["containers"][0]["resources"]["limits"]["memory"].as_str().unwrap().parse().unwrap()
+    };
+    let set_list = |kind: &str, items: Value| {
+        api.put(&format!("/api/v1/namespaces/shop/{kind}"), json!({"metadata": {}, "items": items}));
+    };
+    let rejected = memory_limit(&create_job(&api, &large).await);
+    let message = "Error creating: pods \"restore\" is forbidden: maximum memory usage per Container is 1Gi";
+    let now = Time(Timestamp::now());
+    set_list("pods", json!([]));
+    set_list(
+        "events",
+        json!([{"metadata": {}, "involvedObject": {}, "message": message, "lastTimestamp": now}]),
+    );
+    let blocked = state(&large).await;
+    assert!(matches!(&blocked, Staging::Failed(why) if why.contains("maximum memory")), "{blocked:?}");
+
+    // One reconcile deletes the Job, and the next creates it.
+    let mut path = String::new();
+    for _ in 0..2 {
+        assert_eq!(state(&small).await, Staging::Idle);
+        path = create_job(&api, &small).await;
+    }
+    assert!(memory_limit(&path) < rejected);
+    // The fake ignores field selectors, and the Event is about the deleted Job.
+    set_list("events", json!([]));
+    assert_eq!(state(&small).await, Staging::Running(fixture::member(0)));
 }
