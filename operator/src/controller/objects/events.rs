@@ -330,6 +330,8 @@ mod tests {
     use crate::cluster::plan::fixture::*;
     use crate::cluster::plan::plan;
     use crate::cluster::status::{Context, status};
+    use crate::controller::objects::fake_api::FakeApi;
+    use crate::crd::RaftCluster;
 
     fn of(facts: &Facts, previous: &RaftClusterStatus) -> RaftClusterStatus {
         let now = Time(Timestamp::from_second(9).unwrap());
@@ -431,5 +433,21 @@ mod tests {
         let short = cut("é".repeat(600));
         assert!(short.len() <= 1_003 && short.ends_with("é…"), "{}", short.len());
         assert_eq!(cut("short".to_owned()), "short");
+    }
+
+    #[tokio::test]
+    async fn events_with_one_reason_keep_their_own_messages() {
+        let mut cluster = RaftCluster::new("orders", serde_json::from_str("{}").unwrap());
+        cluster.metadata.namespace = Some("shop".into());
+        let api = FakeApi::default();
+        let teller = Teller::new(api.client(), "test");
+        let messages = ["orders-0 is the leader", "orders-1 is the leader", "orders-2 is the leader"];
+        let [first, second, third] = messages.map(|message| Note::normal("LeaderElected", message));
+        teller.tell(&cluster, vec![first]).await;
+        teller.tell(&cluster, vec![second, third]).await;
+        let events = api.list("/apis/events.k8s.io/v1/namespaces/shop/events");
+        let mut published: Vec<&str> = events.iter().map(|event| event["note"].as_str().unwrap()).collect();
+        published.sort_unstable();
+        assert_eq!(published, messages);
     }
 }

@@ -65,6 +65,13 @@ impl FakeApi {
         self.0.lock().unwrap().objects.get(path).cloned()
     }
 
+    /// The objects of a collection.
+    pub(crate) fn list(&self, path: &str) -> Vec<Value> {
+        let (state, prefix) = (self.0.lock().unwrap(), format!("{path}/"));
+        let found = state.objects.iter().filter(|(path, _)| path.starts_with(&prefix));
+        found.map(|(_, object)| object.clone()).collect()
+    }
+
     /// How many writes were taken from clients.
     pub(crate) fn writes(&self) -> usize {
         self.0.lock().unwrap().writes
@@ -85,13 +92,16 @@ impl State {
         }
         if *method == Method::POST {
             let metadata = &body["metadata"];
-            // A generated name is the prefix alone, so that a test can find the object.
-            let path = format!(
+            // A generated name is the prefix alone while that is free, so that a test can find the object.
+            let mut path = format!(
                 "{path}/{}",
                 metadata["name"].as_str().or(metadata["generateName"].as_str()).unwrap()
             );
             if self.objects.contains_key(&path) {
-                return error(409);
+                if metadata["name"].is_string() {
+                    return error(409);
+                }
+                path.push_str(&self.version.to_string());
             }
             self.writes += 1;
             return (201, self.store(&path, body));
