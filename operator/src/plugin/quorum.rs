@@ -234,6 +234,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::controller::FakeApi;
 
     pub(super) fn answers(name: &str, last: (u64, u64), revision: i64) -> Voter {
         let said = StatusJson {
@@ -310,5 +311,31 @@ mod tests {
             (voter.member().is_some(), voter.may_return())
         };
         assert_eq!((of("c1"), of("c0")), ((true, false), (false, false)));
+    }
+
+    #[tokio::test]
+    async fn an_rbac_denial_is_an_error_and_not_an_unreachable_member() {
+        let (api, core) = (FakeApi::default(), "/api/v1/namespaces/shop");
+        let cluster = json!({
+            "apiVersion": "outrigger.dev/v1alpha1", "kind": "RaftCluster", "metadata": {"name": "orders"},
+            "spec": {"replicas": 1}, "status": {"clusterID": "000000000000000a"},
+        });
+        api.put("/apis/outrigger.dev/v1alpha1/namespaces/shop/raftclusters/orders", cluster);
+        api.put(
+            &format!("{core}/pods"),
+            json!({"metadata": {}, "items": [{"metadata": {"name": "orders-0"}}]}),
+        );
+        api.put(&format!("{core}/persistentvolumeclaims"), json!({"metadata": {}, "items": []}));
+        let reader = ClusterReader { client: &api.client(), namespace: "shop", name: "orders" };
+        let exec = format!("{core}/pods/orders-0/exec");
+
+        // The API server cannot reach the kubelet.
+        api.refuse(&exec, 500);
+        let voters = look(&reader).await.unwrap().voters;
+        assert!(matches!(voters.as_slice(), [Voter { said: Err(_), .. }]), "{voters:?}");
+
+        api.refuse(&exec, 403);
+        let error = look(&reader).await.unwrap_err().to_string();
+        assert!(error.contains("RBAC") && error.contains("pods/exec"), "{error}");
     }
 }
