@@ -117,12 +117,21 @@ pub(crate) fn member_standing() -> ProcessState {
 }
 
 /// A member whose node shows `status` and answers as `script` says, one input after the other.
-pub(crate) fn scripted(status: NodeStatus, mut script: impl FnMut(Input) + Send + 'static) -> ProcessHandle {
+pub(crate) fn scripted(status: NodeStatus, script: impl FnMut(Input) + Send + 'static) -> ProcessHandle {
+    scripted_with(status, empty_view(), script)
+}
+
+/// As [`scripted`], with this keyspace.
+pub(crate) fn scripted_with(
+    status: NodeStatus,
+    kv: View,
+    mut script: impl FnMut(Input) + Send + 'static,
+) -> ProcessHandle {
     // As large as a node's, so that it is never full because the script had no turn yet.
     let (inputs, mut received) = mpsc::channel(INBOX_CAPACITY);
     let (statuses, seen) = watch::channel(Arc::new(status));
     let published = Arc::new(Publication::default());
-    published.publish(Published { applied: Index(100), kv: empty_view() });
+    published.publish(Published { applied: Index(100), kv });
     tokio::spawn(async move {
         while let Some(input) = received.recv().await {
             script(input);

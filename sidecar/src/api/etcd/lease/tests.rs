@@ -1,10 +1,14 @@
-//! Streams of keepalives in front of a scripted leader.
+//! Lease calls in front of a scripted leader.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use outrigger_core::lease::Lifetime;
+use outrigger_core::mvcc::{Command, KeySpace, Put};
+use outrigger_core::state_machine::StateMachine as _;
+use outrigger_core::types::Index;
 use pb::lease_client::LeaseClient;
+use pb::lease_server::Lease as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Code;
@@ -92,4 +96,48 @@ async fn a_client_that_reads_no_answers_is_not_read_from() {
     assert_eq!(answers.count().await, usize::try_from(MOST).unwrap());
     let asked = unread.load(Ordering::Relaxed);
     assert!((1..MOST).contains(&asked), "{asked} keepalives were asked of the leader");
+}
+
+/// Lists the keys of a lease, and returns how often the call yielded its thread.
+async fn yields_while_listing(count: usize, key_bytes: usize) -> usize {
+    let key = |number: usize| {
+        let mut key = number.to_be_bytes().to_vec();
+        key.resize(key_bytes, b'k');
+        Bytes::from(key)
+    };
+    let keys: Vec<_> = (0..count).map(key).collect();
+    let grant = KvOp::LeaseGrant(LeaseGrant { id: 7, ttl_seconds: 60 });
+    let puts = keys.iter().map(|key| KvOp::Put(Put { key: key.clone(), lease: 7, ..Put::default() }));
+    let mut store = KeySpace::default();
+    for op in std::iter::once(grant).chain(puts) {
+        store.apply_command(&Command::new(op)).result.unwrap();
+    }
+    let member = testing::scripted_with(testing::leader_status(), store.view(), |input| match input {
+        Input::Lease { caller, .. } => {
+            caller.send(Ok(Some(Lifetime { ttl_seconds: 60, left_seconds: 59 }))).unwrap();
+        }
+        Input::Read { caller } => caller.send(Ok(Index(100))).unwrap(),
+        Input::Propose { .. } | Input::Admin { .. } | Input::Event(_) => panic!("not asked for"),
+    });
+    let service = LeaseService::new(ClientContext { member, ..testing::client_context() });
+    let mut call = service.lease_time_to_live(Request::new(pb::LeaseTimeToLiveRequest { id: 7, keys: true }));
+    let mut yields = 0;
+    let counted = std::future::poll_fn(|context| {
+        let poll = call.poll_unpin(context);
+        yields += usize::from(poll.is_pending());
+        poll
+    });
+    let listed = counted.await.unwrap().into_inner().keys;
+    assert!(listed == keys, "the {} listed keys differ from the {count} attached ones", listed.len());
+    yields
+}
+
+#[tokio::test]
+async fn listing_a_lease_with_many_or_long_keys_yields_to_consensus() {
+    // Every call yields while it waits for the node.
+    let baseline = yields_while_listing(1, 8).await;
+    for (count, key_bytes) in [(32_768, 8), (64, 128 << 10)] {
+        let yields = yields_while_listing(count, key_bytes).await;
+        assert!(yields >= baseline + 4, "{count} keys: {yields} yields, and {baseline} for one key");
+    }
 }
