@@ -199,4 +199,6 @@ impl Remember for RememberOnDisk {
 }
 
 #[cfg(test)]
+mod address_cache_tests;
+#[cfg(test)]
 mod tests;

@@ -1,11 +1,16 @@
-//! A file system for tests, which can be full or fail to read or sync, and is the real one otherwise.
+//! A file system for tests, which can be full, fail to read or sync, or pause a sync, and is the real one otherwise.
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
 
 use outrigger_storage::fs::{DirEntry, File, FileSystem, Lock, OpenMode, RealFs};
+use tokio::sync::Notify;
+
+/// How long a sync stays paused at most, so that a test fails instead of hanging.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The faults that are switched on.
 #[derive(Debug, Default)]
@@ -17,7 +22,28 @@ pub(crate) struct Faults {
     /// The error number with which syncing a snapshot's file fails; 0 for none.
     pub(crate) snapshot_sync: AtomicI32,
     /// The threads that have written to a file.
-    pub(crate) writers: std::sync::Mutex<std::collections::HashSet<std::thread::ThreadId>>,
+    pub(crate) writers: Mutex<std::collections::HashSet<std::thread::ThreadId>>,
+    /// The next `sync_all` of a file notifies the first, and waits for the second.
+    pause: Mutex<Option<(Arc<Notify>, mpsc::Receiver<()>)>>,
+}
+
+/// Blocks one `sync_all` until it is resumed or dropped.
+#[derive(Debug)]
+pub(crate) struct PausedSync {
+    started: Arc<Notify>,
+    resume: mpsc::Sender<()>,
+}
+
+impl PausedSync {
+    /// Waits until a thread is blocked in the sync.
+    pub(crate) async fn started(&self) {
+        tokio::time::timeout(PAUSE_TIMEOUT, self.started.notified()).await.expect("no file was synced");
+    }
+
+    /// Lets the sync complete. Panics if it has timed out, which means that it blocked the test.
+    pub(crate) fn resume(self) {
+        self.resume.send(()).expect("the paused sync blocked the test");
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -37,6 +63,13 @@ pub(crate) const EIO: i32 = 5;
 pub(crate) const ENOSPC: i32 = 28;
 
 impl FaultyFs {
+    /// Pauses the next `sync_all` of any file.
+    pub(crate) fn pause_next_sync(&self) -> PausedSync {
+        let (started, (resume, resumed)) = (Arc::new(Notify::new()), mpsc::channel());
+        *self.0.pause.lock().unwrap() = Some((Arc::clone(&started), resumed));
+        PausedSync { started, resume }
+    }
+
     fn wrap(&self, path: &Path, file: Arc<dyn File>) -> Arc<dyn File> {
         let is_in = |folder| path.to_str().unwrap().contains(folder);
         let (is_log, is_snapshot) = (is_in("/wal/"), is_in("/snap/"));
@@ -73,6 +106,11 @@ impl File for FaultyFile {
     }
 
     fn sync_all(&self) -> io::Result<()> {
+        let pause = self.faults.pause.lock().unwrap().take();
+        if let Some((started, resumed)) = pause {
+            started.notify_one();
+            resumed.recv_timeout(PAUSE_TIMEOUT).unwrap_or_default();
+        }
         self.may_sync()?;
         self.file.sync_all()
     }
