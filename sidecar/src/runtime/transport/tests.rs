@@ -11,7 +11,8 @@ use outrigger_core::status::{MemberStatus, NodeStatus};
 use outrigger_core::types::{Index, Term};
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::peer_server::PeerServer;
-use outrigger_proto::v1::{ExchangeRequest, Frame, exchange_request};
+use outrigger_proto::v1::{ExchangeRequest, Frame, SnapshotChunk, SnapshotTarget, exchange_request};
+use outrigger_storage::snapshot_store::SnapshotStore;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::TcpListenerStream;
@@ -24,6 +25,7 @@ use super::*;
 use crate::handle::inbox::Input;
 use crate::net::discovery::{Discovery, InMemory};
 use crate::net::tls::Caller;
+use crate::runtime::faulty_fs::FaultyFs;
 
 const CLUSTER: ClusterId = ClusterId(0xC1);
 /// Far beyond what any of this takes; only a hang reaches it.
@@ -416,6 +418,48 @@ async fn a_snapshot_is_durable_before_its_message_reaches_the_node() {
     assert_eq!(receiver.until(peer_bytes).await, "announce");
     assert_eq!(sender.until(sent).await, Delivery::Delivered);
     let there = crate::runtime::snapshots::open(&receiving, header.index, header.term).await.unwrap();
+    assert_eq!(there.transfer(), file.transfer());
+}
+
+#[tokio::test]
+async fn a_snapshot_reaches_the_node_if_its_stream_breaks_during_final_verification() {
+    use crate::runtime::snapshots::{self, Snapshots};
+    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let sending = snapshots::tests::in_dir(from.path(), CLUSTER);
+    let outrigger_core::effects::SendSnapshot { header, message, .. } = written(&sending);
+    let file = snapshots::open(&sending, header.index, header.term).await.unwrap();
+    let target = SnapshotTarget {
+        cluster_id: CLUSTER.0,
+        from: 1,
+        to: 2,
+        index: header.index.0,
+        term: header.term.0,
+        total_bytes: file.transfer().len,
+        checksum: file.transfer().crc,
+    };
+    let data = file.read(0, usize::try_from(target.total_bytes).unwrap()).await.unwrap();
+    let whole = SnapshotChunk { target: Some(target), offset: 0, checksum: target.checksum, data, message };
+
+    let disk = FaultyFs::default();
+    let receiving = Snapshots::new(SnapshotStore::new(Arc::new(disk.clone()), to.path(), CLUSTER));
+    let mut receiver = Member::new(2, "127.0.0.1:1".parse().unwrap(), 22);
+    let service = PeerService::default();
+    let snapshots = snapshot::SnapshotReceiver::new(receiving.clone());
+    service.set(Some(Arc::new(Acceptor { local: receiver.local.clone(), snapshots })));
+    // Without a socket in between, dropping a call cancels its handler at once.
+    let mut client = PeerClient::new(PeerServer::new(service));
+    let sync = disk.pause_next_sync();
+    tokio::select! {
+        () = sync.started() => {}
+        early = client.send_snapshot(futures::stream::iter([whole.clone()])) => panic!("{early:?}"),
+    }
+    let retry = client.send_snapshot(futures::stream::iter([whole])).await.unwrap_err();
+    assert_eq!(retry.code(), Code::ResourceExhausted, "a retry must not touch the file: {retry:?}");
+    sync.resume();
+
+    assert!(matches!(receiver.next().await, Event::SnapshotReceived { header: got } if got == header));
+    assert_eq!(receiver.until(peer_bytes).await, "announce");
+    let there = snapshots::open(&receiving, header.index, header.term).await.unwrap();
     assert_eq!(there.transfer(), file.transfer());
 }
 
