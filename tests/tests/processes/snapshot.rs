@@ -99,6 +99,21 @@ async fn a_snapshot_is_restored_into_a_real_etcd() -> Result<()> {
     Ok(())
 }
 
+/// At startup, etcd 3.6 rejects a database whose `storageVersion` is newer than 3.6 (`schema.Validate`).
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_has_the_storage_version_of_etcd_3_6() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::start(&binaries::outrigger()?, folder.path(), 1).await?;
+    cluster.put(0, "k", "v").await?;
+    let file = folder.path().join("snapshot.db");
+    let file = file.to_str().context("a path that is not UTF-8")?;
+    Etcdctl { endpoints: cluster.endpoints() }.said(&["snapshot", "save", file]).await?;
+    let status = said(&binaries::etcdutl()?, &["snapshot", "status", file, "-w", "json"])?;
+    let status: serde_json::Value = serde_json::from_str(&status)?;
+    ensure!(status["version"] == "3.6.0", "{status}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_of_a_real_etcd_founds_a_cluster_of_three() -> Result<()> {
     let folder = tempfile::tempdir()?;
