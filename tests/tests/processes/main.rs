@@ -23,6 +23,7 @@ mod etcd_metrics;
 mod etcdctl;
 mod examples;
 mod faults;
+mod full_app_port;
 mod full_ports;
 mod gateway;
 mod harness;
