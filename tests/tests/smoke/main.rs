@@ -8,6 +8,7 @@ mod backup_retry;
 mod certificates;
 mod command_line;
 mod compressed;
+mod demo;
 mod diverged;
 mod fixture;
 mod lease;
