@@ -14,5 +14,6 @@ mod fixture;
 mod lease;
 mod quiet_watch;
 mod restore;
+mod shutdown;
 mod three_members;
 mod watch_command;
