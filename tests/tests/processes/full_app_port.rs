@@ -79,22 +79,9 @@ async fn silent_connections_do_not_evict_the_state_machine() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idle_clients_are_evicted_before_the_older_state_machine() -> Result<()> {
+async fn a_burst_of_clients_does_not_evict_the_state_machine() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (cluster, mut apply) = start(folder.path()).await?;
-    let member = cluster.member(0)?;
-    let _early = idle_clients(member, LIMIT * 3 / 4).await?;
-
-    // The member marks the stream's connection as used on a periodic tick. It requests saves on the same tick.
-    let mut admin = member.admin()?;
-    tokio::select! {
-        message = next(&mut apply) => {
-            let message = message?;
-            ensure!(matches!(message, Kind::TakeSnapshot(_)), "{message:?}");
-        }
-        ended = admin.save_application(v1::SaveApplicationRequest {}) => bail!("the save ended: {ended:?}"),
-    }
-
-    let _late = idle_clients(member, LIMIT / 2).await?;
+    let _clients = idle_clients(cluster.member(0)?, LIMIT * 3).await?;
     assert_survived(&cluster, &mut apply).await
 }

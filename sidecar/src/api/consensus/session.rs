@@ -70,8 +70,8 @@ impl Drop for Present<'_> {
     }
 }
 
-/// Runs until the application or the node has gone, or the application does what it must not. `requests` are those of its connection, which counts as used for
-/// as long as the stream is there.
+/// Runs until the application or the node has gone, or the application does what it must not. `requests` are those of its connection, which is not evicted
+/// while the stream is open.
 pub(super) async fn run(
     context: &ConsensusContext,
     mut asked: Streaming<v1::ApplyRequest>,
@@ -83,6 +83,7 @@ pub(super) async fn run(
     // Checked first, so that a second application also learns that its state is of another history.
     let mut feed = begin(context, &node, &hello).await?;
     let _place = context.place.try_acquire().map_err(|_| already_connected(context, &hello))?;
+    let _open = requests.as_ref().map(Requests::open_stream);
     let mut log = node.app_log().clone();
     let status = node.status();
     let present = Present::new(context, &status, &hello, &mut feed);
@@ -117,7 +118,6 @@ pub(super) async fn run(
                 changed.map_err(|_| Status::unavailable("this member has stopped: connect again"))?;
             }
             _ = looks.tick() => {
-                requests.iter().for_each(Requests::note);
                 let number = feed.sent();
                 let (log, status) = (log.borrow().clone(), node.status());
                 digests.tick(&mut outgoing, &feed, &status, &log);
