@@ -42,7 +42,11 @@ until_true() { # what, seconds, command...
 }
 
 if "$bin/outrigger" --endpoint "$(ip 0):2379" get demo/hello >/dev/null 2>&1; then
-  echo "demo: a cluster runs on $loopback already: stop it (Ctrl-C where it was started), or set OUTRIGGER_LOOPBACK=127.0.2.0/24" >&2
+  echo "demo: a cluster runs on $loopback already: stop it (Ctrl-C where it was started), or set OUTRIGGER_LOOPBACK=127.0.2.0/24 and OUTRIGGER_DEMO_DIR" >&2
+  exit 1
+fi
+if [ -e "$dir/runner.lock" ] && ! flock -n "$dir/runner.lock" true; then
+  echo "demo: a running cluster uses $dir: stop it, or set OUTRIGGER_DEMO_DIR" >&2
   exit 1
 fi
 rm -rf "$dir"

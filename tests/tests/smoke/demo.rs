@@ -65,3 +65,12 @@ async fn the_demo_keeps_the_default_data_directory_of_its_manifest() -> Result<(
     ensure!(stderr.contains("the runner ended"), "{stderr}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_demo_keeps_the_data_of_a_demo_on_other_addresses() -> Result<()> {
+    let checkout = checkout()?;
+    let data = checkout.path().join(".outrigger/demo");
+    let cluster = Cluster::start(&binaries::outrigger()?, &data, 1).await?;
+    let _lock = Layout::create(&data)?.lock("orders")?;
+    run_beside(&cluster, checkout.path(), &AddressRange::claim()?).await.map(drop)
+}
