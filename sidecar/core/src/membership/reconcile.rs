@@ -71,9 +71,13 @@ pub(crate) fn next_step(facts: &Facts<'_>) -> Option<Step> {
         .copied()
         .filter(|id| membership.role_of(*id) != Some(RosterRole::Voter))
         .collect();
-    let (add, replaced) = promotions(facts, &dropped);
-    let mut remove = dropped;
-    remove.extend(replaced);
+    let Promotions { replacements: mut add, replaced: mut remove, fresh } = promotions(facts, &dropped);
+    // Only a voter can take over from a leader that is dropped. If none that stays is alive, one is replaced first.
+    let can_lead = |id: &MemberId| !dropped.contains(id) && (id == own || facts.liveness.is_alive(*id));
+    if add.is_empty() || conf_state.voters.iter().any(can_lead) {
+        add.extend(fresh);
+        remove = [dropped, remove].concat();
+    }
     if add.is_empty() && remove.is_empty() {
         return facts.next_level.filter(|_| membership.formed).map(Step::Raise);
     }
@@ -99,11 +103,19 @@ fn stray_learner(facts: &Facts<'_>) -> Option<MemberId> {
     })
 }
 
-/// The learners to promote, and the dead voters that they replace.
-///
+/// The learners to promote.
+struct Promotions {
+    /// Those that have the name of a dead voter.
+    replacements: Vec<MemberId>,
+    /// Those dead voters.
+    replaced: Vec<MemberId>,
+    /// Those with a name that no voter has.
+    fresh: Vec<MemberId>,
+}
+
 /// New names wait until every admitted voter's name has a caught-up learner or a voter; replacements do not wait. In a formed
 /// cluster, the learners that are ready are promoted earlier if that makes the number of voters odd.
-fn promotions(facts: &Facts<'_>, dropped: &[MemberId]) -> (Vec<MemberId>, Vec<MemberId>) {
+fn promotions(facts: &Facts<'_>, dropped: &[MemberId]) -> Promotions {
     let Facts { membership, conf_state, liveness, caught_up, .. } = facts;
     let mut swaps = Vec::new();
     let mut replaced = Vec::new();
@@ -129,10 +141,10 @@ fn promotions(facts: &Facts<'_>, dropped: &[MemberId]) -> (Vec<MemberId>, Vec<Me
         }
     }
     // At the founding, all voters are promoted in one change: before that, a part of them must not decide anything.
-    if complete || (membership.formed && !odd_gap(facts, dropped, fresh.len())) {
-        swaps.append(&mut fresh);
+    if !complete && (!membership.formed || odd_gap(facts, dropped, fresh.len())) {
+        fresh.clear();
     }
-    (swaps, replaced)
+    Promotions { replacements: swaps, replaced, fresh }
 }
 
 /// Whether promoting the learners that are ready would leave an even number of voters.

@@ -138,6 +138,16 @@ fn all_dropped_names_leave_in_one_joint_change_and_the_leader_hands_over_first()
 }
 
 #[test]
+fn a_scale_down_first_replaces_a_voter_if_none_that_stays_is_alive() {
+    let mut world = World::new(&ABC, &[(9, "a")], &["a"]).silent(1);
+    assert_eq!(world.step(3, &[9]), joint(&[9], &[1]));
+    apply(&mut world, &joint(&[9], &[1]).unwrap());
+    apply(&mut world, &Step::Leave);
+    assert_eq!(world.step(3, &[]), Some(Step::HandOver));
+    assert_eq!(world.step(9, &[]), joint(&[], &[2, 3]));
+}
+
+#[test]
 fn a_joint_configuration_is_left_before_anything_else() {
     let mut world = World::new(&ABC, &[], &["a"]);
     world.conf_state.voters_outgoing = vec![id(1), id(4)];
