@@ -50,7 +50,13 @@ pub(super) fn before_voters(voters: &Live<'_>) -> Option<Decision> {
         return Some(Decision::Settled);
     }
     let live = Live { facts: set, ..*voters };
-    rolling_update(&live).map(for_learners).or_else(|| failing(&live).filter(|_| !has_updated(voters)))
+    let decision = rolling_update(&live)
+        .map(for_learners)
+        .or_else(|| failing(&live).filter(|_| !has_updated(voters)))?;
+    // The voters' wait hides the learners' one, so it has to say if a learner needs a manual repair.
+    let needs_a_person = |found: &Decision| matches!(found, Decision::Wait(wait) if wait.needs_a_person());
+    let is_waiting = matches!(decision, Decision::Wait(_));
+    Some(repair::repair(&live).filter(|found| is_waiting && needs_a_person(found)).unwrap_or(decision))
 }
 
 fn next(facts: &Facts, cluster: ClusterId) -> Option<Decision> {

@@ -80,6 +80,17 @@ fn unhealthy_learners_delay_neither_scaling_nor_repair_of_voters() {
 }
 
 #[test]
+fn a_learner_that_blocks_a_rolling_update_reports_its_manual_repair() {
+    for outdated_learners in [&[][..], &[0]] {
+        let mut facts = three_and_two();
+        outdate(&mut facts, &[0, 1, 2]);
+        outdate(learners(&mut facts), outdated_learners);
+        halt(learners(&mut facts), 1, FaultKind::Identity);
+        assert!(matches!(wait(&facts), Wait::RepairByHand { pod, .. } if pod == "orders-learners-1"));
+    }
+}
+
+#[test]
 fn an_unhealthy_voter_does_not_delay_scaling_of_learners() {
     let mut facts = three_and_two();
     silence(&mut facts, 2);
