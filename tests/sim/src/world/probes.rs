@@ -13,7 +13,7 @@ use outrigger_core::watch::{Create, Response, StreamId};
 use outrigger_shell::callers::Answer;
 
 use super::process::{NodeInput, WorldCallers};
-use super::watches::{Connection, Request, Sent};
+use super::watches::{Connection, Request, Sent, TURN_LATE_AFTER};
 use super::{MS, SECOND, Time, World, apps};
 
 /// The probes' client number; the number of a call is the time at which it was sent.
@@ -91,9 +91,16 @@ impl World {
         NodeInput::Propose { command: command.encode_to_bytes(), caller: (CALLER, self.now) }
     }
 
-    /// Grants the lease, and opens a watch at each of these pods.
+    /// Opens a watch at each of these pods, and grants the lease.
     pub(super) fn start_probes(&mut self, pods: &[u8]) {
         let Some(&first) = pods.first() else { return };
+        for &pod in pods {
+            let connection = Rc::<Connection>::default();
+            self.send_watch_requests(pod, vec![Request::Open(STREAM, Rc::clone(&connection)), watch()]);
+            self.probes.connections.insert(pod, connection);
+        }
+        // No turn is delayed from now on, but one that already is would look like an outage.
+        self.run_until(self.now + TURN_LATE_AFTER);
         let end = self.now + GRANTED_WITHIN;
         let has_lease = |world: &Self| {
             let running = world.process(first).and_then(|process| process.running());
@@ -111,9 +118,6 @@ impl World {
             self.run_until(self.now + 50 * MS);
         }
         for &pod in pods {
-            let connection = Rc::<Connection>::default();
-            self.send_watch_requests(pod, vec![Request::Open(STREAM, Rc::clone(&connection)), watch()]);
-            self.probes.connections.insert(pod, connection);
             for service in [Service::Write, Service::Read, Service::Lease, Service::Watch] {
                 self.probes.note(pod, service, self.now);
             }

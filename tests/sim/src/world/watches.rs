@@ -33,7 +33,7 @@ const QUEUES_BYTES: usize = 9 << 10;
 const ROOM_BYTES: usize = 2 << 10;
 /// A turn begins within this time after there is work, and now and then later, as on a busy machine.
 const TURN_AFTER: u64 = 2 * MS;
-const TURN_LATE_AFTER: u64 = 400 * MS;
+pub(super) const TURN_LATE_AFTER: u64 = 400 * MS;
 /// The longest pause between two slices of the log, by seed: a scan takes about a second then.
 const READ_AGAIN_AFTER: [u64; 3] = [20 * MS, 80 * MS, 400 * MS];
 
