@@ -62,7 +62,8 @@ address=$(kubectl -n smoke get service client -o jsonpath='{.spec.clusterIP}')
 "$cache/cluster/bin/enter" busybox timeout 2 busybox wget -q -O /dev/null "http://$(kubectl -n smoke get pod smoke-1 -o jsonpath='{.status.podIP}'):8080/" || fail "a process of the machine cannot reach a pod"
 claim "a process of the machine reaches the ClusterIP and a pod, by enter"
 
-kubectl -n smoke logs smoke-1 -c sidecar | grep -q "sidecar serves" || fail "the sidecar's log lacks its line"
+# With -q, grep exits at the first line, and kubectl can die of SIGPIPE on the next.
+kubectl -n smoke logs smoke-1 -c sidecar | grep "sidecar serves" >/dev/null || fail "the sidecar's log lacks its line"
 claim "kubectl exec and logs work"
 
 kubectl -n smoke patch pvc data-smoke-0 --type merge -p '{"spec":{"resources":{"requests":{"storage":"96Mi"}}}}' >/dev/null
