@@ -76,15 +76,25 @@ archive() {
 }
 
 cargo_install() {
+  local host built scratch=$target/cargo-install
+  host=$(rustc -vV | sed -n 's/^host: //p')
+  # In a target directory that has them, cargo would reuse the workspace's crates from the install of an earlier commit.
+  rm -rf "$scratch"
+  mkdir -p "$scratch"
+  for built in debug release "$host"; do
+    if [[ -d $target/$built ]]; then cp -al "$target/$built" "$scratch"; fi
+  done
+  find "$scratch" -name '*outrigger*' -prune -exec rm -rf {} +
   local install=(cargo install --locked --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)" --root "$work/cargo")
-  install+=(--target-dir "$target" outrigger-sidecar outrigger-local)
+  install+=(--target-dir "$scratch" outrigger-sidecar outrigger-local)
+  touch "$work/began"
   if [[ ${PROFILE:-release} == dev ]]; then
     "${install[@]}" --debug
-    # The test build's binaries have been replaced by ones without test hooks. Its next run links them again.
-    rm -f "$target/debug/outrigger" "$target/debug/outrigger-local"
   else
-    RUSTFLAGS="-C target-feature=+crt-static" "${install[@]}" --target "$(rustc -vV | sed -n 's/^host: //p')"
+    RUSTFLAGS="-C target-feature=+crt-static" "${install[@]}" --target "$host"
   fi
+  [[ -n $(find "$scratch" -name 'liboutrigger_sidecar-*.rlib' -newer "$work/began") ]] || fail "cargo install did not compile the sidecar"
+  rm -rf "$scratch"
   cp "$root/examples/orders.yaml" "$work"
   three_members "$work/cargo/bin" "$work/orders.yaml"
 }
