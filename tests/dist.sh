@@ -78,7 +78,7 @@ archive() {
 cargo_install() {
   local host built scratch=$target/cargo-install
   host=$(rustc -vV | sed -n 's/^host: //p')
-  # In a target directory that has them, cargo would reuse the workspace's crates from the install of an earlier commit.
+  # Cargo would reuse the workspace's crates from an earlier commit's install, so the scratch directory keeps only the dependencies.
   rm -rf "$scratch"
   mkdir -p "$scratch"
   for built in debug release "$host"; do
