@@ -7,6 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}
+version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 began=$SECONDS
 step() { printf '%4d s  %s\n' $((SECONDS - began)) "$*"; }
 
@@ -23,10 +24,12 @@ step "building the images"
 bash tests/images.sh "$bin"
 released=()
 if runs from-release; then
-  release=$(bash tests/releases/build.sh 696bd0b)
-  TAG=released OUT=target/images/released bash tests/images.sh "$release/bin"
-  released=(target/images/released/*.tar)
-  arguments+=(--released-chart "$release/src/charts/outrigger")
+  for commit in 696bd0b c27cb4c8; do
+    release=$(bash tests/releases/build.sh "$commit")
+    TAG=released-$commit OUT=target/images/released-$commit bash tests/images.sh "$release/bin"
+    released+=("target/images/released-$commit"/*.tar)
+    arguments+=(--released "$commit=$release/src/charts/outrigger")
+  done
 fi
 examples=()
 if runs election; then examples+=(leader-election); fi
@@ -58,7 +61,7 @@ if [[ -z ${KUBECONFIG:-} ]]; then
   bash tests/e2e/image.sh "$(bash tests/cluster/build.sh where s3)/versitygw" "$cache/s3-image/versitygw.tar"
   # The same sidecar under another name, for a roll.
   rm -f target/images/outrigger-roll.tar
-  buildah --storage-driver vfs push --quiet outrigger:0.1.0 "oci-archive:$PWD/target/images/outrigger-roll.tar:docker.io/library/outrigger:roll" >/dev/null
+  buildah --storage-driver vfs push --quiet "outrigger:$version" "oci-archive:$PWD/target/images/outrigger-roll.tar:docker.io/library/outrigger:roll" >/dev/null
   tests/cluster/load-image target/images/*.tar "${released[@]}" "$cache/etcdctl-image/etcdctl.tar" "$cache/s3-image/versitygw.tar" >/dev/null
   if runs nats; then
     nats=$(bash tests/e2e/nats-image.sh)

@@ -51,9 +51,27 @@ struct Args {
     /// The chart, for the scenarios that upgrade it.
     #[arg(long, default_value = "charts/outrigger", value_name = "DIR")]
     chart: PathBuf,
-    /// The chart of the last release, whose images have the tag `released`, for the scenario `from-release`.
-    #[arg(long, value_name = "DIR")]
-    released_chart: Option<PathBuf>,
+    /// A release for the scenario `from-release`, whose images have the tag `released-COMMIT`. Repeat it for each release.
+    #[arg(long, value_name = "COMMIT=CHART_DIRECTORY", value_parser = Released::parse)]
+    released: Vec<Released>,
+}
+
+/// An earlier release, whose images have the tag `released-COMMIT`.
+#[derive(Clone, Debug)]
+struct Released {
+    commit: String,
+    /// The directory of its chart.
+    chart: PathBuf,
+}
+
+impl Released {
+    fn parse(text: &str) -> Result<Self> {
+        let (commit, chart) = text
+            .split_once('=')
+            .filter(|(commit, chart)| !commit.is_empty() && !chart.is_empty())
+            .context("expected COMMIT=CHART_DIRECTORY")?;
+        Ok(Self { commit: commit.to_owned(), chart: chart.into() })
+    }
 }
 
 /// The options that scenarios read.
@@ -63,7 +81,7 @@ struct World {
     many: usize,
     plugin: PathBuf,
     chart: PathBuf,
-    released_chart: Option<PathBuf>,
+    released: Vec<Released>,
 }
 
 impl World {
@@ -119,8 +137,8 @@ async fn run() -> Result<bool> {
     if let Some(unknown) = args.scenarios.iter().find(|name| all.iter().all(|found| found.name != **name)) {
         bail!("there is no scenario {unknown}: --list names them");
     }
-    let Args { audit_log, operator, many, plugin, chart, released_chart, .. } = args;
-    let world = World { audit_log, operator, many, plugin, chart, released_chart };
+    let Args { audit_log, operator, many, plugin, chart, released, .. } = args;
+    let world = World { audit_log, operator, many, plugin, chart, released };
     let chosen = all
         .iter()
         .filter(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));

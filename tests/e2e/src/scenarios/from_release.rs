@@ -11,14 +11,15 @@ use crate::containers::Containers;
 use crate::kubectl::{Kubectl, tell};
 use crate::subject::{Subject, ensure_same_cluster, ids};
 use crate::writer::Writer;
-use crate::{Outcome, World, seen};
+use crate::{Outcome, Released, World, seen};
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    install_release(world).await?;
+    let release = world.released.last().context("this scenario needs a release: pass --released")?;
+    install_release(release).await?;
     // Without an affinity of their own, the pods get the release's default spread.
     let orders =
         Subject::create(kubectl, "orders", &json!({"template": {"spec": {"affinity": null}}})).await?;
-    rolled_out(kubectl, "orders", ":released").await?;
+    rolled_out(kubectl, "orders", &format!(":released-{}", release.commit)).await?;
     let before = orders.status().await?;
     let containers = Containers::of(kubectl, "orders").await?;
     // An empty store is at revision 1, so these are revisions 2 and 3.
@@ -44,18 +45,15 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 /// Replaces the installed chart and CRDs with those of the last release, keeping the values.
-async fn install_release(world: &World) -> Result<()> {
-    let chart = world
-        .released_chart
-        .as_ref()
-        .context("this scenario needs the last release: pass --released-chart")?;
+async fn install_release(release: &Released) -> Result<()> {
     let values = helm(&["get", "values", "outrigger", "-o", "json"]).await?;
     let system = Kubectl::new("outrigger-system");
     end_operators(&system).await?;
     helm(&["uninstall", "outrigger", "--wait", "--timeout=120s"]).await?;
-    let chart = chart.display().to_string();
+    let chart = release.chart.display().to_string();
     let install = ["install", "outrigger", &chart, "--namespace", system.namespace(), "--values=-", "--wait"];
-    let images = ["--set=image.tag=released", "--set=sidecar.image.tag=released", "--timeout=120s"];
+    let tags = format!("--set=image.tag=released-{0},sidecar.image.tag=released-{0}", release.commit);
+    let images = [tags.as_str(), "--timeout=120s"];
     let output = tell("helm", &[&install[..], &images].concat(), Some(&values)).await?;
     ensure!(output.ok, "helm install of the release: {}", output.err.trim());
     Ok(())
