@@ -8,6 +8,11 @@ root=$(cd "$(dirname "$0")/.." && pwd)
 context=${1:-}
 registry=${REGISTRY:+${REGISTRY%/}/}
 namespace=outrigger-demo
+# These would send Helm to another server than the context's.
+unset "${!HELM_KUBE@}"
+# The build context has no .git.
+commit=${OUTRIGGER_COMMIT:-}
+if [[ -e $root/.git ]]; then commit=$(git -C "$root" rev-parse --short=8 HEAD); fi
 
 die() {
   echo "deploy: $*" >&2
@@ -19,7 +24,8 @@ kubectl() { command kubectl --context "$context" "$@"; }
 # publish IMAGE VALUE: builds an image, makes it available to the nodes, and sets the chart's VALUE to it.
 publish() {
   local image=$registry$1 tag
-  docker build --platform "linux/$architecture" --provenance=false --target "$1" --tag "$image:dev" "$root"
+  docker build --platform "linux/$architecture" --provenance=false --build-arg "OUTRIGGER_COMMIT=$commit" \
+    --target "$1" --tag "$image:dev" "$root"
   # A tag that follows the content restarts the pods only if the image has changed.
   tag=dev-$(docker image inspect --format '{{.Id}}' "$image:dev" | cut -c 8-19)
   docker tag "$image:dev" "$image:$tag"

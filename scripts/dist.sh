@@ -1,10 +1,18 @@
 #!/usr/bin/env bash
-# Builds the files of a release for this machine's architecture: scripts/dist.sh [archive|images|chart|clients|index]...
+# Builds the files of a release for this machine's architecture: scripts/dist.sh [--docker] [archive|images|chart|clients|index]...
 #
 # Without arguments it builds all parts. `index` covers this version's files in OUT, including those of another architecture.
+# --docker builds the images with Docker instead of Buildah.
 # docs/internals/releasing.md lists the files and the variables OUT, BIN, REGISTRY, DOWNLOAD_URL and GZIP_LEVEL.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+builder=()
+if [[ ${1:-} == --docker ]]; then
+  builder=(--docker)
+  shift
+else
+  source tests/isolate.sh
+fi
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 out=$(realpath -m "${OUT:-target/dist}")
 bin=${BIN:-target/release}
@@ -46,9 +54,8 @@ archive() {
 
 images() {
   local name
-  TAG=$version OUT=$work/images bash tests/images.sh "$bin" >/dev/null
+  TAG=$version OUT=$work/images bash tests/images.sh "${builder[@]}" "$bin" >/dev/null
   for name in outrigger outrigger-operator; do
-    [[ -f $work/images/$name.tar ]] || docker save --output "$work/images/$name.tar" "$name:$version"
     mv "$work/images/$name.tar" "$out/$name-image-$version-$platform.tar"
   done
 }
@@ -60,10 +67,10 @@ chart() {
   if [[ -n ${REGISTRY:-} ]]; then
     sed -i -E "s,^( +repository: )(outrigger|outrigger-operator)$,\1${REGISTRY%/}/\2," "$work/chart/values.yaml"
   fi
-  "$helm" package "$work/chart" --version "$version" --app-version "$version" --destination "$out" >/dev/null
+  bash tests/isolate.sh "$helm" package "$work/chart" --version "$version" --app-version "$version" --destination "$out" >/dev/null
   {
     printf 'apiVersion: v1\nkind: Namespace\nmetadata:\n  name: outrigger-system\n'
-    "$helm" template outrigger "$out/outrigger-$version.tgz" --namespace outrigger-system --kube-version 1.30.0 |
+    bash tests/isolate.sh "$helm" template outrigger "$out/outrigger-$version.tgz" --namespace outrigger-system --kube-version 1.30.0 |
       grep -vE '^ +(helm.sh/chart|app.kubernetes.io/managed-by): '
   } >"$out/install.yaml"
 }

@@ -5,6 +5,7 @@
 # includes the test hooks (tests/Cargo.toml). With PROFILE=release the shipped binaries are built too, and they are the ones under test.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 case ${PROFILE:-dev} in
 dev) bin=${CARGO_TARGET_DIR:-target}/debug ;;
 release)

@@ -2,6 +2,7 @@
 # Real processes under faults, as root: see `usage`. What is wrong with what was given is said before anything is built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 usage() {
   cat <<'TEXT'
 usage: tests/chaos.sh, as root, with these in the environment:

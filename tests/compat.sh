@@ -4,6 +4,7 @@
 # COMPAT_SECONDS: how long sequences are drawn. COMPAT_SCRIPT: a file whose cases are run instead of all of this.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 cargo=${CARGO:-cargo}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 bin=$(bash tests/build.sh)

@@ -2,6 +2,7 @@
 # Installs conda-forge packages into the cache once, and prints the directory of their programs: tests/conda.sh PACKAGE=VERSION...
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 : "${1:?usage: tests/conda.sh PACKAGE=VERSION...}"
 root=${OUTRIGGER_CACHE:-$PWD/.cache}/conda
 prefix=$root/${1/=/-}

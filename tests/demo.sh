@@ -6,6 +6,7 @@
 # With PROFILE=dev it uses the test build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 bin=target/release
 built="$bin/.outrigger-built"
 if [ -n "${PROFILE:-}" ]; then

@@ -8,6 +8,7 @@
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
+source tests/isolate.sh
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 dist=$(realpath -m "${OUT:-target/dist}")
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -35,7 +36,6 @@ is_healthy() { outrigger-local status orders | grep -E '^orders +3 +3/3 .* Healt
 # three_members BIN MANIFEST: writes to a local cluster, and reads from each member.
 three_members() (
   cd "$(mktemp -d -p "$work")"
-  unset "${!OUTRIGGER_@}" "${!ETCDCTL_@}"
   PATH=$1:/usr/bin:/bin
   outrigger-local up -f "$2" >up.log 2>&1 &
   runner=$!
@@ -65,7 +65,7 @@ archive() {
   local program checksum
   unpack
   for program in outrigger outrigger-local outrigger-operator kubectl-outrigger; do
-    [[ $("$unpacked/bin/$program" --version) == *" $version" ]] || fail "$program is not version $version"
+    [[ $("$unpacked/bin/$program" --version) == *" $version ("?*")" ]] || fail "$program does not print version $version and a commit"
     if [[ ${PROFILE:-release} == release && $(readelf --dynamic "$unpacked/bin/$program") == *NEEDED* ]]; then
       fail "$program is linked dynamically"
     fi
@@ -109,7 +109,7 @@ kubernetes() (
   PATH=$cache/cluster/bin:$unpacked/bin:$PATH
 
   echo "--- the packaged chart"
-  BUILD=0 CHART=$dist/outrigger-$version.tgz bash "$root/scripts/deploy.sh" "$(kubectl config current-context)"
+  BUILD=0 CHART=$dist/outrigger-$version.tgz bash "$root/scripts/deploy.sh" outrigger-test
   kubectl exec -n outrigger-demo orders-0 -c outrigger-sidecar -- /outrigger put hello world
   eventually plugin_reports_healthy outrigger-demo
   kubectl-outrigger completion >"$unpacked/bin/kubectl_complete-outrigger"

@@ -1,27 +1,61 @@
 #!/usr/bin/env bash
-# The scenarios of tests/e2e on a real Kubernetes: tests/e2e.sh [SCENARIO...]; --list names them.
+# The scenarios of tests/e2e on a real Kubernetes: tests/e2e.sh [--context NAME] [SCENARIO...]; --list names them.
 #
-# Without KUBECONFIG it brings up the cluster of tests/cluster and takes it down at the end; KEEP=1 leaves it up. With KUBECONFIG that
-# cluster is used: load target/images/*.tar and the image localhost/outrigger-test/etcdctl:1 into its nodes first (docs/internals/test-cluster.md), and the
-# scenarios that need the test cluster's own log, links and disks fail. PROFILE=dev tests the unoptimized test build instead of the shipped one.
+# It brings up the cluster of tests/cluster and takes it down at the end; KEEP=1 leaves it up. --context uses that context of the caller's
+# kubeconfig instead (docs/internals/test-cluster.md). PROFILE=dev tests the unoptimized test build instead of the shipped one.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+die() {
+  echo "e2e: $*" >&2
+  exit 2
+}
+
+context=
+rest=()
+while (($#)); do
+  case $1 in
+  --context=*) set -- --context "${1#*=}" "${@:2}" ;;
+  --context)
+    [[ ${2:-} == [^-]* ]] || die "--context needs a name; \`kubectl config get-contexts\` lists them"
+    context=$2
+    shift 2
+    ;;
+  *)
+    rest+=("$1")
+    shift
+    ;;
+  esac
+done
+set -- "${rest[@]}"
+
+if [[ -n $context ]]; then
+  [[ -z ${OUTRIGGER_TEST_ISOLATED:-} ]] ||
+    die "--context $context is refused in CI stages and in an exported E2E_FLAGS: run make e2e E2E_FLAGS=\"--context $context\""
+  # A kubeconfig with only this context also binds the plugin, and the commands that scenarios take from the docs.
+  kubeconfig=$(mktemp)
+  trap 'rm -f "$kubeconfig"' EXIT
+  kubectl config view --context "$context" --minify --flatten >"$kubeconfig" ||
+    die "cannot read the context $context; \`kubectl config get-contexts\` lists them"
+fi
+source tests/isolate.sh
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 began=$SECONDS
 step() { printf '%4d s  %s\n' $((SECONDS - began)) "$*"; }
 
-if [[ " $* " == *" --list "* ]]; then exec "$(PROFILE=dev bash tests/build.sh --quiet)/outrigger-e2e" --list; fi
+if [[ " $* " == *" --list "* ]]; then
+  "$(PROFILE=dev bash tests/build.sh --quiet)/outrigger-e2e" --list
+  exit
+fi
 step "building the binaries"
 bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet)
 arguments=(--plugin "$bin/kubectl-outrigger")
 chosen=$(target/debug/outrigger-e2e --list "$@")
 runs() { grep -q "^$1 " <<<"$chosen"; }
-# The test cluster's packages have buildah; for another cluster, docker will do.
-if [[ -z ${KUBECONFIG:-} ]]; then bash tests/deps.sh cluster; fi
+if [[ -z $context ]]; then bash tests/deps.sh cluster; else bash tests/deps.sh images; fi
 if runs monitoring; then bash tests/deps.sh prometheus; fi
 step "building the images"
-bash tests/images.sh "$bin"
+TAG=$version OUT=target/images bash tests/images.sh "$bin"
 released=()
 if runs from-release; then
   for commit in 696bd0b c27cb4c8; do
@@ -37,17 +71,15 @@ if runs application; then examples+=(shardmap); fi
 for name in "${examples[@]}"; do
   example=examples/$name
   (cd "$example" && CGO_ENABLED=0 GOFLAGS=-mod=readonly go build -trimpath -ldflags '-s -w')
-  if command -v buildah >/dev/null; then
-    buildah --storage-driver vfs bud --isolation chroot --quiet -t "$name:1" "$example" >/dev/null
-    rm -f "target/images/$name.tar"
-    buildah --storage-driver vfs push --quiet "$name:1" "oci-archive:$PWD/target/images/$name.tar:docker.io/library/$name:1" >/dev/null
-  else
-    docker build --quiet -t "$name:1" "$example" >/dev/null
-  fi
+  buildah --storage-driver vfs bud --isolation chroot --quiet -t "$name:1" "$example" >/dev/null
+  rm -f "target/images/$name.tar"
+  buildah --storage-driver vfs push --quiet "$name:1" "oci-archive:$PWD/target/images/$name.tar:docker.io/library/$name:1" >/dev/null
 done
 
 run=()
-if [[ -z ${KUBECONFIG:-} ]]; then
+if [[ -n $context ]]; then
+  export KUBECONFIG=$kubeconfig
+else
   bash tests/etcd/build.sh >/dev/null
   bash tests/cluster/build.sh
   finish() { [[ ${KEEP:-} == 1 ]] || bash tests/cluster/clusterctl.sh down; }

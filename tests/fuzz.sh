@@ -3,6 +3,7 @@
 # .cache/fuzz/<target>/; a failing input's path is printed, and `cargo fuzz run` takes it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 cargo=${CARGO:-cargo}
 toolchain=${FUZZ_TOOLCHAIN:-nightly}
 if ! $cargo "+$toolchain" --version >/dev/null 2>&1; then

@@ -1,10 +1,23 @@
 #!/usr/bin/env bash
-# Builds both images from the static binaries of tests/release.sh: with buildah where it is there, else with docker. Writes them to target/images as
-# OCI archives with buildah; docker keeps them in its own store.
+# Builds both images with Buildah and writes them to target/images as archives: tests/images.sh [--docker] [DIR]
 #
-# tests/images.sh DIR takes the binaries from DIR instead. TAG sets the tag, and OUT the directory of the archives.
+# --docker uses the caller's Docker daemon instead. The binaries come from DIR, or else from tests/release.sh. TAG sets the tag, and OUT the
+# directory of the archives.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+if [[ ${1:-} == --docker ]]; then
+  builder=docker
+  remedy="install it"
+  shift
+else
+  source tests/isolate.sh
+  builder=buildah
+  remedy="install it (apt-get install buildah), or use Docker with \`make images DOCKER=1\` or \`make dist DOCKER=1\`"
+fi
+if ! command -v "$builder" >/dev/null; then
+  echo "images: $builder is not on the PATH: $remedy" >&2
+  exit 2
+fi
 tag=${TAG:-$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)}
 out=${OUT:-target/images}
 bin=${1:-target/release}
@@ -17,12 +30,13 @@ for name in outrigger outrigger-operator; do
   mapfile -t libraries < <(ldd "$bin/$name" 2>/dev/null | grep -o '/[^ ]*')
   if ((${#libraries[@]})); then cp --dereference --parents "${libraries[@]}" "$files"; fi
   flags=(--quiet --file "$PWD/Dockerfile" --build-context "binaries=$(realpath "$out/context")" --target "$name" --tag "$name:$tag")
-  if command -v buildah >/dev/null; then
+  if [[ $builder == buildah ]]; then
     buildah --storage-driver vfs bud --isolation chroot --pull-never --build-arg TARGETARCH= "${flags[@]}" "$out/context" >/dev/null
     rm -f "$out/$name.tar"
     buildah --storage-driver vfs push --quiet "$name:$tag" "oci-archive:$out/$name.tar:docker.io/library/$name:$tag" >/dev/null
   else
     docker build "${flags[@]}" "$out/context" >/dev/null
+    docker save --output "$out/$name.tar" "$name:$tag"
   fi
   printf '%-20s %5.1f MB binary\n' "$name:$tag" "$(stat -c %s "$files/$name")e-6"
 done

@@ -2,6 +2,7 @@
 # Builds the release binaries as they are shipped, and puts them into target/release: static, because there is no libc in an image.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 mkdir -p target/release
 # `make demo` uses these binaries as long as no source is newer than the beginning of their build.
 stamp=target/release/.outrigger-built

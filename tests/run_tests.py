@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-CARGO = shlex.split(os.environ.get("CARGO", "cargo"))
+ISOLATED = ["bash", str(ROOT / "tests/isolate.sh")]
+CARGO = [*ISOLATED, *shlex.split(os.environ.get("CARGO", "cargo"))]
 WORKSPACE = ["--locked", "--workspace"]
 # Each executable already runs a thread per core. More at once would starve the tests that start real members.
 AT_ONCE = 3
@@ -44,7 +45,10 @@ def build(tools: bool) -> list[Suite]:
     tests = [found for found in messages if found.get("executable") and found["profile"]["test"]]
     tests = [test for test in tests if test["target"]["test"] != tools]
     tests.sort(key=lambda test: (test["target"]["kind"] != ["test"], test["target"]["name"]))
-    return [Suite(test["target"]["name"], [test["executable"]], Path(test["manifest_path"]).parent) for test in tests]
+    return [
+        Suite(test["target"]["name"], [*ISOLATED, test["executable"]], Path(test["manifest_path"]).parent)
+        for test in tests
+    ]
 
 
 def run(suite: Suite, filters: list[str]) -> subprocess.CompletedProcess[str]:

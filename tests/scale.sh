@@ -5,6 +5,7 @@
 # for another size. Nothing of it needs root, and all of it ends with the script.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 kubernetes=$(bash tests/cluster/build.sh where kubernetes)
 bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet)
 run() {

@@ -2,6 +2,7 @@
 # The simulator of whole clusters: see `usage`. What is wrong with what was given is said before anything is built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 usage() {
   cat <<'TEXT'
 usage: tests/sim.sh run | replay | shrink | mutants, with these in the environment:

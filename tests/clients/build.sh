@@ -5,6 +5,7 @@
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
+source "$root/tests/isolate.sh"
 cache=${OUTRIGGER_CACHE:-$root/.cache}/clients
 installed() { # LANGUAGE FILE: the folder for what FILE pins
   echo "$cache/${1##*/}-$(sha256sum "$here/$1/$2" | cut -c1-16)"

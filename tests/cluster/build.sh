@@ -10,6 +10,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
+source "$root/tests/isolate.sh"
 cache=${OUTRIGGER_CACHE:-$root/.cache}
 mkdir -p "$cache"
 cache=$(cd "$cache" && pwd)

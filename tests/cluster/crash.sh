@@ -7,6 +7,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+source "$here/../isolate.sh"
 cache=${OUTRIGGER_CACHE:-$(cd "$here/../.." && pwd)/.cache}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -5,7 +5,9 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+source "$here/../isolate.sh"
 cache=${OUTRIGGER_CACHE:-$(cd "$here/../.." && pwd)/.cache}
+[[ -x $cache/cluster/bin/kubectl ]] || { echo "the test cluster is not up: run make cluster-up" >&2; exit 1; }
 PATH=$cache/cluster/bin:$PATH
 began=$(date +%s%N)
 

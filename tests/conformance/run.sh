@@ -4,6 +4,7 @@
 # OUTRIGGER_BIN and OUTRIGGER_RUST_DRIVER_BIN name binaries that are already built. FILTER selects tests by name.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 export OUTRIGGER_CACHE=${OUTRIGGER_CACHE:-$PWD/.cache}
 case ${1:-} in
 libraries) selection=(-m "not release and not packages" --numprocesses=3) ;;

@@ -2,6 +2,7 @@
 # Tests software that uses etcd over HTTP: tests/consumers/run.sh [etcd3gw|tooz|patroni]...; all of them without an argument.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 bash tests/deps.sh consumers
 export OUTRIGGER_BIN=${OUTRIGGER_BIN:-$(bash tests/build.sh --quiet)/outrigger}
 python=$(bash tests/clients/build.sh consumers)

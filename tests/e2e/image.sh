@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # An image with a program, its shared libraries and busybox, localhost/outrigger-test/NAME:1 by the program's name: tests/e2e/image.sh PROGRAM FILE.tar. Built once.
 set -euo pipefail
+source "$(dirname "$0")/../isolate.sh"
 [[ $# -eq 2 ]] || { echo "usage: image.sh PROGRAM FILE.tar" >&2; exit 1; }
 name=$(basename "$1")
 image=localhost/outrigger-test/$name:1

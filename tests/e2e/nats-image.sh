@@ -2,6 +2,7 @@
 # Builds localhost/outrigger-test/nats-server:1 from Debian's package and prints the path of its OCI archive. Built once.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}/nats-image
 if [[ ! -f $cache/nats-server.tar ]]; then
   work=$(mktemp -d)

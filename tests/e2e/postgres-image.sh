@@ -4,6 +4,7 @@
 # The base image is bootstrapped from Debian's packages, so no container registry is needed. Run as root.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 example=examples/postgres
 image=docker.io/library/patroni:17
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}/postgres-image

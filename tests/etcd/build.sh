@@ -8,6 +8,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
+source "$root/tests/isolate.sh"
 version=$(sed -n 's|^require go.etcd.io/etcd/server/v3 v||p' "$here/server/go.mod")
 ctl_version=$(awk '$1 == "go.etcd.io/etcd/etcdctl/v3" { sub("^v", "", $2); print $2 }' "$here/etcdctl/go.mod")
 utl_version=$(awk '$1 == "go.etcd.io/etcd/etcdutl/v3" { sub("^v", "", $2); print $2 }' "$here/etcdutl/go.mod")

@@ -15,6 +15,7 @@ case ${1:-} in
 esac
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here/../.."
+source tests/isolate.sh
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}
 built=$(bash tests/etcd/build.sh)
 bin=$(bash tests/build.sh --quiet)

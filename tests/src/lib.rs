@@ -21,6 +21,7 @@ pub mod example_app;
 pub mod fake_peer;
 pub mod histogram;
 pub mod http1;
+pub mod isolation;
 pub mod journal;
 pub mod load;
 pub mod local_runner;

@@ -189,8 +189,12 @@ func enter(c cluster, args []string) error {
 	}
 	// So that the command finds kubectl and helm, and they the cluster.
 	os.Setenv("PATH", c.path("bin")+":"+os.Getenv("PATH"))
-	if os.Getenv("KUBECONFIG") == "" {
-		os.Setenv("KUBECONFIG", c.kubeconfig("admin"))
+	os.Setenv("KUBECONFIG", c.kubeconfig("admin"))
+	// These override the kubeconfig's context, server and credentials in Helm.
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "HELM_KUBE") {
+			os.Unsetenv(name)
+		}
 	}
 	return syscall.Exec(program, append(into, args...), os.Environ())
 }

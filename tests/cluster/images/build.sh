@@ -5,6 +5,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+source "$here/../../isolate.sh"
 [[ $# -eq 2 && -f $here/$1/Dockerfile ]] || { echo "usage: images/build.sh pause|busybox FILE.tar" >&2; exit 1; }
 name=$1 file=$2 image=localhost/outrigger-test/$1:1
 

@@ -28,7 +28,7 @@ use clap::Parser;
 use crate::kubectl::{Kubectl, tell};
 use crate::scenarios::Scenario;
 
-/// Runs the scenarios on the cluster that kubectl points at.
+/// Runs the scenarios on the cluster that tests/e2e.sh has prepared.
 #[derive(Parser, Debug)]
 struct Args {
     /// The scenarios to run; all when none is named.
@@ -91,7 +91,7 @@ impl World {
     /// This is not the test cluster.
     fn audit_log(&self) -> Result<&Path> {
         self.audit_log.as_deref().context(
-            "this scenario needs the test cluster (--audit-log): unset KUBECONFIG, or name other scenarios",
+            "this scenario needs the test cluster (--audit-log): omit --context, or name other scenarios",
         )
     }
 
@@ -148,6 +148,10 @@ async fn run() -> Result<bool> {
         }
         return Ok(true);
     }
+    ensure!(
+        outrigger_tests::isolation::is_active(),
+        "the scenarios do not use your current kube context: run tests/e2e.sh, with --context NAME for another cluster"
+    );
     let (mut rows, mut left_out, mut failed) = (Vec::new(), Vec::new(), None);
     for scenario in chosen {
         if failed.is_some() {

@@ -41,7 +41,7 @@ enum Proof {
 }
 
 fn main() -> ExitCode {
-    match run(&Options::parse()) {
+    match outrigger_tests::isolation::enter().and_then(|()| run(&Options::parse())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // The causes in one line and no backtrace: what failed is the last line of the output.

@@ -9,6 +9,7 @@ use outrigger_tests::bench::{self, Options};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> Result<()> {
+    outrigger_tests::isolation::enter()?;
     let options = Options::parse();
     let mut runtime = if options.client_threads <= 1 {
         tokio::runtime::Builder::new_current_thread()

@@ -8,7 +8,7 @@ use clap::Parser;
 use outrigger_tests::chaos::{self, Options};
 
 fn main() -> ExitCode {
-    match run(Options::parse()) {
+    match outrigger_tests::isolation::enter().and_then(|()| run(Options::parse())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // The causes in one line and no backtrace: what failed is the last line of the output.

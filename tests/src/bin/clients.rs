@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use outrigger_tests::{binaries, clients};
+use outrigger_tests::{binaries, clients, isolation};
 
 /// Runs three processes of a program on three members, and kills each member once.
 #[derive(Debug, Parser)]
@@ -20,6 +20,7 @@ struct Options {
 }
 
 fn main() -> Result<()> {
+    isolation::enter()?;
     let options = Options::parse();
     let outrigger = options.outrigger.map_or_else(binaries::outrigger, Ok)?;
     let folder = tempfile::tempdir().context("a folder for the data")?;

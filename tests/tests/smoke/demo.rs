@@ -18,7 +18,9 @@ fn checkout() -> Result<TempDir> {
     let checkout = tempfile::tempdir()?;
     let (tests, bin) = (checkout.path().join("tests"), checkout.path().join("bin"));
     fs::create_dir(&tests)?;
-    fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("demo.sh"), tests.join("demo.sh"))?;
+    for script in ["demo.sh", "isolate.sh"] {
+        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join(script), tests.join(script))?;
+    }
     fs::write(tests.join("build.sh"), "echo bin\n")?;
     fs::create_dir(&bin)?;
     symlink(fs::canonicalize(binaries::outrigger()?)?, bin.join("outrigger"))?;
