@@ -1,6 +1,10 @@
 # `make help` lists the targets. Everything is built into one target folder; system packages come from `make deps`.
 SHELL := /bin/bash
-.SHELLFLAGS := -eu -o pipefail -c
+STRICT := -eu -o pipefail -c
+# No recipe sees the caller's clusters, container daemons or cloud credentials, except those that set .SHELLFLAGS to $(STRICT).
+.SHELLFLAGS := tests/isolate.sh $(SHELL) $(STRICT)
+# The value of a variable if it is on make's command line. An exported one may be meant for another program.
+explicit = $(if $(filter command line,$(origin $(1))),$($(1)))
 .DEFAULT_GOAL := help
 CARGO ?= cargo
 CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
@@ -8,7 +12,7 @@ CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e images cluster-parts cluster-up cluster-down cluster-status
-.PHONY: deploy dist test-dist test-build test-integration test-upgrades test-packages test-cluster test-memory msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
+.PHONY: deploy dist test-dist test-build test-integration test-upgrades test-packages test-cluster test-memory msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -35,17 +39,26 @@ cluster-up: ## Bring up a real three-node Kubernetes for the tests, building it 
 cluster-down: ## End that Kubernetes, also after a crash: no process, mount, namespace or cgroup stays
 	@bash tests/cluster/clusterctl.sh down
 
+ifneq ($(filter --context%,$(call explicit,E2E_FLAGS)),)
+e2e: .SHELLFLAGS := $(STRICT)
+endif
 e2e: deps ## Run the scenarios on a real Kubernetes (E2E_FLAGS="story roll" for some; KEEP=1 leaves it up)
 	@bash tests/e2e.sh $(E2E_FLAGS)
 
-images: ## Build both container images into target/images (buildah, or docker)
-	@bash tests/images.sh
+BUILDER_FLAG :=
+ifeq ($(call explicit,DOCKER),1)
+BUILDER_FLAG := --docker
+images dist: .SHELLFLAGS := $(STRICT)
+endif
+images: ## Build both container images into target/images with Buildah (DOCKER=1 uses Docker)
+	@bash tests/images.sh $(BUILDER_FLAG)
 
+deploy: .SHELLFLAGS := $(STRICT)
 deploy: ## Build the images with Docker, install the operator and start a cluster (CONTEXT=kind-kind; other clusters need REGISTRY)
 	@bash scripts/deploy.sh "$${CONTEXT:-}"
 
 dist: ## Build the files of a release into target/dist (docs/internals/releasing.md)
-	@bash scripts/dist.sh $(PARTS)
+	@bash scripts/dist.sh $(BUILDER_FLAG) $(PARTS)
 
 cluster-status: ## Its nodes, the health of its components, where the logs are
 	@bash tests/cluster/clusterctl.sh status
@@ -101,6 +114,10 @@ msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (need
 	  -p outrigger-sidecar -p outrigger-operator -p outrigger-local -p outrigger-client
 
 # The stages of .ci/run that have fixed arguments.
+GATE_RELEASE := c27cb4c8
+# It comes first, so that a clone without the release's commit fails at once.
+ci-history:
+	@bash .ci/history $(GATE_RELEASE)
 ci-tools:
 	@bash tests/cluster/build.sh etcd s3 helm containerd coredns provisioner kubernetes
 # Seeds 1 to 70 reach every fault and crash point; fewer seeds fail the stage.
@@ -108,8 +125,13 @@ ci-sim:
 	@$(MAKE) sim FIRST=1 SEEDS=70 AT_LEAST=70 ALL_MET=1 BUDGET=3600
 ci-chaos:
 	@$(MAKE) chaos STRIKES=15
+ci-upgrade: override FILTER := rolling_upgrade_from_$(GATE_RELEASE)
+ci-upgrade: deps
+	@bash tests/releases/build.sh $(GATE_RELEASE)
+	@{ $(call test-processes,upgrades); } | awk '{ print; fflush() } /^test result: .* [1-9][0-9]* (passed|failed)/ { ran = 1 } \
+	  END { if (!ran) { print "ci-upgrade: no test ran that matches $(FILTER)" >"/dev/stderr"; exit 1 } }'
 ci-e2e:
-	@$(MAKE) e2e E2E_FLAGS="story replace backup roll rest"
+	@$(MAKE) e2e E2E_FLAGS="story replace backup roll secure rest"
 
 STAGES ?= build test-dist test-upgrades test-packages test-cluster test-memory e2e scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)

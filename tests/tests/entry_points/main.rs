@@ -1,0 +1,6 @@
+//! The make targets, the scripts and the CI stages, run against stub programs.
+
+mod gate;
+mod isolation;
+mod opt_in;
+mod sandbox;
