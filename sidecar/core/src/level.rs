@@ -15,7 +15,8 @@ impl Level {
     pub const ZERO: Self = Self(0);
     /// The level of release 696bd0b. It is closed: it gains no kind of log entry and no format.
     pub const FIRST: Self = Self(1);
-    /// Adds automatic compactions with a summary, users and roles, the time, seed, reserve and skipping of application commands, and snapshot formats 2 and 3.
+    /// The level of release c27cb4c8, which is closed too. It adds automatic compactions with a summary, users and roles, the time, seed,
+    /// reserve and skipping of application commands, value files, and snapshot formats 2 and 3.
     pub const SECOND: Self = Self(2);
     /// The highest level that this build understands.
     pub const UNDERSTOOD: Self = Self::SECOND;

@@ -12,7 +12,7 @@ use crate::error::Fatal;
 use crate::log::{Entry, EntryKind, Recovered};
 use crate::log_view::LogView;
 use crate::membership::{Membership, level};
-use crate::node::committed::{self, Change};
+use crate::node::progress::committed::{self, Change};
 use crate::node::{Node, NodeConfig, Start};
 use crate::snapshot::SnapshotHeader;
 use crate::types::{Index, InstallEpoch, Term};

@@ -1,7 +1,7 @@
 //! A number by which members compare what they hold.
 
 use super::snapshot::rows_since;
-use super::view::View;
+use super::state::view::View;
 use crate::app_log::{AppLog, Position};
 
 /// A digest of everything that can be read from the view: equal states give equal digests, whatever their history.

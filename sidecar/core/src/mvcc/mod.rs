@@ -3,69 +3,47 @@
 //! [`KeySpace`] applies commands one after another. [`View`] is the state after one of them, shared and immutable; reads,
 //! watchers and snapshots use it while applying goes on.
 //!
-//! The modules: `command` and `app_command` (commands), `response` (unpacked answers), `check` (refusals that need no state), `span` (ranges of
-//! keys), `row` (a version of a key in one allocation), `view` (the state), `range`, `selection`, `pair` and `answer` (reading),
-//! `write` (the one place that changes rows), `txn`, `compaction`, `alarms`, `rights` (which permissions a command needs), `key_space` (which command goes where), `snapshot`, `digest`, `versions`
-//! (for files of another format), `spill`, `stored`, `value_reader` and `value_sort` (values in files), `auto_compact` and `summary` (what an automatic compaction remembers for watches).
+//! `key_space` passes `commands` to `apply`, which changes `state`; `read` evaluates requests on a view. `history` compacts, and
+//! `values` handles values in files. `snapshot` and `versions` convert a view to Outrigger's and etcd's files.
 
-mod alarm_command;
-mod alarms;
-mod answer;
-mod app_command;
-mod auto_compact;
-mod auto_compact_command;
-mod check;
-pub mod command;
-mod compaction;
+mod apply;
+mod commands;
 mod digest;
-mod event;
-mod heads;
+mod history;
 mod key_space;
-mod pair;
-mod range;
+mod read;
 mod response;
-mod rights;
-mod row;
-mod scan;
-mod selection;
-mod size;
 mod snapshot;
-mod span;
-mod spill;
+mod state;
 mod stored;
-mod summary;
-mod txn;
-mod value_reader;
-mod value_sort;
+mod values;
 mod versions;
-mod view;
-mod write;
 
-pub use alarm_command::{AlarmKind, SetAlarm};
-pub use alarms::{Alarms, MAX_ALARMS};
-pub use answer::{Answer, Effort, OpAnswer};
-pub use app_command::*;
-pub use auto_compact_command::{AutoCompact, HistorySummary, SummaryEntry};
-pub use check::{validate, validate_range, validate_within};
-pub use command::*;
-#[cfg(test)]
-pub(crate) use event::events_since;
-pub use event::{Event, EventKind, EventPart};
+pub use apply::txn::MAX_COMPARED_KEYS;
+pub use commands::alarm_command::{AlarmKind, SetAlarm};
+pub use commands::app_command::*;
+pub use commands::auto_compact_command::{AutoCompact, HistorySummary, SummaryEntry};
+pub use commands::check::{validate, validate_range, validate_within};
+pub use commands::command::*;
+pub(crate) use commands::span::Span;
+pub use history::summary::MAX_SUMMARY_BYTES;
 pub use key_space::KeySpace;
-pub use pair::Pair;
-pub use range::Lookup;
+pub use read::answer::{Answer, Effort, OpAnswer};
+#[cfg(test)]
+pub(crate) use read::event::events_since;
+pub use read::event::{Event, EventKind, EventPart};
+pub use read::pair::Pair;
+pub use read::range::Lookup;
+pub use read::selection::{Paused, Selection};
 pub use response::*;
-pub(crate) use row::Mark;
-pub use scan::Scan;
-pub use selection::{Paused, Selection};
 pub use snapshot::ExpandedChunk;
-pub(crate) use span::Span;
+pub use state::alarms::{Alarms, MAX_ALARMS};
+pub(crate) use state::row::Mark;
+pub use state::scan::Scan;
+pub use state::view::View;
 pub use stored::StoredValue;
-pub use summary::MAX_SUMMARY_BYTES;
-pub use txn::MAX_COMPARED_KEYS;
-pub use value_reader::ValueReader;
+pub use values::value_reader::ValueReader;
 pub use versions::{Content, Import, ImportCheck, ImportError, Version};
-pub use view::View;
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 //! The stored values of a view, for the code that syncs, verifies and rewrites value files.
 
-use super::row::Row;
 use super::snapshot::{rows_before, rows_since};
-use super::view::View;
+use super::state::row::Row;
+use super::state::view::View;
 use crate::values::{Extent, Place};
 
 /// A value that is stored in a file.

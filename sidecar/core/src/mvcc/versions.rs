@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::row::{Mark, Meta, Row};
-use super::size::cost_bytes;
-use super::view::View;
+use super::state::row::{Mark, Meta, Row};
+use super::state::size::cost_bytes;
+use super::state::view::View;
 use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
 use crate::types::LeaseId;
 use crate::values::{ValueFiles, ValueStore};

@@ -6,8 +6,8 @@ use raft::StateRole;
 use raft::eraftpb::{self, ConfChangeV2};
 
 use super::Node;
-use super::admin::{Answer, Stage};
-use super::peers::{Audience, Report};
+use super::membership::peers::{Audience, Report};
+use super::requests::admin::{Answer, Stage};
 use crate::admin::AdminRequest;
 use crate::configuration;
 use crate::error::Refusal;

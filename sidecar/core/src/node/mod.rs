@@ -3,68 +3,43 @@
 //! [`Node::handle`] only changes state; [`Node::flush`] turns all events since the last flush into at most one Ready's worth of
 //! effects.
 //!
-//! Each part owns its state, knows nothing of raft-rs's `RawNode`, and returns verdicts: `members` (membership and addresses),
-//! `durability` (what waits for the disk), `elections` (time and leadership), `peers` (reports of other members), `applying`
-//! (what waits for the applier), `space` (shortages and snapshots), `stalls` (progress), `lessor` (the time of leases), `proposals`, `reads`,
-//! `lease_calls` and `admin` (requests that wait for an answer). The node gives the parts the facts from raft-rs, and carries out
-//! their verdicts: here for clients' requests, in `peer` for messages, in `lead` and `hand_over` for time and leadership, in `leases` for leases,
-//! in `health` for stalls, in `learners` for permanent learners, in `rounds` for commit announcements, in `ready` for raft-rs's Ready; `replies` has the answers.
+//! Each folder has one role. Its state types know nothing of `RawNode` and return decisions; its `impl Node` blocks give them the facts
+//! from raft-rs and carry out those decisions. `lead` drives ticks and membership changes, and `ready` turns a Ready into effects.
 
-mod admin;
-mod applying;
 mod buffers;
-mod candidates;
-pub(crate) mod committed;
 mod config;
-mod divergence;
-mod durability;
-mod elections;
-mod hand_over;
-mod health;
-mod intake;
+mod election;
 mod lead;
-mod learners;
-mod lease_calls;
-mod leases;
-mod lessor;
-mod level_zero;
-mod members;
-mod peer;
-mod peers;
-mod proposals;
-mod reads;
+mod lease;
+mod membership;
+pub(crate) mod progress;
 mod ready;
-mod replies;
-mod rounds;
-mod space;
-mod split_appends;
-mod stalls;
+mod replication;
+mod requests;
 mod status;
-mod strangers;
 #[cfg(test)]
 mod tests;
-mod validate;
 
 use outrigger_mutants::mutant;
 use raft::{RawNode, StateRole};
 
-use admin::{Admin, Answer, Origin};
-use applying::Applying;
 pub use buffers::Buffers;
 pub use config::NodeConfig;
 pub(crate) use config::Start;
-use durability::Durability;
-use elections::Elections;
-use intake::Intake;
-use lease_calls::LeaseCalls;
-use lessor::Lessor;
-use members::Members;
-use peers::Peers;
-use proposals::Proposals;
-use reads::Reads;
-use rounds::Rounds;
-use space::Space;
-use stalls::Stalls;
+use election::elections::Elections;
+use lease::lease_calls::LeaseCalls;
+use lease::lessor::Lessor;
+use membership::members::Members;
+use membership::peers::{self, Peers};
+use progress::applying::Applying;
+use progress::durability::Durability;
+use progress::space::Space;
+use progress::stalls::Stalls;
+use replication::rounds::Rounds;
+use requests::admin::{Admin, Answer, Origin};
+use requests::intake::Intake;
+use requests::proposals::Proposals;
+use requests::reads::{self, Reads};
 
 use crate::admin::AdminRequest;
 use crate::applier::Applied;

@@ -1,17 +1,20 @@
 //! Turns a Ready of raft-rs into effects: writes for the disk, messages, and tasks for the applier.
 //!
 //! The order protects acknowledged entries (Raft thesis §10.2.1; raft-rs `Ready::messages`, `persisted_messages`). A leader may
-//! send messages before its own disk has the entries, once its term is durable. [`super::durability`] holds all other messages,
+//! send messages before its own disk has the entries, once its term is durable. [`super::progress::durability`] holds all other messages,
 //! except the heartbeat responses of a follower with a slow disk.
 
 use bytes::Bytes;
 use outrigger_mutants::mutant;
 use raft::{SnapshotStatus, eraftpb};
 
+use super::Node;
 use super::config::MAX_APPEND_BYTES;
-use super::durability::{Held, Then};
-use super::peer::class_of;
-use super::{Node, committed, reads, split_appends};
+use super::progress::committed;
+use super::progress::durability::{Held, Then};
+use super::replication::peer::class_of;
+use super::replication::split_appends;
+use super::requests::reads;
 use crate::admin::AdminReply;
 use crate::applier::{ApplyItem, ApplyKind, ApplyTask};
 use crate::effects::{Outgoing, SendSnapshot};
@@ -19,7 +22,7 @@ use crate::error::{Fatal, MembershipRefusal, Refusal};
 use crate::event::Delivery;
 use crate::log::{Batch, Entry, SnapshotKind, SnapshotMark};
 use crate::membership::{Membership, decide, level};
-use crate::node::committed::Change;
+use crate::node::progress::committed::Change;
 use crate::raft_types;
 use crate::snapshot::SnapshotHeader;
 use crate::types::{FetchId, Index, MemberId};

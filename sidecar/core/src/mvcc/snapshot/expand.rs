@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::super::row::Row;
+use super::super::state::row::Row;
 use super::read::take_row;
 use super::write::{CHUNK_BYTES, LENGTH_BYTES, put_bytes};
 use super::{Kind, Layout};

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
-use super::super::alarm_command::SetAlarm;
-use super::super::row::{Mark, Row};
-use super::super::spill::Spill;
-use super::super::view::View;
+use super::super::commands::alarm_command::SetAlarm;
+use super::super::state::row::{Mark, Row};
+use super::super::state::view::View;
+use super::super::values::spill::Spill;
 use super::{Counts, Kind, Layout};
 use crate::app_log::{AppSnapshot, Applied, Blocked, Caller, Hold, Position, Stamp};
 use crate::auth::{AuthLoader, AuthRecord};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use outrigger_mutants::mutant;
 
-use super::super::alarm_command::AlarmKind;
-use super::super::auto_compact_command::HistorySummary;
-use super::super::row::{Mark, PLACE_BYTES, Row};
-use super::super::view::View;
+use super::super::commands::alarm_command::AlarmKind;
+use super::super::commands::auto_compact_command::HistorySummary;
+use super::super::state::row::{Mark, PLACE_BYTES, Row};
+use super::super::state::view::View;
 use super::{Counts, Kind, Layout};
 use crate::app_log::{AppLog, AppSnapshot, Applied, Blocked};
 use crate::auth::AuthRecord;

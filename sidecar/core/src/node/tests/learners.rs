@@ -6,7 +6,7 @@ use super::*;
 use crate::admin::MemberSelector;
 use crate::effects::Effects;
 use crate::error::MembershipRefusal;
-use crate::node::learners::{MAX_LEARNER_APPENDS, MAX_LEARNER_SNAPSHOTS};
+use crate::node::replication::learners::{MAX_LEARNER_APPENDS, MAX_LEARNER_SNAPSHOTS};
 use crate::wire::{self, FromPeer};
 
 const LEADER: MemberId = MemberId(1);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::mvcc::{Command, Compact, DeleteRange, KeyRange, KvOp, Put, Txn, TxnOp, TxnOperation};
-use crate::node::applying::MAX_BACKLOG_ENTRIES;
+use crate::node::progress::applying::MAX_BACKLOG_ENTRIES;
 use crate::status::Shortage;
 
 const NONE: Shortage = Shortage { disk: false, quota: false, log: false };

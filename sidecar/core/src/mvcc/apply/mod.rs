@@ -1,0 +1,5 @@
+//! Applying commands: permissions, transactions and writes.
+
+pub(super) mod rights;
+pub(super) mod txn;
+pub(super) mod write;

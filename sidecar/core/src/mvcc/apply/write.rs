@@ -1,0 +1,196 @@
+//! The one place that changes rows: installing a row into the trees, and the writer that makes rows for a command.
+//!
+//! Restoring a snapshot installs the same rows through the same function as applying commands does, which is why a
+//! restored store equals a replayed one.
+
+use crate::mvcc::commands::span::Span;
+use crate::mvcc::state::row::{Mark, Meta, Row};
+use crate::mvcc::state::size::Size;
+use crate::mvcc::state::view::{Key, Logged, Superseded, View};
+use crate::mvcc::values::spill::Spill;
+use crate::tree::Tree;
+use crate::types::LeaseId;
+use outrigger_mutants::mutant;
+
+impl View {
+    /// Puts a row (a version or a tombstone) into the trees, and the row that it replaces into the history.
+    ///
+    /// Gives back the replaced row.
+    pub(in crate::mvcc) fn install(&mut self, row: Row) -> Option<Row> {
+        let before = self.install_unlogged(&row);
+        self.log.insert(Logged(row));
+        before
+    }
+
+    /// Like [`View::install`], but without the order of writes: for a snapshot's rows from before its compaction.
+    pub(in crate::mvcc) fn install_unlogged(&mut self, row: &Row) -> Option<Row> {
+        if row.is_tombstone() { self.bury(row) } else { self.replace(row.key(), |_| row.clone()).1 }
+    }
+
+    /// Replaces a key's row with the one that `make` builds from it, in a single search; gives back both rows.
+    fn replace(&mut self, key: &[u8], make: impl FnOnce(Option<&Row>) -> Row) -> (Row, Option<Row>) {
+        let is_key = |known: &Key| known.row.order_key(key);
+        // Keys often arrive in order, and always do from the compacted part of a snapshot.
+        let is_after_all = self.current.last().is_some_and(|last| last.row.key() < key);
+        let known = if is_after_all { None } else { self.current.find_mut(key) };
+        let (row, before) = if let Some(known) = known {
+            let row = make(Some(&known.row));
+            let before = std::mem::replace(&mut known.row, row.clone());
+            retire(&mut known.history, &mut self.size, &before, row.mark());
+            (row, Some(before))
+        } else {
+            let row = make(None);
+            let history = self.gone.remove(is_key).map_or_else(Tree::default, |gone| gone.history);
+            self.current.insert(Key { row: row.clone(), history });
+            (row, None)
+        };
+        self.account(&row, before.as_ref());
+        (row, before)
+    }
+
+    /// Removes a key from the living ones, and gives back its row.
+    fn bury(&mut self, tombstone: &Row) -> Option<Row> {
+        let living = self.current.remove(|known| known.row.order_key(tombstone.key()));
+        let before = living.map(|Key { row, mut history }| {
+            retire(&mut history, &mut self.size, &row, tombstone.mark());
+            if history.len() > 0 {
+                self.gone.insert(Key { row: tombstone.clone(), history });
+            }
+            row
+        });
+        self.account(tombstone, before.as_ref());
+        before
+    }
+
+    fn account(&mut self, row: &Row, before: Option<&Row>) {
+        let lease_of = |row: &Row| LeaseId(row.meta().lease);
+        if self.revision > row.mark().revision && mutant!(LeasesNotRestored) {
+            // A command's row is of the newest revision, a snapshot's mostly of an older one.
+            self.size.add(row);
+            return;
+        }
+        self.leases.reattach(row.key(), before.map_or(LeaseId(0), lease_of), lease_of(row));
+        self.size.add(row);
+    }
+
+    /// Replaces a version with an equal one, whose value is stored elsewhere.
+    pub(in crate::mvcc) fn substitute(&mut self, row: Row) {
+        let (mark, key) = (row.mark(), row.key());
+        let keys = if self.current.find(key).is_some() { &mut self.current } else { &mut self.gone };
+        let slot = keys.find_mut(key).and_then(|known| {
+            if known.row.mark() == mark {
+                return Some(&mut known.row);
+            }
+            let ended = known.history.iter_from(|old| old.end <= mark).next();
+            let end = ended.filter(|old| old.row.mark() == mark)?.end;
+            known.history.get_mut(|old| old.end.cmp(&end)).map(|old| &mut old.row)
+        });
+        if let Some(slot) = slot {
+            self.size.remove(slot);
+            self.size.add(&row);
+            *slot = row.clone();
+        }
+        if let Some(logged) = self.log.get_mut(|logged| logged.0.mark().cmp(&mark)) {
+            logged.0 = row;
+        }
+    }
+
+    /// Drops the version of the key that the write at `end` ended, if it is still there, and the key with its last one.
+    pub(in crate::mvcc) fn forget_ended(&mut self, key: &[u8], end: Mark) {
+        let is_key = |known: &Key| known.row.order_key(key);
+        let is_end = |old: &Superseded| old.end.cmp(&end);
+        let keys = if self.current.find(key).is_some() { &mut self.current } else { &mut self.gone };
+        // Looked up first: a missing row must not copy nodes that a view shares.
+        if keys.find(key).and_then(|known| known.history.get(is_end)).is_none() {
+            return;
+        }
+        let Some(known) = keys.find_mut(key) else { return };
+        if let Some(ended) = known.history.remove(is_end) {
+            self.size.remove(&ended.row);
+        }
+        if known.row.is_tombstone() && known.history.len() == 0 {
+            self.gone.remove(is_key);
+        }
+    }
+}
+
+/// Keeps a replaced row for reads below `end`; a row that began and ended within one revision is dropped, because no read finds
+/// it.
+fn retire(history: &mut Tree<Superseded>, size: &mut Size, row: &Row, end: Mark) {
+    if row.mark().revision == end.revision {
+        size.remove(row);
+    } else {
+        history.insert(Superseded { row: row.clone(), end });
+    }
+}
+
+/// Makes the rows of one command, all at one revision.
+#[derive(Debug)]
+pub(in crate::mvcc) struct Writer<'a> {
+    view: &'a mut View,
+    spill: &'a mut Spill,
+    next: Mark,
+}
+
+impl<'a> Writer<'a> {
+    /// Begins a command's writes; the revision grows with the first.
+    pub(in crate::mvcc) fn new(view: &'a mut View, spill: &'a mut Spill) -> Self {
+        let next = Mark::start_of(view.revision + 1);
+        Self { view, spill, next }
+    }
+
+    /// The state with this command's writes in it so far.
+    pub(in crate::mvcc) fn view(&self) -> &View {
+        self.view
+    }
+
+    fn mark(&mut self) -> Mark {
+        let mark = self.next;
+        self.next.sub += 1;
+        if mutant!(SplitTransaction) {
+            self.next = Mark::start_of(mark.revision + 1);
+        }
+        self.view.revision = mark.revision;
+        mark
+    }
+
+    /// Writes a version of a key.
+    pub(in crate::mvcc) fn put(&mut self, key: &[u8], value: &[u8], lease: i64) -> Option<Row> {
+        let mark = self.mark();
+        let first = Meta { create_revision: mark.revision, version: 1, lease };
+        let place = self.spill.place(value);
+        let (row, before) = self.view.replace(key, |before| {
+            let meta = before.map(Row::meta).map_or(first, |before| Meta {
+                create_revision: before.create_revision,
+                version: before.version + 1,
+                lease,
+            });
+            Row::put(mark, key, meta, value, place)
+        });
+        self.view.log.insert(Logged(row));
+        before
+    }
+
+    /// Deletes the living keys of a span, and gives back their rows.
+    pub(in crate::mvcc) fn delete(&mut self, span: Span<'_>) -> Vec<Row> {
+        let rows: Vec<Row> = match span {
+            Span::Point(key) => self.view.row(key).cloned().into_iter().collect(),
+            Span::Between(..) | Span::From(_) => {
+                self.view.rows_between(span, self.view.revision).cloned().collect()
+            }
+        };
+        for row in &rows {
+            let tombstone = Row::tombstone(self.mark(), row.key());
+            self.view.install(tombstone);
+        }
+        rows
+    }
+
+    /// Deletes the keys of a lease that was revoked.
+    pub(in crate::mvcc) fn delete_attached(&mut self, lease: LeaseId) {
+        let keys: Vec<Vec<u8>> = self.view.leases.keys(lease).map(<[u8]>::to_vec).collect();
+        for key in keys {
+            self.delete(Span::Point(&key));
+        }
+    }
+}

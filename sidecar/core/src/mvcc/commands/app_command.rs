@@ -1,0 +1,167 @@
+//! What the log carries for an application's own state machine ([`crate::app_log`]).
+
+use bytes::Bytes;
+
+use crate::app_log::{AppLog, Caller, Hold, Position, Proposal, Rejected, ReserveUse, SaveProgress, Stamp};
+use crate::level::Level;
+use crate::mvcc::response::KvRefusal;
+use crate::types::{MemberId, Term};
+
+/// A command of an application's own state machine.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct AppCommand {
+    /// The application's bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command: Bytes,
+    /// The member at which a caller waits for the result.
+    #[prost(fixed64, tag = "2")]
+    pub member: u64,
+    /// The call's number there.
+    #[prost(fixed64, tag = "3")]
+    pub call: u64,
+    /// When it was proposed, in milliseconds since the Unix epoch. This and the following fields need feature level 2.
+    #[prost(uint64, tag = "4")]
+    pub time_millis: u64,
+    /// A random number for the application.
+    #[prost(fixed64, tag = "5")]
+    pub seed: u64,
+    /// How far it may go beyond the limit.
+    #[prost(enumeration = "ReserveUse", tag = "6")]
+    pub reserve: i32,
+}
+
+/// A step of skipping a command. It needs feature level 2.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct SkipApp {
+    /// The id of the hold.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// What is done; `None` only if a newer version wrote a step that this version does not know.
+    #[prost(oneof = "SkipStep", tags = "2, 3, 4")]
+    pub step: Option<SkipStep>,
+}
+
+/// What one step of a skip does.
+#[derive(Clone, PartialEq, Eq, ::prost::Oneof)]
+pub enum SkipStep {
+    /// Holds the command with this number.
+    #[prost(uint64, tag = "2")]
+    Hold(u64),
+    /// Skips the held command at this time, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "3")]
+    Skip(u64),
+    /// Ends the hold without a skip. The value is unused.
+    #[prost(bool, tag = "4")]
+    Release(bool),
+}
+
+/// Sets what the commands of the application may cost; the leader proposes it.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct SetAppLimit {
+    /// In bytes.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+}
+
+/// A step of saving the application's state, so that the commands before it can be dropped. A step that is proposed twice is done once.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct SaveApp {
+    /// The save's number, which whoever saves has drawn at random.
+    #[prost(fixed64, tag = "1")]
+    pub save: u64,
+    /// What is done; `None` only if a newer version wrote a step that this version does not know.
+    #[prost(oneof = "SaveStep", tags = "2, 3, 4")]
+    pub step: Option<SaveStep>,
+}
+
+/// What one step of a save does.
+#[derive(Clone, PartialEq, Eq, ::prost::Oneof)]
+pub enum SaveStep {
+    /// Begins.
+    #[prost(message, tag = "2")]
+    Begin(SaveBegin),
+    /// Adds bytes.
+    #[prost(message, tag = "3")]
+    Piece(SavePiece),
+    /// The state is whole, with so many pieces.
+    #[prost(uint64, tag = "4")]
+    End(u64),
+}
+
+/// Begins a save, in place of one that stands still.
+#[derive(Clone, Copy, PartialEq, Eq, ::prost::Message)]
+pub struct SaveBegin {
+    /// The last command that is in the state.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The save that was under way when this one was decided on; 0 if none was.
+    #[prost(fixed64, tag = "2")]
+    pub seen_save: u64,
+    /// How many pieces it had.
+    #[prost(uint64, tag = "3")]
+    pub seen_pieces: u64,
+}
+
+/// The next bytes of the state.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct SavePiece {
+    /// How many pieces came before.
+    #[prost(uint64, tag = "1")]
+    pub place: u64,
+    /// The bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: Bytes,
+}
+
+impl AppCommand {
+    pub(in crate::mvcc) fn apply(&self, term: Term, log: &mut AppLog) -> Result<Position, KvRefusal> {
+        let proposal = Proposal {
+            command: &self.command,
+            caller: Caller { member: MemberId(self.member), call: self.call },
+            stamp: Stamp { time_millis: self.time_millis, seed: self.seed },
+            reserve: self.reserve(),
+        };
+        log.accept(term, proposal).map_err(|rejected| match rejected {
+            Rejected::Full => KvRefusal::AppLogFull,
+            Rejected::Blocked => KvRefusal::AppCommandSkipped,
+        })
+    }
+
+    pub(in crate::mvcc) const fn needs(&self) -> Level {
+        let Self { command: _, member: _, call: _, time_millis, seed, reserve } = self;
+        if *time_millis == 0 && *seed == 0 && *reserve == 0 { Level::FIRST } else { Level::SECOND }
+    }
+}
+
+impl SkipApp {
+    pub(in crate::mvcc) fn apply(&self, log: &mut AppLog) -> Result<(), KvRefusal> {
+        match self.step {
+            Some(SkipStep::Hold(number)) => log.begin_hold(Hold { id: self.id, number })?,
+            Some(SkipStep::Skip(time_millis)) => log.skip(self.id, time_millis)?,
+            Some(SkipStep::Release(_)) => log.release(self.id),
+            None => return Err(KvRefusal::UnknownCommand),
+        }
+        Ok(())
+    }
+}
+
+impl SaveApp {
+    pub(in crate::mvcc) fn apply(&self, log: &mut AppLog) -> Result<(), KvRefusal> {
+        let at = |pieces| SaveProgress { save: self.save, pieces };
+        match &self.step {
+            Some(SaveStep::Begin(SaveBegin { number, seen_save, seen_pieces })) => {
+                let seen = SaveProgress { save: *seen_save, pieces: *seen_pieces };
+                log.begin_save(self.save, *number, seen)?;
+            }
+            Some(SaveStep::Piece(SavePiece { place, data })) => log.save_piece(at(*place), data)?,
+            Some(SaveStep::End(pieces)) => log.end_save(at(*pieces))?,
+            None => return Err(KvRefusal::UnknownCommand),
+        }
+        Ok(())
+    }
+
+    /// Whether the step takes space; the last one frees some.
+    pub(in crate::mvcc) const fn grows(&self) -> bool {
+        !matches!(self.step, Some(SaveStep::End(_)))
+    }
+}

@@ -1,0 +1,103 @@
+//! Finds a key in a tree node without following the pointer of each entry, which would miss the CPU cache.
+//!
+//! The keys of a node usually share a long prefix. The node keeps that prefix once, and the next four bytes of each key.
+
+use std::cmp::Ordering;
+
+use crate::tree::{Guide, MAX_ENTRIES};
+
+/// A longer prefix is read from the node's first key.
+const INLINE_PREFIX_BYTES: usize = 36;
+
+/// An entry that is ordered by a key.
+pub(in crate::mvcc) trait Keyed {
+    fn key(&self) -> &[u8];
+}
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub(in crate::mvcc) struct Heads {
+    prefix_len: u32,
+    prefix: [u8; INLINE_PREFIX_BYTES],
+    heads: [u32; MAX_ENTRIES],
+}
+
+/// Orders like the bytes, except that it may find different ones equal.
+fn head_of(rest: &[u8]) -> u32 {
+    let mut head = [0; 4];
+    head.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
+    u32::from_be_bytes(head)
+}
+
+impl<T: Keyed> Guide<T> for Heads {
+    type Sought = [u8];
+
+    fn of(entries: &[T]) -> Option<Self> {
+        let (first, last) = (entries.first()?.key(), entries.last()?.key());
+        let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+        let (mut prefix, mut heads) = ([0; INLINE_PREFIX_BYTES], [u32::MAX; MAX_ENTRIES]);
+        prefix.iter_mut().zip(first).for_each(|(to, from)| *to = *from);
+        for (head, entry) in heads.iter_mut().zip(entries) {
+            *head = head_of(entry.key().get(shared..)?);
+        }
+        Some(Self { prefix_len: shared.try_into().ok()?, prefix, heads })
+    }
+
+    fn order(entry: &T, key: &[u8]) -> Ordering {
+        entry.key().cmp(key)
+    }
+
+    fn narrow(&self, entries: &[T], key: &[u8]) -> std::ops::Range<usize> {
+        let len = self.prefix_len as usize;
+        let Some(prefix) = self.prefix.get(..len).or_else(|| entries.first()?.key().get(..len)) else {
+            return 0..entries.len();
+        };
+        let Some(rest) = key.strip_prefix(prefix) else {
+            return if key < prefix { 0..0 } else { entries.len()..entries.len() };
+        };
+        let head = head_of(rest);
+        let below = self.heads.iter().filter(|other| **other < head).count();
+        below..self.heads.iter().filter(|other| **other <= head).count().min(entries.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::tree::Tree;
+
+    impl Keyed for Vec<u8> {
+        fn key(&self) -> &[u8] {
+            self
+        }
+    }
+
+    /// Keys with short and long common prefixes, and with the bytes that a head is padded with.
+    fn key() -> impl Strategy<Value = Vec<u8>> {
+        let rest = prop::collection::vec(prop::sample::select(vec![0, 1, 255]), 0..7);
+        (prop::sample::select(vec![0, 3, 34, 50]), rest).prop_map(|(len, rest)| [vec![1; len], rest].concat())
+    }
+
+    proptest! {
+        #[test]
+        fn a_guided_search_finds_exactly_the_keys_of_the_set(ops in prop::collection::vec((0..4, key()), 0..1500)) {
+            let (mut tree, mut set) = (Tree::<Vec<u8>, Heads>::default(), BTreeSet::new());
+            for (op, key) in ops {
+                prop_assert_eq!(tree.find(&key), set.get(&key));
+                prop_assert_eq!(tree.find_mut(&key).map(|found| &*found), set.get(&key));
+                if op == 0 {
+                    prop_assert_eq!(tree.remove(|entry| entry.cmp(&key)).is_some(), set.remove(&key));
+                } else {
+                    prop_assert_eq!(tree.insert(key.clone()).is_none(), set.insert(key));
+                }
+            }
+            for key in &set {
+                prop_assert_eq!(tree.find(key), Some(key));
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! A pass over all rows in short steps, each on the newest view.
+//!
+//! A row that a concurrent write or compaction takes elsewhere may be seen twice or not at all.
+
+use super::row::{Mark, Row};
+use super::view::{Keys, View};
+
+/// The position of a pass.
+#[derive(Debug)]
+pub struct Scan(Cursor);
+
+/// The log comes first, because a compaction takes rows out of it, and leaves them with their keys.
+#[derive(Debug)]
+enum Cursor {
+    Log(Mark),
+    Deleted(Vec<u8>),
+    Live(Vec<u8>),
+    End,
+}
+
+impl Default for Scan {
+    fn default() -> Self {
+        Self(Cursor::Log(Mark::default()))
+    }
+}
+
+impl Scan {
+    /// Whether the pass is complete.
+    #[must_use]
+    pub const fn is_over(&self) -> bool {
+        matches!(self.0, Cursor::End)
+    }
+
+    /// Takes one step, which may find no row.
+    pub(in crate::mvcc) fn step<'a>(&mut self, view: &'a View) -> Option<&'a Row> {
+        // A key has at most one readable row that is not in the log.
+        let unlogged = |keys: &'a Keys, from: &[u8]| {
+            let key = keys.iter_from(|known| known.row.key() < from).next()?;
+            let row = key.row_at(view.compacted).filter(|row| row.mark().revision < view.compacted);
+            Some((row, [key.row.key(), &[0]].concat()))
+        };
+        let (row, next) = match &self.0 {
+            Cursor::Log(from) => match view.log_from(*from).next() {
+                Some(row) => (Some(row), Cursor::Log(Mark { sub: row.mark().sub + 1, ..row.mark() })),
+                None => (None, Cursor::Deleted(Vec::new())),
+            },
+            Cursor::Deleted(from) => match unlogged(&view.gone, from) {
+                Some((row, next)) => (row, Cursor::Deleted(next)),
+                None => (None, Cursor::Live(Vec::new())),
+            },
+            Cursor::Live(from) => match unlogged(&view.current, from) {
+                Some((row, next)) => (row, Cursor::Live(next)),
+                None => (None, Cursor::End),
+            },
+            Cursor::End => (None, Cursor::End),
+        };
+        self.0 = next;
+        row
+    }
+
+    /// Takes one step, and reads the value that it finds, which verifies its checksum. Returns the bytes read from a file. May block.
+    pub fn verify_next(&mut self, view: &View) -> usize {
+        self.step(view).filter(|row| row.is_stored()).map_or(0, |row| row.value_once().len())
+    }
+}

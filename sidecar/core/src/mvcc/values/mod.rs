@@ -1,0 +1,5 @@
+//! Values that are stored in files.
+
+pub(super) mod spill;
+pub(super) mod value_reader;
+pub(super) mod value_sort;

@@ -1,0 +1,103 @@
+//! Sorts rows by their values, with few reads of each and only two values in memory.
+//!
+//! Each value is compared with a pivot once, and reduced to where it first differs and its next bytes. That orders all rows except those
+//! with equal codes, which are sorted again among themselves. A prefix that many values share costs no extra round.
+
+use std::cmp::Ordering;
+
+use crate::mvcc::state::row::Row;
+
+/// After this many rounds, rows that still tie are compared pairwise. That bounds the reads of the worst input at n log n.
+const ROUNDS: u32 = 8;
+/// The bytes of a value that a code holds.
+const NEXT_BYTES: usize = 7;
+
+/// A value relative to a pivot. Unequal codes are ordered like their values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Code {
+    /// The sign is the side of the pivot. A value that shares more with the pivot is closer to 0.
+    rank: i64,
+    /// The first bytes that are not shared, padded with zeros.
+    next: [u8; NEXT_BYTES],
+    /// How many bytes are not shared; one more than `next` holds if the value goes on.
+    len: u8,
+}
+
+impl Code {
+    fn of(value: &[u8], pivot: &[u8]) -> Self {
+        let shared = value.iter().zip(pivot).take_while(|(one, other)| one == other).count();
+        let distance = i64::MAX - i64::try_from(shared).unwrap_or(i64::MAX);
+        let rest = value.get(shared..).unwrap_or_default();
+        let mut next = [0; NEXT_BYTES];
+        next.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
+        let side = rest.first().cmp(&pivot.get(shared)) as i64;
+        Self { rank: side * distance, next, len: rest.len().min(NEXT_BYTES + 1) as u8 }
+    }
+
+    /// Whether values with this code may still differ.
+    fn is_partial(self) -> bool {
+        usize::from(self.len) > NEXT_BYTES
+    }
+}
+
+/// Rows with equal values are ordered by key. May block, and leaves the value cache alone.
+pub(in crate::mvcc) fn sort(rows: &mut [&Row], is_descending: bool) {
+    let mut coded: Vec<_> = rows.iter().map(|row| (Code::default(), *row)).collect();
+    refine(&mut coded, is_descending, ROUNDS);
+    rows.iter_mut().zip(coded).for_each(|(place, (_, row))| *place = row);
+}
+
+fn refine(rows: &mut [(Code, &Row)], is_descending: bool, rounds: u32) {
+    let finish = |order: Ordering, a: &Row, b: &Row| {
+        let order = if is_descending { order.reverse() } else { order };
+        order.then_with(|| a.key().cmp(b.key()))
+    };
+    if rounds == 0 || rows.len() <= 2 {
+        return rows.sort_unstable_by(|(_, a), (_, b)| finish(a.value_once().cmp(&b.value_once()), a, b));
+    }
+    let Some(&(_, middle)) = rows.get(rows.len() / 2) else { return };
+    let pivot = middle.value_once();
+    for (code, row) in rows.iter_mut() {
+        *code = Code::of(&row.value_once(), &pivot);
+    }
+    drop(pivot);
+    rows.sort_unstable_by(|a, b| finish(a.0.cmp(&b.0), a.1, b.1));
+    for ties in rows.chunk_by_mut(|a, b| a.0 == b.0 && a.0.is_partial()) {
+        refine(ties, is_descending, rounds - 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::mvcc::state::row::{Mark, Meta};
+
+    /// Values of few distinct runs, which share long prefixes and end in zeros.
+    fn value() -> impl Strategy<Value = Vec<u8>> {
+        let run = (0..2_u8, prop::sample::select(vec![1, 7, 9])).prop_map(|(byte, len)| vec![byte; len]);
+        prop::collection::vec(run, 0..6).prop_map(|runs| runs.concat())
+    }
+
+    proptest! {
+        #[test]
+        fn the_order_is_that_of_values_then_keys(
+            values in prop::collection::vec(value(), 0..200),
+            is_descending in any::<bool>(),
+            rounds in 0..=ROUNDS,
+        ) {
+            let meta = Meta { create_revision: 2, version: 1, lease: 0 };
+            let row = |(key, value): (u8, &Vec<u8>)| Row::put(Mark::start_of(2), &[key], meta, value, None);
+            let rows: Vec<Row> = (0..=u8::MAX).zip(&values).map(row).collect();
+            let mut expected: Vec<&Row> = rows.iter().collect();
+            expected.sort_by(|a, b| {
+                let order = a.value_once().cmp(&b.value_once());
+                if is_descending { order.reverse() } else { order }
+            });
+            let mut coded: Vec<_> = rows.iter().rev().map(|row| (Code::default(), row)).collect();
+            refine(&mut coded, is_descending, rounds);
+            prop_assert_eq!(coded.into_iter().map(|(_, row)| row).collect::<Vec<_>>(), expected);
+        }
+    }
+}

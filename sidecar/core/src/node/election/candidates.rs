@@ -1,0 +1,56 @@
+//! Ranks the candidates of an election, so that votes do not split.
+//!
+//! A split vote costs another election timeout. These rules only decide who asks for pre-votes, and when. Raft's safety does not depend
+//! on them, and after the first round the randomized timeout takes over.
+
+use std::cmp::Reverse;
+
+use raft::StateRole;
+use raft::eraftpb::Message;
+
+use super::elections::{election_timeout, rank};
+use crate::node::Node;
+use crate::types::MemberId;
+
+/// Ticks between the timeouts of two ranks. Members' ticks are not aligned, so a single tick might be no time at all.
+const RANK_TICKS: usize = 2;
+
+impl Node {
+    /// The ticks without a message from a leader after which this member campaigns.
+    pub(in crate::node) fn campaign_timeout(&self) -> usize {
+        let election_ticks = self.config.election_ticks;
+        if let Some(leader) = self.leader().filter(|_| !self.is_leader()) {
+            let rank = rank(self.config.own.id, Some(leader), &self.members.conf_state().voters);
+            // One more tick lets the other voters' leases expire. Until then they ignore pre-votes.
+            let ranked = election_ticks as usize + 1 + RANK_TICKS * rank;
+            return ranked.min(2 * election_ticks as usize - 1);
+        }
+        // raft-rs draws its timeout from the thread's randomness, which core must not use. The nonce of this boot and the
+        // term give a timeout that differs between members, and is the same in every replay.
+        election_timeout(election_ticks, self.config.nonce ^ self.config.own.id.0, self.term())
+    }
+
+    /// Handles a rival's pre-vote request, before raft-rs responds to it.
+    ///
+    /// Two pre-candidates would grant each other's requests and then both vote for themselves, so the lesser one withdraws. A rival
+    /// with an older log cannot get this member's vote, so this member campaigns without waiting for its turn.
+    pub(in crate::node) fn meet_rival(&mut self, rival: MemberId, request: &Message) {
+        let raft = &self.raw.raft;
+        if request.term != raft.term + 1 {
+            return;
+        }
+        let own_log = (raft.raft_log.last_term(), raft.raft_log.last_index());
+        let rivals_log = (request.log_term, request.index);
+        let is_pre_candidate = raft.state == StateRole::PreCandidate;
+        let lost_its_leader =
+            self.leader().is_some() && raft.election_elapsed >= self.config.election_ticks as usize;
+        if (rivals_log, Reverse(rival)) > (own_log, Reverse(self.config.own.id)) {
+            if is_pre_candidate && self.elections.may_withdraw() {
+                self.raw.raft.become_follower(self.term().0, raft::INVALID_ID);
+            }
+        } else if rivals_log < own_log && (is_pre_candidate || lost_its_leader) && self.is_candidate() {
+            self.elections.note_campaign();
+            let _campaigned = self.raw.campaign();
+        }
+    }
+}

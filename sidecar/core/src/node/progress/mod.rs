@@ -1,0 +1,8 @@
+//! The progress of the WAL and the applier, and what happens when either falls behind.
+
+pub(super) mod applying;
+pub(crate) mod committed;
+pub(super) mod durability;
+pub(super) mod health;
+pub(super) mod space;
+pub(super) mod stalls;

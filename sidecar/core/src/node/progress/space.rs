@@ -1,0 +1,183 @@
+//! What this member is short of, when it takes a snapshot, and how much of the log it keeps.
+
+use std::collections::BTreeMap;
+
+use crate::snapshot::SnapshotHeader;
+use crate::status::Shortage;
+use crate::types::{Index, MemberId};
+
+/// Largest part of the log that an active snapshot stream keeps, in bytes.
+const MAX_PINNED_BYTES: u64 = 256 << 20;
+
+/// The part of the log that an active snapshot stream keeps, because its receiver needs the entries after the snapshot next.
+#[derive(Clone, Copy, Debug)]
+struct Pin {
+    /// The index of the stream's snapshot.
+    index: Index,
+    /// The size of the log from there to the newest snapshot, in bytes.
+    bytes: u64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(in crate::node) struct Space {
+    shortage: Shortage,
+    /// A snapshot is due whatever the size of the log, because only the log release after it frees space.
+    is_snapshot_due: bool,
+    is_snapshot_running: bool,
+    /// The size of the newest snapshot's file, in bytes.
+    snapshot_size: u64,
+    /// The header of the newest snapshot file that a leader sent.
+    received: Option<SnapshotHeader>,
+    streams: BTreeMap<MemberId, Pin>,
+}
+
+impl Space {
+    pub(in crate::node) fn shortage(&self) -> Shortage {
+        self.shortage
+    }
+
+    /// Records the shortage; true if the disk has just become full.
+    pub(in crate::node) fn short_of(&mut self, shortage: Shortage) -> bool {
+        let is_full_now = shortage.disk && !self.shortage.disk;
+        self.shortage = shortage;
+        is_full_now
+    }
+
+    /// Asks for a snapshot soon, however small the log is.
+    pub(in crate::node) fn snapshot_due(&mut self) {
+        self.is_snapshot_due = true;
+    }
+
+    /// Whether to take a snapshot now; if so, it counts as running.
+    ///
+    /// `is_wanted`: a follower needs one. `log_bytes`: the size of the entries since the last one. `every_bytes`: see
+    /// [`crate::node::NodeConfig::snapshot_every_bytes`].
+    pub(in crate::node) fn starts_snapshot(
+        &mut self,
+        is_wanted: bool,
+        log_bytes: u64,
+        every_bytes: u64,
+    ) -> bool {
+        let is_log_long = log_bytes > every_bytes.max(self.snapshot_size);
+        let is_due = self.is_snapshot_due && log_bytes > 0;
+        if self.is_snapshot_running || !(is_wanted || is_log_long || is_due) {
+            return false;
+        }
+        (self.is_snapshot_running, self.is_snapshot_due) = (true, false);
+        true
+    }
+
+    /// Records that the running snapshot is durable, in a file of this size.
+    pub(in crate::node) fn snapshot_taken(&mut self, size_bytes: u64) {
+        (self.is_snapshot_running, self.snapshot_size) = (false, size_bytes);
+    }
+
+    /// Adds the log between the last snapshot and the new one to what each active snapshot stream keeps.
+    pub(in crate::node) fn log_grew(&mut self, log_bytes: u64) {
+        self.streams.values_mut().for_each(|pin| pin.bytes += log_bytes);
+    }
+
+    /// A leader's snapshot replaces the state, so the snapshot that was being taken does not count any more.
+    pub(in crate::node) fn installed(&mut self) {
+        self.is_snapshot_running = false;
+    }
+
+    /// Records that a leader's snapshot file is durable here; the message that announces it follows.
+    pub(in crate::node) fn file_received(&mut self, header: SnapshotHeader) {
+        self.received = Some(header);
+    }
+
+    pub(in crate::node) fn received(&self) -> Option<&SnapshotHeader> {
+        self.received.as_ref()
+    }
+
+    pub(in crate::node) fn stream_begins(&mut self, to: MemberId, snapshot: Index) {
+        self.streams.insert(to, Pin { index: snapshot, bytes: 0 });
+    }
+
+    /// The members that a snapshot is being sent to.
+    pub(in crate::node) fn snapshot_receivers(&self) -> impl Iterator<Item = MemberId> {
+        self.streams.keys().copied()
+    }
+
+    /// Ends a stream, and gives the index of its snapshot.
+    pub(in crate::node) fn stream_ends(&mut self, to: MemberId) -> Option<Index> {
+        self.streams.remove(&to).map(|pin| pin.index)
+    }
+
+    /// How much of the log below the newest snapshot is kept: the entries above the index, and the newest ones up to so many
+    /// bytes.
+    ///
+    /// On a full disk, nothing is kept for late followers: they get another snapshot.
+    pub(in crate::node) fn kept_log(&self, snapshot: Index, trailing_bytes: usize) -> (Index, usize) {
+        if self.shortage.disk {
+            return (snapshot, 0);
+        }
+        let pins = self.streams.values().filter(|pin| pin.bytes <= MAX_PINNED_BYTES);
+        (pins.map(|pin| pin.index).min().unwrap_or(snapshot).min(snapshot), trailing_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FULL: Shortage = Shortage { disk: true, quota: false, log: false };
+
+    #[test]
+    fn a_snapshot_is_taken_when_it_is_wanted_due_or_the_log_outgrows_the_last_one() {
+        for (is_wanted, is_due, log_bytes, starts) in [
+            (false, false, 100, false),
+            (false, false, 101, true),
+            (true, false, 0, true),
+            (false, true, 0, false),
+            (false, true, 1, true),
+        ] {
+            let mut space = Space::default();
+            space.snapshot_taken(100);
+            if is_due {
+                space.snapshot_due();
+            }
+            assert_eq!(
+                space.starts_snapshot(is_wanted, log_bytes, 50),
+                starts,
+                "{is_wanted} {is_due} {log_bytes}"
+            );
+        }
+    }
+
+    #[test]
+    fn one_snapshot_runs_at_a_time() {
+        let mut space = Space::default();
+        assert!(space.starts_snapshot(true, 9, 5));
+        assert!(!space.starts_snapshot(true, 9, 5));
+        space.snapshot_taken(1);
+        assert!(space.starts_snapshot(true, 9, 5));
+        space.installed();
+        assert!(space.starts_snapshot(true, 9, 5));
+    }
+
+    #[test]
+    fn a_stream_keeps_the_log_behind_its_snapshot_up_to_a_bound() {
+        let mut space = Space::default();
+        space.stream_begins(MemberId(2), Index(5));
+        space.stream_begins(MemberId(3), Index(8));
+        assert_eq!(space.kept_log(Index(20), 7), (Index(5), 7));
+        assert_eq!(space.stream_ends(MemberId(2)), Some(Index(5)));
+        assert_eq!(space.kept_log(Index(20), 7), (Index(8), 7));
+        space.log_grew(MAX_PINNED_BYTES);
+        assert_eq!(space.kept_log(Index(20), 7), (Index(8), 7));
+        space.log_grew(1);
+        assert_eq!(space.kept_log(Index(20), 7), (Index(20), 7));
+    }
+
+    #[test]
+    fn on_a_full_disk_nothing_is_kept_below_the_snapshot() {
+        let mut space = Space::default();
+        space.stream_begins(MemberId(2), Index(5));
+        assert!(space.short_of(FULL));
+        assert!(!space.short_of(FULL), "it was full before");
+        assert_eq!(space.kept_log(Index(20), 7), (Index(20), 0));
+    }
+}

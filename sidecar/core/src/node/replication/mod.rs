@@ -1,0 +1,7 @@
+//! Raft messages to and from peers.
+
+pub(super) mod learners;
+pub(super) mod peer;
+pub(super) mod rounds;
+pub(super) mod split_appends;
+pub(super) mod validate;

@@ -1,0 +1,7 @@
+//! Requests that wait for a response: proposals, reads and admin requests.
+
+pub(super) mod admin;
+pub(super) mod intake;
+pub(super) mod proposals;
+pub(super) mod reads;
+pub(super) mod replies;
