@@ -8,10 +8,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-const CRATES: [&str; 9] = [
+const CRATES: [&str; 10] = [
     "operator/local",
     "operator/plan",
     "operator",
+    "sidecar/backup",
     "sidecar/core",
     "sidecar/proto",
     "sidecar/shell",

@@ -2,7 +2,6 @@
 //!
 //! An answer that is no success becomes a [`Trouble`] here, with the store's error code alone, so that nothing else of it can reach a message.
 
-use std::error::Error;
 use std::io;
 
 use futures::future::BoxFuture;
@@ -13,61 +12,18 @@ use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
-    HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
+    HttpService,
 };
 use outrigger_text::error_chain;
 
 use crate::dial::{Dialer, Line};
+use crate::trouble::Trouble;
 use crate::upload_headers::UploadHeaders;
 use crate::url::is_tls;
 
 /// What is read of a refusal to find its code.
 const REFUSAL_BYTES: usize = 64 << 10;
-
-/// Why a request has no good answer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Trouble {
-    #[error("{0}")]
-    Unreachable(String),
-    #[error("the certificate is signed by an unknown authority")]
-    UnknownAuthority,
-    #[error("{0}")]
-    Certificate(String),
-    #[error("the connection stalled: no data was transferred")]
-    Stalled,
-    #[error("{status} {code}")]
-    Refused { status: u16, code: String },
-}
-
-impl Trouble {
-    /// How `object_store` treats it: only some kinds are tried again.
-    fn kind(&self) -> HttpErrorKind {
-        match self {
-            Self::Unreachable(_) => HttpErrorKind::Connect,
-            Self::Stalled | Self::UnknownAuthority | Self::Certificate(_) => HttpErrorKind::Unknown,
-            Self::Refused { status, code } if is_transient(*status, code) => HttpErrorKind::Request,
-            Self::Refused { .. } => HttpErrorKind::Unknown,
-        }
-    }
-}
-
-/// Whether a retry may succeed. S3 and STS send some of these errors with status 400.
-pub(crate) fn is_transient(status: u16, code: &str) -> bool {
-    matches!(status, 408 | 429 | 500 | 502..)
-        || matches!(code, "RequestTimeout" | "Throttling" | "IDPCommunicationError")
-}
-
-/// Finds one of this crate's errors among the causes of an error of `object_store`, whose texts are never shown.
-pub(crate) fn cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
-    std::iter::successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
-}
-
-impl From<Trouble> for HttpError {
-    fn from(trouble: Trouble) -> Self {
-        Self::new(trouble.kind(), trouble)
-    }
-}
 
 /// Makes clients for `object_store`.
 #[derive(Clone, Debug)]

@@ -19,9 +19,9 @@ use tokio::time::{Instant, Sleep};
 use tokio_rustls::TlsConnector;
 use tower::Service as _;
 
-use crate::connection::Trouble;
 use crate::proxy::Proxy;
 use crate::retry::ConnectRetry;
+use crate::trouble::Trouble;
 use crate::url::{host, is_tls, port};
 
 /// For the DNS lookup and the TCP connection, and again for the handshakes.

@@ -16,6 +16,7 @@ mod role;
 mod s3;
 #[cfg(test)]
 mod tests;
+mod trouble;
 mod upload_headers;
 mod url;
 

@@ -6,8 +6,9 @@ use http::Uri;
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 
-use crate::connection::{Connector, Trouble, cause, is_transient};
+use crate::connection::Connector;
 use crate::dial::Dialer;
+use crate::trouble::{Trouble, cause, is_transient};
 use crate::{StoreError, url};
 
 #[derive(Clone, Copy, Debug)]

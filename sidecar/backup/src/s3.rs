@@ -18,9 +18,10 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
-use crate::connection::{Connector, Trouble, cause, is_transient};
+use crate::connection::Connector;
 use crate::dial::Dialer;
 use crate::role::RoleError;
+use crate::trouble::{Trouble, cause, is_transient};
 use crate::upload_headers::UploadHeaders;
 use crate::{ConnectRetry, Credentials, Proxies, StoreError, Stored, parts, url};
 

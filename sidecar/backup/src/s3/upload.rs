@@ -11,7 +11,7 @@ use object_store::{ObjectStoreExt, PutPayload};
 
 use super::{Bucket, PART_BYTES, path};
 use crate::StoreError;
-use crate::connection::{Trouble, cause};
+use crate::trouble::{Trouble, cause};
 
 /// The request that makes the object visible.
 enum Commit<'a> {
