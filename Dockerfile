@@ -1,8 +1,9 @@
 # Both images, built from source for the target platform (linux/amd64 or linux/arm64):
 #
-#   docker build --target outrigger --tag outrigger:0.1.0 .
-#   docker build --target outrigger-operator --tag outrigger-operator:0.1.0 .
+#   docker build --target outrigger --tag outrigger:0.2.0 .
+#   docker build --target outrigger-operator --tag outrigger-operator:0.2.0 .
 #
+# The context has no .git, so add --build-arg OUTRIGGER_COMMIT=$(git rev-parse HEAD) for `--version` to name the commit.
 # tests/images.sh replaces the first stage with existing binaries, through --build-context.
 
 FROM docker.io/library/rust:1.95-bookworm AS binaries
@@ -10,6 +11,7 @@ RUN apt-get update && apt-get install --yes --no-install-recommends protobuf-com
 WORKDIR /src
 COPY . .
 ARG TARGETARCH
+ARG OUTRIGGER_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,id=outrigger-$TARGETARCH,sharing=locked \
     CARGO_PROFILE_RELEASE_DEBUG=false bash tests/release.sh && \

@@ -2,12 +2,14 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory as _, FromArgMatches as _};
+use outrigger_sidecar::cli::{self, Cli};
 
 /// Each put allocates and frees a row and a few tree nodes: with the C library's allocator this took a third of a member's time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    outrigger_sidecar::cli::main(outrigger_sidecar::cli::Cli::parse())
+    let matches = Cli::command().version(outrigger_version::version!()).get_matches();
+    cli::main(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()))
 }

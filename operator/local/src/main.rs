@@ -2,11 +2,12 @@
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use outrigger_local::args::Args;
 use outrigger_local::commands::execute;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    execute(Args::parse()).await
+    let matches = Args::command().version(outrigger_version::version!()).get_matches();
+    execute(Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())).await
 }

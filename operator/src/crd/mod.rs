@@ -49,8 +49,6 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt;
 
-/// The API group of [`RaftCluster`].
-pub const GROUP: &str = "outrigger.dev";
 /// The API version that this crate reads and writes.
 pub const API_VERSION: &str = "outrigger.dev/v1alpha1";
 /// The kind of the resource.

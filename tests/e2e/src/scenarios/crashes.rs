@@ -163,7 +163,11 @@ impl Mortal {
         let log = std::fs::File::create(self.log())?;
         let mut command = Command::new(&self.operator);
         command
-            .args(["run", "--leader-election=false", "--sidecar-image=docker.io/library/outrigger:0.1.0"])
+            .args([
+                "run",
+                "--leader-election=false",
+                &format!("--sidecar-image={}", super::in_place::FIRST_IMAGE),
+            ])
             .args(["--operator-namespace", SYSTEM, "--http-listen=127.0.0.1:18080", "--log-format=json"])
             .args(["--namespace", self.subject.kubectl.namespace()])
             .env("KUBECONFIG", &self.kubeconfig)

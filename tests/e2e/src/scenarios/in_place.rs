@@ -13,7 +13,7 @@ use crate::subject::{CHANGE, Subject, condition};
 use crate::writer::Writer;
 use crate::{Outcome, World, seen};
 
-pub(super) const FIRST_IMAGE: &str = "docker.io/library/outrigger:0.1.0";
+pub(super) const FIRST_IMAGE: &str = concat!("docker.io/library/outrigger:", env!("CARGO_PKG_VERSION"));
 /// The same digest under another tag.
 pub(super) const OTHER_IMAGE: &str = "docker.io/library/outrigger:roll";
 /// The kubelet rejects this name, so it contacts no registry.

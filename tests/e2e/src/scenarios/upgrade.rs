@@ -140,7 +140,7 @@ async fn one_namespace_only(world: &World, kubectl: &Kubectl) -> Result<()> {
     ensure!(may.out.trim() == "no", "it may read Secrets of {}: {}", elsewhere.namespace(), may.out);
     upgrade(world, &["--set-json=watchNamespaces=[]", "--set=sidecar.image.tag=", "--set=rollsAtOnce=5"])
         .await?;
-    rolled_out(kubectl, "steady", ":0.1.0").await?;
+    rolled_out(kubectl, "steady", concat!(":", env!("CARGO_PKG_VERSION"))).await?;
     unwatched.ready().await?;
     kubectl.run(&[&cleanup[..], &["--wait=false"]].concat()).await?;
     seen(
