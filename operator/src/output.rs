@@ -18,31 +18,6 @@ pub fn line(out: &mut dyn Write, text: &str) -> io::Result<()> {
     writeln!(out, "{text}")
 }
 
-/// Columns three spaces apart, as `kubectl` prints them.
-#[must_use]
-pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
-    let header: Vec<String> = header.iter().map(|title| (*title).to_owned()).collect();
-    let rows: Vec<Vec<String>> =
-        rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
-    let all = || std::iter::once(&header).chain(&rows);
-    let widths: Vec<usize> = (0..header.len())
-        .map(|column| {
-            all().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
-        })
-        .collect();
-    let mut text = String::new();
-    for row in all() {
-        let mut line = String::new();
-        for (cell, width) in row.iter().zip(&widths) {
-            // Writing to a string cannot fail.
-            write!(line, "{cell:width$}   ").ok();
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
-}
-
 /// Adds a line `NAME: VALUE`, with all values in one column.
 pub fn line_of(text: &mut String, name: &str, value: &str) {
     // Writing to a string cannot fail.
@@ -93,6 +68,8 @@ pub fn add_applications(
 
 #[cfg(test)]
 mod tests {
+    use outrigger_text::table;
+
     use super::*;
 
     #[test]

@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use outrigger_operator::crd::Phase;
-use outrigger_operator::output::{age, table};
-use outrigger_text::error_chain;
+use outrigger_operator::output::age;
+use outrigger_text::{error_chain, table};
 use serde::Serialize;
 
 use crate::errors::LocalError;

@@ -7,7 +7,8 @@ use std::io::{self, Write};
 
 use outrigger_operator::crd::conditions::{AVAILABLE, NOT_ENFORCED, READY};
 use outrigger_operator::crd::{Health, Lag, Phase};
-use outrigger_operator::output::{CLEAR, add_applications, age, line_of, role, table};
+use outrigger_operator::output::{CLEAR, add_applications, age, line_of, role};
+use outrigger_text::table;
 
 use crate::view::{MemberView, View};
 

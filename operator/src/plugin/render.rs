@@ -1,8 +1,10 @@
 //! A view as text, for people.
 
+use outrigger_text::table;
+
 use super::view::{BackupView, DataView, MemberView, View};
 use crate::crd::Phase;
-use crate::output::{add_applications, age, line_of, role, table};
+use crate::output::{add_applications, age, line_of, role};
 
 /// Everything on one screen.
 pub(super) fn render(view: &View) -> String {

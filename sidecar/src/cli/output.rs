@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use outrigger_text::{error_chain, printable};
+use outrigger_text::{error_chain, printable, table_with_gap};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -88,29 +88,7 @@ impl Output {
     /// # Errors
     /// When the writer fails.
     pub fn table(&mut self, header: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
-        let printable = |row: &Vec<String>| row.iter().map(|cell| printable(cell)).collect();
-        let rows: &[Vec<String>] = &rows.iter().map(printable).collect::<Vec<_>>();
-        let mut widths: Vec<usize> = header.iter().map(|cell| cell.chars().count()).collect();
-        for row in rows {
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.chars().count());
-            }
-        }
-        self.row(header.iter().copied(), &widths)?;
-        for row in rows {
-            self.row(row.iter().map(String::as_str), &widths)?;
-        }
-        Ok(())
-    }
-
-    fn row<'a>(&mut self, cells: impl Iterator<Item = &'a str>, widths: &[usize]) -> io::Result<()> {
-        let mut line = String::new();
-        for (cell, width) in cells.zip(widths) {
-            line.push_str(cell);
-            let padding = (width + 2).saturating_sub(cell.chars().count());
-            line.extend(std::iter::repeat_n(' ', padding));
-        }
-        self.line(line.trim_end())
+        table_with_gap(header, rows, 2).lines().try_for_each(|line| self.line(line))
     }
 }
 

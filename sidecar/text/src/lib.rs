@@ -3,10 +3,14 @@
 mod file;
 mod number;
 mod progress;
+mod table;
+mod throttle;
 
 pub use file::read_text;
 pub use number::at_least;
 pub use progress::Progress;
+pub use table::{table, table_with_gap};
+pub use throttle::LogThrottle;
 
 /// The error and its causes in one line, from the outside in. A cause that repeats what is there already is left out: some libraries
 /// print their cause's text within their own.

@@ -1,8 +1,9 @@
 //! What a person is told about the voters that were found. What they do after the loss of a quorum cannot be taken back, so every word of it is
 //! tested by tables.
 
+use outrigger_text::table;
+
 use super::{Found, Voter};
-use crate::output::table;
 
 /// The voters, and what to do.
 pub(in crate::plugin) fn render(found: &Found) -> String {

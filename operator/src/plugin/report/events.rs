@@ -8,7 +8,6 @@ use kube::api::ListParams;
 use super::objects::Objects;
 use super::redact::Program;
 use super::scrub::{REDACTED, Scrubber};
-use crate::output;
 use crate::plugin::cluster_reader::ClusterReader;
 use crate::plugin::errors::words;
 
@@ -42,7 +41,7 @@ pub(super) fn table(mut events: Vec<Event>, scrubber: &Scrubber) -> String {
         ]
     };
     let rows: Vec<_> = events.iter().map(row).collect();
-    output::table(&["LAST SEEN", "COUNT", "TYPE", "REASON", "OBJECT", "MESSAGE"], &rows)
+    outrigger_text::table(&["LAST SEEN", "COUNT", "TYPE", "REASON", "OBJECT", "MESSAGE"], &rows)
 }
 
 fn subject(event: &Event) -> (&str, &str) {

@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use outrigger_core::auth::AuthRefusal;
+use outrigger_text::LogThrottle;
 
 use crate::metrics::Metrics;
 
 const LINES_PER_INTERVAL: u32 = 10;
-const INTERVAL: Duration = Duration::from_secs(10);
 /// A user name is cut off after this many characters in the log.
 const NAME_CHARS: usize = 128;
 
@@ -53,59 +53,23 @@ impl Denial {
 #[derive(Debug)]
 pub(crate) struct Denials {
     metrics: Arc<Metrics>,
-    rate: Mutex<Rate>,
+    throttle: Mutex<LogThrottle>,
 }
 
 impl Denials {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
-        Self { metrics, rate: Mutex::new(Rate { since: Instant::now(), lines: 0, suppressed: 0 }) }
+        Self { metrics, throttle: Mutex::new(LogThrottle::new(LINES_PER_INTERVAL)) }
     }
 
     /// `user` must be a verified or existing name: what a client typed as its name may be a password.
     pub(crate) fn record(&self, denial: Denial, user: Option<&str>, from: Option<SocketAddr>) {
         let reason = denial.reason();
         self.metrics.auth_refused(reason);
-        let admitted = self.rate.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now());
+        let admitted = self.throttle.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now());
         if let Some(suppressed) = admitted {
             let user: String = user.unwrap_or_default().chars().take(NAME_CHARS).collect();
             let from = from.map(tracing::field::display);
             tracing::warn!(reason, ?user, from, suppressed, "denied a client request");
         }
-    }
-}
-
-#[derive(Debug)]
-struct Rate {
-    since: Instant,
-    lines: u32,
-    suppressed: u64,
-}
-
-impl Rate {
-    /// If a line may be logged now: how many were suppressed since the last one.
-    fn admit(&mut self, now: Instant) -> Option<u64> {
-        if now.duration_since(self.since) >= INTERVAL {
-            (self.since, self.lines) = (now, 0);
-        }
-        if self.lines == LINES_PER_INTERVAL {
-            self.suppressed += 1;
-            return None;
-        }
-        self.lines += 1;
-        Some(std::mem::take(&mut self.suppressed))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_flood_is_logged_in_a_few_lines_and_the_next_line_counts_the_rest() {
-        let start = Instant::now();
-        let mut rate = Rate { since: start, lines: 0, suppressed: 0 };
-        assert_eq!((0..1000).filter_map(|_| rate.admit(start)).count(), 10);
-        assert_eq!(rate.admit(start + INTERVAL), Some(990));
-        assert_eq!(rate.admit(start + INTERVAL), Some(0));
     }
 }

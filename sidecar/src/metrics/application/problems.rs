@@ -7,22 +7,20 @@ use std::time::{Duration, Instant};
 
 use outrigger_proto::v1::ReportFailureRequest as Failure;
 use outrigger_proto::v1::report_failure_request::Operation;
-use outrigger_text::printable;
+use outrigger_text::{LogThrottle, printable};
 
 /// How much of an error is kept (docs/reference/limits.md).
 const MAX_ERROR_BYTES: usize = 1024;
 /// How much of an instance name is kept.
 const MAX_INSTANCE_BYTES: usize = 100;
-/// The same problem is logged at most this often.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A refused state machine retries every few seconds. After this time without an attempt it is gone.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 
 /// The problems that have not cleared yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Problems {
-    /// The last failure of each operation, and when it was logged.
-    failures: BTreeMap<Operation, (Failure, Instant)>,
+    /// The last failure of each operation, and the throttle for its repetitions.
+    failures: BTreeMap<Operation, (Failure, LogThrottle)>,
     refused: Option<Refused>,
 }
 
@@ -30,20 +28,18 @@ pub(super) struct Problems {
 struct Refused {
     instance: String,
     at: Instant,
-    logged_at: Instant,
+    throttle: LogThrottle,
 }
 
 impl Problems {
     /// Keeps a failure. Returns its description if it is to be logged.
     pub(super) fn failed(&mut self, mut failure: Failure, now: Instant) -> Option<String> {
         failure.error = error_text(&failure.error);
-        let logged_at = self
-            .failures
-            .get(&failure.operation())
-            .filter(|(last, at)| last.error == failure.error && now < *at + LOG_INTERVAL)
-            .map(|(_, at)| *at);
-        let description = logged_at.is_none().then(|| describe(&failure));
-        self.failures.insert(failure.operation(), (failure, logged_at.unwrap_or(now)));
+        let repeated =
+            self.failures.get(&failure.operation()).filter(|(last, _)| last.error == failure.error);
+        let mut throttle = repeated.map_or(LogThrottle::new(1), |(_, throttle)| *throttle);
+        let description = throttle.admit(now).map(|_| describe(&failure));
+        self.failures.insert(failure.operation(), (failure, throttle));
         description
     }
 
@@ -74,11 +70,10 @@ impl Problems {
     /// Notes a refused state machine. Returns its name if the refusal is to be logged.
     pub(super) fn refuse(&mut self, instance: &str, now: Instant) -> Option<String> {
         let instance = instance_name(instance);
-        let logged_at =
-            self.refused.as_ref().map(|last| last.logged_at).filter(|at| now < *at + LOG_INTERVAL);
-        self.refused =
-            Some(Refused { instance: instance.clone(), at: now, logged_at: logged_at.unwrap_or(now) });
-        logged_at.is_none().then_some(instance)
+        let mut throttle = self.refused.as_ref().map_or(LogThrottle::new(1), |last| last.throttle);
+        let to_log = throttle.admit(now).map(|_| instance.clone());
+        self.refused = Some(Refused { instance, at: now, throttle });
+        to_log
     }
 
     /// The second state machine that is being refused while `connected` is the replica.
