@@ -13,6 +13,8 @@ import threading
 import time
 import unittest
 import weakref
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -20,6 +22,7 @@ from unittest import mock
 import outrigger
 from fake_member import PATIENCE_SECONDS, FakeMember
 from outrigger.sessions import MAX_SESSIONS, SessionCommand, Sessions, SessionState
+from outrigger.steps import PAUSE_SECONDS
 
 logging.getLogger("outrigger").addHandler(logging.NullHandler())
 
@@ -50,6 +53,12 @@ def value(counter: Counter) -> int:
     return counter.value
 
 
+def finish(call: Any, timeout: float | None) -> Any:
+    """Makes a call of either interface."""
+    result = call(timeout=timeout)
+    return asyncio.run(result) if asyncio.iscoroutine(result) else result
+
+
 def time_is_over_after_a_retry() -> Any:
     """Stands for a short timeout, which a slow machine could spend within one try."""
     return mock.patch("outrigger.steps.Deadline.allows_retry", side_effect=[True, False])
@@ -59,8 +68,8 @@ class MemberTest(unittest.TestCase):
     def setUp(self) -> None:
         self.member = FakeMember(self)
 
-    def start(self, new: Any, interface: Any = outrigger) -> Any:
-        application = interface.start(new, self.member.address)
+    def start(self, new: Any, interface: Any = outrigger, **options: Any) -> Any:
+        application = interface.start(new, self.member.address, **options)
         self.addCleanup(application.stop)
         return application
 
@@ -91,6 +100,56 @@ class StartTest(MemberTest):
 
     def test_released_names_are_importable(self) -> None:
         self.assertEqual([name for name in outrigger.application.__all__ if not hasattr(outrigger.application, name)], [])
+
+
+class OptionsTest(MemberTest):
+    def for_both_interfaces(self) -> Any:
+        for interface in outrigger, outrigger.aio:
+            self.member = FakeMember(self)
+            yield interface
+
+    def test_a_digest_that_is_turned_off_is_not_offered(self) -> None:
+        for interface in self.for_both_interfaces():
+            self.start(type("Digested", (Counter,), {"digest": Counter.save}), interface, digest=False)
+            self.assertFalse(self.member.until(lambda: self.member.hellos)[0].offers_digest)
+
+    def test_streaming_can_be_turned_off(self) -> None:
+        methods = {"save_to": lambda self, writer: writer.write(b"export"), "load_from": lambda self, reader: reader.read()}
+        for interface in self.for_both_interfaces():
+            self.start(type("Exporting", (Counter,), methods), interface, streaming=False)
+            self.member.load(Sessions().save(b"7"), 4)
+            self.member.send(take_snapshot={"save": 1})
+            self.assertEqual(Sessions.load(self.member.until(lambda: self.member.saves)[0])[1], b"7")
+
+    def test_two_ways_to_load_are_logged(self) -> None:
+        with self.assertLogs("outrigger", "WARNING") as logs:
+            self.start(type("Importing", (Counter,), {"load_from": lambda self, reader: reader.read()}))
+        self.assertRegex(logs.output[0], "`save` and `load` are used.*streaming=")
+
+    def test_the_machine_is_created_on_the_callers_thread_on_request(self) -> None:
+        threads = []
+
+        def new() -> Counter:
+            threads.append(threading.current_thread())
+            return Counter()
+
+        for interface in self.for_both_interfaces():
+            self.start(new, interface).stop()
+            self.start(new, interface, create_on_caller=True)
+        self.assertEqual([thread is threading.current_thread() for thread in threads], [False, True] * 2)
+        self.assertEqual(self.connect().propose(b"5"), b"5")
+
+    def test_an_option_overrides_the_attribute_thread_bound(self) -> None:
+        for is_bound in False, True:
+            self.member = FakeMember(self)
+            application = self.start(type("Bound", (Counter,), {"thread_bound": not is_bound}), thread_bound=is_bound)
+            self.assertEqual(application.read(lambda _: threading.current_thread()) is not threading.current_thread(), is_bound)
+
+    def test_an_option_that_cannot_work_is_refused(self) -> None:
+        for interface in outrigger, outrigger.aio:
+            for name in "streaming", "digest", "context":
+                self.assertRaisesRegex(TypeError, f"{name}=True.* Counter", self.start, Counter, interface, **{name: True})
+            self.assertRaisesRegex(TypeError, "`digest` is 'no'", self.start, Counter, interface, digest="no")
 
 
 class ImportAndStopTest(MemberTest):
@@ -177,7 +236,7 @@ class ReadTest(MemberTest):
             def load_from(self, reader: Any) -> None:
                 self.was_freed = old() is None
 
-        application = self.start(Streaming)
+        application = self.start(Streaming, streaming=True)
         old = application.read(lambda table: table.db.cursor() and weakref.ref(table))
         self.member.load(Sessions().save(b"7"), 4)
         self.assertTrue(application.read(lambda table: table.was_freed))
@@ -250,20 +309,46 @@ class SecondMachineTest(MemberTest):
         self.first = self.start(Counter)
         self.first.propose(b"1")
 
-    def test_it_is_told_at_once_and_takes_over_later(self) -> None:
+    def calls(self, second: Any) -> list[Any]:
+        return [second.wait_ready, partial(second.read, value), partial(second.read_local, value), partial(second.propose, b"1")]
+
+    def start_refused(self, new: Any, interface: Any = outrigger) -> Any:
+        """Returns once the refusal has outlasted its grace period."""
+        second = self.start(new, interface)
+        with self.assertRaises(outrigger.AlreadyConnected):
+            finish(second.wait_ready, None)
+        return second
+
+    def test_it_is_logged_and_proposes_through_the_first(self) -> None:
         with self.assertLogs("outrigger", "ERROR") as logs:
-            second = self.start(Counter)
-            for call in second.wait_ready, lambda: second.read(value), lambda: second.read_local(value):
-                self.assertRaisesRegex(outrigger.AlreadyConnected, "outrigger.connect", call)
+            second = self.start_refused(Counter)
         self.assertIn(self.member.hellos[0].instance, logs.output[0])
         self.assertEqual(second.propose(b"1"), b"2")
         self.first.stop()
         self.assertEqual(second.read(value, timeout=None), 2)
 
-    def test_another_type_of_machine_cannot_propose(self) -> None:
-        with self.assertRaises(outrigger.AlreadyConnected):
-            self.start(Table).propose(b"SELECT 1")
+    def test_it_is_told_when_its_time_is_over(self) -> None:
+        for interface in outrigger, outrigger.aio:
+            for call in self.calls(self.start_refused(Table, interface)):
+                began = time.monotonic()
+                with self.assertRaisesRegex(outrigger.AlreadyConnected, "outrigger.connect") as caught:
+                    finish(call, 0.2)
+                self.assertIsInstance(caught.exception, TimeoutError)
+                self.assertGreaterEqual(time.monotonic() - began, 0.2 - PAUSE_SECONDS)
         self.assertEqual(len(self.member.proposals), 1)
+
+    def test_its_calls_wait_for_the_takeover(self) -> None:
+        previous = self.first
+        for count, interface in enumerate([outrigger, outrigger.aio], 2):
+            second = self.start_refused(type(f"Counter{count}", (Counter,), {}), interface)
+            with ThreadPoolExecutor(4) as pool:
+                pending = [pool.submit(finish, call, PATIENCE_SECONDS) for call in self.calls(second)]
+                self.assertRaises(outrigger.AlreadyConnected, finish, second.wait_ready, 0.2)
+                previous.stop()
+                ready, read, read_local, proposed = (call.result() for call in pending)
+            self.assertEqual((ready, proposed), (None, b"%d" % count))
+            self.assertLessEqual({read, read_local}, {count - 1, count})
+            previous = second
 
 
 class FailureTest(MemberTest):

@@ -15,6 +15,7 @@ from unittest import mock
 import outrigger
 from outrigger import snapshot
 from outrigger.machine import Methods
+from outrigger.options import Options
 from outrigger.protocol import message
 from outrigger.replica import Replica
 from outrigger.sessions import SessionCommand, Sessions
@@ -60,6 +61,15 @@ class MethodsTest(unittest.TestCase):
             (True, decorated(lambda self, command, context: command)),
         ]:
             self.assertEqual(Methods(machine(apply=method)()).takes_context, takes_context, method)
+
+    def test_an_option_says_whether_apply_gets_a_context(self) -> None:
+        supplying = machine(apply=decorated(lambda self, command, context: context, b"supplied"))
+        self.assertEqual(apply(Replica(supplying, Options(context=False)), b""), b"supplied")
+        optional = machine(apply=lambda self, command, context=None: b"%d" % context.number)
+        self.assertEqual(apply(Replica(optional, Options(context=True)), b""), b"1")
+
+    def test_a_getattr_may_raise_any_exception(self) -> None:
+        self.assertEqual(apply(Replica(machine(__getattr__=lambda self, name: {}[name])), b"a"), b"a")
 
     def test_an_apply_that_cannot_be_called_is_refused(self) -> None:
         async def coroutine(self: Any, command: bytes) -> None: ...

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import json
 import os
+import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -48,6 +49,40 @@ class Echo:
         return command
 
 
+class Inbox:
+    """Its last three methods only share their names with optional ones."""
+
+    mail = b""
+
+    def apply(self, command: bytes) -> bytes:
+        self.mail += command
+        return self.mail
+
+    def save(self) -> bytes:
+        return self.mail
+
+    def load(self, state: bytes) -> None:
+        self.mail = state
+
+    def digest(self) -> bytes:
+        summary, self.mail = self.mail, b""
+        return summary
+
+    def save_to(self, writer: object) -> None:
+        raise OSError("no export is configured")
+
+    def load_from(self, reader: object) -> None:
+        raise OSError("no import is configured")
+
+
+class Database(Inbox):
+    def __init__(self) -> None:
+        self.db = sqlite3.connect(":memory:")
+
+    def apply(self, command: bytes) -> bytes:
+        return self.db.execute("SELECT ?", (command,)).fetchone()[0]
+
+
 class CheckTest(unittest.TestCase):
     def divergence(self, machine: type, mistake: str, **options: bool) -> Divergence:
         with self.assertRaises(Divergence) as caught:
@@ -78,6 +113,12 @@ class CheckTest(unittest.TestCase):
     def test_an_exception_names_its_command(self) -> None:
         with self.assertRaisesRegex(ReplicaFailed, r"(?s)at command 2 \(b'two'\).*ValueError"):
             check(Seats, [b"1", b"two"], replicas=2)
+
+    def test_the_options_of_start_apply(self) -> None:
+        run = functools.partial(check, commands=[b"a", b"b"], replicas=2, streaming=False)
+        self.assertEqual([run(Inbox, digest=False), run(Inbox)], [[b"a", b"ab"], [b"a", b"b"]])
+        self.assertRaisesRegex(ReplicaFailed, "no export", run, Inbox, streaming=None)
+        self.assertRaisesRegex(ReplicaFailed, "SQLite objects created in a thread", run, Database, create_on_caller=True)
 
     def test_missing_methods_are_named(self) -> None:
         self.assertRaisesRegex(ReplicaFailed, "Echo has no method `save`.*`load`", check, Echo, [], replicas=2)

@@ -17,6 +17,7 @@ from typing import Any, Generic, TypeVar
 
 from .application import BaseApplication
 from .connection import Connection, default_address
+from .options import DEFAULTS, Options
 from .proposer import Proposal, Proposer
 from .steps import PAUSE_SECONDS, Call, Step, Steps, Wait
 from .watch import Watch
@@ -27,9 +28,18 @@ M = TypeVar("M")
 T = TypeVar("T")
 
 
-def start(new: Callable[[], M], address: str | None = None) -> Application[M]:
+def start(
+    new: Callable[[], M],
+    address: str | None = None,
+    *,
+    streaming: bool | None = None,
+    digest: bool | None = None,
+    context: bool | None = None,
+    create_on_caller: bool = False,
+) -> Application[M]:
     """Works like `outrigger.start`. It needs no running event loop, and returns once `new` has returned."""
-    return Application(new, address or default_address())
+    options = Options(streaming=streaming, digest=digest, context=context, create_on_caller=create_on_caller)
+    return Application(new, address or default_address(), options)
 
 
 def connect(address: str | None = None) -> Client:
@@ -40,8 +50,8 @@ def connect(address: str | None = None) -> Client:
 class Application(BaseApplication, Generic[M]):
     """See `outrigger.Application`."""
 
-    def __init__(self, new: Callable[[], M], address: str) -> None:
-        super().__init__(new, address, reads_on_machine_thread=True)
+    def __init__(self, new: Callable[[], M], address: str, options: Options = DEFAULTS) -> None:
+        super().__init__(new, address, reads_on_machine_thread=True, options=options)
 
     async def propose(
         self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = False

@@ -11,6 +11,7 @@ from .applier import ANSWERS_BYTES, TOO_LARGE_BYTES, log
 from .connection import OPTIONS, Connection, default_address
 from .errors import OutcomeUnknown, ResultLost
 from .feed import Feed
+from .options import DEFAULTS, Options
 from .proposer import FINAL, MAX_COMMAND_BYTES, Proposal, Proposer
 from .protocol import Consensus, message
 from .reader import Reader
@@ -29,29 +30,46 @@ M = TypeVar("M")
 T = TypeVar("T")
 
 
-def start(new: Callable[[], M], address: str | None = None) -> Application[M]:
+def start(
+    new: Callable[[], M],
+    address: str | None = None,
+    *,
+    streaming: bool | None = None,
+    digest: bool | None = None,
+    context: bool | None = None,
+    thread_bound: bool | None = None,
+    create_on_caller: bool = False,
+) -> Application[M]:
     """Runs a state machine beside the member at `address` (default: OUTRIGGER_APP, or 127.0.0.1:2382), without waiting for the member.
 
     `new` creates a machine with an empty state, and is called again before each load. One thread creates the machine and calls its methods:
 
     - `apply(command) -> bytes`, or `apply(command, context) -> bytes` to receive a `Context`.
-    - `save() -> bytes` and `load(state)`, or `save_to(writer)` and `load_from(reader)` to stream through a temporary file. If the class has both
-      kinds, it streams if the parameters have these names.
+    - `save() -> bytes` and `load(state)`, or `save_to(writer)` and `load_from(reader)` to stream through a temporary file.
     - Optionally `digest() -> bytes`, which is equal for equal states. Members compare it to detect divergence.
+
+    The library uses the methods that it finds. Set an option to True or False to decide yourself:
+
+    - `streaming`: whether `save_to` and `load_from` are called. Set it if the class also has `save` and `load`.
+    - `digest`: whether `digest` is called.
+    - `context`: whether `apply` receives a `Context`.
+    - `thread_bound`: whether read callbacks run on the machine's thread. It overrides the machine's attribute of that name.
+    - `create_on_caller`: whether the first call of `new` runs on the calling thread. Later calls, and all methods, run on the machine's thread.
 
     If `apply` or `load` raises, the process exits, because the state may be half changed. A failing `save` or `digest` is logged and reported to
     the member. `start` raises what `new` raises, and TypeError if `apply` is missing. It logs an error if `save` or `load` is missing.
     """
-    return Application(new, address or default_address())
+    options = Options(streaming=streaming, digest=digest, context=context, thread_bound=thread_bound, create_on_caller=create_on_caller)
+    return Application(new, address or default_address(), options)
 
 
 class BaseApplication:
     """The parts that the threaded and the asyncio interface share."""
 
-    def __init__(self, new: Callable[[], Any], address: str, reads_on_machine_thread: bool) -> None:
+    def __init__(self, new: Callable[[], Any], address: str, reads_on_machine_thread: bool, options: Options = DEFAULTS) -> None:
         self._process = os.getpid()
         self._connection = Connection(address)
-        self._feed = Feed(new, address)
+        self._feed = Feed(new, address, options)
         self._reader = Reader(self._connection, self._feed, reads_on_machine_thread)
         self._proposer = Proposer(self._connection, self._reader.sessions_begun)
 
@@ -63,10 +81,13 @@ class BaseApplication:
 
 
 class Application(BaseApplication, Generic[M]):
-    """A running state machine. Threads may share it. Timeouts are in seconds, and None waits forever."""
+    """A running state machine. Threads may share it. Timeouts are in seconds, and None waits forever.
 
-    def __init__(self, new: Callable[[], M], address: str) -> None:
-        super().__init__(new, address, reads_on_machine_thread=False)
+    While another process runs the member's state machine, calls wait for it to end, and raise `AlreadyConnected` when their time is over.
+    """
+
+    def __init__(self, new: Callable[[], M], address: str, options: Options = DEFAULTS) -> None:
+        super().__init__(new, address, reads_on_machine_thread=False, options=options)
 
     def propose(
         self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = False
@@ -92,7 +113,10 @@ class Application(BaseApplication, Generic[M]):
         return steps.run(self._reader.read_local(look, timeout)).get()
 
     def wait_ready(self, timeout: float | None = 10.0) -> None:
-        """Waits until the replica is connected and has caught up once. Raises `AlreadyConnected` if another process has its place."""
+        """Waits until the replica is connected and has caught up once.
+
+        Without a timeout, it raises `AlreadyConnected` once another process has had its place for a second.
+        """
         steps.run(self._reader.wait_ready(timeout))
 
     def watch(self) -> Iterator[Any]:

@@ -13,6 +13,7 @@ from typing import Any
 import grpc
 
 from .connection import Connection
+from .options import DEFAULTS, Options
 from .protocol import message
 from .replica import Replica
 from .snapshot import Snapshot, Spool
@@ -32,11 +33,11 @@ Send = Callable[[Any], None]
 class Applier:
     """Its methods run on the machine's thread. Other threads may use `replica` while they hold `lock`."""
 
-    def __init__(self, new: Callable[[], Any], connection: Connection) -> None:
+    def __init__(self, new: Callable[[], Any], connection: Connection, options: Options = DEFAULTS) -> None:
         self._connection = connection
         self.lock = threading.Lock()
         with connection.blocking("`__init__`"):
-            self.replica = Replica(new)
+            self.replica = Replica(new, options)
         # A state from disk may belong to another cluster until the member has accepted its position.
         self.is_verified = self.replica.number == 0
         # Whether the state has everything that was committed when the replica connected.
@@ -50,6 +51,9 @@ class Applier:
             log.error("%s has no method %s: without it the cluster stops working once a saved state is needed", methods.name, " and no ".join(methods.missing))
         if methods.ignores_context:
             log.warning("%s.apply gets no context because that parameter has a default: remove the default", methods.name)
+        if methods.streaming.has_other_save or methods.streaming.has_other_load:
+            chosen = ("save_to" if methods.streams_save else "save", "load_from" if methods.streams_load else "load")
+            log.warning("%s has two ways to save or load, and `%s` and `%s` are used: pass streaming=True or False to `start`", methods.name, *chosen)
 
     def hello(self) -> Any:
         replica = self.replica

@@ -14,7 +14,7 @@ class KeyReused(ValueError):
 
 
 class AlreadyConnected(TimeoutError):
-    """Another process runs this member's state machine. It is a `TimeoutError` because earlier versions timed out instead."""
+    """The call's time ran out while another process ran this member's state machine."""
 
 
 class ReentrantCall(RuntimeError):

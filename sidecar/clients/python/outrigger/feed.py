@@ -19,6 +19,7 @@ import grpc
 from .applier import Applier, Send
 from .connection import Connection, trailer
 from .machine_thread import MachineThread
+from .options import DEFAULTS, Options
 from .snapshot import Spool
 from .steps import PAUSE_SECONDS
 
@@ -39,15 +40,16 @@ class Refusal(NamedTuple):
 
 
 class Feed:
-    def __init__(self, new: Callable[[], Any], address: str) -> None:
+    def __init__(self, new: Callable[[], Any], address: str, options: Options = DEFAULTS) -> None:
         # The stream has its own connection, so that calls waiting for the state machine cannot block it.
         self._connection = Connection(address)
         # Why the stream is down; None while it is connected.
         self.problem: str | None = None
         self.refusal: Refusal | None = None
         self.thread = MachineThread()
+        create = partial(Applier, new, self._connection, options)
         try:
-            self.applier = self._create(partial(Applier, new, self._connection))
+            self.applier = create() if options.create_on_caller else self._create(create)
         except BaseException:
             self.thread.stop()
             raise
@@ -121,10 +123,11 @@ class Feed:
         requests.put(self.thread.submit(self.applier.hello).result())
         stream = self._connection.stub().Apply(iter(requests.get, None))
         loading: Spool | None = None
+        streaming = self.applier.replica.methods.streaming
         try:
             for response in stream:
                 if response.HasField("load_snapshot"):
-                    loading = loading or Spool(on_disk=self.applier.replica.methods.streams_load)
+                    loading = loading or Spool(on_disk=streaming.loads or streaming.has_other_load)
                     loading.append(response.load_snapshot.data)
                     if response.load_snapshot.last:
                         self._submit(self.applier.load, loading, response.load_snapshot, requests.put)

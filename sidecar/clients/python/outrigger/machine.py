@@ -11,6 +11,10 @@ from functools import cached_property
 from random import Random
 from typing import Any
 
+from . import streaming
+from .inspection import accepts, attribute, has, parameters
+from .options import DEFAULTS, Options
+
 _EPOCH = datetime.fromtimestamp(0, timezone.utc)
 
 
@@ -64,61 +68,42 @@ class Durable(ABC):
 class Methods:
     """The methods that a state machine has.
 
-    Raises TypeError if it cannot apply commands. `missing` lists the save and load methods that it lacks.
+    Raises TypeError if it cannot apply commands or lacks a method that the options ask for. `missing` lists the save and load methods that it lacks.
     """
 
-    def __init__(self, machine: object) -> None:
+    def __init__(self, machine: object, options: Options = DEFAULTS) -> None:
         self.name = type(machine).__name__
-        if not _has(machine, "apply"):
+        apply = attribute(machine, "apply")
+        if not callable(apply):
             raise TypeError(f"{self.name} has no method `apply`: define apply(self, command: bytes) -> bytes")
-        if inspect.iscoroutinefunction(getattr(machine, "apply", None)):
+        if inspect.iscoroutinefunction(apply):
             raise TypeError(f"{self.name}.apply must not be async: it runs on a thread of its own")
-        self.takes_context = self._takes_context(getattr(machine, "apply", None))
-        self.ignores_context = not self.takes_context and _parameters(machine, "apply")[1:2] in (["context"], ["ctx"])
-        self.offers_digest = _has(machine, "digest") and _accepts(getattr(machine, "digest", None), 0)
-        self.streams_save = _streams(machine, "save_to", "writer", instead_of="save")
-        self.streams_load = _streams(machine, "load_from", "reader", instead_of="load")
-        self.is_thread_bound = getattr(machine, "thread_bound", False) is True
+        self.takes_context = self._takes_context(apply, options.context)
+        self.ignores_context = options.context is None and not self.takes_context and parameters(machine, "apply")[1:2] in (["context"], ["ctx"])
+        self.offers_digest = options.digest is not False and has(machine, "digest") and accepts(attribute(machine, "digest"), 0)
+        if options.digest and not self.offers_digest:
+            raise TypeError(f"digest=True needs {self.name}.digest: define digest(self) -> bytes, or leave the option out")
+        self.streaming = streaming.choose(machine, options.streaming, isinstance(machine, Durable))
+        self.streams_save, self.streams_load = self.streaming.saves, self.streaming.loads
+        self.is_thread_bound = attribute(machine, "thread_bound") is True if options.thread_bound is None else options.thread_bound
         self.missing = []
-        if not (self.streams_save or _has(machine, "save")):
+        if not (self.streams_save or has(machine, "save")):
             self.missing.append("`save` (or `save_to`)")
-        if not (self.streams_load or _has(machine, "load")):
+        if not (self.streams_load or has(machine, "load")):
             self.missing.append("`load` (or `load_from`)")
 
-    def _takes_context(self, apply: Any) -> bool:
-        """Only an `apply` that cannot be called without a context gets one, so an existing optional parameter keeps its default."""
-        if not _accepts(apply, 1):
-            if not _accepts(apply, 2):
+    def _takes_context(self, apply: Any, option: bool | None) -> bool:
+        """By default only an `apply` that cannot be called without a context gets one, so an existing optional parameter keeps its default."""
+        if option is not None:
+            if not accepts(apply, 1 + option):
+                raise TypeError(f"with context={option}, {self.name}.apply must take (self, command{', context' * option})")
+            return option
+        if not accepts(apply, 1):
+            if not accepts(apply, 2):
                 raise TypeError(f"{self.name}.apply must take (self, command) or (self, command, context)")
             return True
         # A decorator's wrapper accepts anything, and may supply further arguments itself.
-        if hasattr(apply, "__wrapped__") and _accepts(apply, 2):
+        if hasattr(apply, "__wrapped__") and accepts(apply, 2):
             second = list(inspect.signature(apply).parameters.values())[1:2]
             return any(one.name == "context" and one.default is one.empty for one in second)
         return False
-
-
-def _has(machine: object, method: str) -> bool:
-    return callable(getattr(machine, method, None))
-
-
-def _accepts(method: Any, arguments: int) -> bool:
-    try:
-        inspect.signature(method, follow_wrapped=False).bind(*[None] * arguments)
-    except TypeError:
-        return False
-    except ValueError:  # Extension methods may have no signature.
-        pass
-    return True
-
-
-def _parameters(machine: object, method: str) -> list[str]:
-    try:
-        return list(inspect.signature(getattr(machine, method)).parameters)
-    except ValueError:
-        return []
-
-
-def _streams(machine: object, method: str, parameter: str, instead_of: str) -> bool:
-    """A class with `save` may have an unrelated `save_to(path)`, so the parameter's name decides if it has both."""
-    return _has(machine, method) and (not _has(machine, instead_of) or _parameters(machine, method)[:1] == [parameter])

@@ -17,6 +17,7 @@ from .protocol import message
 from .steps import Call, Deadline, Pause, Steps, Wait
 
 _BUSY = "the state machine is busy in `apply`, `save` or `load`"
+_STANDBY = "another process is the member's application"
 _SQLITE_THREAD_ERROR = "SQLite objects created in a thread"
 
 
@@ -45,42 +46,38 @@ class Reader:
         deadline = Deadline(timeout)
         outcome: Outcome | str = ""
         while True:
-            self._check_replica(may_stand_by=not deadline.is_finite)
-            try:
-                index = yield Call(self._connection.stub().ReadIndex, message("ReadIndexRequest")(), deadline.seconds_left())
-            except grpc.RpcError as error:
-                outcome = reason(error, str(outcome))
-            else:
-                outcome = yield from self._look(look, partial(self._why_behind, index.number), deadline)
+            if not self._stands_by(deadline):
+                try:
+                    index = yield Call(self._connection.stub().ReadIndex, message("ReadIndexRequest")(), deadline.seconds_left())
+                except grpc.RpcError as error:
+                    outcome = reason(error, str(outcome))
+                else:
+                    outcome = yield from self._look(look, partial(self._why_behind, index.number), deadline)
             if isinstance(outcome, Outcome):
                 return outcome
-            if not deadline.allows_retry():
-                raise TimeoutError(f"the state is not up to date within {timeout} s: {outcome}")
-            yield Pause()
+            yield from self._pause(deadline, f"the state is not up to date within {timeout} s", outcome)
 
     def read_local(self, look: Callable[[Any], Any], timeout: float | None) -> Steps[Outcome]:
         self._connection.check_not_reentrant("read_local")
         deadline = Deadline(timeout)
         while True:
-            self._check_replica(may_stand_by=not deadline.is_finite)
-            outcome = yield from self._look(look, self._why_not_replayed, deadline)
+            outcome = _STANDBY if self._stands_by(deadline) else (yield from self._look(look, self._why_not_replayed, deadline))
             if isinstance(outcome, Outcome):
                 return outcome
-            if not deadline.allows_retry():
-                raise TimeoutError(f"the state is not readable within {timeout} s: {outcome}")
-            yield Pause()
+            yield from self._pause(deadline, f"the state is not readable within {timeout} s", outcome)
 
     def wait_ready(self, timeout: float | None) -> Steps[None]:
         self._connection.check_not_reentrant("wait_ready")
         deadline = Deadline(timeout)
         while True:
-            self._check_replica(may_stand_by=False)
+            self._check_replica()
+            # Released programs make this call to learn whether they are the second replica, and would otherwise never be told.
+            if not deadline.is_finite and (refusal := self._feed.lasting_refusal()):
+                raise AlreadyConnected(f"{refusal.details}. {REMEDY}")
             reason = self._feed.problem or self._why_not_replayed()
             if reason is None:
                 return
-            if not deadline.allows_retry():
-                raise TimeoutError(f"the state machine is not ready within {timeout} s: {reason}")
-            yield Pause()
+            yield from self._pause(deadline, f"the state machine is not ready within {timeout} s", reason)
 
     def sessions_begun(self, deadline: Deadline) -> Steps[int | None]:
         """Waits until a proposal can be made. Returns None if it goes through the same state machine in another process."""
@@ -88,22 +85,30 @@ class Reader:
             refusal = self._feed.lasting_refusal()
             if refusal and refusal.is_same_machine:
                 break
-            self._check_replica(may_stand_by=not deadline.is_finite)
-            reason = self._why_not_replayed()
+            reason = _STANDBY if self._stands_by(deadline) else self._why_not_replayed()
             if reason is None:
                 return self._applier.replica.sessions.begun
-            if not deadline.allows_retry():
-                raise TimeoutError(f"nothing was proposed in time: {reason}")
-            yield Pause()
+            yield from self._pause(deadline, "nothing was proposed in time", reason)
         return None
 
-    def _check_replica(self, may_stand_by: bool) -> None:
+    def _pause(self, deadline: Deadline, failure: str, why: str) -> Steps[None]:
+        """Waits before a retry, or raises if there is no time for one."""
+        if deadline.allows_retry():
+            yield Pause()
+        elif refusal := self._feed.refusal:
+            raise AlreadyConnected(f"{failure}: {refusal.details}. {REMEDY}")
+        else:
+            raise TimeoutError(f"{failure}: {why or _STANDBY}")
+
+    def _stands_by(self, deadline: Deadline) -> bool:
+        """Whether a call must wait for the takeover. One without a deadline may use a state that this process already has."""
+        self._check_replica()
+        return deadline.is_finite and self._feed.lasting_refusal() is not None
+
+    def _check_replica(self) -> None:
         self._connection.check_open()
         if os.getpid() != self._process:
             raise AlreadyConnected(f"the state machine runs in process {self._process}, and this forked copy of it gets no commands. {REMEDY}")
-        refusal = self._feed.lasting_refusal()
-        if refusal and not may_stand_by:
-            raise AlreadyConnected(f"{refusal.details}. {REMEDY}")
 
     def _why_not_replayed(self) -> str | None:
         if self._applier.is_replayed:
@@ -113,7 +118,7 @@ class Reader:
     def _why_behind(self, number: int) -> str | None:
         if self._applier.is_verified and self._applier.replica.number >= number:
             return None
-        return "another process is the member's application"
+        return _STANDBY
 
     def _look(self, look: Callable[[Any], Any], obstacle: Callable[[], str | None], deadline: Deadline) -> Steps[Outcome | str]:
         """Runs the callback, or returns why it cannot run yet."""

@@ -9,7 +9,9 @@ from collections.abc import Callable
 from typing import Any
 
 from . import snapshot
+from .codec import Codec, as_bytes
 from .machine import Context, Durable, Methods
+from .options import DEFAULTS, Options
 from .sessions import Sessions, parse_command
 from .snapshot import Snapshot, Spool
 
@@ -21,10 +23,11 @@ _POSITION_RECORD, _POSITION = b"position", struct.Struct(">QQQ")
 class Replica:
     """After an exception from `apply`, `commit`, `load` or `reset` the state may be half changed and must not be used."""
 
-    def __init__(self, new: Callable[[], Any]) -> None:
+    def __init__(self, new: Callable[[], Any], options: Options = DEFAULTS) -> None:
         self._new = new
         self.machine = new()
-        self.methods = Methods(self.machine)
+        self.methods = Methods(self.machine, options)
+        self._codec = Codec(self.methods.name, self.methods.streaming)
         self.is_durable = isinstance(self.machine, Durable)
         self.sessions = Sessions()
         self.cluster = self.number = self.term = 0
@@ -55,35 +58,17 @@ class Replica:
 
     def digest(self) -> bytes:
         digest = self.machine.digest()
-        digest = digest.encode() if isinstance(digest, str) else _as_bytes(digest, "digest")
+        digest = digest.encode() if isinstance(digest, str) else as_bytes(digest, "digest")
         return digest if len(digest) <= MAX_DIGEST_BYTES else hashlib.sha256(digest).digest()
 
     def save(self) -> Snapshot:
-        if not self.methods.streams_save:
-            return Snapshot(self.sessions, Spool(on_disk=False, data=_as_bytes(self.machine.save(), "save")))
-        data = Spool(on_disk=True)
-        try:
-            with snapshot.writer(data) as writer:
-                returned = self.machine.save_to(writer)
-            if isinstance(returned, (bytes, bytearray, str)) and returned and not data.size:
-                raise TypeError("`save_to` has to write the state to its argument, not return it")
-        except BaseException:
-            data.close()
-            raise
-        return Snapshot(self.sessions, data)
+        return Snapshot(self.sessions, self._codec.save(self.machine))
 
     def load(self, saved: Spool, number: int, term: int) -> None:
         """Replaces the state, and closes `saved`."""
         try:
             self.sessions, span = snapshot.parse(saved)
-            if not self.is_durable:
-                self._renew()
-            if self.methods.streams_load:
-                self.machine.load_from(snapshot.reader(saved, span))
-            else:
-                data = saved.read(span.start, len(span))
-                saved.close()
-                self.machine.load(data)
+            self._codec.load((lambda: self.machine) if self.is_durable else self._renew, saved, span)
         finally:
             saved.close()
         self.number, self.term = number, term
@@ -99,16 +84,10 @@ class Replica:
         self.cluster = self.number = self.term = 0
         self.commit(is_new=True)
 
-    def _renew(self) -> None:
+    def _renew(self) -> Any:
         # The old state is freed first, including its reference cycles, so that two states are never in memory together.
         self.machine = None
         if self.methods.streams_load:
             gc.collect()
         self.machine = self._new()
-
-
-def _as_bytes(value: object, method: str) -> bytes:
-    if not isinstance(value, (bytes, bytearray, memoryview)):
-        raise TypeError(f"`{method}` has to return bytes, not {'None' if value is None else type(value).__name__}")
-    # This copies only mutable buffers, which later commands could change.
-    return bytes(value)
+        return self.machine

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from typing import Any
 
+from .options import Options
 from .protocol import message
 from .sessions import SessionCommand
 from .testing_process import ProcessFailed, ReplicaProcess
@@ -42,7 +43,13 @@ class ReplicaFailed(AssertionError):
 
 
 def check(
-    new: Callable[[], Any], commands: Iterable[bytes], *, replicas: int = 3, seed: int | None = None, compare_saves: bool = False
+    new: Callable[[], Any],
+    commands: Iterable[bytes],
+    *,
+    replicas: int = 3,
+    seed: int | None = None,
+    compare_saves: bool = False,
+    **start_options: Any,
 ) -> list[bytes]:
     """Applies the commands to several replicas and returns the results. Raises `Divergence` at the first difference.
 
@@ -51,7 +58,10 @@ def check(
 
     Results are compared after every command, and so are digests if the machine has `digest`. Set `compare_saves` to compare saved bytes too, if
     equal states save equal bytes. `seed` (default: OUTRIGGER_TEST_SEED, or random) fixes the hash seeds, the contexts and the loads.
+
+    `start_options` are the options that the program passes to `outrigger.start`, such as `digest=False`.
     """
+    options = Options(**start_options)
     commands = list(commands)
     if wrong := [command for command in commands if not isinstance(command, bytes)]:
         raise TypeError(f"a command is bytes, not {type(wrong[0]).__name__}")
@@ -63,7 +73,7 @@ def check(
     try:
         with ExitStack() as stack:
             hash_seeds = run.random.sample(range(1, 1 << 32), replicas)
-            return run.play([stack.enter_context(ReplicaProcess(new, index, hash_seed)) for index, hash_seed in enumerate(hash_seeds)])
+            return run.play([stack.enter_context(ReplicaProcess(new, index, hash_seed, options)) for index, hash_seed in enumerate(hash_seeds)])
     except ProcessFailed as error:
         failure = ReplicaFailed(f"{run.where()}: {error}\n{run.how_to_repeat()}")
         failure.number, failure.seed = run.number, seed
@@ -116,7 +126,9 @@ class _Run:
             chance = _FREQUENT_LOADS / count if index == 1 else min(0.3, _RARE_LOADS / count)
             if self.random.random() < chance or self.number == len(self._commands):
                 source = process if index == 1 else self.random.choice(self._processes)
-                process.ask("load", source.ask("save"), self.number, self.random.random() < 0.5)
+                saved, may_restart = source.ask("save"), self.random.random() < 0.5
+                if not (may_restart and process.ask("restart", self.number)):
+                    process.ask("load", saved, self.number)
                 self._loaded[index] = self.number
         if self.number in self._loaded.values():
             self._compare_states()

@@ -14,9 +14,12 @@ import sys
 import tempfile
 import traceback
 from collections.abc import Callable
+from functools import partial
 from multiprocessing.connection import Connection
 from typing import Any
 
+from .machine_thread import MachineThread
+from .options import DEFAULTS, Options
 from .protocol import message
 from .replica import Replica
 from .snapshot import Spool
@@ -35,7 +38,7 @@ class _ImportedFarEnough(BaseException):
 
 
 class ReplicaProcess:
-    def __init__(self, new: Callable[[], Any], index: int, hash_seed: int) -> None:
+    def __init__(self, new: Callable[[], Any], index: int, hash_seed: int, options: Options = DEFAULTS) -> None:
         if _is_replica_process:
             raise _ImportedFarEnough
         try:
@@ -50,7 +53,7 @@ class ReplicaProcess:
         with theirs:
             program = f"import {__name__} as replica; replica.serve({theirs.fileno()})"
             self._process = subprocess.Popen([sys.executable, "-u", "-c", program], env=environment, pass_fds=[theirs.fileno()], stdin=subprocess.DEVNULL)
-        self._setup = (pickled, _module_files(), sys.argv)
+        self._setup = (pickled, _module_files(), sys.argv, options)
 
     def __enter__(self) -> ReplicaProcess:
         return self
@@ -126,12 +129,20 @@ class _Unpickler(pickle.Unpickler):
 class _Server:
     """The operations that the parent can request."""
 
-    def create(self, pickled: bytes, files: dict[str, tuple[str, str | None]], arguments: list[str]) -> None:
+    _thread: MachineThread | None = None
+
+    def perform(self, operation: str, arguments: tuple[Any, ...]) -> Any:
+        """With `create_on_caller`, a machine is used on another thread than the one that created it, as in a pod."""
+        job = partial(getattr(self, operation), *arguments)
+        return self._thread.submit(job).result() if self._thread and operation not in ("create", "restart") else job()
+
+    def create(self, pickled: bytes, files: dict[str, tuple[str, str | None]], arguments: list[str], options: Options) -> None:
         sys.argv = arguments
-        self._new = _Unpickler(pickled, files).load()
+        self._new_replica = partial(Replica, _Unpickler(pickled, files).load(), options)
+        self._thread = MachineThread() if options.create_on_caller else None
         # A streaming load collects garbage, which is slow if that includes all imported modules.
         gc.freeze()
-        self._replica = Replica(self._new)
+        self._replica = self._new_replica()
         methods = self._replica.methods
         if methods.missing:
             raise TypeError(f"{methods.name} has no method {' and no '.join(methods.missing)}")
@@ -160,13 +171,16 @@ class _Server:
         finally:
             data.close()
 
-    def load(self, saved: bytes, number: int, may_restart: bool) -> None:
-        if may_restart and self._replica.is_durable:
-            del self._replica
-            gc.collect()
-            self._replica = Replica(self._new)
-            if self._replica.number == number:
-                return
+    def restart(self, number: int) -> bool:
+        """Restarts a durable machine. Returns whether it continues at this command, and so needs no load."""
+        if not self._replica.is_durable:
+            return False
+        del self._replica
+        gc.collect()
+        self._replica = self._new_replica()
+        return self._replica.number == number
+
+    def load(self, saved: bytes, number: int) -> None:
         self._replica.load(Spool(on_disk=False, data=saved), number, 1)
 
 
@@ -181,7 +195,7 @@ def serve(descriptor: int) -> None:
         except (EOFError, OSError):
             return
         try:
-            response: tuple[Any, str] = (getattr(server, operation)(*arguments), "")
+            response: tuple[Any, str] = (server.perform(operation, arguments), "")
         except BaseException:
             response = (None, traceback.format_exc())
         pipe.send(response)
