@@ -258,27 +258,45 @@ func TestASecondStateMachineIsToldAndTakesOver(t *testing.T) {
 			m := startMember(t)
 			m.connected.Store(&name)
 			app, ctx := m.start(&journal{}), within(t, patience)
-			withoutDeadline := background(func() error { return app.Read(t.Context(), func() {}) })
-			errs := []error{app.WaitReady(t.Context()), app.Read(ctx, func() {}), app.ReadLocal(ctx, func() {})}
-			if done := proposing(t, app.client, ProposeOptions{}); proposes {
+			calls := []func(context.Context) error{
+				app.WaitReady,
+				func(ctx context.Context) error { return app.Read(ctx, func() {}) },
+				func(ctx context.Context) error { return app.ReadLocal(ctx, func() {}) },
+				func(ctx context.Context) error { _, err := app.Propose(ctx, nil); return err },
+			}
+			waiting := []<-chan error{background(func() error { return app.Read(t.Context(), func() {}) })}
+			// Without a deadline, this returns once the refusal has outlasted its grace period.
+			errs := []error{app.WaitReady(t.Context())}
+			if proposes {
+				calls = calls[:3]
+				done := proposing(t, app.client, ProposeOptions{})
 				receive(t, m.proposals).respond(wire.SessionResult_EXPIRED, new(uint64(20_000)))
 				retry := receive(t, m.proposals)
 				retry.respond(wire.SessionResult_APPLIED, nil)
 				if err := receive(t, done); err != nil || retry.Begun != 20_000 {
 					t.Fatal(err, retry)
 				}
-			} else {
-				errs = append(errs, receive(t, done))
+			}
+			for i, call := range calls {
+				waiting = append(waiting, background(func() error { return call(ctx) }))
+				short := within(t, briefly)
+				if errs = append(errs, call(short)); short.Err() == nil {
+					t.Errorf("call %d returned before its deadline", i)
+				}
 			}
 			for i, err := range errs {
 				if !errors.Is(err, ErrAlreadyConnected) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "4711") {
-					t.Errorf("call %d: %v", i, err)
+					t.Errorf("error %d: %v", i, err)
 				}
 			}
 			m.connected.Store(nil)
 			m.accept(1).apply(commandAt(1, "a"))
-			check(t, receive(t, withoutDeadline))
-			check(t, app.WaitReady(ctx))
+			if !proposes {
+				receive(t, m.proposals).respond(wire.SessionResult_APPLIED, nil)
+			}
+			for _, done := range waiting {
+				check(t, receive(t, done))
+			}
 		})
 	}
 }

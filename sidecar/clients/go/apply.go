@@ -88,12 +88,11 @@ func (a *Application) applyAll(ctx context.Context) error {
 }
 
 func (a *Application) hello() *wire.AppHello {
-	_, offersDigest := optional[Digester](a.state.machine)
 	hello := &wire.AppHello{
 		Instance:     fmt.Sprintf("process %d", os.Getpid()),
 		Position:     a.state.position,
 		PositionTerm: a.state.term,
-		OffersDigest: offersDigest,
+		OffersDigest: a.state.digester() != nil,
 		Machine:      a.machineName,
 	}
 	if hello.Position > 0 {
@@ -141,7 +140,7 @@ func (a *Application) loadPiece(stream wire.Consensus_ApplyClient, loading *spoo
 	}
 	if !piece.Last {
 		// Every piece is garbage by now, and would pile up beside the old state.
-		if _, isLoader := optional[StreamLoader](a.state.machine); isLoader && a.state.position > 0 && loading.size()/collectBytes > before/collectBytes {
+		if a.state.codec.loader() != nil && a.state.position > 0 && loading.size()/collectBytes > before/collectBytes {
 			runtime.GC()
 		}
 		return nil

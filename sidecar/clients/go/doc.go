@@ -19,6 +19,8 @@
 //
 // A state machine that wraps another one exposes that one's optional interfaces, except Durable, with a method Unwrap() StateMachine.
 //
+// If a type has one of these methods for another purpose, turn it off with [StartWith].
+//
 // # Failures
 //
 // A panic in Apply or Load, or an error from Load, is reported to the member and ends the process. A failing Save or Digest is logged and reported,
@@ -26,7 +28,7 @@
 //
 // # Installing
 //
-// The module path is not served by a proxy. Point it at a clone or at the git repository:
+// The library needs Go 1.26. The module path is not served by a proxy. Point it at a clone or at the git repository:
 //
 //	go mod edit -replace outrigger.dev/client=../outrigger/sidecar/clients/go
 //	go mod edit -replace outrigger.dev/client=HOST/OWNER/outrigger.git/sidecar/clients/go@main
@@ -35,4 +37,4 @@
 package outrigger
 
 // Version is the version of this library.
-const Version = "0.1.0"
+const Version = "0.2.0"

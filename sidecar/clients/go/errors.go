@@ -21,7 +21,7 @@ var (
 	// ErrKeyReused means that the idempotency key was first used for another command; see [ProposeOptions]. It also matches ErrRefused.
 	ErrKeyReused = fmt.Errorf("%w: its idempotency key was first used for another command; use a new key for each command", ErrRefused)
 
-	// ErrAlreadyConnected means that another state machine is connected to the member; see [Start]. It also matches [context.DeadlineExceeded].
+	// ErrAlreadyConnected means that the time ran out while another state machine was connected; see [Start]. It also matches [context.DeadlineExceeded].
 	ErrAlreadyConnected error = alreadyConnectedError{}
 
 	// ErrReentrant means that the call came from inside a method of the state machine or a read callback, where it would deadlock. The library cannot

@@ -46,17 +46,12 @@ func (a *Application) mustChange(ctx context.Context, operation wire.ReportFailu
 }
 
 // inspect calls a function that only reads the state, under the lock. It returns a panic as an error.
-func (a *Application) inspect(ctx context.Context, read func() error) (err error) {
+func (a *Application) inspect(ctx context.Context, read func() error) error {
 	if err := a.lock.acquire(ctx, a.applier.Load()); err != nil {
 		return err
 	}
 	defer a.lock.release()
-	defer func() {
-		if value := recover(); value != nil {
-			err = panicError(value)
-		}
-	}()
-	return read()
+	return attempt(read)
 }
 
 // panicError describes a panic and the line that raised it. It must be called directly by the deferred function that recovered.

@@ -10,7 +10,10 @@ import (
 	"outrigger.dev/client/wire"
 )
 
-const maxMachineNameBytes = 256
+const (
+	maxMachineNameBytes = 256
+	maxLayers           = 64
+)
 
 // StateMachine is what an application replicates. It is called by one goroutine at a time.
 type StateMachine interface {
@@ -59,7 +62,7 @@ type Digester interface {
 	Digest() []byte
 }
 
-// StreamSaver is an optional interface of a [StateMachine] with a large state.
+// StreamSaver is an optional interface of a [StateMachine] with a large state. Implement it together with [StreamLoader], and see [Streaming].
 //
 // The library buffers the state in an unlinked file in [os.TempDir], or in memory if it cannot write there. In a pod with a read-only root filesystem,
 // mount an emptyDir at /tmp. Garbage from commands can still double the heap unless GOGC or GOMEMLIMIT is set.
@@ -78,24 +81,36 @@ type wrapper interface {
 	Unwrap() StateMachine
 }
 
-// optional finds the outermost implementation of T among a state machine and those that it wraps.
-func optional[T any](machine StateMachine) (T, bool) {
-	for {
-		found, isFound := machine.(T)
+// layers returns a state machine and those that it wraps, outermost first. An Unwrap that has another purpose may return nil or lead in a circle.
+func layers(machine StateMachine) []StateMachine {
+	all := []StateMachine{machine}
+	for len(all) < maxLayers {
 		outer, isWrapper := machine.(wrapper)
-		if isFound || !isWrapper {
-			return found, isFound
+		if !isWrapper {
+			break
 		}
-		machine = outer.Unwrap()
+		if machine = outer.Unwrap(); machine == nil {
+			break
+		}
+		all = append(all, machine)
 	}
+	return all
+}
+
+// optional finds the outermost implementation of T among a state machine and those that it wraps.
+func optional[T any](machine StateMachine) (found T, isFound bool) {
+	for _, layer := range layers(machine) {
+		if found, isFound = layer.(T); isFound {
+			break
+		}
+	}
+	return found, isFound
 }
 
 // machineName is the innermost state machine's type name, without its package. It is empty for an unnamed type.
 func machineName(machine StateMachine) string {
-	if outer, isWrapper := machine.(wrapper); isWrapper {
-		return machineName(outer.Unwrap())
-	}
-	named := reflect.TypeOf(machine)
+	all := layers(machine)
+	named := reflect.TypeOf(all[len(all)-1])
 	if named.Kind() == reflect.Pointer {
 		named = named.Elem()
 	}

@@ -65,7 +65,11 @@ func startMember(t *testing.T) *fakeMember {
 }
 
 func (m *fakeMember) start(machine StateMachine) *Application {
-	app, err := Start(m.address, machine)
+	return m.startWith(machine, StartOptions{})
+}
+
+func (m *fakeMember) startWith(machine StateMachine, options StartOptions) *Application {
+	app, err := StartWith(m.address, machine, options)
 	check(m.t, err)
 	m.t.Cleanup(func() { app.Close() })
 	return app

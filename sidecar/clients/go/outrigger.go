@@ -32,14 +32,19 @@ type Application struct {
 // Start runs a state machine beside the member at this address: 127.0.0.1:2382 in a pod, OUTRIGGER_APP with outrigger-local. It does not wait for the
 // member; [Application.WaitReady] does.
 //
-// A member has one state machine. A second one logs an error and takes over when the first one ends. After its first second of waiting, its reads fail at
-// once with [ErrAlreadyConnected] if their context has a deadline; other reads wait. Its proposals go through the first state machine if both have the
-// same type name, and otherwise behave like reads.
+// A member has one state machine. A second one logs an error and takes over when the first one ends. Its reads wait for that, and fail with
+// [ErrAlreadyConnected] at their context's deadline. After a second, its proposals go through the first state machine if both have the same type name;
+// otherwise they behave like reads.
 func Start(address string, machine StateMachine) (*Application, error) {
+	return StartWith(address, machine, StartOptions{})
+}
+
+// StartWith is [Start] with options.
+func StartWith(address string, machine StateMachine, options StartOptions) (*Application, error) {
 	if machine == nil {
 		return nil, errors.New("the state machine is nil: to only propose, use Connect")
 	}
-	state, err := newState(machine)
+	state, err := newState(machine, options)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package outrigger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,23 +18,31 @@ func (a *Application) Read(ctx context.Context, look func()) error {
 		return ErrReentrant
 	}
 	for {
-		if err := a.readiness.get().refusalFor(ctx); err != nil {
-			return err
-		}
-		reached, err := a.client.member.ReadIndex(ctx, &wire.ReadIndexRequest{})
-		if err == nil {
-			var isDone bool
-			if isDone, err = a.lookIf(ctx, func() bool { return a.state.position >= reached.Number }, look); isDone {
-				return nil
-			}
+		isDone, err := a.tryRead(ctx, look)
+		if isDone {
+			return nil
 		}
 		if err == nil {
 			err = errors.New("another process is the member's application")
 		}
 		if ended := a.client.rest(ctx); ended != nil {
+			if refusal := a.readiness.get().refusalAtDeadline(ended); refusal != nil {
+				return refusal
+			}
 			return fmt.Errorf("the state is not up to date in time: %w (%w)", err, ended)
 		}
 	}
+}
+
+func (a *Application) tryRead(ctx context.Context, look func()) (isDone bool, err error) {
+	if a.readiness.get().standsBy(ctx) {
+		return false, nil
+	}
+	reached, err := a.client.member.ReadIndex(ctx, &wire.ReadIndexRequest{})
+	if err != nil {
+		return false, err
+	}
+	return a.lookIf(ctx, func() bool { return a.state.position >= reached.Number }, look)
 }
 
 // ReadLocal is Read without a quorum: it calls look on this replica's state, which can be arbitrarily stale.
@@ -45,11 +54,9 @@ func (a *Application) ReadLocal(ctx context.Context, look func()) error {
 	}
 	for a.client.lifetime.Err() == nil {
 		status := a.readiness.get()
-		if err := status.refusalFor(ctx); err != nil {
-			return err
-		}
-		if isDone, err := a.lookIf(ctx, func() bool { return a.readiness.get().isReady() }, look); isDone || err != nil {
-			return err
+		isDone, err := a.lookIf(ctx, func() bool { return a.readiness.get().isReady() }, look)
+		if isDone || err != nil {
+			return cmp.Or(status.refusalAtDeadline(err), err)
 		}
 		if err := a.client.rest(ctx); err != nil {
 			return status.notReady(err)

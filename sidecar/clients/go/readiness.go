@@ -2,6 +2,7 @@ package outrigger
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -74,16 +75,25 @@ func (s replicaStatus) isReady() bool {
 	return s.isReplayed && s.refusal == nil
 }
 
-// refusalFor returns the error that ends a call at once. A call without a deadline waits for the takeover instead.
-func (s replicaStatus) refusalFor(ctx context.Context) error {
-	if _, hasDeadline := ctx.Deadline(); hasDeadline && s.refusal != nil {
-		return s.refusal
+// standsBy reports whether a read must wait for the takeover. One without a deadline may use a state that this process already has.
+func (s replicaStatus) standsBy(ctx context.Context) bool {
+	_, hasDeadline := ctx.Deadline()
+	return hasDeadline && s.refusal != nil
+}
+
+// refusalAtDeadline returns an error if a call's time has run out while another state machine is connected.
+func (s replicaStatus) refusalAtDeadline(cause error) error {
+	if errors.Is(cause, context.DeadlineExceeded) && errors.Is(s.streamError, ErrAlreadyConnected) {
+		return s.streamError
 	}
 	return nil
 }
 
 // notReady explains why a call gave up waiting for the replica.
 func (s replicaStatus) notReady(cause error) error {
+	if err := s.refusalAtDeadline(cause); err != nil {
+		return err
+	}
 	if s.streamError == nil {
 		return fmt.Errorf("the member has not given the state yet: %w", cause)
 	}
@@ -91,17 +101,18 @@ func (s replicaStatus) notReady(cause error) error {
 }
 
 // WaitReady returns once the state machine has every command that was committed when it first connected. If another state machine is connected to the
-// member, it returns [ErrAlreadyConnected] after about a second, with or without a deadline.
+// member, it returns [ErrAlreadyConnected] at the context's deadline, or after about a second if there is none.
 func (a *Application) WaitReady(ctx context.Context) error {
 	if isInCallback(a.client.address) {
 		return ErrReentrant
 	}
 	for a.client.lifetime.Err() == nil {
 		status := a.readiness.get()
-		if status.refusal != nil {
+		// Released programs make this call to learn whether they are the second replica, and would otherwise never be told.
+		if _, hasDeadline := ctx.Deadline(); !hasDeadline && status.refusal != nil {
 			return status.refusal
 		}
-		if status.isReplayed {
+		if status.isReady() {
 			return nil
 		}
 		if err := a.client.rest(ctx); err != nil {
@@ -120,9 +131,6 @@ func (a *Application) admit(ctx context.Context) (hasReplica bool, err error) {
 		}
 		if status.refusal != nil && status.refusal.machine == a.machineName && a.machineName != "" {
 			return false, nil
-		}
-		if err := status.refusalFor(ctx); err != nil {
-			return false, fmt.Errorf("nothing was proposed: %w", err)
 		}
 		if err := a.client.rest(ctx); err != nil {
 			return false, fmt.Errorf("nothing was proposed in time: %w", status.notReady(err))

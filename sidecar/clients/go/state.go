@@ -1,13 +1,11 @@
 package outrigger
 
 import (
-	"bufio"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"runtime/debug"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -28,6 +26,8 @@ const (
 // state is the state machine with its sessions and its position in the log.
 type state struct {
 	machine                 StateMachine
+	codec                   codec
+	ignoresDigest           bool
 	sessions                *sessions
 	cluster, position, term uint64
 	// applying is the number of the last command that apply began.
@@ -36,8 +36,12 @@ type state struct {
 	replayUpTo *uint64
 }
 
-func newState(machine StateMachine) (state, error) {
-	s := state{machine: machine, sessions: newSessions()}
+func newState(machine StateMachine, options StartOptions) (state, error) {
+	codec, err := newCodec(machine, options.Streaming)
+	if err != nil {
+		return state{}, err
+	}
+	s := state{machine: machine, codec: codec, ignoresDigest: options.IgnoreDigest, sessions: newSessions()}
 	durable, isDurable := machine.(Durable)
 	if !isDurable {
 		return s, nil
@@ -86,10 +90,18 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 	return answers, s.commit(false)
 }
 
+// digester is nil if the state machine is none, or if its digest is ignored.
+func (s *state) digester() (digester Digester) {
+	if !s.ignoresDigest {
+		digester, _ = optional[Digester](s.machine)
+	}
+	return digester
+}
+
 // digest returns nil if the state machine offers none.
 func (s *state) digest() []byte {
-	digester, isDigester := optional[Digester](s.machine)
-	if !isDigester {
+	digester := s.digester()
+	if digester == nil {
 		return nil
 	}
 	digest := digester.Digest()
@@ -103,13 +115,7 @@ func (s *state) digest() []byte {
 
 // save writes the state machine's own state to data and returns a whole SessionState that reads from it. Later commands do not affect the result.
 func (s *state) save(data *spool) (saved io.Reader, size int64, err error) {
-	if saver, isSaver := optional[StreamSaver](s.machine); isSaver {
-		err = saver.SaveStateTo(data)
-	} else {
-		// The slice may point into the state, so it cannot be uploaded in place.
-		_, err = data.Write(s.machine.Save())
-	}
-	if err != nil {
+	if err := s.codec.save(data); err != nil {
 		return nil, 0, err
 	}
 	return frameState(s.sessions.export(), data.reader())
@@ -121,30 +127,11 @@ func (s *state) load(saved *io.SectionReader, position, term uint64) error {
 	if err != nil {
 		return fmt.Errorf("the saved state is not of a client library: %w", err)
 	}
-	if err := s.loadMachine(data); err != nil {
+	if err := s.codec.load(data); err != nil {
 		return fmt.Errorf("the application cannot load its saved state: %w", err)
 	}
 	s.sessions, s.position, s.term = sessionsOf(envelope), position, term
 	return s.commit(true)
-}
-
-func (s *state) loadMachine(data *io.SectionReader) error {
-	loader, isLoader := optional[StreamLoader](s.machine)
-	if !isLoader {
-		// It is not nil even if it is empty: nil stands for the initial state.
-		whole := make([]byte, data.Size())
-		if _, err := io.ReadFull(data, whole); err != nil {
-			return err
-		}
-		return s.machine.Load(whole)
-	}
-	if err := s.machine.Load(nil); err != nil {
-		return err
-	}
-	if data.Size() >= collectBytes {
-		debug.FreeOSMemory()
-	}
-	return loader.LoadStateFrom(bufio.NewReaderSize(data, 64<<10))
 }
 
 func (s *state) reset() error {

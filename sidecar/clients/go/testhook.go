@@ -9,8 +9,8 @@ import (
 )
 
 func init() {
-	testhook.NewReplica = func(machine any) (testhook.Replica, error) {
-		state, err := newState(machine.(StateMachine))
+	testhook.NewReplica = func(machine, options any) (testhook.Replica, error) {
+		state, err := newState(machine.(StateMachine), options.(StartOptions))
 		return &offlineReplica{state}, err
 	}
 }

@@ -50,6 +50,8 @@ type Options struct {
 	// RealClock turns the fake clock of [testing/synctest] off. Set it if the state machine has background goroutines that tick or outlive it, or if
 	// the test already runs in a bubble.
 	RealClock bool
+	// Start has the options that the program passes to [outrigger.StartWith].
+	Start outrigger.StartOptions
 }
 
 // Check fails the test if the replicas diverge or the state machine fails. It returns the commands' results.

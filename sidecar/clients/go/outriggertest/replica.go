@@ -18,6 +18,7 @@ import (
 type replica struct {
 	index        int
 	newMachine   func() outrigger.StateMachine
+	options      outrigger.StartOptions
 	compareSaved bool
 
 	machine  outrigger.StateMachine
@@ -60,7 +61,7 @@ func (r *replica) start() (err error) {
 		return err
 	}
 	r.machine = r.newMachine()
-	r.sessions, err = testhook.NewReplica(r.machine)
+	r.sessions, err = testhook.NewReplica(r.machine, r.options)
 	return err
 }
 

@@ -78,7 +78,7 @@ func (s *simulation) round(number int) error {
 	saveChance := min(1, savesPerRound/float64(len(s.log))) / float64(1+number%8)
 	for index := range s.options.Replicas {
 		s.sleep(400*day, 30*day)
-		r := &replica{index: index, newMachine: s.newMachine, compareSaved: s.options.CompareSaved}
+		r := &replica{index: index, newMachine: s.newMachine, options: s.options.Start, compareSaved: s.options.CompareSaved}
 		if err := r.guard(func() error { return s.run(r, saveChance) }); err != nil && !errors.Is(err, errDiverged) {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 	"google.golang.org/protobuf/proto"
 
+	outrigger "outrigger.dev/client"
 	"outrigger.dev/client/internal/testhook"
 	"outrigger.dev/client/wire"
 )
@@ -49,7 +50,7 @@ func TestAReleasedFileOpensAndThenKeepsKeyDigests(t *testing.T) {
 	}
 
 	store := must(Open(path, &journal{}))
-	replica := must(testhook.NewReplica(store))
+	replica := must(testhook.NewReplica(store, outrigger.StartOptions{}))
 	for i, step := range []struct{ key, result string }{{"a", "a"}, {"c", "abc"}} {
 		command := &wire.SessionCommand{Session: []byte(step.key), Sequence: 1, Data: []byte(step.key), Digest: 42}
 		var result wire.SessionResult
@@ -65,7 +66,7 @@ func TestAReleasedFileOpensAndThenKeepsKeyDigests(t *testing.T) {
 	store = must(Open(path, &journal{}))
 	defer store.Close()
 	var state wire.SessionState
-	err := proto.Unmarshal(must(must(testhook.NewReplica(store)).Save()), &state)
+	err := proto.Unmarshal(must(must(testhook.NewReplica(store, outrigger.StartOptions{})).Save()), &state)
 	if err != nil || string(state.Data) != "abc" || len(state.Sessions) != 3 || state.Sessions[0].Digest != 0 || state.Sessions[2].Digest != 42 {
 		t.Fatal(&state, err)
 	}

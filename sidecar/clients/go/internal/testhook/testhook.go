@@ -17,5 +17,5 @@ type Replica interface {
 	Reset() error
 }
 
-// NewReplica wraps an outrigger.StateMachine. Package outrigger sets it during initialization.
-var NewReplica func(machine any) (Replica, error)
+// NewReplica wraps an outrigger.StateMachine, given its outrigger.StartOptions. Package outrigger sets it during initialization.
+var NewReplica func(machine, options any) (Replica, error)
