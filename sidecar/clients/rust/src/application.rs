@@ -35,9 +35,9 @@ impl<M: StateMachine> Application<M> {
     /// Starts the replica and returns at once; the member need not be running yet. `address` is the member's `--listen-app`:
     /// `127.0.0.1:2382` in a pod, or `OUTRIGGER_APP` under `outrigger-local`.
     ///
-    /// A member feeds one replica. A second one logs an error and takes over when the first one ends. After 1 s of waiting its reads
-    /// fail with [`Error::is_already_connected`]. So do its proposals, unless the first replica's type has the same name as `M`: then
-    /// that replica computes their results.
+    /// A member feeds one replica. A second one logs an error and takes over when the first one ends. Its calls wait for that, and
+    /// fail with [`Error::is_already_connected`] when their time is over. If the first replica's type has the same name as `M`,
+    /// proposals wait only 1 s: then that replica computes their results.
     ///
     /// # Errors
     /// [`Error::Address`].
@@ -56,11 +56,11 @@ impl<M: StateMachine> Application<M> {
     /// Waits until the replica is connected and has replayed the commands from before its start.
     ///
     /// # Errors
-    /// [`Error::Timeout`]; immediately, with [`Error::is_already_connected`], if the member has another replica.
+    /// [`Error::Timeout`], with [`Error::is_already_connected`] if the member still has another replica.
     pub async fn wait_ready(&self) -> Result<(), Error> {
         callback::forbid_reentry(&self.shared.member)?;
-        let now = Instant::now();
-        link::wait_for(&self.shared.link, now + TIMEOUT, |link| Ok(link.is_ready(now)?.then_some(()))).await
+        link::wait_for(&self.shared.link, Instant::now() + TIMEOUT, |link| link.is_ready().then_some(()))
+            .await
     }
 
     /// Has every replica apply the command, and returns this one's result. It is retried until [`TIMEOUT`], and applied at most once.
@@ -104,7 +104,7 @@ impl<M: StateMachine> Application<M> {
         callback::forbid_reentry(&self.shared.member)?;
         let (mut stub, deadline) = (self.proposer.stub.clone(), Instant::now() + TIMEOUT);
         loop {
-            lock(&self.shared.link).check_conflict()?;
+            link::wait_for(&self.shared.link, deadline, |link| (!link.stands_by()).then_some(())).await?;
             let why = match timeout_at(deadline, stub.read_index(ReadIndexRequest {})).await {
                 Ok(Ok(index)) => {
                     self.shared.wait_idle(deadline).await?;
@@ -119,7 +119,7 @@ impl<M: StateMachine> Application<M> {
                 Err(_) => "no answer in time".to_owned(),
             };
             if !may_retry(deadline).await {
-                return Err(Error::Timeout(why));
+                return Err(lock(&self.shared.link).refusal().unwrap_or(Error::Timeout(why)));
             }
         }
     }
@@ -133,7 +133,7 @@ impl<M: StateMachine> Application<M> {
     pub async fn read_local<T>(&self, look: impl FnOnce(&M) -> T) -> Result<T, Error> {
         callback::forbid_reentry(&self.shared.member)?;
         let deadline = Instant::now() + TIMEOUT;
-        let is_readable = |link: &Link| link.check_conflict().map(|()| link.begun);
+        let is_readable = |link: &Link| link.begun.filter(|_| !link.stands_by());
         loop {
             link::wait_for(&self.shared.link, deadline, is_readable).await?;
             self.shared.wait_idle(deadline).await?;

@@ -34,7 +34,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether this is a [`Timeout`](Self::Timeout) because another state machine is connected to the member. Run one
+    /// Whether this is a [`Timeout`](Self::Timeout) at whose end another state machine was connected. Run one
     /// [`Application`](crate::Application) per pod, and use a [`Client`](crate::Client) in the other processes.
     #[must_use]
     pub fn is_already_connected(&self) -> bool {

@@ -28,7 +28,6 @@ pub(crate) struct Link {
 #[derive(Debug)]
 struct Conflict {
     first: Instant,
-    latest: Instant,
     is_same_machine: bool,
 }
 
@@ -41,43 +40,40 @@ impl Link {
     /// Records why a stream ended. Returns whether the reason differs from the previous one.
     pub(crate) fn disconnected(&mut self, status: &Status, machine: &str) -> bool {
         self.is_connected = false;
-        let (previous, latest) = (self.conflict.take(), Instant::now());
+        let previous = self.conflict.take();
         if status.code() == Code::AlreadyExists {
             let other = status.metadata().get_bin(MACHINE_TRAILER).and_then(|name| name.to_bytes().ok());
             let is_same_machine = other.is_some_and(|other| other == machine);
-            let first = previous.map_or(latest, |previous| previous.first);
-            self.conflict = Some(Conflict { first, latest, is_same_machine });
+            let first = previous.map_or_else(Instant::now, |previous| previous.first);
+            self.conflict = Some(Conflict { first, is_same_machine });
         }
         let is_new = status.message() != self.error;
         status.message().clone_into(&mut self.error);
         is_new
     }
 
-    /// Fails once another state machine has held the member for longer than the grace period.
-    pub(crate) fn check_conflict(&self) -> Result<(), Error> {
-        match &self.conflict {
-            Some(conflict) if conflict.first.elapsed() >= GRACE => Err(Error::already_connected(&self.error)),
-            Some(_) | None => Ok(()),
+    /// Whether another state machine has held the member for longer than the grace period.
+    pub(crate) fn stands_by(&self) -> bool {
+        self.conflict.as_ref().is_some_and(|conflict| conflict.first.elapsed() >= GRACE)
+    }
+
+    /// Whether the replica is connected and has caught up.
+    pub(crate) const fn is_ready(&self) -> bool {
+        self.is_connected && self.begun.is_some()
+    }
+
+    /// Which replica a proposal goes through; `None` if it has to wait.
+    pub(crate) fn route(&self) -> Option<Route> {
+        if self.stands_by() {
+            self.conflict.as_ref().filter(|other| other.is_same_machine).map(|_| Route::Other)
+        } else {
+            self.begun.map(|begun| Route::Own { begun })
         }
     }
 
-    /// Whether the replica is connected and has caught up. Fails if the member has refused it after `since`.
-    pub(crate) fn is_ready(&self, since: Instant) -> Result<bool, Error> {
-        if self.conflict.as_ref().is_some_and(|conflict| conflict.latest >= since) {
-            return Err(Error::already_connected(&self.error));
-        }
-        Ok(self.is_connected && self.begun.is_some())
-    }
-
-    /// Which replica a proposal goes through; `None` if that is not known yet.
-    pub(crate) fn route(&self) -> Result<Option<Route>, Error> {
-        match self.check_conflict() {
-            Ok(()) => Ok(self.begun.map(|begun| Route::Own { begun })),
-            Err(_) if self.conflict.as_ref().is_some_and(|other| other.is_same_machine) => {
-                Ok(Some(Route::Other))
-            }
-            Err(error) => Err(error),
-        }
+    /// The error of a call whose time is over, if the member has another state machine.
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        self.conflict.as_ref().map(|_| Error::already_connected(&self.error))
     }
 
     fn timeout(&self) -> Error {
@@ -86,7 +82,7 @@ impl Link {
         } else {
             &self.error
         };
-        Error::Timeout(why.to_owned())
+        self.refusal().unwrap_or_else(|| Error::Timeout(why.to_owned()))
     }
 }
 
@@ -99,14 +95,14 @@ pub(crate) enum Route {
     Other,
 }
 
-/// Polls `probe` until it returns a value or an error.
+/// Polls `probe` until it returns a value.
 pub(crate) async fn wait_for<T>(
     link: &Mutex<Link>,
     deadline: Instant,
-    probe: impl Fn(&Link) -> Result<Option<T>, Error>,
+    probe: impl Fn(&Link) -> Option<T>,
 ) -> Result<T, Error> {
     loop {
-        if let Some(found) = probe(&lock(link))? {
+        if let Some(found) = probe(&lock(link)) {
             return Ok(found);
         }
         if !may_retry(deadline).await {
@@ -125,6 +121,7 @@ mod tests {
     use tonic::metadata::MetadataValue;
 
     use super::*;
+    use crate::member::PAUSE;
 
     fn refused_by(other: Option<&str>, ago: Duration) -> Link {
         let (mut link, mut status) = (Link::default(), Status::already_exists("process 17"));
@@ -139,22 +136,29 @@ mod tests {
 
     #[test]
     fn a_second_state_machine_proposes_only_through_one_of_its_own_type() {
-        assert_eq!(refused_by(Some("Queue"), Duration::ZERO).route().unwrap(), None);
-        assert_eq!(refused_by(Some("Queue"), GRACE).route().unwrap(), Some(Route::Other));
+        assert_eq!(refused_by(Some("Queue"), Duration::ZERO).route(), None);
+        assert_eq!(refused_by(Some("Queue"), GRACE).route(), Some(Route::Other));
         for other in [Some("Counter"), None] {
-            let error = refused_by(other, GRACE).route().unwrap_err();
-            assert!(error.is_already_connected() && error.to_string().contains("process 17"), "{error}");
+            assert_eq!(refused_by(other, GRACE).route(), None);
         }
+    }
+
+    #[tokio::test]
+    async fn a_second_state_machine_is_told_when_its_time_is_over() {
+        let (link, deadline) = (Mutex::new(refused_by(None, GRACE)), Instant::now() + 4 * PAUSE);
+        let error = wait_for(&link, deadline, Link::route).await.unwrap_err();
+        assert!(error.is_already_connected() && error.to_string().contains("process 17"), "{error}");
+        assert!(Instant::now() + PAUSE >= deadline);
     }
 
     #[test]
     fn a_conflict_ends_when_the_member_answers_otherwise() {
         let mut link = refused_by(None, GRACE);
         link.disconnected(&Status::unavailable("no leader"), "Queue");
-        link.check_conflict().unwrap();
+        assert!(!link.stands_by() && link.refusal().is_none());
         let mut link = refused_by(None, GRACE);
         link.connected();
-        link.check_conflict().unwrap();
+        assert!(!link.stands_by() && link.refusal().is_none());
     }
 
     #[tokio::test]
