@@ -1,4 +1,4 @@
-//! Commands, flags and environment variables, read from each binary's help; and the keys of the configuration file.
+//! Commands, flags, their defaults and environment variables, read from each binary's help; and the keys of the configuration file.
 //!
 //! A renamed flag keeps its old name as a `visible_alias`, because the help does not show hidden aliases.
 
@@ -6,17 +6,18 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 
+use crate::defaults::flag_defaults;
 use crate::product::{Items, Product, recorded};
 
 const PROGRAMS: [&str; 4] = ["outrigger", "outrigger-operator", "outrigger-local", "kubectl-outrigger"];
 
 #[tokio::test]
-async fn commands_flags_and_variables_are_kept() -> Result<()> {
+async fn commands_flags_defaults_and_variables_are_kept() -> Result<()> {
     let product = Product::selected()?;
     let mut pending: Items = PROGRAMS.map(str::to_owned).into();
     // Forwarded and hidden commands are not listed in the help of their parent.
     pending.extend(recorded("cli")?.into_iter().map(|(_, item)| item).filter(|item| !item.contains(':')));
-    let mut items = Items::new();
+    let (mut items, mut defaults) = (Items::new(), Items::new());
     while let Some(command) = pending.pop_first() {
         let Ok(help) = product.stdout(&format!("{command} -h")).await else { continue };
         let mut position = 0;
@@ -26,14 +27,22 @@ async fn commands_flags_and_variables_are_kept() -> Result<()> {
                 pending.insert(format!("{command} {name}"));
             } else if heading == "Arguments:" {
                 position += 1;
-                items.insert(format!("{command}: argument {position}"));
+                let argument = format!("{command}: argument {position}");
+                defaults.extend(flag_defaults(&argument, &entry));
+                items.insert(argument);
             } else {
                 items.extend(flag_items(&entry).iter().map(|item| format!("{command}: {item}")));
+                for flag in
+                    flag_names(&entry).iter().filter(|name| name.starts_with("--") && **name != "--version")
+                {
+                    defaults.extend(flag_defaults(&format!("{command}: {flag}"), &entry));
+                }
             }
         }
         items.insert(command);
     }
-    product.check("cli", &items)
+    product.check("cli", &items)?;
+    product.check("cli-defaults", &defaults)
 }
 
 #[tokio::test]

@@ -1,32 +1,46 @@
-//! The released examples stay unchanged, apart from comments and the line with `spec.access`.
+//! The manifests among the released examples are still accepted.
 //!
-//! The e2e tests run `examples/` on the current product. That proves compatibility only while nobody adapts an example to a change.
+//! `tests/releases/COMMIT/examples` has unchanged copies, so `examples/` is free to change.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::AccessScope;
-use outrigger_operator::crd::load::load;
+use anyhow::{Context, Result, anyhow, ensure};
+use outrigger_operator::cluster::validate::validate;
+use outrigger_operator::crd::load::{load, objects};
+use outrigger_operator::crd::user::RaftUser;
+use outrigger_operator::crd::{AccessScope, RaftBackup};
+use outrigger_tests::releases;
+use serde::Deserialize as _;
+use serde_json::Value;
 
-use crate::product::{Items, Product, files};
+use crate::product::{Product, RELEASES, files};
 
-/// These may change, because `tests/conformance/test_release.py` takes their released versions from git.
-const STATE_MACHINES: [&str; 3] = ["counter/counter.py", "queue/src/main.rs", "shardmap/main.go"];
+/// The `orders.yaml` of the release that is being recorded, or else of the first release.
+pub(crate) fn orders(product: &Product) -> PathBuf {
+    let first = Path::new(RELEASES).join(releases::FIRST.commit);
+    (if product.recording.is_some() { &product.src } else { &first }).join("examples/orders.yaml")
+}
 
+/// When recording, it first copies the manifests, the programs and the chart's values. Build files are left out, so that no tool
+/// takes a copy for a project.
 #[test]
-fn released_examples_are_unchanged() -> Result<()> {
-    let (product, mut items) = (Product::selected()?, Items::new());
-    for path in files(&product.src.join("examples"), &["go", "py", "rs", "yaml"])? {
-        if STATE_MACHINES.iter().any(|program| path.ends_with(program)) {
-            continue;
+fn released_manifests_are_accepted() -> Result<()> {
+    let product = Product::selected()?;
+    if let Some(directory) = product.recording_directory() {
+        for path in files(&product.src.join("examples"), &["go", "py", "rs", "yaml"])? {
+            let copy = directory.join(path.strip_prefix(&product.src)?);
+            fs::create_dir_all(copy.parent().context("no parent directory")?)?;
+            fs::copy(path, copy)?;
         }
-        let has_slashes = path.extension().is_some_and(|extension| extension == "go" || extension == "rs");
-        let checksum = checksum(&fs::read_to_string(&path)?, if has_slashes { "//" } else { "#" });
-        items.insert(format!("{} {checksum:016x}", path.strip_prefix(&product.src)?.display()));
+        let values = fs::read_to_string(product.src.join("charts/outrigger/values.yaml"))?;
+        let values = values
+            .split_inclusive('\n')
+            .filter(|line| !line.trim().is_empty() && !line.trim().starts_with('#'));
+        fs::write(directory.join("values.yaml"), values.collect::<String>())?;
+        return check_manifests(&directory);
     }
-    product
-        .check("examples", &items)
-        .context("the code of a released example changed: restore it and add a new example")
+    releases::ALL.iter().try_for_each(|release| check_manifests(&Path::new(RELEASES).join(release.commit)))
 }
 
 #[test]
@@ -43,12 +57,26 @@ fn example_manifests_are_valid_and_closed() -> Result<()> {
     Ok(())
 }
 
-/// FNV-1a of the text without blank lines, line comments and `spec.access`, which every example sets and no release had.
-fn checksum(text: &str, comment: &str) -> u64 {
-    let trailing = format!(" {comment} ");
-    let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.trim().starts_with(comment));
-    let lines = lines.filter(|line| !line.starts_with("  access: {scope: "));
-    let code = lines.filter_map(|line| line.split(&trailing).next());
-    let bytes = code.flat_map(|line| line.trim_end().bytes().chain(*b"\n"));
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+fn check_manifests(release: &Path) -> Result<()> {
+    let manifests = files(&release.join("examples"), &["yaml"])?;
+    ensure!(!manifests.is_empty(), "{} has no manifest", release.display());
+    manifests.iter().try_for_each(|path| check_manifest(path).with_context(|| path.display().to_string()))
+}
+
+fn check_manifest(path: &Path) -> Result<()> {
+    let text = fs::read_to_string(path)?;
+    for cluster in load(&text)? {
+        validate(&cluster).map_err(|error| anyhow!("{error:?}"))?;
+    }
+    // The loader skips the other kinds.
+    for document in serde_yaml::Deserializer::from_str(&text) {
+        for object in objects(Value::deserialize(document)?) {
+            match object.get("kind").and_then(Value::as_str) {
+                Some("RaftUser") => drop(RaftUser::deserialize(&object)?),
+                Some("RaftBackup") => drop(RaftBackup::deserialize(&object)?),
+                Some(_) | None => {}
+            }
+        }
+    }
+    Ok(())
 }

@@ -9,14 +9,26 @@ use tokio::net::TcpStream;
 
 use crate::product::{Items, literals};
 
-/// The bearer token of every request.
+/// The bearer token of [`request`].
 pub(crate) const TOKEN: &str = "token-of-the-interface-tests";
 
 /// Sends `METHOD /path` with a body, and returns the head and the body of the response.
 pub(crate) async fn request(server: SocketAddr, line: &str, body: &str) -> Result<(String, String)> {
+    send(server, line, &format!("Authorization: Bearer {TOKEN}\r\n"), body).await
+}
+
+/// Like [`request`], without the token.
+pub(crate) async fn anonymous_request(
+    server: SocketAddr,
+    line: &str,
+    body: &str,
+) -> Result<(String, String)> {
+    send(server, line, "", body).await
+}
+
+async fn send(server: SocketAddr, line: &str, headers: &str, body: &str) -> Result<(String, String)> {
     let mut stream = TcpStream::connect(server).await?;
-    let headers =
-        format!("Host: {server}\r\nAuthorization: Bearer {TOKEN}\r\nContent-Length: {}", body.len());
+    let headers = format!("Host: {server}\r\n{headers}Content-Length: {}", body.len());
     stream.write_all(format!("{line} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes()).await?;
     let mut response = String::new();
     tokio::time::timeout(STEP, stream.read_to_string(&mut response)).await??;

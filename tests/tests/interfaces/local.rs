@@ -6,12 +6,13 @@ use outrigger_tests::cluster::STEP;
 use outrigger_tests::process::{Process, Spec};
 use outrigger_tests::wait;
 
+use crate::examples;
 use crate::product::{Items, Product, json_fields};
 
 #[tokio::test]
 async fn operator_local_runs_a_cluster_and_its_json_fields_are_kept() -> Result<()> {
     let (product, directory, range) = (Product::selected()?, tempfile::tempdir()?, AddressRange::claim()?);
-    // 696bd0b has only the new name.
+    // 696bd0b has only the new name, and later releases have both.
     let (program, up, prefix) = if product.recording.is_some() && product.has("outrigger-local") {
         ("outrigger-local", "up", "outrigger-local")
     } else {
@@ -20,16 +21,20 @@ async fn operator_local_runs_a_cluster_and_its_json_fields_are_kept() -> Result<
     let data = directory.path().join("data");
     let spec = Spec::new("local", &product.bin.join(program), directory.path().join("log"))
         .argument(up)
-        .flag("-f", product.src.join("examples/orders.yaml"))
+        .flag("-f", examples::orders(&product))
         .flag("--data-dir", &data)
         .flag("--loopback", format!("{}/24", range.address(0)));
     let mut runner = Process::spawn(spec)?;
     let line = format!("{prefix} status orders --data-dir {}", data.display());
     let healthy = async || product.json(&line).await.ok().filter(|view| view["status"]["phase"] == "Healthy");
     let view = wait::until("a healthy cluster", STEP, healthy).await.with_context(|| runner.log_tail(20))?;
+    let mut items = Items::new();
+    if product.has("outrigger-local") && product.has_command("outrigger-local list").await? {
+        let clusters = product.json(&format!("outrigger-local list --data-dir {}", data.display())).await?;
+        json_fields("list ", &clusters, &mut items);
+    }
     ensure!(runner.terminate(STEP).await?.success(), "SIGTERM did not stop it: {}", runner.log_tail(20));
 
-    let mut items = Items::new();
     json_fields("status ", &view, &mut items);
     // The CRD covers `.status`. Types are omitted because it depends on timing which values are null.
     items.retain(|item| !item.contains(".status.") && !item.contains(':'));

@@ -3,39 +3,15 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use outrigger_client::{Application, LoadError, StateMachine};
 use outrigger_proto::status_json::StatusJson;
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::{SnapshotOffsetRequest, SnapshotTarget};
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 use outrigger_tests::wait;
-use serde_json::Value;
 
-use crate::http;
 use crate::product::{Items, Product, json_fields};
-
-/// Commands and their arguments, in the order in which they run. `FILE` is a temporary file.
-const COMMANDS: [(&str, &str); 20] = [
-    ("put", "a 1"),
-    ("put", "a 2 --prev-kv"),
-    ("get", "a"),
-    ("txn", "version(\"a\")=2"),
-    ("del", "a --prev-kv"),
-    ("compaction", "2"),
-    ("lease grant", "600 --id 1"),
-    ("lease keep-alive", "1 --once"),
-    ("lease timetolive", "1 --keys"),
-    ("lease list", ""),
-    ("lease revoke", "1"),
-    ("metadata put", "a 1"),
-    ("metadata list", ""),
-    ("metadata delete", "a"),
-    ("alarm list", ""),
-    ("alarm disarm", ""),
-    ("snapshot save", "FILE"),
-    ("snapshot status", "FILE"),
-    ("status", ""),
-    ("member list", ""),
-];
+use crate::{client_port, commands, http};
 
 const REQUESTS: [(&str, &str); 4] = [
     ("GET /cluster", ""),
@@ -49,36 +25,39 @@ async fn routes_metrics_and_json_fields_are_kept() -> Result<()> {
     let (product, directory) = (Product::selected()?, tempfile::tempdir()?);
     let mut cluster = start(&product, directory.path()).await?;
     let mut json = Items::new();
-    let transferred = cli(&product, cluster.member(cluster.leader().await?)?, "member transfer").await?;
+    let transferred =
+        commands::json(&product, cluster.member(cluster.leader().await?)?, "member transfer").await?;
     json_fields("member transfer ", &transferred, &mut json);
     cluster.serving().await?;
 
     // An unreachable follower fills the fields and metrics for send errors.
     let leader = cluster.leader().await?;
     cluster.kill((leader + 1) % 3)?;
+    let stopped = cluster.member((leader + 1) % 3)?;
+    let follower = cluster.member((leader + 2) % 3)?;
     let leader = cluster.member(leader)?;
     let has_error = async || {
         leader.status().await.ok()?.members.into_iter().find(|peer| !peer.last_send_error.is_empty())
     };
     wait::until("a send error", STEP, has_error).await?;
 
-    let file = directory.path().join("snapshot").display().to_string();
-    for (command, arguments) in COMMANDS {
-        // Older releases lack some of the commands.
-        if product.run(&format!("outrigger {command} -h")).await?.status.success() {
-            let output =
-                cli(&product, leader, &format!("{command} {}", arguments.replace("FILE", &file))).await?;
-            json_fields(&format!("{command} "), &output, &mut json);
-        }
-    }
+    commands::online(&product, leader, directory.path(), &mut json).await?;
+    commands::offline(&product, &stopped.data, directory.path(), &mut json).await?;
     for (line, body) in REQUESTS {
         let (_, response) = http::request(leader.http(), line, body).await?;
         json_fields(&format!("{line} "), &serde_json::from_str(&response)?, &mut json);
     }
     send_rejected_requests(leader).await?;
-    product.check("sidecar-json", &json)?;
+    product.check("sidecar-routes", &http::routes(leader.http(), &product.sources("sidecar/src")?).await?)?;
+    if !product.predates(client_port::SOURCE) {
+        let application = Application::<Diverging<0>>::start(&leader.app().to_string())?;
+        commands::application(&product, leader, &application, &mut json).await?;
+        client_port::check(&product, leader).await?;
+        fill_late_metrics(leader, follower, &application).await?;
+    }
     product.check("sidecar-metrics", &http::metrics(leader.http()).await?)?;
-    product.check("sidecar-routes", &http::routes(leader.http(), &product.sources("sidecar/src")?).await?)
+    commands::last(&product, leader, &stopped.name, &mut json).await?;
+    product.check("sidecar-json", &json)
 }
 
 async fn start(product: &Product, directory: &Path) -> Result<Cluster> {
@@ -92,11 +71,6 @@ async fn start(product: &Product, directory: &Path) -> Result<Cluster> {
     Ok(cluster)
 }
 
-async fn cli(product: &Product, member: &ClusterMember, command: &str) -> Result<Value> {
-    let (client, admin) = (member.client(), member.peer());
-    product.json(&format!("outrigger --endpoint {client} --admin-endpoint {admin} {command}")).await
-}
-
 /// Gives the counters of rejected requests and rejected peers their first sample.
 async fn send_rejected_requests(leader: &ClusterMember) -> Result<()> {
     let (_, body) = http::request(leader.http(), "DELETE /cluster/peer/ff", "").await?;
@@ -105,6 +79,43 @@ async fn send_rejected_requests(leader: &ClusterMember) -> Result<()> {
     let request = SnapshotOffsetRequest { target: Some(SnapshotTarget::default()) };
     ensure!(peer.snapshot_offset(request).await.is_err(), "a request without a cluster ID was accepted");
     Ok(())
+}
+
+/// Gives the metrics of divergence, authentication and round trips their first sample. Authentication stays enabled.
+async fn fill_late_metrics(
+    leader: &ClusterMember,
+    follower: &ClusterMember,
+    application: &Application<Diverging<0>>,
+) -> Result<()> {
+    let has = async |item: &str| {
+        wait::until(item, STEP, async || http::metrics(leader.http()).await.ok()?.take(item)).await
+    };
+    let _other = Application::<Diverging<1>>::start(&follower.app().to_string())?;
+    application.propose(b"same").await?;
+    has("outrigger_app_compared_command{kind}").await?;
+    application.propose(b"diverge").await?;
+    has("outrigger_app_diverged_command{peer}").await?;
+    has("etcd_network_peer_round_trip_time_seconds histogram").await?;
+    client_port::enable_auth_and_be_refused(leader).await?;
+    has("outrigger_auth_refusals counter").await.map(drop)
+}
+
+/// A state machine without state, whose result for the command `diverge` is `RESULT`.
+#[derive(Default)]
+struct Diverging<const RESULT: u8>;
+
+impl<const RESULT: u8> StateMachine for Diverging<RESULT> {
+    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+        if command == b"diverge" { vec![RESULT] } else { Vec::new() }
+    }
+
+    fn save(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn load(_: &[u8]) -> Result<Self, LoadError> {
+        Ok(Self)
+    }
 }
 
 /// The kubectl plugin parses the status of members that run an older release.

@@ -14,7 +14,7 @@ use tokio::process::Command;
 pub(crate) type Items = BTreeSet<String>;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases");
+pub(crate) const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases");
 
 /// The sources and binaries of one build.
 pub(crate) struct Product {
@@ -36,8 +36,23 @@ impl Product {
         Ok(Self { src: release.join("src"), bin: release.join("bin"), recording: Some(commit) })
     }
 
+    /// The directory of the release that is being recorded.
+    pub(crate) fn recording_directory(&self) -> Option<PathBuf> {
+        self.recording.as_ref().map(|commit| Path::new(RELEASES).join(commit))
+    }
+
+    /// Whether a release that is being recorded predates this file or directory of the source.
+    pub(crate) fn predates(&self, path: &str) -> bool {
+        self.recording.is_some() && !self.src.join(path).exists()
+    }
+
     pub(crate) fn has(&self, program: &str) -> bool {
         self.bin.join(program).is_file()
+    }
+
+    /// Whether the command exists. Older releases lack some.
+    pub(crate) async fn has_command(&self, command: &str) -> Result<bool> {
+        Ok(self.run(&format!("{command} -h")).await?.status.success())
     }
 
     /// Runs a command line, split at spaces, with an empty environment.
@@ -72,6 +87,21 @@ impl Product {
         Ok(sources)
     }
 
+    /// The rows of the tables on a reference page that have `heading` over their first column.
+    ///
+    /// The test `documents` keeps these tables equal to the source. Releases without the page have no rows.
+    pub(crate) fn reference_rows(&self, page: &str, heading: &str) -> Result<Vec<Vec<String>>> {
+        let page = format!("docs/reference/{page}");
+        if self.predates(&page) {
+            return Ok(Vec::new());
+        }
+        let text = fs::read_to_string(self.src.join(&page)).context(page)?;
+        let tables = text.split("\n\n").filter(|block| block.starts_with(&format!("| {heading} |")));
+        let cells =
+            |row: &str| row.split('|').skip(1).map(|cell| cell.trim_matches([' ', '`']).to_owned()).collect();
+        Ok(tables.flat_map(|table| table.lines().skip(2)).map(cells).collect())
+    }
+
     /// Fails if `found` lacks an item of any release's `KIND.txt`. When recording, writes that file instead.
     pub(crate) fn check(&self, kind: &str, found: &Items) -> Result<()> {
         if let Some(commit) = &self.recording {
@@ -85,7 +115,8 @@ impl Product {
         ensure!(!released.is_empty(), "no release has interfaces/{kind}.txt");
         let missing = released.difference(&superseded).filter(|(_, item)| !found.contains(item));
         let missing: Vec<_> = missing.map(|(commit, item)| format!("  {commit}: {item}")).collect();
-        ensure!(missing.is_empty(), "released items of {kind}.txt are missing:\n{}", missing.join("\n"));
+        let missing = missing.join("\n");
+        ensure!(missing.is_empty(), "released items of {kind}.txt are missing or changed:\n{missing}");
         Ok(())
     }
 }
@@ -142,4 +173,16 @@ pub(crate) fn json_fields(path: &str, value: &Value, items: &mut Items) {
         }
     };
     items.insert(format!("{}: {kind}", path.trim_end()));
+}
+
+/// Adds `PATH = VALUE` for each value of a JSON document, apart from non-empty objects and arrays of named objects, which it descends into.
+pub(crate) fn json_values(path: &str, value: &Value, items: &mut Items) {
+    let named = |element: &Value| element.get("name")?.as_str().map(|name| format!("{path}[{name}]"));
+    if let Some(fields) = value.as_object().filter(|fields| !fields.is_empty()) {
+        fields.iter().for_each(|(name, field)| json_values(&format!("{path}.{name}"), field, items));
+    } else if let Some(elements) = value.as_array().filter(|all| all.first().and_then(named).is_some()) {
+        elements.iter().for_each(|element| json_values(&named(element).unwrap_or_default(), element, items));
+    } else {
+        items.insert(format!("{path} = {value}"));
+    }
 }

@@ -1,4 +1,4 @@
-//! Declared interfaces: CRD fields, chart values, protobuf definitions, condition types and reasons.
+//! Declared interfaces: CRD fields, chart values, protobuf definitions, conditions, Events, metric names and alerts.
 
 use std::process::Command;
 use std::{env, fs};
@@ -72,7 +72,7 @@ fn protobuf_methods_and_fields_are_kept() -> Result<()> {
     product.check("proto", &items)
 }
 
-/// No short run reaches every condition, so the string literals are read from the source.
+/// No short run reaches every condition, so they are read from the reference page and from the string literals of the source.
 #[test]
 fn condition_types_and_reasons_are_kept() -> Result<()> {
     let (product, mut items) = (Product::selected()?, Items::new());
@@ -83,7 +83,16 @@ fn condition_types_and_reasons_are_kept() -> Result<()> {
     };
     let types = fs::read_to_string(product.src.join("operator/src/crd/conditions.rs"))?;
     literals(&types, ": &str =").for_each(|word| add("type", word));
+    for (kind, heading) in [("type", "Condition"), ("reason", "Reason"), ("event", "Event")] {
+        let rows = product.reference_rows("conditions.md", heading)?;
+        rows.iter().filter_map(|row| row.first()).for_each(|word| add(kind, word));
+    }
     let source = product.sources("operator")?.concat();
+    // The Events of an operation are its name with the suffix `Begun` or `Ended`.
+    for arms in source.split("(kind: OperationType) -> &'static str {").skip(1) {
+        let names = literals(arms.split('}').next().unwrap_or_default(), "=>");
+        names.for_each(|name| add("event", &format!("{name}Begun")));
+    }
     for (kind, prefix) in [
         ("reason", "Verdict::yes("),
         ("reason", "Verdict::no("),
@@ -108,6 +117,28 @@ fn condition_types_and_reasons_are_kept() -> Result<()> {
     product.check("conditions", &items)
 }
 
+/// A scrape omits the metrics that have no sample yet. The reference page lists all.
+#[test]
+fn metric_names_and_types_are_kept() -> Result<()> {
+    let product = Product::selected()?;
+    if product.predates("docs/reference/metrics.md") {
+        return Ok(());
+    }
+    let rows = product.reference_rows("metrics.md", "Metric")?;
+    product.check("metric-names", &rows.iter().filter_map(|row| Some(row.get(..2)?.join(" "))).collect())
+}
+
+#[test]
+fn alert_names_are_kept() -> Result<()> {
+    let (product, path) = (Product::selected()?, "charts/outrigger/alerts.yaml");
+    if product.predates(path) {
+        return Ok(());
+    }
+    let rules = fs::read_to_string(product.src.join(path))?;
+    let names = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
+    product.check("alerts", &names.map(str::to_owned).collect())
+}
+
 /// Adds the fields of a JSON schema with their types and enum values. References are resolved in `document`.
 fn schema_fields(path: &str, schema: &Value, document: &Value, items: &mut Items) {
     let name = path.trim_end();
@@ -115,6 +146,9 @@ fn schema_fields(path: &str, schema: &Value, document: &Value, items: &mut Items
     items.extend(list(schema, "/type").iter().map(|kind| format!("{name}: {}", text(kind))));
     if schema.get("x-kubernetes-int-or-string").is_some() {
         items.extend(["integer", "string"].map(|kind| format!("{name}: {kind}")));
+    }
+    if schema.get("x-kubernetes-preserve-unknown-fields").is_some() && schema.get("type").is_none() {
+        items.extend(["integer", "number", "string"].map(|kind| format!("{name}: {kind}")));
     }
     items.extend(list(schema, "/enum").iter().map(|value| format!("{name} = {value}")));
     for (name, field) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
