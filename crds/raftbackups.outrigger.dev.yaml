@@ -145,7 +145,7 @@ spec:
                 nullable: true
                 type: string
               phase:
-                description: The phase of a backup.
+                description: The phase of the backup.
                 enum:
                 - Pending
                 - Running

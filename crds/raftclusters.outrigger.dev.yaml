@@ -808,7 +808,7 @@ spec:
                       type: object
                     type: array
                   type:
-                    description: How a Service is exposed.
+                    description: The Service's type. Defaults to `ClusterIP`.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -845,7 +845,7 @@ spec:
                 nullable: true
                 properties:
                   whenDeleted:
-                    description: Whether PVCs are kept.
+                    description: When the RaftCluster is deleted. Defaults to `spec.deletionPolicy`.
                     enum:
                     - Retain
                     - Delete
@@ -1686,7 +1686,7 @@ spec:
                   description: One pod, as a member.
                   properties:
                     application:
-                      description: The status of the application's state machine.
+                      description: The status of the application's state machine; absent without `spec.application`.
                       enum:
                       - Live
                       - CatchingUp

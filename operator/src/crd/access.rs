@@ -20,8 +20,10 @@ use serde::{Deserialize, Serialize};
         .reason(Reason::FieldValueInvalid)
 )]
 pub struct AccessSpec {
-    /// Defaults to `Peers` if `from` is set, and otherwise to `Namespace`.
+    /// Pod: containers of the same pod. Namespace: pods of the namespace, and `from`. Peers: the cluster's own pods, and `from`.
+    /// Open: everyone, unless other NetworkPolicies restrict it. Defaults to Peers if `from` is set, and otherwise to Namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
     pub scope: Option<AccessScope>,
     /// The clients to admit, as in an ingress rule of a NetworkPolicy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -36,8 +38,7 @@ impl AccessSpec {
     }
 }
 
-/// Pod: containers of the same pod. Namespace: pods of the namespace, and `from`. Peers: the cluster's own pods, and `from`.
-/// Open: everyone, unless other NetworkPolicies restrict it. Defaults to Peers if `from` is set, and otherwise to Namespace.
+/// The clients that may connect to the client port.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessScope {
     /// Only containers of the same pod. The port listens on 127.0.0.1.

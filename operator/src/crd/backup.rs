@@ -195,8 +195,9 @@ pub enum BackupQuorum {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RaftBackupStatus {
-    /// How far it is.
+    /// The phase of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
     pub phase: Option<BackupPhase>,
     /// What it waits for, or why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -40,6 +40,7 @@ pub struct LeaderServiceSpec {
     pub ports: Vec<LeaderServicePort>,
     /// The Service's type. Defaults to `ClusterIP`.
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
     pub kind: Option<ServiceType>,
     /// Additional labels and annotations of the Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]

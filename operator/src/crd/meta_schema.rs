@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde_json::Value;
 
 /// The schema of `meta/v1.Time`.
 pub(super) struct TimeSchema;
@@ -47,4 +48,11 @@ impl JsonSchema for ConditionSchema {
 /// Kubernetes release; the operator applies it with strict field validation instead.
 pub(super) fn schemaless_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
+}
+
+/// A transform for a field of type `Option<Enum>`, whose description kube otherwise replaces with that of the enum.
+pub(super) fn keep_field_description(field: &mut Schema) {
+    if let Some(inner) = field.pointer_mut("/anyOf/0").and_then(Value::as_object_mut) {
+        inner.remove("description");
+    }
 }

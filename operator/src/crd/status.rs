@@ -38,6 +38,7 @@ pub struct RaftClusterStatus {
     pub operator: Option<String>,
     /// A summary for display; automation should use conditions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
     pub phase: Option<Phase>,
     /// The voters' pods that exist.
     #[serde(default)]
@@ -230,8 +231,9 @@ pub struct MemberStatus {
     pub health: Health,
     /// How far it is behind the leader, as a category.
     pub lag: Lag,
-    /// How its application's state machine does; absent without `spec.application`.
+    /// The status of the application's state machine; absent without `spec.application`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
     pub application: Option<ApplicationState>,
     /// The sidecar's version.
     #[serde(default, skip_serializing_if = "Option::is_none")]

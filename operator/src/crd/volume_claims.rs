@@ -176,6 +176,7 @@ pub struct ClaimStatus {
 pub struct RetentionPolicy {
     /// When the RaftCluster is deleted. Defaults to `spec.deletionPolicy`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
     pub when_deleted: Option<Retention>,
     /// When a scale-down removes their pod. Hibernation is not a scale-down.
     #[serde(default)]

@@ -353,3 +353,38 @@ fn auth_can_be_removed_only_after_it_was_disabled() {
         assert_eq!(check(&document(&json!({"tls": {}})), Some(&old)).is_ok(), allowed, "{enabled}");
     }
 }
+
+/// Collects the fields whose description in `installed` is not the one in `declared`, the schema before kube rewrites it.
+fn changed_descriptions(declared: &Value, installed: &Value, path: &str, found: &mut Vec<String>) {
+    let declared = declared.pointer("/anyOf/0").unwrap_or(declared);
+    if let Some(items) = declared.get("items") {
+        changed_descriptions(items, &installed["items"], path, found);
+    }
+    for (name, field) in declared.get("properties").and_then(Value::as_object).into_iter().flatten() {
+        let (path, installed) = (format!("{path}.{name}"), &installed["properties"][name]);
+        if field.get("description").is_some_and(|text| *text != installed["description"]) {
+            found.push(path.clone());
+        }
+        changed_descriptions(field, installed, &path, found);
+    }
+}
+
+#[test]
+fn every_field_keeps_its_own_description() {
+    fn changed<Resource: CustomResourceExt + schemars::JsonSchema>() -> Vec<String> {
+        let settings = schemars::generate::SchemaSettings::default().with(|all| all.inline_subschemas = true);
+        let declared = settings.into_generator().into_root_schema_for::<Resource>();
+        let definition = serde_json::to_value(Resource::crd()).unwrap();
+        let installed = definition.pointer("/spec/versions/0/schema/openAPIV3Schema").unwrap();
+        let mut found = Vec::new();
+        changed_descriptions(declared.as_value(), installed, Resource::crd_name(), &mut found);
+        found
+    }
+    let found = [
+        changed::<RaftCluster>(),
+        changed::<crate::crd::RaftBackup>(),
+        changed::<crate::crd::user::RaftUser>(),
+    ]
+    .concat();
+    assert!(found.is_empty(), "add the transform `keep_field_description` to {found:?}");
+}
