@@ -231,7 +231,7 @@ pub(super) enum SnapshotVerb {
         /// With `-`: a folder with room for the file
         #[arg(long, value_name = "DIR", default_value = "/tmp")]
         work_dir: PathBuf,
-        /// With `-`: wait for a line on standard input first, so that whoever attaches later misses nothing. Do not use it as a container's command: the file would go to the log
+        /// With `-`: wait for a line on standard input first, so that a client that attaches later misses no output. Do not use it as a container's command: the file would go to the log
         #[arg(long)]
         when_asked: bool,
     },
@@ -263,11 +263,10 @@ pub(super) struct StageFileArgs {
 pub(super) enum WalVerb {
     /// Show the contents of a member's WAL
     ///
-    /// Changes nothing, and may be used beside a running member. In the order of the files: the identity (cluster, member,
-    /// boot), each segment with its size and the index that it begins at, each frame (one write to the disk) with its
-    /// offset, its entries by index and term, snapshot marks, hard state and configuration, and each damaged place with
-    /// what it means: a torn write, its remains sealed off, or corruption. Of entries only numbers and sizes are shown,
-    /// never a key or a value. With `-o json` the same as one array.
+    /// Read-only, and safe while the member is running. Prints the identity (cluster ID, member ID, boot count), then each segment
+    /// with its size and first index, and each frame (one disk write) with its offset, entry indexes and terms, snapshot marks,
+    /// hard state and configuration. Damage is classified as a torn write, a torn write that recovery has sealed off, or
+    /// corruption. Keys and values are never printed. With `-o json`, the same items form one array.
     Dump {
         /// The data directory
         dir: PathBuf,
@@ -389,29 +388,29 @@ const GET_HELP: &str = "\
 With -o json: {header, kvs, more, count}. Each of kvs has `key` and `value` as strings where they are valid UTF-8, and else
 `key_base64` and `value_base64` instead; create_revision, mod_revision and version are numbers, lease is an id as `lease grant` prints it, or null.";
 
-const WATCH_HELP: &str = r#"One line a write: its revision, PUT or DELETE, the key and the value; BEFORE is the pair that a write replaced. Bytes that are no
-text stand as \xNN, and long values are cut. With -o json each line is an object {revision, type, kv, prev_kv} with everything, its pairs
-as those of `get`.
+const WATCH_HELP: &str = r#"Prints one line per event: the revision, PUT or DELETE, the key and the value. BEFORE is the previous key-value pair. Non-printable
+bytes are escaped as \xNN, and long values are truncated. With -o json, each line is a complete object {revision, type, kv, prev_kv},
+whose key-value pairs have the format of `get`.
 
 Examples:
   outrigger watch orders/42                      one key, from now on
-  outrigger watch --prefix orders/               every key that begins with orders/
-  outrigger watch --prefix "" --rev 1            all keys, from the first write on
-  outrigger watch orders/ orders/5 --prev-kv     a range, with what each write replaced
+  outrigger watch --prefix orders/               all keys with the prefix orders/
+  outrigger watch --prefix "" --rev 1            all keys, from revision 1
+  outrigger watch orders/ orders/5 --prev-kv     a range, with the previous values
   kubectl exec -it orders-0 -c outrigger-sidecar -- /outrigger watch --prefix orders/
 
-After a lost connection or leader, it resumes where it was and says so on standard error. Exit codes: 0 after Ctrl-C, 1 if it cannot
-begin or go on, as when the revision was compacted: then it names the one to start from."#;
+If the connection or the leader is lost, the watch resumes without missing events and reports that on standard error.
+Exit codes: 0 after Ctrl-C, 1 if the watch cannot start or continue. If the revision was compacted, the error names the oldest available one."#;
 
-const LEASE_HELP: &str = r#"Example: a key that is there for as long as its writer lives.
+const LEASE_HELP: &str = r#"Example: a key that exists only while its writer is running.
   lease=$(outrigger lease grant 30)
   outrigger put workers/7 ready --lease "$lease"
   outrigger lease keep-alive "$lease" &
-Whoever keeps a lease alive and is late for longer than its time loses it, and its keys with it."#;
+A lease that is not renewed within its TTL expires, and its keys are deleted."#;
 
-const TXN_HELP: &str = r#"Three sections with an empty line between them: compares, what to do if all hold, what to do else.
+const TXN_HELP: &str = r#"Three sections, separated by empty lines: the comparisons, the operations if all are true, and the operations otherwise.
   compare:   value("KEY") = "VALUE" | version, create, mod, lease ("KEY") = NUMBER (a lease in hexadecimal); operators = != < >
   operation: put KEY VALUE [--lease=ID] | get KEY [END] [--prefix] [--from-key] [--keys-only]
              | del KEY [END] [--prefix] [--from-key]
-Words are quoted where they hold spaces or escapes (\n \t \" \\ \xNN). As arguments:
+Quote words that contain spaces or escapes (\n \t \" \\ \xNN). As arguments:
   outrigger txn 'value("color") = "blue"' '' 'put color red' 'get color' '' 'get color'"#;

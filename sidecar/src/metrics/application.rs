@@ -267,7 +267,7 @@ impl ApplicationMetrics {
         );
         to.register(
             "app_position",
-            "The last command that the application has answered",
+            "The last command that the application has applied",
             self.position.clone(),
         );
         to.register("app_last_command", "The last command of the application", self.last.clone());

@@ -18,7 +18,7 @@ pub(super) struct LeaseMetrics {
 
 impl LeaseMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
-        to.register("leases", "Leases that stand", self.standing.clone());
+        to.register("leases", "Active leases", self.standing.clone());
         to.register("lease_granted", "Leases granted", self.granted.clone());
         to.register("lease_revoked", "Leases revoked by clients", self.revoked.clone());
         to.register("lease_expired", "Leases that expired", self.expired.clone());

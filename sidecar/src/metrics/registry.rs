@@ -101,7 +101,7 @@ fn register_log(to: &mut Registry, log: &LogMetrics, apply: &ApplyMetrics) {
         "Duration of WAL fdatasync calls, one per frame",
         log.fsync_seconds.clone(),
     );
-    to.register("wal_frames", "Frames made durable", log.frames.clone());
+    to.register("wal_frames", "WAL frames synced to disk", log.frames.clone());
     to.register("wal_written_bytes", "Bytes of WAL frames synced to disk", log.bytes_written.clone());
     to.register("wal_size_bytes", "Size of the WAL segments on disk", log.wal_bytes.clone());
     to.register("wal_segments", "Number of WAL segments on disk", log.segments.clone());
@@ -137,7 +137,7 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
         raft.pending_proposals.clone(),
     );
     to.register("reads_pending", "Linearizable reads that await their index", raft.pending_reads.clone());
-    to.register("kv_revision", "Revision of the published key space", raft.revision.clone());
+    to.register("kv_revision", "Current revision of the keyspace", raft.revision.clone());
     to.register(
         "kv_compacted_revision",
         "Revision below which history is compacted",
@@ -194,7 +194,7 @@ fn register_raft(to: &mut Registry, raft: &RaftMetrics) {
     to.register("member", "Always 1; the labels identify this member", raft.info.clone());
     to.register("raft_has_leader", "1 if a leader is known", raft.has_leader.clone());
     to.register("raft_is_leader", "1 if this member leads", raft.is_leader.clone());
-    to.register("raft_leader", "1 for the member that is known to lead", raft.leader.clone());
+    to.register("raft_leader", "1 for the current leader", raft.leader.clone());
     to.register("raft_role", "1 for this member's role", raft.role.clone());
     to.register("raft_term", "Current term", raft.term.clone());
     to.register("raft_elections_started", "Elections that this member started", raft.elections.clone());
@@ -205,7 +205,7 @@ fn register_raft(to: &mut Registry, raft: &RaftMetrics) {
         raft.refused_messages.clone(),
     );
     to.register("raft_commit_index", "Highest index known to be committed", raft.commit.clone());
-    to.register("raft_applied_index", "Index of the published state", raft.applied.clone());
+    to.register("raft_applied_index", "Index of the last applied entry", raft.applied.clone());
     to.register("raft_last_index", "Last index of the log", raft.last.clone());
     to.register("raft_first_index", "First index of the log", raft.first.clone());
     to.register(

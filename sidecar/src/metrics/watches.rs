@@ -50,7 +50,7 @@ impl WatchMetrics {
         to.register("watch_events", "Events sent to watchers", self.sent_events.clone());
         to.register(
             "watchers_compacted",
-            "Watchers that were cancelled because events that they lacked were compacted",
+            "Watchers canceled because their next revision was compacted",
             self.compacted.clone(),
         );
         to.register(
