@@ -4,6 +4,7 @@
 # UPDATE=1 writes the golden files anew: look at their difference before you commit it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/isolate.sh
 chart=charts/outrigger
 here=tests/chart
 
@@ -54,6 +55,20 @@ for values in tests/releases/*/values.yaml; do
   monitored=(--set "metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true,metrics.dashboard.enabled=true")
   diff -u <(helm template outrigger "$chart" "${monitored[@]}") <(helm template outrigger "$work/reused" "${monitored[@]}") >"$work/diff" ||
     fail "$values renders differently with monitoring enabled: $(head -n 20 "$work/diff")"
+done
+
+# --- every alert names its runbook, and links to it only if runbookUrl is set; also with the values of each release
+pages=$(sed -n 's,^ *runbook: docs/,,p' "$chart/alerts.yaml")
+rules() { helm template outrigger "$work/reused" --show-only templates/metrics.yaml --set metrics.prometheusRule.enabled=true "$@"; }
+for values in "$chart/values.yaml" tests/releases/*/values.yaml; do
+  cp "$values" "$work/reused/values.yaml"
+  rules >"$work/rules"
+  [[ $(sed -n 's,^ *runbook: docs/,,p' "$work/rules") == "$pages" ]] || fail "$values: an alert names no runbook"
+  if grep -m 3 -E 'runbook_url:|https?://' "$work/rules"; then fail "$values: an alert has a link, but runbookUrl is not set"; fi
+  for url in https://wiki.example/docs https://wiki.example/docs/ "https://wiki.example/\$1"; do
+    rules --set-string "metrics.prometheusRule.runbookUrl=$url" >"$work/rules"
+    [[ $(sed -n "s,^ *runbook_url: ${url%/}/,,p" "$work/rules") == "$pages" ]] || fail "$values: an alert does not link to its page below $url"
+  done
 done
 
 # --- the definitions: the generated ones, kept when the chart is uninstalled

@@ -1,5 +1,6 @@
 # Alerts for Prometheus. The chart installs them with metrics.prometheusRule.enabled; without the Prometheus Operator, list this file under
 # rule_files. `severity` is critical if somebody must be paged, and warning if the next working day is early enough.
+# `runbook` is the page to read in Outrigger's repository; metrics.prometheusRule.runbookUrl adds a link to your copy of it.
 #
 # Each alert needs a test in tests/chart/alerts_test.yaml and a row in docs/operating/monitoring.md.
 groups:
@@ -22,7 +23,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: quorum is lost, and it accepts no writes"
           description: "Begin with: kubectl outrigger quorum {{ $labels.name }} -n {{ $labels.namespace }}. Do not delete any pod or PVC before that."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/disaster-recovery.md#quorum-lost
+          runbook: docs/operating/disaster-recovery.md#quorum-lost
       - alert: OutriggerUnavailable
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="Available"}) == 0
@@ -33,7 +34,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} accepts no writes"
           description: "The reason: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#first-steps
+          runbook: docs/operating/troubleshooting.md#first-steps
       - alert: OutriggerDiverged
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="Diverged"}) == 1
@@ -42,7 +43,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has lost acknowledged writes, which one member may still have"
           description: "Delete no volume. The member: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/disaster-recovery.md#preserve-a-volume
+          runbook: docs/operating/disaster-recovery.md#preserve-a-volume
       - alert: OutriggerStateMachineDiverged
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="StateMachineDiverged"}) == 1
@@ -52,7 +53,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: replicas of the application's state machine differ"
           description: "The pods and the first differing command: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#replicas-have-diverged
+          runbook: docs/operating/troubleshooting.md#replicas-have-diverged
       - alert: OutriggerVolumesTerminating
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="VolumesTerminating"}) == 1
@@ -61,7 +62,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its PVCs were deleted, and the data is lost when its pods stop"
           description: "Make a backup now: kubectl outrigger backup {{ $labels.name }} -n {{ $labels.namespace }} --wait"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/disaster-recovery.md#deleted-pvcs
+          runbook: docs/operating/disaster-recovery.md#deleted-pvcs
       - alert: OutriggerNoReadyApplication
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="ApplicationUnavailable"}) == 1
@@ -71,7 +72,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the application works in none of its pods"
           description: "Check the application's logs, and run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#pods-and-rolling-updates
+          runbook: docs/reference/conditions.md#pods-and-rolling-updates
       - alert: OutriggerNoOperator
         expr: absent(outrigger_operator_leading == 1)
         for: 5m
@@ -79,7 +80,7 @@ groups:
         annotations:
           summary: "No Outrigger operator is active: clusters keep serving, but are not repaired or scaled"
           description: "Look at the operators' pods and logs, and at their Lease."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#operator
+          runbook: docs/operating/troubleshooting.md#operator
       - alert: OutriggerStalled
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="Stalled"}) == 1
@@ -88,7 +89,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} needs manual intervention"
           description: "For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#reasons
+          runbook: docs/reference/conditions.md#reasons
       - alert: OutriggerSidecarTooOld
         expr: |
           max by (namespace, name) (outrigger_operator_condition_reason{reason="SidecarTooOld"})
@@ -97,7 +98,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: a sidecar is too old to read its data"
           description: "Keep the volume and deploy the newer image. For the member, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/upgrades.md#roll-back
+          runbook: docs/operating/upgrades.md#roll-back
       - alert: OutriggerDegraded
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="Degraded"}) == 1
@@ -107,7 +108,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
           description: "The member that is not in sync: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#member-status
+          runbook: docs/reference/conditions.md#member-status
       - alert: OutriggerRolloutStuck
         # The condition turns true after ten minutes without progress.
         expr: |
@@ -117,7 +118,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its rolling update makes no progress"
           description: "Fix or revert the spec. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/upgrades.md#rolling-updates
+          runbook: docs/operating/upgrades.md#rolling-updates
       - alert: OutriggerQuorumOnOneNode
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="QuorumOnOneNode"}) == 1
@@ -127,7 +128,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node"
           description: "Move a member to another node. For the node, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/scaling.md#spread-members-across-nodes
+          runbook: docs/operating/scaling.md#spread-members-across-nodes
       - alert: OutriggerNotBackedUp
         expr: |
           max by (namespace, name) (outrigger_operator_condition{condition="BackedUp"}) == 0
@@ -138,7 +139,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has no new backup"
           description: "Why: kubectl get raftbackups -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#backups
+          runbook: docs/reference/conditions.md#backups
       - alert: OutriggerBackupOverdue
         expr: |
           max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason=~"BackupOverdue|BackupFailed"})
@@ -148,7 +149,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the latest backup failed, or two scheduled backups were missed"
           description: "For the cause, run: kubectl get raftbackups -o wide -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#backups
+          runbook: docs/reference/conditions.md#backups
       - alert: OutriggerClientCertificate
         # The operator compares the time left with the certificate's lifetime, so short-lived certificates do not fire this.
         expr: |
@@ -161,7 +162,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the certificate of its client port expires soon or cannot be used"
           description: "Read the condition TLSReady: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#security
+          runbook: docs/reference/conditions.md#security
       - alert: OutriggerNearLimit
         expr: |
           max by (namespace, name, condition) (outrigger_operator_condition{condition=~"SpaceLow|Undersized"}) == 1
@@ -170,7 +171,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} is running out of capacity ({{ $labels.condition }})"
           description: "Which, and where: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/scaling.md#quota-and-memory
+          runbook: docs/operating/scaling.md#quota-and-memory
       - alert: OutriggerPodsFailing
         expr: |
           max by (namespace, name, condition) (outrigger_operator_condition{condition=~"ContainersFailing|StateMachineNotReady"}) == 1
@@ -180,7 +181,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: containers or applications in its pods do not work ({{ $labels.condition }})"
           description: "Which: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#pods-and-rolling-updates
+          runbook: docs/reference/conditions.md#pods-and-rolling-updates
 
       # These use the members' metrics, with the target labels of the chart's PodMonitors.
       - alert: OutriggerMemberWithoutLeader
@@ -193,7 +194,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.instance }} has no leader"
           description: "Seen by the member itself, so it needs no operator."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/reference/conditions.md#quorum-and-membership
+          runbook: docs/reference/conditions.md#quorum-and-membership
       - alert: OutriggerFrequentLeaderChanges
         # Not `> 3`: increase() extrapolates three changes to slightly more.
         expr: |
@@ -206,7 +207,7 @@ groups:
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} changed its leader more than 3 times in 15 minutes"
           description: "Check the voters' restarts, CPU throttling, WAL fsync latency and network."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#frequent-leader-changes
+          runbook: docs/operating/troubleshooting.md#frequent-leader-changes
       - alert: OutriggerLearnerBehind
         # The leader reports the learners that have joined, even if they are down. The others report that they have no leader.
         expr: |
@@ -221,7 +222,7 @@ groups:
         annotations:
           summary: "Learner {{ $labels.namespace }}/{{ $labels.peer }} is behind the leader or unreachable"
           description: "Its application reads stale data or gets errors. The quorum is not affected. Check the learner's pod, volume and network."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#a-learner-is-behind
+          runbook: docs/operating/troubleshooting.md#a-learner-is-behind
       - alert: OutriggerMemberStalled
         expr: |
           outrigger_stalled == 1
@@ -231,7 +232,7 @@ groups:
         annotations:
           summary: "The {{ $labels.component }} of member {{ $labels.instance }} makes no progress"
           description: "Check the member's volume and node. The other members serve while they have a quorum."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#stalled-member
+          runbook: docs/operating/troubleshooting.md#stalled-member
       - alert: OutriggerSlowFsync
         expr: |
           histogram_quantile(0.99, rate(outrigger_wal_fsync_seconds_bucket[5m])) > 0.1
@@ -241,7 +242,7 @@ groups:
         annotations:
           summary: "The 99th percentile of WAL fsync on member {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Check the member's volume, and what else writes to its disk."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#stalled-member
+          runbook: docs/operating/troubleshooting.md#stalled-member
       - alert: OutriggerWritesStoppedByAlarm
         expr: |
           outrigger_alarms_raised > 0
@@ -250,7 +251,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.instance }}: a client has raised an alarm, which stops writes"
           description: "etcdctl alarm list names it, and etcdctl alarm disarm clears it."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#out-of-space
+          runbook: docs/operating/troubleshooting.md#out-of-space
       - alert: OutriggerOutOfSpace
         expr: |
           outrigger_nospace == 1
@@ -259,7 +260,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.instance }} has no space left for writes"
           description: "Delete keys, or raise spec.consensus.quota."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/troubleshooting.md#out-of-space
+          runbook: docs/operating/troubleshooting.md#out-of-space
       - alert: OutriggerCertificateExpires
         # The series is 0 on a peer port without TLS.
         expr: |
@@ -270,7 +271,7 @@ groups:
         annotations:
           summary: "The certificate of member {{ $labels.instance }} expires in less than ten days"
           description: "It is renewed after two thirds of its lifetime. Check that the operator is running and has the RBAC permissions to write Secrets."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/certificates.md#tls-errors
+          runbook: docs/operating/certificates.md#tls-errors
       - alert: OutriggerMemberNotScraped
         expr: |
           up{container="outrigger-sidecar"} == 0
@@ -280,4 +281,4 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape member {{ $labels.namespace }}/{{ $labels.pod }}, so its other alerts cannot fire"
           description: "If the sidecar is running, check that your NetworkPolicies admit Prometheus to port 2381."
-          runbook_url: https://github.com/outrigger-dev/outrigger/blob/main/docs/operating/monitoring.md#network-policies
+          runbook: docs/operating/monitoring.md#network-policies

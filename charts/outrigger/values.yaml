@@ -108,7 +108,7 @@ metrics:
     enabled: false
     # More labels: those that your Prometheus selects by.
     labels: {}
-    # The URL of your own copy of the docs directory, for the alerts' runbook_url. Empty: the project's repository.
+    # The URL of your own copy of the docs directory, for the alerts' runbook_url. Empty: they have none, and only name the page.
     runbookUrl: ""
   # A ConfigMap with a Grafana dashboard. It has the label grafana_dashboard: "1", which Grafana's dashboard sidecar selects.
   dashboard:

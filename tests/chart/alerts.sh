@@ -16,7 +16,7 @@ expect() {
 
 alerts=$(sed -n 's/^ *- alert: //p' "$rules")
 for alert in $alerts; do
-  expect "$(item "$rules" "- alert: $alert")" 'runbook_url: ' "has no runbook_url"
+  expect "$(item "$rules" "- alert: $alert")" 'runbook: docs/.+[.]md' "names no runbook"
   test=$(item "$tests" "- name: $alert")
   expect "$test" "alertname=\"$alert\"" "has no test in $tests"
   expect "$test" 'exp_samples: \[\{' "is never expected to fire"

@@ -49,7 +49,11 @@ metadata:
   labels:
     {{- merge (include "outrigger.labels" . | fromYaml) (.Values.metrics.prometheusRule.labels | default dict) | toYaml | nindent 4 }}
 spec:
-  {{- $runbooks := "https://github.com/outrigger-dev/outrigger/blob/main/docs" }}
-  {{- $own := .Values.metrics.prometheusRule.runbookUrl | default $runbooks | trimSuffix "/" }}
-  {{- .Files.Get "alerts.yaml" | replace $runbooks $own | trim | nindent 2 }}
+  {{- $alerts := .Files.Get "alerts.yaml" }}
+  {{- with .Values.metrics.prometheusRule.runbookUrl }}
+  {{- /* In a replacement, `$$` is a literal `$`. */}}
+  {{- $docs := trimSuffix "/" . | replace "$" "$$" }}
+  {{- $alerts = regexReplaceAll "(?m)^( +)runbook: docs(/.+)$" $alerts (printf "${0}\n${1}runbook_url: %s${2}" $docs) }}
+  {{- end }}
+  {{- $alerts | trim | nindent 2 }}
 {{- end }}

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 spec:
   minAvailable: 1
   # An operator that does not even run protects nothing.
@@ -30,9 +30,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
   annotations:
     cloud.example/role: outrigger
 # The pods mount it themselves.
@@ -49,9 +49,9 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     grafana_dashboard: storage
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
   annotations:
     grafana_folder: Storage
 data:
@@ -272,9 +272,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 rules:
   - apiGroups: [""]
     # Whether a silent member's node, or the only one that has its volume, is there and ready. Neither has a namespace.
@@ -300,9 +300,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -321,9 +321,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 rules:
   - apiGroups: [outrigger.dev]
     resources: [raftclusters]
@@ -395,9 +395,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 rules:
   - apiGroups: [outrigger.dev]
     resources: [raftclusters]
@@ -470,9 +470,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -492,9 +492,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -513,9 +513,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -534,9 +534,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -556,9 +556,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
   annotations:
     prometheus.io/scrape: "true"
 spec:
@@ -580,9 +580,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 spec:
   replicas: 3
   strategy:
@@ -599,8 +599,8 @@ spec:
         app.kubernetes.io/instance: outrigger
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: outrigger-operator
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: outrigger-0.1.0
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: outrigger-0.2.0
         team: storage
       annotations:
         kubectl.kubernetes.io/default-container: operator
@@ -699,8 +699,8 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: outrigger-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: outrigger-0.2.0
     release: prometheus
 spec:
   namespaceSelector:
@@ -743,8 +743,8 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: outrigger-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: outrigger-0.2.0
     release: prometheus
 spec:
   namespaceSelector:
@@ -788,12 +788,13 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: outrigger-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: outrigger-0.2.0
     release: prometheus
 spec:
   # Alerts for Prometheus. The chart installs them with metrics.prometheusRule.enabled; without the Prometheus Operator, list this file under
   # rule_files. `severity` is critical if somebody must be paged, and warning if the next working day is early enough.
+  # `runbook` is the page to read in Outrigger's repository; metrics.prometheusRule.runbookUrl adds a link to your copy of it.
   #
   # Each alert needs a test in tests/chart/alerts_test.yaml and a row in docs/operating/monitoring.md.
   groups:
@@ -816,6 +817,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: quorum is lost, and it accepts no writes"
             description: "Begin with: kubectl outrigger quorum {{ $labels.name }} -n {{ $labels.namespace }}. Do not delete any pod or PVC before that."
+            runbook: docs/operating/disaster-recovery.md#quorum-lost
             runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#quorum-lost
         - alert: OutriggerUnavailable
           expr: |
@@ -827,6 +829,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} accepts no writes"
             description: "The reason: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/troubleshooting.md#first-steps
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#first-steps
         - alert: OutriggerDiverged
           expr: |
@@ -836,6 +839,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has lost acknowledged writes, which one member may still have"
             description: "Delete no volume. The member: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/disaster-recovery.md#preserve-a-volume
             runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#preserve-a-volume
         - alert: OutriggerStateMachineDiverged
           expr: |
@@ -846,6 +850,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: replicas of the application's state machine differ"
             description: "The pods and the first differing command: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/troubleshooting.md#replicas-have-diverged
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#replicas-have-diverged
         - alert: OutriggerVolumesTerminating
           expr: |
@@ -855,6 +860,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its PVCs were deleted, and the data is lost when its pods stop"
             description: "Make a backup now: kubectl outrigger backup {{ $labels.name }} -n {{ $labels.namespace }} --wait"
+            runbook: docs/operating/disaster-recovery.md#deleted-pvcs
             runbook_url: https://wiki.example/outrigger/operating/disaster-recovery.md#deleted-pvcs
         - alert: OutriggerNoReadyApplication
           expr: |
@@ -865,6 +871,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the application works in none of its pods"
             description: "Check the application's logs, and run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#pods-and-rolling-updates
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#pods-and-rolling-updates
         - alert: OutriggerNoOperator
           expr: absent(outrigger_operator_leading == 1)
@@ -873,6 +880,7 @@ spec:
           annotations:
             summary: "No Outrigger operator is active: clusters keep serving, but are not repaired or scaled"
             description: "Look at the operators' pods and logs, and at their Lease."
+            runbook: docs/operating/troubleshooting.md#operator
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#operator
         - alert: OutriggerStalled
           expr: |
@@ -882,6 +890,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} needs manual intervention"
             description: "For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#reasons
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#reasons
         - alert: OutriggerSidecarTooOld
           expr: |
@@ -891,6 +900,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: a sidecar is too old to read its data"
             description: "Keep the volume and deploy the newer image. For the member, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/upgrades.md#roll-back
             runbook_url: https://wiki.example/outrigger/operating/upgrades.md#roll-back
         - alert: OutriggerDegraded
           expr: |
@@ -901,6 +911,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
             description: "The member that is not in sync: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#member-status
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#member-status
         - alert: OutriggerRolloutStuck
           # The condition turns true after ten minutes without progress.
@@ -911,6 +922,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its rolling update makes no progress"
             description: "Fix or revert the spec. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/upgrades.md#rolling-updates
             runbook_url: https://wiki.example/outrigger/operating/upgrades.md#rolling-updates
         - alert: OutriggerQuorumOnOneNode
           expr: |
@@ -921,6 +933,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node"
             description: "Move a member to another node. For the node, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/scaling.md#spread-members-across-nodes
             runbook_url: https://wiki.example/outrigger/operating/scaling.md#spread-members-across-nodes
         - alert: OutriggerNotBackedUp
           expr: |
@@ -932,6 +945,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has no new backup"
             description: "Why: kubectl get raftbackups -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#backups
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#backups
         - alert: OutriggerBackupOverdue
           expr: |
@@ -942,6 +956,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the latest backup failed, or two scheduled backups were missed"
             description: "For the cause, run: kubectl get raftbackups -o wide -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#backups
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#backups
         - alert: OutriggerClientCertificate
           # The operator compares the time left with the certificate's lifetime, so short-lived certificates do not fire this.
@@ -955,6 +970,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the certificate of its client port expires soon or cannot be used"
             description: "Read the condition TLSReady: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#security
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#security
         - alert: OutriggerNearLimit
           expr: |
@@ -964,6 +980,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} is running out of capacity ({{ $labels.condition }})"
             description: "Which, and where: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/scaling.md#quota-and-memory
             runbook_url: https://wiki.example/outrigger/operating/scaling.md#quota-and-memory
         - alert: OutriggerPodsFailing
           expr: |
@@ -974,6 +991,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: containers or applications in its pods do not work ({{ $labels.condition }})"
             description: "Which: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#pods-and-rolling-updates
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#pods-and-rolling-updates
   
         # These use the members' metrics, with the target labels of the chart's PodMonitors.
@@ -987,6 +1005,7 @@ spec:
           annotations:
             summary: "Member {{ $labels.instance }} has no leader"
             description: "Seen by the member itself, so it needs no operator."
+            runbook: docs/reference/conditions.md#quorum-and-membership
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#quorum-and-membership
         - alert: OutriggerFrequentLeaderChanges
           # Not `> 3`: increase() extrapolates three changes to slightly more.
@@ -1000,6 +1019,7 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} changed its leader more than 3 times in 15 minutes"
             description: "Check the voters' restarts, CPU throttling, WAL fsync latency and network."
+            runbook: docs/operating/troubleshooting.md#frequent-leader-changes
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#frequent-leader-changes
         - alert: OutriggerLearnerBehind
           # The leader reports the learners that have joined, even if they are down. The others report that they have no leader.
@@ -1015,6 +1035,7 @@ spec:
           annotations:
             summary: "Learner {{ $labels.namespace }}/{{ $labels.peer }} is behind the leader or unreachable"
             description: "Its application reads stale data or gets errors. The quorum is not affected. Check the learner's pod, volume and network."
+            runbook: docs/operating/troubleshooting.md#a-learner-is-behind
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#a-learner-is-behind
         - alert: OutriggerMemberStalled
           expr: |
@@ -1025,6 +1046,7 @@ spec:
           annotations:
             summary: "The {{ $labels.component }} of member {{ $labels.instance }} makes no progress"
             description: "Check the member's volume and node. The other members serve while they have a quorum."
+            runbook: docs/operating/troubleshooting.md#stalled-member
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#stalled-member
         - alert: OutriggerSlowFsync
           expr: |
@@ -1035,6 +1057,7 @@ spec:
           annotations:
             summary: "The 99th percentile of WAL fsync on member {{ $labels.instance }} is {{ $value | humanizeDuration }}"
             description: "Check the member's volume, and what else writes to its disk."
+            runbook: docs/operating/troubleshooting.md#stalled-member
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#stalled-member
         - alert: OutriggerWritesStoppedByAlarm
           expr: |
@@ -1044,6 +1067,7 @@ spec:
           annotations:
             summary: "Member {{ $labels.instance }}: a client has raised an alarm, which stops writes"
             description: "etcdctl alarm list names it, and etcdctl alarm disarm clears it."
+            runbook: docs/operating/troubleshooting.md#out-of-space
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#out-of-space
         - alert: OutriggerOutOfSpace
           expr: |
@@ -1053,6 +1077,7 @@ spec:
           annotations:
             summary: "Member {{ $labels.instance }} has no space left for writes"
             description: "Delete keys, or raise spec.consensus.quota."
+            runbook: docs/operating/troubleshooting.md#out-of-space
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#out-of-space
         - alert: OutriggerCertificateExpires
           # The series is 0 on a peer port without TLS.
@@ -1064,6 +1089,7 @@ spec:
           annotations:
             summary: "The certificate of member {{ $labels.instance }} expires in less than ten days"
             description: "It is renewed after two thirds of its lifetime. Check that the operator is running and has the RBAC permissions to write Secrets."
+            runbook: docs/operating/certificates.md#tls-errors
             runbook_url: https://wiki.example/outrigger/operating/certificates.md#tls-errors
         - alert: OutriggerMemberNotScraped
           expr: |
@@ -1074,6 +1100,7 @@ spec:
           annotations:
             summary: "Prometheus cannot scrape member {{ $labels.namespace }}/{{ $labels.pod }}, so its other alerts cannot fire"
             description: "If the sidecar is running, check that your NetworkPolicies admit Prometheus to port 2381."
+            runbook: docs/operating/monitoring.md#network-policies
             runbook_url: https://wiki.example/outrigger/operating/monitoring.md#network-policies
 
 ---
@@ -1087,8 +1114,8 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: outrigger-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: outrigger-0.2.0
     release: prometheus
 spec:
   selector:

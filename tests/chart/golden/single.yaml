@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [outrigger.dev]
@@ -24,9 +24,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -52,9 +52,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 rules:
   - apiGroups: [""]
     # Whether a silent member's node, or the only one that has its volume, is there and ready. Neither has a namespace.
@@ -140,9 +140,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -162,9 +162,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -184,9 +184,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -206,9 +206,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.1.0
+    helm.sh/chart: outrigger-0.2.0
 spec:
   replicas: 1
   strategy:
@@ -225,8 +225,8 @@ spec:
         app.kubernetes.io/instance: outrigger
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: outrigger-operator
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: outrigger-0.1.0
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: outrigger-0.2.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -241,11 +241,11 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: outrigger-operator:0.1.0
+          image: outrigger-operator:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - run
-            - --sidecar-image=outrigger:0.1.0
+            - --sidecar-image=outrigger:0.2.0
             - --cluster-domain=cluster.local
             - --rolls-at-once=5
             - --log-format=json
