@@ -11,10 +11,19 @@ const END: &str = "<!-- END GENERATED -->";
 
 /// Checks that the generated section of `page` is `content`. With `UPDATE=1`, writes it instead.
 pub(crate) fn check(page: &str, content: &str) -> Result<()> {
+    check_sections(page, &[content])
+}
+
+/// Like [`check`], for a page with several generated sections.
+pub(crate) fn check_sections(page: &str, sections: &[&str]) -> Result<()> {
     let current = repository::read(page)?;
-    let (before, rest) = current.split_once(BEGIN).with_context(|| format!("{page} lacks {BEGIN}"))?;
-    let (_, after) = rest.split_once(END).with_context(|| format!("{page} lacks {END}"))?;
-    let expected = format!("{before}{BEGIN}\n{}\n\n{END}{after}", content.trim());
+    let (mut expected, mut rest) = (String::new(), current.as_str());
+    for content in sections {
+        let (before, inside) = rest.split_once(BEGIN).with_context(|| format!("{page} lacks {BEGIN}"))?;
+        (_, rest) = inside.split_once(END).with_context(|| format!("{page} lacks {END}"))?;
+        expected += &format!("{before}{BEGIN}\n{}\n\n{END}", content.trim());
+    }
+    expected += rest;
     if current == expected {
         return Ok(());
     }
