@@ -14,4 +14,6 @@ mod links;
 mod memory;
 mod metrics;
 mod page;
+mod releases;
 mod repository;
+mod status;
