@@ -37,6 +37,11 @@ def fails(kind: str, call: Callable[..., object], *arguments: Any, **fields: Any
     return raised.value.message
 
 
+def refusal_timeout(language: str) -> float:
+    """A short timeout after which a second replica's call is refused. Rust's reads always take 10 s, which the driver must not cut short."""
+    return 12 if language == "rust" else 2
+
+
 def assert_agreement(members: Sequence[Member], kinds: Sequence[str] = ("result", "state")) -> None:
     """Waits until the members have compared all commands so far, and asserts that none has ever reported a difference."""
     last = max(member.application()["last_command"] for member in members)

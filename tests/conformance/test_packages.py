@@ -17,7 +17,8 @@ from programs import CARGO_ENV, GO_MODULE, build_queue, build_shardmap
 
 pytestmark = pytest.mark.packages
 
-PUBLIC_REPOSITORY = "github.com/outrigger-dev/outrigger"
+# Go asks no server about a path that ends in .git.
+PUBLIC_REPOSITORY = "example.test/owner/outrigger.git"
 
 
 @pytest.fixture(scope="session")
@@ -71,13 +72,14 @@ def test_go(source: str, repository: Path, tmp_path: Path, member: Member) -> No
     proxies = f"file://{run(['go', 'env', 'GOMODCACHE'])}/cache/download,{run(['go', 'env', 'GOPROXY']).removesuffix(',direct')}"
     env = {"GOMODCACHE": str(tmp_path / "modules"), "GOPROXY": proxies, "GOSUMDB": "off"}
     if source == "package":
-        publish_go_module(repository / "sidecar/clients/go", "v0.1.0", tmp_path / "proxy")
+        publish_go_module(repository / "sidecar/clients/go", "v0.2.0", tmp_path / "proxy")
         env["GOPROXY"] = f"{(tmp_path / 'proxy').as_uri()},{proxies}"
-        edit = f"-require={GO_MODULE}@v0.1.0"
+        edit = f"-require={GO_MODULE}@v0.2.0"
     else:
         # git reads the public URL from the local repository, and may use no other protocol.
+        url = "https://" + PUBLIC_REPOSITORY.removesuffix(".git")
         (tmp_path / "gitconfig").write_text(
-            f'[url "{repository.as_uri()}"]\ninsteadOf = https://{PUBLIC_REPOSITORY}\n[protocol]\nallow = never\n[protocol "file"]\nallow = always\n'
+            f'[url "{repository.as_uri()}"]\ninsteadOf = {url}\n[protocol]\nallow = never\n[protocol "file"]\nallow = always\n'
         )
         env |= {"GIT_CONFIG_GLOBAL": str(tmp_path / "gitconfig"), "GOPRIVATE": PUBLIC_REPOSITORY}
         edit = f"-replace={GO_MODULE}={PUBLIC_REPOSITORY}/sidecar/clients/go@main"

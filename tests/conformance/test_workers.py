@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import time
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+
 from checks import (
     assert_agreement,
     count_through_kills,
     evict_all_sessions,
     fails,
+    refusal_timeout,
     start_replicas,
 )
 from cluster import Member
@@ -51,22 +55,36 @@ def test_clients_work_after_their_sessions_are_evicted(start_cluster) -> None:
     assert_agreement(members)
 
 
-def test_second_state_machine_is_told_and_takes_over(language: str, member: Member) -> None:
+def send_calls(driver: Driver, timeout: float) -> list[Future[str]]:
+    requests = [("wait_ready", {}), ("read", {}), ("read", {"local": True}), ("propose", {"command": "get"})]
+    return [driver.send(op, timeout=timeout, **fields) for op, fields in requests]
+
+
+def test_second_state_machine_is_told_when_its_time_is_over(language: str, member: Member) -> None:
     first = Driver(language, member)
     assert first.propose("add 1") == "1"
     second, other = Driver(language, member), Driver(language, member, "other")
     first_pid = str(first.process.child.pid)
-    for refused in second, other:
-        assert first_pid in fails("second_replica", refused.ready)
-        fails("second_replica", refused.read)
-        fails("second_replica", refused.read, local=True)
-        assert first_pid in refused.process.log()
+    until("the refusal", lambda: first_pid in second.process.log() and first_pid in other.process.log())
     assert second.propose("add 1") == "2"
-    fails("second_replica", other.propose, "add 1")
+
+    began = time.monotonic()
+    pending = send_calls(other, refusal_timeout(language))
+    wait(pending, PATIENCE_SECONDS, FIRST_COMPLETED)
+    assert time.monotonic() - began > refusal_timeout(language) * 0.8
+    for call in pending:
+        assert first_pid in fails("second_replica", call.result, PATIENCE_SECONDS)
     assert first.value() == 2
 
-    other.process.kill()
+
+def test_calls_of_a_second_state_machine_wait_for_the_takeover(language: str, member: Member) -> None:
+    first = Driver(language, member)
+    assert first.propose("add 1") == "1"
+    second = Driver(language, member, "other")
+    until("the refusal", lambda: str(first.process.child.pid) in second.process.log())
+    pending = send_calls(second, PATIENCE_SECONDS)
+    # This outlasts the second for which a library takes a refusal to be transient.
+    fails("second_replica", second.propose, "add 1", timeout=2)
     first.process.kill()
-    until("the takeover", lambda: second.send("read").exception(PATIENCE_SECONDS) is None)
-    assert second.ready().propose("add 1") == "3"
-    assert second.value() == 3
+    assert [call.result(PATIENCE_SECONDS) for call in pending] == ["", "1 0 0", "1 0 0", "1 0 0"]
+    assert second.propose("add 1") == "2"
