@@ -4,6 +4,7 @@
 # The binaries are static, so that they can go into images, and unoptimized, which changes no format or interface.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 commit=${1:?usage: tests/releases/build.sh COMMIT}
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}
 out=$cache/release-$commit
@@ -24,7 +25,7 @@ if [[ ! -d $out/bin ]]; then
     packages+=(-p outrigger-local)
     programs+=(outrigger-local kubectl-outrigger)
   fi
-  (cd "$out/src" && CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 RUSTFLAGS="-C target-feature=+crt-static" \
+  (cd "$out/src" && OUTRIGGER_COMMIT=$commit CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 RUSTFLAGS="-C target-feature=+crt-static" \
     cargo build --locked --quiet --target "$host" --target-dir "$cache/release-target" "${packages[@]}" "${programs[@]/#/--bin=}")
   cp "${programs[@]/#/$cache/release-target/$host/debug/}" "$out/bin.partial"
   mv "$out/bin.partial" "$out/bin"

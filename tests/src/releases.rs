@@ -1,31 +1,32 @@
 //! The released commits, and the data that the upgrade tests write with one version and read with another.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use tonic::transport::Channel;
 
 use crate::binaries;
+use crate::cluster::CLIENT_PORT;
+use crate::etcd_wire::lazy_channel;
 
 pub mod application;
 pub mod contents;
+pub mod users;
 pub mod writes;
 
 /// The first release.
 pub const FIRST: Release = Release { commit: "7259569", features: Features::KeysOnly };
 /// The second release, which closes feature level 1.
 pub const SECOND: Release = Release { commit: "696bd0b", features: Features::Level1 };
+/// The third release, which closes feature level 2.
+pub const THIRD: Release = Release { commit: "c27cb4c8", features: Features::Level2 };
 /// All releases, oldest first.
-pub const ALL: [Release; 2] = [FIRST, SECOND];
+pub const ALL: [Release; 3] = [FIRST, SECOND, THIRD];
 
 /// Small limits, so that little data fills a WAL segment and triggers a snapshot. Every release has these flags.
 pub const SMALL_WAL_FLAGS: [&str; 3] =
     ["--snapshot-every-bytes=1MiB", "--wal-segment-bytes=2MiB", "--max-request-bytes=256KiB"];
-
-/// The fixture with value files, without its extension. No release has that layout yet.
-#[must_use]
-pub fn value_files_fixture() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored_data/value_files")
-}
 
 /// A released commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +44,8 @@ pub enum Features {
     KeysOnly,
     /// Also leases, alarms, application state and backups.
     Level1,
+    /// Also users and roles, value files, compaction summaries, and the time and seed of application commands.
+    Level2,
 }
 
 impl Release {
@@ -59,4 +62,8 @@ impl Release {
     pub fn fixtures(self) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(self.commit).join("data")
     }
+}
+
+fn channel(address: Ipv4Addr) -> Result<Channel> {
+    Ok(lazy_channel(SocketAddr::from((address, CLIENT_PORT)))?)
 }

@@ -14,9 +14,9 @@ use outrigger_proto::v1::{FaultKind, Phase, ProposeRequest, TransferRequest};
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 use outrigger_tests::etcd_wire::lazy_channel;
 use outrigger_tests::nemesis::progress;
-use outrigger_tests::releases::application::ListApp;
+use outrigger_tests::releases::application::{ListApp, STAMPED};
 use outrigger_tests::releases::contents::{self, Contents};
-use outrigger_tests::releases::{FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, writes};
+use outrigger_tests::releases::{FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes};
 use outrigger_tests::stored_values::{self, Values};
 use outrigger_tests::workload::{Plan, Workload};
 use outrigger_tests::{binaries, counter_app, verdict};
@@ -37,6 +37,11 @@ async fn cold_upgrade_from_696bd0b_keeps_all_data() -> Result<()> {
 }
 
 #[tokio::test]
+async fn cold_upgrade_from_c27cb4c8_keeps_all_data() -> Result<()> {
+    cold_upgrade(THIRD).await
+}
+
+#[tokio::test]
 async fn rolling_upgrade_from_7259569_keeps_all_data() -> Result<()> {
     rolling_upgrade(FIRST).await
 }
@@ -44,6 +49,16 @@ async fn rolling_upgrade_from_7259569_keeps_all_data() -> Result<()> {
 #[tokio::test]
 async fn rolling_upgrade_from_696bd0b_keeps_all_data() -> Result<()> {
     rolling_upgrade(SECOND).await
+}
+
+#[tokio::test]
+async fn rolling_upgrade_from_c27cb4c8_keeps_all_data() -> Result<()> {
+    rolling_upgrade(THIRD).await
+}
+
+#[tokio::test]
+async fn rollback_to_c27cb4c8_works_until_the_feature_level_rises() -> Result<()> {
+    rollback(THIRD).await
 }
 
 #[tokio::test]
@@ -229,14 +244,14 @@ impl Version {
     }
 
     fn current() -> Result<Self> {
-        Ok(Self { program: binaries::outrigger()?, features: Features::Level1, raise_level_after: "0s" })
+        Ok(Self { program: binaries::outrigger()?, features: Features::Level2, raise_level_after: "0s" })
     }
 
     /// Members that start from now on run this version.
     fn select(&self, cluster: &mut Cluster) {
         cluster.program.clone_from(&self.program);
         cluster.has_apps = self.features >= Features::Level1;
-        cluster.extra_environment.clear();
+        cluster.extra_environment = users::environment();
         if self.features >= Features::Level1 {
             cluster
                 .extra_environment
@@ -266,7 +281,7 @@ impl Upgrade {
         writes::round(member, version.features, 1).await?;
         writes::compact(member.address, 6).await?;
         if cluster.has_apps {
-            ListApp::connect(member).await?.append("before", 2).await?;
+            ListApp::connect(member).await?.append(STAMPED, 2).await?;
         }
         writes::force_snapshot(&cluster).await?;
         writes::round(member, version.features, 2).await?;
@@ -329,7 +344,7 @@ impl Upgrade {
     /// Checks the load and all data on every member, and that every kind of request works now.
     async fn finish(self) -> Result<()> {
         let operations = self.load.finish().await?;
-        check_members(&self.cluster, Features::Level1, &self.before).await?;
+        check_members(&self.cluster, Features::Level2, &self.before).await?;
         let first = self.cluster.member(0)?;
         let revisions = self.before.revision + 1..contents::current_revision(first.address).await? + 1;
         let history = contents::watch(first.address, revisions.clone()).await?;
@@ -343,7 +358,8 @@ impl Upgrade {
         let raise = async || writes::raise_alarm(first.address, AlarmType::Nospace, 1).await;
         self.cluster.seen("an accepted alarm", raise).await?;
         writes::clear_alarms(first.address).await?;
-        writes::round(first, Features::Level1, 3).await?;
+        self.cluster.until(0, "feature level 2", |status| status.level >= 2).await?;
+        writes::round(first, Features::Level2, 3).await?;
         let app = ListApp::connect(first).await?;
         app.append("after", 1).await?;
         app.check_sessions().await

@@ -9,8 +9,8 @@
 //! | `wal` | the same volumes later, with more entries of every kind after the snapshot |
 //! | `backup` | the file of `outrigger snapshot save` |
 //! | `local` | the manifest and data directory of `outrigger-local` |
-//!
-//! With `value-files` for `COMMIT`, the work tree's build records one volume with value files and a snapshot file of version 2.
+//! | `keys` | from level 2: one volume without an application, so its snapshot has the third layout |
+//! | `retired` | from level 2: that volume during a recovery, with its data retired and an export staged |
 
 mod application;
 
@@ -20,14 +20,17 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use outrigger_proto::etcdserverpb::{AlarmType, PutRequest};
-use outrigger_proto::v1::{AdmitRequest, RosterEntry};
+use outrigger_proto::v1::{AdmitRequest, RosterEntry, StagePreviousRequest};
 use outrigger_tests::addresses::AddressRange;
 use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::process::{Process, Spec};
-use outrigger_tests::releases::contents::Contents;
-use outrigger_tests::releases::{self, Features, Release, SMALL_WAL_FLAGS, writes};
+use outrigger_tests::releases::contents::{Contents, current_revision};
+use outrigger_tests::releases::{self, Features, Release, SMALL_WAL_FLAGS, users, writes};
 use outrigger_tests::stored_values::Values;
-use outrigger_tests::{binaries, wait};
+use outrigger_tests::wait;
+
+/// How many revisions an automatic compaction keeps.
+const RETENTION: i64 = 10;
 
 const VOLUMES: [&str; 3] = ["orders-0", "orders-1", "orders-2"];
 
@@ -44,9 +47,6 @@ spec: {replicas: 1}
 #[tokio::main]
 async fn main() -> Result<()> {
     let commit = std::env::args().nth(1).context("usage: record_release COMMIT")?;
-    if commit == "value-files" {
-        return record_value_files().await;
-    }
     let release = releases::ALL.into_iter().find(|release| release.commit == commit);
     let release = release.with_context(|| format!("{commit} is not in releases::ALL"))?;
     let fixtures = release.fixtures();
@@ -59,6 +59,9 @@ async fn main() -> Result<()> {
     cluster.has_apps = release.features >= Features::Level1;
     record_snapshot(release, &mut cluster, folder.path()).await.context("recording the snapshot")?;
     record_wal(release, &mut cluster, folder.path()).await.context("recording the WAL")?;
+    if release.features >= Features::Level2 {
+        record_keys(release).await.context("recording a volume without an application")?;
+    }
     record_local(release, folder.path()).await.context("recording the local runner")
 }
 
@@ -67,13 +70,16 @@ async fn record_snapshot(release: Release, cluster: &mut Cluster, folder: &Path)
     cluster.spawn_all()?;
     cluster.found_and_form().await?;
     replace_member(cluster, 2).await?;
-    let member = cluster.member(0)?;
-    writes::round(member, release.features, 1).await?;
-    writes::compact(member.address, 6).await?;
+    let address = cluster.member(0)?.address;
+    writes::round(cluster.member(0)?, release.features, 1).await?;
+    writes::compact(address, 6).await?;
+    if release.features >= Features::Level2 {
+        auto_compact(cluster).await?;
+    }
     if release.features >= Features::Level1 {
-        application::save(cluster, "saved").await?;
+        save(release, cluster, "saved").await?;
         application::interrupt_save(cluster).await?;
-        writes::raise_alarm(member.address, AlarmType::Nospace, 0xa1).await?;
+        writes::raise_alarm(address, AlarmType::Nospace, 0xa1).await?;
     }
     writes::force_snapshot(cluster).await?;
     let contents = stop(release, cluster).await?;
@@ -92,14 +98,20 @@ async fn record_wal(release: Release, cluster: &mut Cluster, folder: &Path) -> R
     let snapshot_index = member.status().await?.snapshot_index;
     writes::clear_alarms(member.address).await?;
     writes::round(member, release.features, 2).await?;
-    writes::compact(member.address, 11).await?;
+    if release.features >= Features::Level2 {
+        writes::compact(member.address, current_revision(member.address).await? - 2 * RETENTION).await?;
+        auto_compact(cluster).await?;
+    } else {
+        writes::compact(member.address, 11).await?;
+    }
+    let member = cluster.member(0)?;
     admit_absent_learner(cluster).await?;
     if release.features >= Features::Level1 {
-        application::save(cluster, "saved-in-wal").await?;
+        save(release, cluster, "saved-in-wal").await?;
         let contents = Contents::of_member(member, release.features, None).await?;
-        let mut save = Command::new(&cluster.program);
-        save.args(["snapshot", "save", "backup.db", "--admin-endpoint", &member.peer().to_string()]);
-        run(save.current_dir(folder))?;
+        let mut backup = Command::new(&cluster.program);
+        backup.args(["snapshot", "save", "backup.db"]).env("OUTRIGGER_DATA_DIR", &member.data);
+        run(backup.current_dir(folder))?;
         archive(release, "backup", folder, &["backup.db"], &contents)?;
         writes::raise_alarm(member.address, AlarmType::Nospace, 0xa2).await?;
         writes::raise_alarm(member.address, AlarmType::Corrupt, 0xa3).await?;
@@ -149,38 +161,77 @@ async fn record_local(release: Release, folder: &Path) -> Result<()> {
 }
 
 /// The snapshot refers to the files of two processes. The WAL after it reads one of their values, and adds more.
-async fn record_value_files() -> Result<()> {
-    let (fixture, folder) = (releases::value_files_fixture(), tempfile::tempdir()?);
-    ensure!(!fixture.with_extension("yaml").exists(), "{} is recorded only once", fixture.display());
-    let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), 1).await?;
+async fn record_keys(release: Release) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::prepare(&release.program("outrigger")?, folder.path(), 1).await?;
     cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
-    cluster.extra_flags.push("--raise-level-after=0s".to_owned());
+    cluster.extra_environment = users::environment();
     cluster.has_apps = true;
     cluster.spawn_all()?;
-    cluster.found_and_form().await?;
-    cluster.until(0, "feature level 2", |status| status.level == 2).await?;
+    let id = cluster.found_and_form().await?;
     // The first file is more than two thirds live, so it is not rewritten.
     Values { numbers: 0..12, value_bytes: 256 }.write(&cluster, 0).await?;
     writes::force_snapshot(&cluster).await?;
-    cluster.kill_all()?;
-    cluster.spawn_all()?;
-    cluster.serving().await?;
-    let member = cluster.member(0)?;
-    writes::round(member, Features::Level1, 1).await?;
-    writes::compact(member.address, 6).await?;
+    restart(&mut cluster).await?;
+    writes::round(cluster.member(0)?, release.features, 1).await?;
+    auto_compact(&mut cluster).await?;
     writes::force_snapshot(&cluster).await?;
+    let member = cluster.member(0)?;
     let kept = PutRequest { key: Values::key(0).into(), ignore_value: true, ..PutRequest::default() };
     member.etcd()?.put(kept, STEP).await?;
-    writes::round(member, Features::Level1, 2).await?;
-    let contents = Contents::of_member(member, Features::Level1, None).await?;
+    writes::round(member, release.features, 2).await?;
+    let contents = stop(release, &mut cluster).await?;
+    archive(release, "keys", folder.path(), &["orders-0"], &contents)?;
+
+    cluster.extra_flags.push(format!("--retired-clusters={id:016x}"));
+    cluster.spawn_all()?;
+    let member_id = cluster.until(0, "the retired data", |status| status.previous.is_some()).await?.member_id;
+    let request = StagePreviousRequest { member_id, source: "the data of orders-0".to_owned() };
+    cluster.member(0)?.admin()?.stage_previous(request).await?;
+    cluster.until(0, "the staged export", |status| status.staged.is_some()).await?;
     cluster.kill_all()?;
-    archive_as(&fixture, folder.path(), &["orders-0"], &contents)
+    archive(release, "retired", folder.path(), &["orders-0", &format!("orders-0-{id:016x}")], &contents)
+}
+
+async fn save(release: Release, cluster: &Cluster, prefix: &str) -> Result<()> {
+    application::save(cluster, prefix).await?;
+    if release.features >= Features::Level2 {
+        application::skip_and_stamp(cluster, prefix).await?;
+    }
+    Ok(())
+}
+
+/// Runs the members with a short retention until they have compacted once, which leaves a summary.
+async fn auto_compact(cluster: &mut Cluster) -> Result<()> {
+    let flags = cluster.extra_flags.clone();
+    cluster.extra_flags.push("--auto-compaction-mode=revision".to_owned());
+    cluster.extra_flags.push(format!("--auto-compaction-retention={RETENTION}"));
+    restart(cluster).await?;
+    let member = cluster.member(0)?;
+    let wanted = current_revision(member.address).await? - RETENTION;
+    let has_compacted = async || {
+        let compacted = member.metric("outrigger_kv_compacted_revision").await?;
+        ensure!(compacted.cast_signed() == wanted, "the compacted revision is {compacted}, not {wanted}");
+        Ok(())
+    };
+    cluster.seen("an automatic compaction", has_compacted).await?;
+    cluster.extra_flags = flags;
+    restart(cluster).await
+}
+
+async fn restart(cluster: &mut Cluster) -> Result<()> {
+    cluster.kill_all()?;
+    cluster.spawn_all()?;
+    cluster.serving().await
 }
 
 /// A leader appends an entry when its limit differs from the stored one.
 fn set_app_limit(cluster: &mut Cluster, limit: &str) {
     if cluster.has_apps {
-        cluster.extra_environment = vec![("OUTRIGGER_APP_LIMIT_BYTES".into(), limit.into())];
+        cluster.extra_environment = users::environment();
+        cluster.extra_environment.push(("OUTRIGGER_APP_LIMIT_BYTES".into(), limit.into()));
+        // The empty results of `application::Replica` would count as a divergence.
+        cluster.extra_environment.push(("OUTRIGGER_APP_DETECT_DIVERGENCE".into(), "false".into()));
     }
 }
 
@@ -217,12 +268,9 @@ async fn stop(release: Release, cluster: &mut Cluster) -> Result<Contents> {
     Ok(contents)
 }
 
-fn archive(release: Release, name: &str, folder: &Path, paths: &[&str], contents: &Contents) -> Result<()> {
-    archive_as(&release.fixtures().join(name), folder, paths, contents)
-}
-
 /// Needs GNU tar.
-fn archive_as(fixture: &Path, folder: &Path, paths: &[&str], contents: &Contents) -> Result<()> {
+fn archive(release: Release, name: &str, folder: &Path, paths: &[&str], contents: &Contents) -> Result<()> {
+    let fixture = release.fixtures().join(name);
     fs::write(fixture.with_extension("yaml"), serde_yaml::to_string(contents)?)?;
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mtime=2000-01-01"]);

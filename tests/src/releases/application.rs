@@ -3,13 +3,15 @@
 //! The fixtures contain its commands and saved states, so their encoding must not change.
 
 use anyhow::{Result, ensure};
-use outrigger_client::{Application, LoadError, StateMachine};
+use outrigger_client::{Application, Context, LoadError, StateMachine};
 
 use crate::cluster::{ClusterMember, STEP};
 use crate::wait;
 
 /// Four commands of this size trigger a save at `--app-limit-bytes=1MiB`.
 const COMMAND_SIZE_BYTES: usize = 20 << 10;
+/// Items that start with this keep the time and seed of their command, after a space.
+pub const STAMPED: &str = "stamped";
 
 /// The application beside one member; it disconnects on drop.
 #[derive(Debug)]
@@ -19,12 +21,20 @@ pub struct ListApp(Application<List>);
 struct List(Vec<String>);
 
 impl ListApp {
+    /// Starts with an empty state, without waiting for the member.
+    ///
+    /// # Errors
+    /// When the library does not start.
+    pub fn start(member: &ClusterMember) -> Result<Self> {
+        Ok(Self(Application::start(&member.app().to_string())?))
+    }
+
     /// Connects with an empty state and waits until it has caught up.
     ///
     /// # Errors
     /// When it does not catch up in time.
     pub async fn connect(member: &ClusterMember) -> Result<Self> {
-        let app = Self(Application::start(&member.app().to_string())?);
+        let app = Self::start(member)?;
         wait::until_ok("the application's state", STEP, async || app.items().await).await?;
         Ok(app)
     }
@@ -57,7 +67,8 @@ impl ListApp {
     pub async fn check_sessions(&self) -> Result<()> {
         let items = self.items().await?;
         for (position, item) in (1_usize..).zip(&items) {
-            let result = self.0.propose_as(item.as_bytes(), b"retry").await?;
+            let session = item.split(' ').next().unwrap_or_default();
+            let result = self.0.propose_as(session.as_bytes(), b"retry").await?;
             ensure!(
                 result == position.to_string(),
                 "session {item} returned {result:?}, expected {position}"
@@ -72,6 +83,14 @@ impl StateMachine for List {
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
         self.0.push(String::from_utf8_lossy(command.trim_ascii_end()).into_owned());
         self.0.len().to_string().into_bytes()
+    }
+
+    fn apply_with(&mut self, command: &[u8], context: &Context) -> Vec<u8> {
+        if !command.starts_with(STAMPED.as_bytes()) {
+            return self.apply(command);
+        }
+        let stamp = format!(" time={} seed={}", context.time_millis, context.seed);
+        self.apply(&[command.trim_ascii_end(), stamp.as_bytes()].concat())
     }
 
     fn save(&self) -> Vec<u8> {

@@ -3,7 +3,7 @@
 //! The expected contents of the fixtures use this form, so the text of an existing line must not change.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -22,10 +22,9 @@ use tokio::net::TcpStream;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use super::Features;
 use super::application::ListApp;
-use crate::cluster::{CLIENT_PORT, ClusterMember, HTTP_PORT, STEP};
-use crate::etcd_wire::lazy_channel;
+use super::{Features, channel, users};
+use crate::cluster::{ClusterMember, HTTP_PORT, STEP};
 use crate::wait;
 
 /// As both ends of a range, this selects all keys.
@@ -55,6 +54,9 @@ pub struct Contents {
     pub membership: Vec<String>,
     /// The state of [`ListApp`].
     pub application: Vec<String>,
+    /// Whether auth is enabled, the roles, and what each user can read after logging in.
+    #[serde(default)]
+    pub users: Vec<String>,
 }
 
 impl Contents {
@@ -80,6 +82,7 @@ impl Contents {
             metadata: metadata(address).await?,
             membership: membership(&channel).await?,
             application: Vec::new(),
+            users: if features >= Features::Level2 { users::describe(&channel).await? } else { Vec::new() },
         })
     }
 
@@ -132,6 +135,18 @@ impl Contents {
         ensure!(found == expected, "the watch replayed {found:#?}, expected {expected:#?}");
         Ok(())
     }
+
+    /// Checks that a watch on a key that only the kept history has written may start below the compacted revision.
+    ///
+    /// # Errors
+    /// When the summary of the automatic compaction is lost, or the newest revision did not write such a key.
+    pub async fn check_summary(&self, address: Ipv4Addr) -> Result<()> {
+        let (compacted, _) = self.history.first_key_value().context("empty history")?;
+        let newest = self.history.get(&self.revision).and_then(|changes| changes.first());
+        let key = newest.and_then(|change| change.split(['=', ' ']).next()).context("no change")?;
+        let keys = pb::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() };
+        watch_keys(address, keys, compacted - 2..self.revision + 1).await.map(drop)
+    }
 }
 
 /// Waits for a linearizable read and returns its revision.
@@ -159,9 +174,16 @@ pub async fn hash(address: Ipv4Addr, revision: i64) -> Result<u32> {
 /// # Errors
 /// When the watch is canceled or stalls.
 pub async fn watch(address: Ipv4Addr, revisions: std::ops::Range<i64>) -> Result<History> {
-    let start_revision = revisions.start;
-    let create =
-        pb::WatchCreateRequest { key: ALL_KEYS, range_end: ALL_KEYS, start_revision, ..Default::default() };
+    let keys = pb::WatchCreateRequest { key: ALL_KEYS, range_end: ALL_KEYS, ..Default::default() };
+    watch_keys(address, keys, revisions).await
+}
+
+async fn watch_keys(
+    address: Ipv4Addr,
+    keys: pb::WatchCreateRequest,
+    revisions: std::ops::Range<i64>,
+) -> Result<History> {
+    let create = pb::WatchCreateRequest { start_revision: revisions.start, ..keys };
     let request =
         pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
     let requests = stream::iter([request]).chain(stream::pending());
@@ -179,10 +201,6 @@ pub async fn watch(address: Ipv4Addr, revisions: std::ops::Range<i64>) -> Result
     history.retain(|revision, _| *revision < revisions.end);
     history.values_mut().for_each(|changes| changes.sort());
     Ok(history)
-}
-
-pub(super) fn channel(address: Ipv4Addr) -> Result<Channel> {
-    Ok(lazy_channel(SocketAddr::from((address, CLIENT_PORT)))?)
 }
 
 pub(super) async fn alarms(address: Ipv4Addr) -> Result<Vec<pb::AlarmMember>> {

@@ -15,8 +15,8 @@ use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
 use pb::request_op::Request;
 
-use super::Features;
-use super::contents::{alarms, channel, current_revision, metadata_request};
+use super::contents::{alarms, current_revision, metadata_request};
+use super::{Features, channel, users};
 use crate::cluster::{Cluster, ClusterMember, STEP};
 use crate::wait;
 
@@ -25,7 +25,7 @@ const LEASE_TTL_SECONDS: i64 = 86_400;
 /// Below the request limit of [`super::SMALL_WAL_FLAGS`].
 const PADDING_ENTRY_BYTES: usize = 240 << 10;
 
-/// Writes keys, metadata and, where supported, leases through one member.
+/// Writes keys, metadata and, where supported, leases and users through one member.
 ///
 /// # Errors
 /// When a request fails; the same for every function here.
@@ -39,10 +39,13 @@ pub async fn round(member: &ClusterMember, features: Features, round: i64) -> Re
             metadata_request(member.address, method, &format!("/{key}"), value.unwrap_or_default()).await?;
         }
     }
+    if features >= Features::Level2 {
+        users::round(member.address, round).await?;
+    }
     keys(member.address, features, round).await
 }
 
-/// The part of [`round`] that needs only the client port.
+/// The keys and leases of [`round`], which need only the client port.
 ///
 /// # Errors
 /// As [`round`].

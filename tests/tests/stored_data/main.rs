@@ -5,14 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use outrigger_core::types::ClusterId;
-use outrigger_proto::v1::Phase;
+use outrigger_proto::v1::{FoundFromRequest, Phase, StagePreviousRequest};
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::snapshot_store::SnapshotStore;
 use outrigger_tests::binaries;
@@ -21,7 +20,7 @@ use outrigger_tests::local_runner::LocalRunner;
 use outrigger_tests::releases::application::ListApp;
 use outrigger_tests::releases::contents::Contents;
 use outrigger_tests::releases::{
-    ALL, FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, value_files_fixture, writes,
+    ALL, FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes,
 };
 use tempfile::TempDir;
 
@@ -53,7 +52,7 @@ async fn backups_of_every_release_restore() -> Result<()> {
 
 #[tokio::test]
 async fn value_files_and_their_snapshot_open() -> Result<()> {
-    let (folder, expected) = unpack_fixture(&value_files_fixture())?;
+    let (folder, expected) = unpack(THIRD, "keys")?;
     let store = snapshot_store(&folder, &expected)?;
     let files = store.values_of(&store.open(store.list()?.pop().context("no snapshot")?)?)?.files;
     ensure!(files.len() == 2, "the snapshot refers to {} value files", files.len());
@@ -63,30 +62,82 @@ async fn value_files_and_their_snapshot_open() -> Result<()> {
     write_and_restart(&mut cluster).await
 }
 
+#[tokio::test]
+async fn a_retired_data_directory_is_resumed() -> Result<()> {
+    let (folder, expected) = unpack(THIRD, "retired")?;
+    let mut cluster = prepare(&folder, 1).await?;
+    cluster.extra_flags.push(format!("--resumed-cluster={:016x}", cluster_id(&expected)?.0));
+    start(&mut cluster).await?;
+    check_members(&cluster, &expected).await
+}
+
+#[tokio::test]
+async fn a_recovery_continues_from_a_staged_export_or_from_the_retired_data() -> Result<()> {
+    tokio::try_join!(check_recovery(None), check_recovery(Some("a new export"))).map(drop)
+}
+
+/// Bootstraps from the export that the release staged, or from a new one with the name `source`.
+async fn check_recovery(source: Option<&str>) -> Result<()> {
+    let (folder, expected) = unpack(THIRD, "retired")?;
+    let mut cluster = prepare(&folder, 1).await?;
+    cluster.extra_flags.push(format!("--retired-clusters={:016x}", cluster_id(&expected)?.0));
+    cluster.spawn_all()?;
+    let status = cluster.until(0, "the retired data", |status| status.previous.is_some()).await?;
+    let previous = status.previous.unwrap_or_default();
+    ensure!(previous.problem.is_empty() && previous.last_index > 0, "{previous:?}");
+    let mut admin = cluster.member(0)?.admin()?;
+    if let Some(source) = source {
+        admin
+            .stage_previous(StagePreviousRequest { member_id: status.member_id, source: source.to_owned() })
+            .await?;
+    }
+    let staged = cluster.member(0)?.status().await?.staged.context("the staged export is gone")?;
+    ensure!(staged.source == source.unwrap_or("the data of orders-0"), "{staged:?}");
+    let founding = cluster.founding().await?;
+    let id = founding.cluster_id;
+    admin
+        .found_from(FoundFromRequest { founding: Some(founding), sha256: staged.sha256, revision_bump: 0 })
+        .await?;
+    cluster.configured(1).await?;
+    cluster.form(id).await?;
+    check_restored(&cluster, expected).await
+}
+
 /// A chunk kind that no fixture contains could be renumbered without failing a test.
 #[test]
 fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
-    for (release, last_kind) in [(FIRST, 5), (SECOND, 10)] {
-        let (folder, expected) = unpack(release, "snapshot")?;
+    for (release, name, format, wanted) in [
+        // The first release defines kind 2 for leases, but has no API that grants one.
+        (FIRST, "snapshot", 1, vec![1, 3, 4, 5]),
+        (SECOND, "snapshot", 1, (1..=10).collect()),
+        // The fourth layout has the other kinds of the third.
+        (THIRD, "keys", 2, vec![1, 2, 4, 5, 10, 11, 12]),
+        (THIRD, "snapshot", 3, (1..=14).collect()),
+    ] {
+        let (folder, expected) = unpack(release, name)?;
         let store = snapshot_store(&folder, &expected)?;
         let newest =
             store.list()?.into_iter().max_by_key(|snapshot| snapshot.index).context("no snapshot")?;
-        let mut kinds = BTreeSet::new();
-        for chunk in store.open(newest)?.chunks() {
-            kinds.extend(chunk?.first().copied());
-        }
-        // The first release defines kind 2 for leases, but has no API that grants one.
-        let all: BTreeSet<u8> = (1..=last_kind).filter(|kind| release != FIRST || *kind != 2).collect();
-        ensure!(kinds.is_superset(&all), "{} has only the kinds {kinds:?}", release.commit);
+        let chunks = store.open(newest)?.chunks().collect::<Result<Vec<_>, _>>()?;
+        let fixture = format!("{name} of {}", release.commit);
+        ensure!(
+            chunks.first().and_then(|header| header.get(1)) == Some(&format),
+            "{fixture} has another format"
+        );
+        let kinds: BTreeSet<u8> = chunks.iter().filter_map(|chunk| chunk.first().copied()).collect();
+        ensure!(wanted.iter().all(|kind| kinds.contains(kind)), "{fixture} has only the kinds {kinds:?}");
     }
     Ok(())
 }
 
 /// The snapshots of a fixture's first volume.
 fn snapshot_store(folder: &TempDir, contents: &Contents) -> Result<SnapshotStore> {
+    Ok(SnapshotStore::new(Arc::new(RealFs), &folder.path().join("orders-0"), cluster_id(contents)?))
+}
+
+fn cluster_id(contents: &Contents) -> Result<ClusterId> {
     let id = contents.membership.iter().find_map(|line| line.strip_prefix("cluster "));
-    let id = ClusterId(u64::from_str_radix(id.context("no cluster id")?, 16)?);
-    Ok(SnapshotStore::new(Arc::new(RealFs), &folder.path().join("orders-0"), id))
+    Ok(ClusterId(u64::from_str_radix(id.context("no cluster id")?, 16)?))
 }
 
 /// The checks run concurrently, because they mostly wait for elections.
@@ -101,6 +152,9 @@ async fn check_volumes(release: Release, name: &str) -> Result<()> {
     let mut cluster = prepare(&folder, 3).await?;
     start(&mut cluster).await?;
     check_members(&cluster, &expected).await?;
+    if release.features >= Features::Level2 {
+        expected.check_summary(cluster.member(0)?.address).await?;
+    }
     write_and_restart(&mut cluster).await
 }
 
@@ -110,12 +164,16 @@ async fn check_backup(release: Release) -> Result<()> {
     let restore = format!("--restore-from={}", folder.path().join("backup.db").display());
     cluster.extra_flags.extend(["--found".to_owned(), restore]);
     start(&mut cluster).await?;
+    check_restored(&cluster, expected).await?;
+    write_and_restart(&mut cluster).await
+}
+
+async fn check_restored(cluster: &Cluster, expected: Contents) -> Result<()> {
     let found = read(cluster.member(0)?).await?;
     ensure!(found.revision > expected.revision, "revision {} was used before", found.revision);
     // A restore creates a new cluster at a higher revision, without history.
-    let Contents { keys, leases, alarms, metadata, application, .. } = expected;
-    found.check(&Contents { keys, leases, alarms, metadata, application, ..found.clone() })?;
-    write_and_restart(&mut cluster).await
+    let Contents { keys, leases, alarms, metadata, application, users, .. } = expected;
+    found.check(&Contents { keys, leases, alarms, metadata, application, users, ..found.clone() })
 }
 
 async fn check_local(release: Release) -> Result<()> {
@@ -137,10 +195,9 @@ async fn check_local(release: Release) -> Result<()> {
 /// Checks that old and new data survive a snapshot by the current version and a crash.
 async fn write_and_restart(cluster: &mut Cluster) -> Result<()> {
     let member = cluster.member(0)?;
-    let has_level_1 = async || (member.status().await?.level >= 1).then_some(()).context("it is 0");
-    cluster.seen("feature level 1", has_level_1).await?;
+    cluster.until(0, "feature level 2", |status| status.level >= 2).await?;
     writes::clear_alarms(member.address).await?;
-    writes::round(member, Features::Level1, NEW_ROUND).await?;
+    writes::round(member, Features::Level2, NEW_ROUND).await?;
     let app = ListApp::connect(member).await?;
     app.append("new", 1).await?;
     app.check_sessions().await?;
@@ -161,13 +218,14 @@ async fn check_members(cluster: &Cluster, expected: &Contents) -> Result<()> {
 }
 
 async fn read(member: &ClusterMember) -> Result<Contents> {
-    Contents::of_member(member, Features::Level1, None).await
+    Contents::of_member(member, Features::Level2, None).await
 }
 
 async fn prepare(folder: &TempDir, size: u8) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
     cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
     cluster.extra_flags.push("--raise-level-after=0s".to_owned());
+    cluster.extra_environment = users::environment();
     cluster.has_apps = true;
     Ok(cluster)
 }
@@ -187,13 +245,9 @@ async fn start(cluster: &mut Cluster) -> Result<()> {
     cluster.serving().await
 }
 
-fn unpack(release: Release, name: &str) -> Result<(TempDir, Contents)> {
-    unpack_fixture(&release.fixtures().join(name))
-}
-
 /// Extracts a fixture and reads its expected contents.
-fn unpack_fixture(fixture: &Path) -> Result<(TempDir, Contents)> {
-    let folder = tempfile::tempdir()?;
+fn unpack(release: Release, name: &str) -> Result<(TempDir, Contents)> {
+    let (fixture, folder) = (release.fixtures().join(name), tempfile::tempdir()?);
     let archive = fixture.with_extension("tar.gz");
     let status = Command::new("tar").arg("-xzf").arg(&archive).current_dir(folder.path()).status()?;
     ensure!(status.success(), "cannot extract {}", archive.display());
