@@ -71,7 +71,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 async fn while_one_is_absent(map: &Subject, hosts: &Hosts) -> Result<String> {
     let process = PodProcess::find(&map.kubectl, "map-2", "/shardmap")
         .await?
-        .context("this scenario stops a process, so it needs nodes on this machine: unset KUBECONFIG")?;
+        .context("this scenario stops a process, so it needs nodes on this machine: omit --context")?;
     let states_given = async || {
         let log = map.kubectl.run(&["logs", "map-2", "-c", "outrigger-sidecar"]).await?;
         anyhow::Ok(log.matches("the application gets a saved state").count())

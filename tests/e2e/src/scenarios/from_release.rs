@@ -1,10 +1,17 @@
-//! `helm upgrade` from the chart and images of the last release, under load.
+//! `helm upgrade` from the chart and images of each release, under load.
 
+mod recovery;
+mod users;
+
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use outrigger_tests::releases::{self, Features};
+use serde_json::{Value, json};
 
+use self::recovery::HeldRecovery;
+use self::users::SecuredCluster;
 use super::end_operators;
 use super::upgrade::{helm, rolled_out, upgrade};
 use crate::containers::Containers;
@@ -13,38 +20,68 @@ use crate::subject::{Subject, ensure_same_cluster, ids};
 use crate::writer::Writer;
 use crate::{Outcome, Released, World, seen};
 
+const TAG: &str = concat!(":", env!("CARGO_PKG_VERSION"));
+
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let release = world.released.last().context("this scenario needs a release: pass --released")?;
-    install_release(release).await?;
+    let mut outcome = None;
+    for release in &world.released {
+        install_release(release).await?;
+        outcome = Some(upgrade_from(release, world, kubectl).await.with_context(|| release.commit.clone())?);
+        kubectl.run(&["delete", "raftclusters,raftusers", "--all", "--cascade=foreground"]).await?;
+        kubectl.run(&["delete", "pods,persistentvolumeclaims", "--all"]).await?;
+    }
+    outcome.context("this scenario needs a release: pass --released")
+}
+
+async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> Result<Outcome> {
+    let known = releases::ALL.into_iter().find(|known| known.commit == release.commit);
+    let has_level_2 = known.context("it is not in releases::ALL")?.features >= Features::Level2;
+    apply_example(release, kubectl, "orders.yaml").await?;
     // Without an affinity of their own, the pods get the release's default spread.
-    let orders =
-        Subject::create(kubectl, "orders", &json!({"template": {"spec": {"affinity": null}}})).await?;
-    rolled_out(kubectl, "orders", &format!(":released-{}", release.commit)).await?;
-    let before = orders.status().await?;
-    let containers = Containers::of(kubectl, "orders").await?;
+    let shop = Subject::create(kubectl, "shop", &json!({"template": {"spec": {"affinity": null}}})).await?;
+    for name in ["orders", "shop"] {
+        rolled_out(kubectl, name, &format!(":released-{}", release.commit)).await?;
+    }
+    seen(&format!(
+        "the operator of {} has bootstrapped its example and a cluster with an application",
+        release.commit
+    ));
+    let level_2 = if has_level_2 {
+        Some((SecuredCluster::start(release, kubectl).await?, HeldRecovery::start(release, kubectl).await?))
+    } else {
+        None
+    };
+    let before = shop.status().await?;
+    let containers = Containers::of(kubectl, "shop").await?;
     // An empty store is at revision 1, so these are revisions 2 and 3.
     for value in ["first", "second"] {
-        orders.outrigger("orders-0", &["put", "history", value]).await?;
+        shop.outrigger("shop-0", &["put", "history", value]).await?;
     }
-    let writer = Writer::start(orders.service().await?)?;
-    seen("the released operator has bootstrapped a cluster of released sidecars");
+    let writer = Writer::start(shop.service().await?)?;
 
     upgrade(world, &["--set=image.tag=", "--set=sidecar.image.tag="]).await?;
-    rolled_out(kubectl, "orders", concat!(":", env!("CARGO_PKG_VERSION"))).await?;
-    let after = orders.ready().await?;
+    for name in ["orders", "shop"] {
+        rolled_out(kubectl, name, TAG).await?;
+    }
+    let after = shop.ready().await?;
     ensure_same_cluster(&before, &after)?;
     ensure!(ids(&before) == ids(&after), "members were replaced: {:?}, then {:?}", ids(&before), ids(&after));
     for pod in ids(&after).keys() {
-        let old = orders.outrigger(pod, &["get", "history", "--rev=2"]).await?;
+        let old = shop.outrigger(pod, &["get", "history", "--rev=2"]).await?;
         ensure!(old.contains("first"), "{pod} has {old:?} at revision 2");
     }
-    let image = concat!("docker.io/library/outrigger:", env!("CARGO_PKG_VERSION"));
-    Containers::of(kubectl, "orders").await?.ensure_updated_in_place(&containers, image)?;
+    let image = format!("docker.io/library/outrigger{TAG}");
+    Containers::of(kubectl, "shop").await?.ensure_updated_in_place(&containers, &image)?;
     seen("helm upgrade: every member keeps its id and its history, and no application restarts");
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
+    let outcome = Outcome::of(writer.finish().await?).within(Duration::from_secs(5))?;
+    if let Some((secured, recovery)) = level_2 {
+        secured.check().await?;
+        recovery.finish().await?;
+    }
+    Ok(outcome)
 }
 
-/// Replaces the installed chart and CRDs with those of the last release, keeping the values.
+/// Replaces the installed chart and CRDs with those of a release, keeping the values.
 async fn install_release(release: &Released) -> Result<()> {
     let values = helm(&["get", "values", "outrigger", "-o", "json"]).await?;
     let system = Kubectl::new("outrigger-system");
@@ -57,4 +94,23 @@ async fn install_release(release: &Released) -> Result<()> {
     let output = tell("helm", &[&install[..], &images].concat(), Some(&values)).await?;
     ensure!(output.ok, "helm install of the release: {}", output.err.trim());
     Ok(())
+}
+
+async fn apply_example(release: &Released, kubectl: &Kubectl, name: &str) -> Result<()> {
+    kubectl
+        .run(&["apply", "-f", &format!("tests/releases/{}/examples/{name}", release.commit)])
+        .await
+        .map(drop)
+}
+
+/// Where to write the fixture `NAME.json` of the operator's unit tests, if `OUTRIGGER_RECORD` names this release.
+fn fixture_to_record(release: &Released, name: &str) -> Option<PathBuf> {
+    let commit = std::env::var("OUTRIGGER_RECORD").ok().filter(|commit| *commit == release.commit)?;
+    Some(format!("tests/releases/{commit}/objects/{name}.json").into())
+}
+
+async fn record(path: PathBuf, objects: &Value) -> Result<()> {
+    ensure!(!path.exists(), "{} exists: a release is recorded only once", path.display());
+    tokio::fs::create_dir_all(path.with_file_name("")).await?;
+    Ok(tokio::fs::write(path, format!("{objects:#}\n")).await?)
 }

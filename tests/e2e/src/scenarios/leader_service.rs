@@ -237,7 +237,7 @@ async fn has_service(web: &Subject, name: &str) -> Result<bool> {
 
 async fn process(web: &Subject, pod: &str, command: &str) -> Result<PodProcess> {
     let found = PodProcess::find(&web.kubectl, pod, command).await?;
-    found.context("this scenario signals processes, so it needs nodes on this machine: unset KUBECONFIG")
+    found.context("this scenario signals processes, so it needs nodes on this machine: omit --context")
 }
 
 /// The leader Service, as a client sees it.

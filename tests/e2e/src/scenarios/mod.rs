@@ -181,7 +181,11 @@ pub(crate) const ALL: &[Scenario] = &[
         "the operator dies at every boundary of every step, and the next one goes on"
     ),
     scenario!(upgrade, "upgrade", "the chart is upgraded, rolled back, uninstalled and installed again"),
-    scenario!(from_release, "from-release", "helm upgrade from the last release's chart and images"),
+    scenario!(
+        from_release,
+        "from-release",
+        "helm upgrade from the releases' charts and images, with RaftUsers and in mid-recovery"
+    ),
     scenario!(lost_node, "lost-node", "a node is cut off for good, and its member replaced elsewhere"),
     scenario!(pinned_volume, "pinned-volume", "a lost node has an application's volume: a person decides"),
     scenario!(

@@ -22,7 +22,7 @@ const MEMBER: &str = "orders-0";
 /// A user that etcdctl creates before auth is enabled.
 const ADMIN: &str = "--user=admin:admin-password";
 const NO_CREDENTIALS: &str = "user name is empty";
-const DENIED: &str = "permission denied";
+pub(super) const DENIED: &str = "permission denied";
 const WRONG_PASSWORD: &str = "authentication failed";
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
@@ -162,7 +162,7 @@ async fn example(kubectl: &Kubectl) -> Result<()> {
 }
 
 /// etcdctl's flag for the password that the Secret has now.
-async fn login(user: User<'_>) -> Result<String> {
+pub(super) async fn login(user: User<'_>) -> Result<String> {
     Ok(format!("--user={}:{}", user.secret("username").await?, user.secret("password").await?))
 }
 
@@ -170,12 +170,12 @@ async fn etcdctl(kubectl: &Kubectl, pod: &str, args: &[&str]) -> Result<String> 
     kubectl.run(&[&["exec", pod, "-c", "app", "--", "/etcdctl"], args].concat()).await
 }
 
-async fn succeeds(kubectl: &Kubectl, pod: &str, args: &[&str]) -> Result<()> {
+pub(super) async fn succeeds(kubectl: &Kubectl, pod: &str, args: &[&str]) -> Result<()> {
     wait::until_ok(&format!("etcdctl in {pod}"), WITHIN, async || etcdctl(kubectl, pod, args).await.map(drop))
         .await
 }
 
-async fn fails(kubectl: &Kubectl, pod: &str, args: &[&str], error: &str) -> Result<()> {
+pub(super) async fn fails(kubectl: &Kubectl, pod: &str, args: &[&str], error: &str) -> Result<()> {
     wait::until_ok(&format!("{error:?} from etcdctl in {pod}"), WITHIN, async || {
         let result = etcdctl(kubectl, pod, args).await;
         ensure!(result.as_ref().is_err_and(|found| found.to_string().contains(error)), "{result:?}");

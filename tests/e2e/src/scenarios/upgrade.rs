@@ -99,7 +99,9 @@ impl Roll {
         let pods = kubectl.get(&["pods", "-l", &format!("outrigger.dev/cluster={name}")]).await?;
         let pods = pods.get("items").and_then(Value::as_array).cloned().unwrap_or_default();
         let image = |pod: &Value| {
-            pod.pointer("/spec/initContainers/0/image")?.as_str().map(|image| image.ends_with(tag))
+            // Without an application, the sidecar is a regular container.
+            let sidecar = pod.pointer("/spec/initContainers/0").or(pod.pointer("/spec/containers/0"))?;
+            sidecar.get("image")?.as_str().map(|image| image.ends_with(tag))
         };
         let new = pods.iter().filter(|pod| image(pod) == Some(true)).count();
         let subject = Subject { kubectl: kubectl.clone(), name: name.to_owned() };
