@@ -22,4 +22,6 @@ pub mod members;
 pub mod output;
 #[cfg(feature = "kubernetes")]
 pub mod plugin;
+#[cfg(test)]
+mod releases;
 pub mod users;

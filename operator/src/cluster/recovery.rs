@@ -201,6 +201,33 @@ mod tests {
     }
 
     #[test]
+    fn a_released_operators_recovery_is_read_in_every_stage() {
+        for (commit, objects) in crate::releases::recorded::<Vec<Value>>("recovery") {
+            let mut stages = Vec::new();
+            for object in objects {
+                let live: RaftCluster = serde_json::from_value(object.clone()).unwrap();
+                let now = live.metadata.creation_timestamp.clone().unwrap();
+                let Recovery { request, record, .. } = read(&live, &now).unwrap();
+                assert_eq!(
+                    request.is_some(),
+                    record.is_none(),
+                    "{commit}: the request is pending until it is recorded"
+                );
+                let Some(record) = record else { continue };
+                stages.push(record.stage);
+                let written = to_status(record, stored(&live).unwrap().last_transition_time.clone());
+                assert_eq!(json!(written), object["status"]["recovery"], "{commit}");
+            }
+            stages.dedup();
+            assert_eq!(
+                stages,
+                [Stage::Stopping, Stage::Checking, Stage::Founding, Stage::Complete],
+                "{commit}"
+            );
+        }
+    }
+
+    #[test]
     fn only_a_recovered_cluster_gets_variables() {
         assert!(variables(&cluster(&Value::Null, &Value::Null)).is_empty());
         let retired = ("OUTRIGGER_RETIRED_CLUSTERS", format!("0000000000000009,{OLD}"));

@@ -158,6 +158,25 @@ mod tests {
     }
 
     #[test]
+    fn a_released_operators_secrets_keep_their_credentials() {
+        for (commit, list) in crate::releases::recorded::<serde_json::Value>("users") {
+            let (users, secrets) = list["items"].as_array().unwrap().split_at(2);
+            for (user, live) in users.iter().zip(secrets) {
+                let user: RaftUser = serde_json::from_value(user.clone()).unwrap();
+                let live: Secret = serde_json::from_value(live.clone()).unwrap();
+                assert!(belongs_to(&live, &user), "{commit}");
+                let text = |key: &str| String::from_utf8(live.data.as_ref().unwrap()[key].0.clone()).unwrap();
+                let server = Server { endpoint: text("endpoint"), ca: Some(text(BUNDLE)) };
+                let (passwords, certificate) =
+                    (passwords(Some(&live), &user), certificate(Some(&live), &user));
+                let credentials = passwords.as_ref().map(Credentials::Passwords);
+                let credentials = credentials.or(certificate.as_ref().map(Credentials::Certificate)).unwrap();
+                assert_eq!(build(&user, Some(&live), &server, credentials), live, "{commit}");
+            }
+        }
+    }
+
+    #[test]
     fn only_generated_secrets_belong_to_a_user() {
         let user = user(0);
         let mut secret = stored(&user, None);

@@ -1,9 +1,11 @@
-//! An upgrade from 696bd0b restarts no application.
+//! An upgrade from a release restarts no application.
 //!
-//! `released.json` is that release's pod template for the manifest below. Never adapt it: a difference restarts every user's pods.
+//! `released.json` is the pod template of 696bd0b for the manifest below, and later releases have `objects/pod-templates.json`.
+//! Never adapt them: a difference restarts every user's pods.
 
 use super::*;
 use crate::cluster::in_place::{ImageChange, Recreate};
+use crate::releases;
 
 fn manifest() -> Value {
     json!({
@@ -23,7 +25,7 @@ fn released() -> Value {
 }
 
 #[test]
-fn a_pod_of_the_last_release_is_updated_in_place() {
+fn a_pod_of_696bd0b_is_updated_in_place() {
     let expected = ImageChange { from: "outrigger:released".into(), to: "example.test/outrigger:1".into() };
     assert_eq!(compare(&released(), manifest()), Ok(expected), "{:#}", pod(&made(manifest())));
 }
@@ -36,4 +38,47 @@ fn a_change_of_the_users_own_placement_recreates_the_pod() {
     let mut manifest = manifest();
     manifest["template"]["spec"]["affinity"] = json!({"nodeAffinity": {}});
     assert_eq!(compare(&released(), manifest), Err(Recreate::TemplateChanged));
+}
+
+/// The templates of the voters and the learners. `is_new` selects the defaults of a cluster that the release has created.
+fn templates(spec: &Value, is_new: bool) -> Value {
+    let mut learners = Value::Null;
+    let voters = rendered(spec.clone(), |blueprint| {
+        blueprint.default_requests = is_new;
+        blueprint.exposure.require_auth = is_new && spec.get("auth").is_some();
+        if spec.get("learners").is_some() {
+            learners = learner_children(*blueprint).stateful_set["spec"]["template"].take();
+        }
+    });
+    json!({"voters": pod(&voters), "learners": learners})
+}
+
+/// With `OUTRIGGER_RECORD=COMMIT`, in a checkout whose operator is that commit's, it records the templates first.
+#[test]
+fn recorded_pod_templates_are_rendered_unchanged() {
+    if let Ok(commit) = std::env::var("OUTRIGGER_RECORD") {
+        record(&commit);
+    }
+    for (commit, cases) in releases::recorded::<Vec<Value>>("pod-templates") {
+        for case in cases {
+            let found = templates(&case["spec"], case["isNew"] == true);
+            assert_eq!(found, case["templates"], "{} of {commit} would restart its pods", case["name"]);
+        }
+    }
+}
+
+fn record(commit: &str) {
+    let specs = std::fs::read(releases::directory().join("record/specs.yaml")).unwrap();
+    let specs: serde_json::Map<String, Value> = serde_yaml::from_slice(&specs).unwrap();
+    let cases = specs.iter().flat_map(|(name, spec)| {
+        [true, false].map(|is_new| {
+            json!({"name": name, "isNew": is_new, "spec": spec, "templates": templates(spec, is_new)})
+                .to_string()
+        })
+    });
+    let objects = releases::directory().join(commit).join("objects");
+    std::fs::create_dir_all(&objects).unwrap();
+    let path = objects.join("pod-templates.json");
+    assert!(!path.exists(), "a release is recorded only once");
+    std::fs::write(path, format!("[\n{}\n]\n", cases.collect::<Vec<_>>().join(",\n"))).unwrap();
 }
