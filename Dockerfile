@@ -11,7 +11,7 @@ RUN apt-get update && apt-get install --yes --no-install-recommends protobuf-com
 WORKDIR /src
 COPY . .
 ARG TARGETARCH
-ARG OUTRIGGER_COMMIT
+ARG OUTRIGGER_COMMIT=""
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,id=outrigger-$TARGETARCH,sharing=locked \
     CARGO_PROFILE_RELEASE_DEBUG=false bash tests/release.sh && \

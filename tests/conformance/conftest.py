@@ -12,6 +12,11 @@ from cluster import Cluster, Member
 from driver import LANGUAGES
 
 
+def pytest_configure():
+    if "OUTRIGGER_TEST_ISOLATED" not in os.environ:
+        raise pytest.UsageError("the members would inherit your OUTRIGGER_* settings: run tests/conformance/run.sh")
+
+
 @pytest.fixture
 def start_cluster(tmp_path: Path) -> Iterator[Callable[..., list[Member]]]:
     clusters: list[Cluster] = []

@@ -7,16 +7,12 @@ use anyhow::{Result, ensure};
 
 use crate::sandbox::{AMBIENT, Call, Run, Sandbox};
 
-const NOT_ISOLATED: [&str; 6] = [
+const NOT_ISOLATED: [&str; 3] = [
     // The user's own command.
     "scripts/deploy.sh",
     // These only start clusterctl.sh.
     "tests/cluster/link",
     "tests/cluster/load-image",
-    // These only run cargo build, linters or promtool.
-    "tests/releases/build.sh",
-    "tests/lint/run.sh",
-    "tests/chart/alerts.sh",
 ];
 /// Without these arguments, the scripts end before they start a program.
 const ARGUMENTS: [(&str, &str); 9] = [
