@@ -25,11 +25,21 @@ Data:      keys 12, leases 2, 4096 bytes
 MEMBER     ROLE       HEALTH   MATCH   LAG   CONTACT   NODE     POD       RESTARTS   MESSAGE
 orders-0   Follower   Ready    997     3     40ms      node-1   Running   0
 orders-1   Leader     Ready    1000    0     -         node-2   Running   2
-orders-2   Follower   Ready    1000    0     never     node-3   Running   0
+orders-2   Follower   Ready    1000    0     12ms      node-3   Running   0
 
 Conditions: all healthy
 ";
     assert_eq!(render(&healthy()), wanted);
+}
+
+#[test]
+fn a_member_that_the_leader_has_not_heard_from_shows_never() {
+    let mut seen = seen(&healthy_status());
+    if let Live::Leader(status) = &mut seen.live {
+        status.members[2].last_contact_ms = None;
+    }
+    let text = render(&view(&seen, &now()));
+    assert!(text.contains("1000    0     never     node-3"), "{text}");
 }
 
 #[test]

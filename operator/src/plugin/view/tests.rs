@@ -63,7 +63,7 @@ pub(in crate::plugin) fn seen(status: &Value) -> Seen {
         "members": [
             {"id": "b0", "name": "orders-0", "match_index": 997, "lag": 3, "last_contact_ms": 40},
             {"id": "b1", "name": "orders-1", "match_index": 1000, "lag": 0, "last_contact_ms": 0},
-            {"id": "b2", "name": "orders-2", "match_index": 1000, "lag": 0, "last_contact_ms": null},
+            {"id": "b2", "name": "orders-2", "match_index": 1000, "lag": 0, "last_contact_ms": 12},
         ],
     });
     Seen {
