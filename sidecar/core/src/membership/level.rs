@@ -59,8 +59,8 @@ pub(crate) fn of_founders(membership: &Membership, conf_state: &ConfState) -> Le
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::{AuthOp, Principal};
-    use crate::mvcc::{Command, KvOp, Put};
+    use crate::auth::{AuthCommand, AuthOp, Principal};
+    use crate::mvcc::{Command, KvOp, Put, SkipApp};
     use crate::roster::Route;
     use crate::types::MemberId;
     use crate::wire;
@@ -99,20 +99,32 @@ mod tests {
         bytes
     }
 
+    /// The tags of a message's fields. A decoder skips an unknown field, but rejects a known one with the wrong wire type.
+    fn known_tags<M: prost::Message + Default>() -> Vec<u32> {
+        let is_known = |tag: &u32| {
+            let mut bytes = Vec::new();
+            prost::encoding::fixed32::encode(*tag, &1, &mut bytes);
+            M::decode(bytes.as_slice()).ok().is_none_or(|message| message.encoded_len() > 0)
+        };
+        (1..1000).filter(is_known).collect()
+    }
+
     #[test]
     fn released_levels_gain_no_commands() {
         let tags_of = |level| -> Vec<u32> {
             let command = |tag| Command::from_bytes(&only_field(tag)).filter(|command| command.op.is_some());
             (1..1000).filter(|tag| command(*tag).is_some_and(|command| command.needs() == level)).collect()
         };
-        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 2");
-        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 2");
-        assert_eq!(tags_of(Level::SECOND), [11, 12, 13]);
+        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 3");
+        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 3");
+        assert_eq!(tags_of(Level::SECOND), [11, 12, 13], "a new command needs level 3");
+        assert_eq!(known_tags::<AuthCommand>(), Vec::from_iter(1..=11), "a new auth command needs level 3");
+        assert_eq!(known_tags::<SkipApp>(), [1, 2, 3, 4], "a new step of a skip needs level 3");
     }
 
     #[test]
     fn released_levels_gain_no_other_kinds_of_entries() {
-        const REMEDY: &str = "propose a new kind of entry only from level 2 on, then list it here";
+        const REMEDY: &str = "propose a new kind of entry only from level 3 on, then list it here";
         let is_entry = |kind: &u8| {
             [0, 64]
                 .into_iter()

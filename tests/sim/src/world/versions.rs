@@ -16,7 +16,7 @@ use super::event::At;
 use super::process::Running;
 use crate::random::Random;
 
-/// The level of the last release.
+/// The level of the older version in a run with two.
 const OLDER: Level = Level::FIRST;
 /// One above this build's level, so that an upgrade enables both the real commands and the test build's.
 const NEWER: Level = Level(Level::UNDERSTOOD.0 + 1);
