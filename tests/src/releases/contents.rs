@@ -136,7 +136,7 @@ impl Contents {
         Ok(())
     }
 
-    /// Checks that a watch on a key that only the kept history has written may start below the compacted revision.
+    /// Checks that a watch on a key that only the kept history has written may start below the compacted revision, and one on all keys may not.
     ///
     /// # Errors
     /// When the summary of the automatic compaction is lost, or the newest revision did not write such a key.
@@ -145,7 +145,11 @@ impl Contents {
         let newest = self.history.get(&self.revision).and_then(|changes| changes.first());
         let key = newest.and_then(|change| change.split(['=', ' ']).next()).context("no change")?;
         let keys = pb::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() };
-        watch_keys(address, keys, compacted - 2..self.revision + 1).await.map(drop)
+        let revisions = compacted - 2..self.revision + 1;
+        watch_keys(address, keys, revisions.clone()).await?;
+        let error = watch(address, revisions).await.err().context("a watch skipped compacted writes")?;
+        ensure!(error.to_string().contains("canceled"), "{error}");
+        Ok(())
     }
 }
 
