@@ -2,6 +2,7 @@
 # Checks the chart's alerts with promtool, and that each has a test and a runbook.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 rules=charts/outrigger/alerts.yaml
 tests=tests/chart/alerts_test.yaml
 

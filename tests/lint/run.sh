@@ -2,6 +2,7 @@
 # Lints every shell, Python and Go file that exempt.txt does not list, and the workflows. Python outside of tests is also type-checked.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 here=tests/lint
 cache=${OUTRIGGER_CACHE:-$PWD/.cache}
 

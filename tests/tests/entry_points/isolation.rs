@@ -15,7 +15,7 @@ const NOT_ISOLATED: [&str; 3] = [
     "tests/cluster/load-image",
 ];
 /// Without these arguments, the scripts end before they start a program.
-const ARGUMENTS: [(&str, &str); 9] = [
+const ARGUMENTS: [(&str, &str); 10] = [
     (".ci/history", "0000000"),
     (".ci/stages", "images"),
     ("tests/clients/build.sh", "go"),
@@ -24,6 +24,7 @@ const ARGUMENTS: [(&str, &str); 9] = [
     ("tests/conformance/run.sh", "libraries"),
     ("tests/dist.sh", "cargo-install"),
     ("tests/e2e/image.sh", "Makefile image.tar"),
+    ("tests/releases/build.sh", "0000000"),
     ("tests/sim.sh", "run"),
 ];
 

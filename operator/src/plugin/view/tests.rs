@@ -92,7 +92,7 @@ fn a_member_has_its_status_its_pod_and_what_its_leader_knows() {
         .collect();
     assert_eq!(rows[0], (MemberRole::Follower, Some(997), Some(3), Some(40), Some("node-1"), 0));
     assert_eq!(rows[1], (MemberRole::Leader, Some(1000), Some(0), None, Some("node-2"), 2));
-    assert_eq!(rows[2], (MemberRole::Follower, Some(1000), Some(0), None, Some("node-3"), 0));
+    assert_eq!(rows[2], (MemberRole::Follower, Some(1000), Some(0), Some(12), Some("node-3"), 0));
     assert_eq!(seen.leader.unwrap().for_seconds, Some(3600));
     assert_eq!((seen.trouble, seen.available, seen.can_lose), (Vec::new(), true, 1));
 }
