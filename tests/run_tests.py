@@ -44,6 +44,8 @@ def build(tools: bool) -> list[Suite]:
     messages = map(json.loads, built.stdout.splitlines())
     tests = [found for found in messages if found.get("executable") and found["profile"]["test"]]
     tests = [test for test in tests if test["target"]["test"] != tools]
+    # `--lib` also builds an executable for a procedural macro, which has no tests and runs only under cargo.
+    tests = [test for test in tests if test["target"]["kind"] != ["proc-macro"]]
     tests.sort(key=lambda test: (test["target"]["kind"] != ["test"], test["target"]["name"]))
     return [
         Suite(test["target"]["name"], [*ISOLATED, test["executable"]], Path(test["manifest_path"]).parent)

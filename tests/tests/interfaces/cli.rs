@@ -46,6 +46,23 @@ async fn commands_flags_defaults_and_variables_are_kept() -> Result<()> {
 }
 
 #[tokio::test]
+async fn every_program_prints_its_version_and_commit() -> Result<()> {
+    let product = Product::current()?;
+    for program in PROGRAMS {
+        let printed = product.stdout(&format!("{program} --version")).await?;
+        let commit = printed.split_once(concat!(" ", env!("CARGO_PKG_VERSION"), " (")).map(|(_, rest)| rest);
+        let commit = commit.and_then(|rest| rest.strip_suffix(")\n")).unwrap_or_default();
+        ensure!(!commit.is_empty(), "{program} prints {printed}");
+        if product.src.join(".git").exists() {
+            let mut git = std::process::Command::new("git");
+            git.args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).current_dir(&product.src);
+            ensure!(git.status()?.success(), "{program} prints {printed}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn configuration_file_keys_are_kept() -> Result<()> {
     let (product, file) = (Product::selected()?, tempfile::NamedTempFile::new()?);
     // The invalid address keeps the member from starting. A known key with a null value leaves the error unchanged.

@@ -42,7 +42,8 @@ async fn a_thousand_watchers_that_never_read_large_values_delay_nobody() -> Resu
         let grown = after.saturating_sub(*before);
         ensure!(grown < GROWTH_BYTES, "a member grew by {} MiB", grown >> 20);
     }
-    ensure!(cluster.leader_status().await?.term == term, "the leader was deposed");
+    let log = cluster.member_mut(leader)?.process()?.log_tail(20);
+    ensure!(cluster.leader_status().await?.term == term, "the leader was deposed: {log}");
     drop(held);
     Ok(())
 }
