@@ -1,12 +1,44 @@
-//! Whether a pod has been ready for `spec.minReadySeconds`.
+//! The facts about the application's containers, such as whether a pod has been ready for `spec.minReadySeconds`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+
+use super::observe::Observed;
+use super::pod_status::app_down;
+use crate::cluster::in_place::REVISION_LABEL;
+use crate::cluster::rollout::Rollout;
+use crate::crd::RaftCluster;
+
+impl Observed {
+    /// The facts that a rolling update depends on, except `one_ready_for`.
+    pub(crate) fn rollout(&self, live: &RaftCluster, now: Timestamp) -> Rollout {
+        let revisions: BTreeSet<_> = self.pods.values().map(|pod| pod.labels().get(REVISION_LABEL)).collect();
+        let min_ready = live.spec.min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        let min_ready = Duration::from_secs(min_ready.unwrap_or(0));
+        let not_available = self.pods.iter().filter(|(_, pod)| !is_available(pod, min_ready, now));
+        Rollout {
+            min_ready,
+            not_available: not_available.map(|(ordinal, _)| *ordinal).collect(),
+            active_standby: live.spec.update_strategy.active_standby,
+            observed_active_standby: live.status.as_ref().and_then(|status| status.observed_active_standby),
+            one_ready_for: Duration::ZERO,
+            mixed_templates: revisions.len() > 1,
+            template_pending: self.set.is_none() || !self.is_set_taken_up(),
+            down: self
+                .pods
+                .iter()
+                .filter_map(|(ordinal, pod)| Some((*ordinal, app_down(pod, now)?)))
+                .collect(),
+        }
+    }
+}
 
 /// Whether the pod has been ready for `min_ready`. A standby is never ready, so its time counts from the last start of a container.
-pub(crate) fn is_available(pod: &Pod, min_ready: Duration, now: Timestamp) -> bool {
+fn is_available(pod: &Pod, min_ready: Duration, now: Timestamp) -> bool {
     let has_elapsed = |since| Duration::try_from(now.duration_since(since)).is_ok_and(|age| age >= min_ready);
     min_ready.is_zero() || since(pod).is_some_and(has_elapsed)
 }

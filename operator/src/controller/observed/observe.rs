@@ -10,10 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
-use super::availability::is_available;
-use super::pod_status::{
-    app_down, are_containers_ready, is_sidecar_ready, kubelet_messages, waiting, why_no_address,
-};
+use super::pod_status::{are_containers_ready, is_sidecar_ready, kubelet_messages, waiting, why_no_address};
 use crate::admin_client::{AdminClients, Callee};
 use crate::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
 use crate::cluster::facts::{Answer, Pod};
@@ -22,7 +19,6 @@ use crate::cluster::in_place::{REVISION_LABEL, Restart};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::volumes::{is_kept, template_labels};
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::RaftCluster;
 use crate::members::{Unwell, ask, now};
 
 /// The live objects.
@@ -222,28 +218,6 @@ impl Observed {
         match (&status.update_revision, pod.labels().get(REVISION_LABEL)) {
             (Some(wanted), Some(found)) => is_current && wanted != found,
             (None, _) | (_, None) => false,
-        }
-    }
-
-    /// The facts that a rolling update depends on, except `one_ready_for`.
-    pub(crate) fn rollout(&self, live: &RaftCluster, now: Timestamp) -> Rollout {
-        let revisions: BTreeSet<_> = self.pods.values().map(|pod| pod.labels().get(REVISION_LABEL)).collect();
-        let min_ready = live.spec.min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        let min_ready = Duration::from_secs(min_ready.unwrap_or(0));
-        let not_available = self.pods.iter().filter(|(_, pod)| !is_available(pod, min_ready, now));
-        Rollout {
-            min_ready,
-            not_available: not_available.map(|(ordinal, _)| *ordinal).collect(),
-            active_standby: live.spec.update_strategy.active_standby,
-            observed_active_standby: live.status.as_ref().and_then(|status| status.observed_active_standby),
-            one_ready_for: Duration::ZERO,
-            mixed_templates: revisions.len() > 1,
-            template_pending: self.set.is_none() || !self.is_set_taken_up(),
-            down: self
-                .pods
-                .iter()
-                .filter_map(|(ordinal, pod)| Some((*ordinal, app_down(pod, now)?)))
-                .collect(),
         }
     }
 
