@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-use super::labels::{self, CLAIM_SPEC_LABEL, CLUSTER_LABEL, DEFAULT_REQUESTS_LABEL, TEMPLATE_LABEL};
+use super::labels::{self, CLAIM_SPEC_LABEL, CLUSTER_LABEL, TEMPLATE_LABEL};
 use super::{Blueprint, pod};
 use crate::cluster::claim_metadata::with_keys;
 use crate::cluster::validate::WantedVolumes;
@@ -34,7 +34,7 @@ pub(super) fn templates(blueprint: Blueprint<'_>) -> Value {
 fn sidecar(blueprint: Blueprint<'_>) -> Value {
     let wanted = blueprint.wanted;
     let mut labels = labels::of_claims(blueprint.name(), blueprint.exposure.default_access);
-    labels.extend(blueprint.default_requests.then(|| (DEFAULT_REQUESTS_LABEL.to_owned(), true.to_string())));
+    labels.extend(blueprint.defaults.labels());
     let mut spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": wanted.storage_size}}});
     if let (Some(class), Value::Object(spec)) = (&wanted.volumes.sidecar_class, &mut spec) {
         spec.insert("storageClassName".to_owned(), json!(class));

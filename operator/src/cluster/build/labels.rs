@@ -16,8 +16,6 @@ const MEMBER_LABEL: &str = "outrigger.dev/member-of";
 pub const JOB_LABEL: &str = "outrigger.dev/job-of";
 /// On a PVC: the operator's default scope when the cluster was created. A cluster without it is older than `spec.access`.
 pub const DEFAULT_ACCESS_LABEL: &str = "outrigger.dev/default-access";
-/// On a PVC: the cluster was created after sidecars got default resource requests. Older clusters keep their pod template.
-pub const DEFAULT_REQUESTS_LABEL: &str = "outrigger.dev/default-requests";
 /// On a pod whose sidecar has no readiness probe, with the value `false`.
 pub const GATES_READINESS_ANNOTATION: &str = "outrigger.dev/gates-readiness";
 /// On a pod: whether its sidecar is ready, `true` or `false`. Only set with `spec.sidecar.gatesReadiness: false`.

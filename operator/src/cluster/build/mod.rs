@@ -7,6 +7,7 @@
 pub mod claims;
 mod client_port;
 mod config_map;
+mod defaults;
 mod env;
 pub mod job;
 mod job_metadata;
@@ -27,11 +28,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use serde_json::Value;
 
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
+pub use self::defaults::Defaults;
 pub use self::labels::{
-    CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, DEFAULT_REQUESTS_LABEL,
-    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL,
-    SIDECAR_READY_LABEL, TEMPLATE_LABEL, all as labels_of, learner_selector, selector,
-    without_other_clusters,
+    CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, GATES_READINESS_ANNOTATION,
+    INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL, SIDECAR_READY_LABEL, TEMPLATE_LABEL,
+    all as labels_of, learner_selector, selector, without_other_clusters,
 };
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
@@ -88,8 +89,8 @@ pub struct Blueprint<'a> {
     pub needed: Needed,
     /// How many voters have a ready sidecar, if the pods' readiness does not include their sidecars'.
     pub ready_voters: Option<u8>,
-    /// Whether a sidecar without `spec.sidecar.resources` gets the default requests.
-    pub default_requests: bool,
+    /// The defaults that the cluster was created with.
+    pub defaults: Defaults,
     /// A replaced cluster that a kept PVC names. It stays retired even if `status.recovery` is lost.
     pub kept_cluster: Option<ClusterId>,
     /// What the client port's configuration depends on besides the spec.

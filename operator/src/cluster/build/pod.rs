@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 
 use super::client_port::{self, PortFlags};
 use super::{
-    APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, env, labels,
-    peer_tls_name,
+    APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, Defaults, HTTP_PORT, PEER_PORT, Settings, env,
+    labels, peer_tls_name,
 };
 use crate::cluster::ids::ClusterName;
 use crate::cluster::memory::{
@@ -212,7 +212,9 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
         fields.remove("readinessProbe");
     }
     if let Some(Value::Array(variables)) = container.get_mut("env") {
-        variables.extend(client_limits(blueprint));
+        if blueprint.defaults < Defaults::SidecarSizing {
+            variables.extend(client_limits(blueprint));
+        }
         variables.extend(sidecar.env.iter().map(|variable| json!(variable)));
         let recorded = &blueprint.wanted.recovery_variables;
         let kept = blueprint.kept_cluster.filter(|_| recorded.is_empty());
@@ -227,7 +229,7 @@ fn resources(blueprint: Blueprint<'_>) -> Option<Value> {
     let has_pod_level = blueprint.spec.template.pointer("/spec/resources").is_some_and(Value::is_object);
     match &blueprint.spec.sidecar.resources {
         Some(resources) => Some(json!(resources)),
-        None => (blueprint.default_requests && !has_pod_level)
+        None => (blueprint.defaults >= Defaults::Requests && !has_pod_level)
             .then(|| json!({"requests": {"cpu": DEFAULT_CPU, "memory": DEFAULT_MEMORY}})),
     }
 }

@@ -60,7 +60,7 @@ fn changed(
     let needed = if pods > 1 { Needed::AtLeast(pods / 2 + 1) } else { Needed::None };
     let mut blueprint = Blueprint {
         ready_voters: None,
-        default_requests: false,
+        defaults: Defaults::Original,
         kept_cluster: None,
         claim_templates: None,
         wanted: &wanted,

@@ -84,7 +84,7 @@ impl World {
         let posture = self.posture();
         let children = children(Blueprint {
             ready_voters: None,
-            default_requests: false,
+            defaults: crate::cluster::build::Defaults::Original,
             kept_cluster: None,
             wanted: &self.wanted(),
             spec: &self.cluster.spec,
@@ -214,7 +214,7 @@ fn each_setting_becomes_its_flag() {
 }
 
 #[test]
-fn a_memory_limit_lowers_the_client_limits_that_the_spec_does_not_set() {
+fn in_an_older_cluster_a_memory_limit_lowers_the_client_limits_that_the_spec_does_not_set() {
     let (connections, streams) = ("OUTRIGGER_MAX_CLIENT_CONNECTIONS", "OUTRIGGER_MAX_WATCH_STREAMS");
     let limited = |memory: &str, clients: Value| json!({"sidecar": {"resources": {"limits": {"memory": memory}}}, "clients": clients});
     for (spec, expected) in [

@@ -17,7 +17,7 @@ use crate::cluster::facts::{Answer, Pod};
 use crate::cluster::ids::{ClusterId, ClusterName, Ordinal};
 use crate::cluster::in_place::{REVISION_LABEL, Restart};
 use crate::cluster::rollout::Rollout;
-use crate::cluster::volumes::{is_kept, template_labels};
+use crate::cluster::volumes::is_kept;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::members::{Unwell, ask, now};
 
@@ -155,17 +155,9 @@ impl Observed {
         }
     }
 
-    /// Whether the cluster is new, or was created after sidecars got default requests.
-    ///
-    /// This is a label of the PVCs, because they are all that remains when the RaftCluster is deleted and applied again.
-    pub(crate) fn has_default_requests(&self) -> bool {
-        let label = build::DEFAULT_REQUESTS_LABEL;
-        match &self.set {
-            Some(set) => template_labels(set).is_some_and(|labels| labels.contains_key(label)),
-            None => {
-                self.claims.is_empty() || self.claims.values().any(|claim| claim.labels().contains_key(label))
-            }
-        }
+    /// The defaults that the cluster was created with.
+    pub(crate) fn defaults(&self) -> build::Defaults {
+        build::Defaults::observed(self.set.as_ref(), self.claims.values())
     }
 
     /// Whether the StatefulSet is being deleted; it is recreated only once it is gone.

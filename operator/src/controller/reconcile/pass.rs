@@ -408,7 +408,7 @@ impl Turn<'_> {
             claim_templates: observed.set.as_ref().and_then(templates),
             needed: budget::needed(facts),
             ready_voters: sidecar_readiness::ready_voters(self.wanted, observed),
-            default_requests: observed.has_default_requests(),
+            defaults: observed.defaults(),
             kept_cluster: kept_cluster(observed.claims.values(), facts.founding.cluster()),
             exposure: self.security.posture.exposure,
             server_ca: self.security.tls.server_ca.as_deref(),

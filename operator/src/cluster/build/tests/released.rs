@@ -3,6 +3,8 @@
 //! `released.json` is the pod template of 696bd0b for the manifest below, and later releases have `objects/pod-templates.json`.
 //! Never adapt them: a difference restarts every user's pods.
 
+use std::collections::BTreeMap;
+
 use super::*;
 use crate::cluster::in_place::{ImageChange, Recreate};
 use crate::releases;
@@ -40,11 +42,12 @@ fn a_change_of_the_users_own_placement_recreates_the_pod() {
     assert_eq!(compare(&released(), manifest), Err(Recreate::TemplateChanged));
 }
 
-/// The templates of the voters and the learners. `is_new` selects the defaults of a cluster that the release has created.
-fn templates(spec: &Value, is_new: bool) -> Value {
+/// The templates of the voters and the learners.
+fn templates(spec: &Value, defaults: Defaults) -> Value {
+    let is_new = defaults > Defaults::Original;
     let mut learners = Value::Null;
     let voters = rendered(spec.clone(), |blueprint| {
-        blueprint.default_requests = is_new;
+        blueprint.defaults = defaults;
         blueprint.exposure.require_auth = is_new && spec.get("auth").is_some();
         if spec.get("learners").is_some() {
             learners = learner_children(*blueprint).stateful_set["spec"]["template"].take();
@@ -61,7 +64,13 @@ fn recorded_pod_templates_are_rendered_unchanged() {
     }
     for (commit, cases) in releases::recorded::<Vec<Value>>("pod-templates") {
         for case in cases {
-            let found = templates(&case["spec"], case["isNew"] == true);
+            // c27cb4c8 had only one label, and recorded whether the cluster has it.
+            let labels = match case.get("labels") {
+                Some(labels) => labels.clone(),
+                None if case["isNew"] == true => json!({"outrigger.dev/default-requests": "true"}),
+                None => json!({}),
+            };
+            let found = templates(&case["spec"], Defaults::of(&serde_json::from_value(labels).unwrap()));
             assert_eq!(found, case["templates"], "{} of {commit} would restart its pods", case["name"]);
         }
     }
@@ -71,8 +80,9 @@ fn record(commit: &str) {
     let specs = std::fs::read(releases::directory().join("record/specs.yaml")).unwrap();
     let specs: serde_json::Map<String, Value> = serde_yaml::from_slice(&specs).unwrap();
     let cases = specs.iter().flat_map(|(name, spec)| {
-        [true, false].map(|is_new| {
-            json!({"name": name, "isNew": is_new, "spec": spec, "templates": templates(spec, is_new)})
+        [Defaults::Original, Defaults::Requests, Defaults::LATEST].map(|defaults| {
+            let labels: BTreeMap<String, String> = defaults.labels().collect();
+            json!({"name": name, "labels": labels, "spec": spec, "templates": templates(spec, defaults)})
                 .to_string()
         })
     });

@@ -49,7 +49,7 @@ fn running() -> FakeApi {
         claim_templates: None,
         needed: Needed::None,
         ready_voters: None,
-        default_requests: true,
+        defaults: crate::cluster::build::Defaults::LATEST,
         kept_cluster: None,
         exposure: Exposure::default(),
         server_ca: None,
