@@ -35,8 +35,6 @@ use crate::runtime::transport::dial::Dialer;
 use crate::runtime::transport::receiver::PeerService;
 use crate::runtime::{app_hold, app_limit, compactor};
 
-/// The peer port of a seed that DNS names without one.
-const DEFAULT_PEER_PORT: u16 = 2380;
 /// How long the client port may take to finish running calls before the member stops, and the other services after it has.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long and how often a member looks for its certificate, which may reach the pod after the member has started.
@@ -122,7 +120,7 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
     let discovery = Arc::new(Discovery::new(
         config.peers_dns.as_ref().map(|dns| dns.name.clone()),
         config.dns_server,
-        config.peers_dns.as_ref().map_or(DEFAULT_PEER_PORT, |dns| dns.port),
+        config.peers_dns.as_ref().map_or(outrigger_settings::PEER_PORT, |dns| dns.port),
         Box::new(RememberOnDisk::new(Arc::clone(&dir))),
     ));
     let services = Services {

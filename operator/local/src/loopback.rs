@@ -7,18 +7,9 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use outrigger_operator::cluster::ids::Ordinal;
+pub use outrigger_settings::{APP_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 
 use crate::file_lock::FileLock;
-
-/// Where clients speak to a member.
-pub const CLIENT_PORT: u16 = 2379;
-/// Where peers and the operator speak to a member.
-pub const PEER_PORT: u16 = 2380;
-/// Probes, metrics and status.
-pub const HTTP_PORT: u16 = 2381;
-
-/// Where a member feeds the application's own state machine.
-pub const APP_PORT: u16 = 2382;
 
 /// `127.x.y.0/24`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

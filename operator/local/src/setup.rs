@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
 use outrigger_operator::cluster::ids::{ClusterName, Ordinal};
+use outrigger_settings::flags::{self, Setting};
 
 use crate::dns::service_name;
 use crate::errors::LocalError;
@@ -138,42 +139,34 @@ impl Ground {
         let pod = wanted.name.pod(ordinal);
         let listen = |port| self.loopback.socket(ordinal, port).to_string();
         let volume = self.layout.volume(&pod);
-        let [mode, retention] = wanted.history.flags().map(|(flag, value)| (flag, value.into()));
-        let flags: [(&str, OsString); 18] = [
-            ("--name", pod.clone().into()),
-            ("--data-dir", volume.clone().into()),
-            ("--listen-client", listen(CLIENT_PORT).into()),
-            ("--listen-peer", listen(PEER_PORT).into()),
-            ("--listen-http", listen(HTTP_PORT).into()),
-            ("--advertise-peer", format!("{pod}.{}:{PEER_PORT}", self.service).into()),
-            ("--advertise-client", format!("http://{}", listen(CLIENT_PORT)).into()),
-            ("--peers-dns", self.service.clone().into()),
-            ("--dns-server", self.dns_server.to_string().into()),
-            ("--peer-tls-dir", self.layout.current_certificates().into()),
-            ("--peer-tls-name", pod.clone().into()),
-            ("--cluster-size", self.initial_size.to_string().into()),
-            ("--heartbeat-interval", format!("{}ms", wanted.heartbeat_interval.as_millis()).into()),
-            ("--election-timeout", format!("{}ms", wanted.election_timeout.as_millis()).into()),
-            ("--quota-bytes", wanted.quota_bytes.to_string().into()),
-            mode,
-            retention,
-            ("--log-level", wanted.log_level.to_string().into()),
+        let own: [(Setting, OsString); 12] = [
+            (flags::NAME, pod.clone().into()),
+            (flags::DATA_DIR, volume.clone().into()),
+            (flags::LISTEN_CLIENT, listen(CLIENT_PORT).into()),
+            (flags::LISTEN_PEER, listen(PEER_PORT).into()),
+            (flags::LISTEN_HTTP, listen(HTTP_PORT).into()),
+            (flags::ADVERTISE_PEER, format!("{pod}.{}:{PEER_PORT}", self.service).into()),
+            (flags::ADVERTISE_CLIENT, format!("http://{}", listen(CLIENT_PORT)).into()),
+            (flags::PEERS_DNS, self.service.clone().into()),
+            (flags::DNS_SERVER, self.dns_server.to_string().into()),
+            (flags::PEER_TLS_DIR, self.layout.current_certificates().into()),
+            (flags::PEER_TLS_NAME, pod.clone().into()),
+            (flags::CLUSTER_SIZE, self.initial_size.to_string().into()),
         ];
         let mut arguments: Vec<OsString> = vec!["run".into()];
-        let application = wanted.application_flags(&listen(APP_PORT));
-        let optional = application
-            .into_iter()
-            .chain(wanted.client_flags.iter().cloned())
-            .map(|(flag, value)| (flag, value.into()));
-        arguments.extend(flags.into_iter().chain(optional).flat_map(|(flag, value)| [flag.into(), value]));
-        arguments.push("--exit-with-stdin".into());
+        arguments.extend(own.into_iter().flat_map(|(flag, value)| [flag.switch().into(), value]));
+        arguments.extend(wanted.flags(&listen(APP_PORT)).into_iter().map(OsString::from));
+        arguments.push(flags::EXIT_WITH_STDIN.switch().into());
         Launch {
             address: self.loopback.member(ordinal),
             program: self.sidecar.clone(),
             log: self.layout.log(&pod),
             arguments,
             // A variable, because a sidecar of an earlier release rejects an unknown flag.
-            environment: vec![("OUTRIGGER_APP_SAVE_AFTER_COMMANDS", SAVE_AFTER_COMMANDS.to_string().into())],
+            environment: vec![(
+                flags::APP_SAVE_AFTER_COMMANDS.variable,
+                SAVE_AFTER_COMMANDS.to_string().into(),
+            )],
             pod,
             volume,
         }

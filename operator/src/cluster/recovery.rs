@@ -6,14 +6,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 pub use outrigger_plan::facts::{Previous, Survivor, backup_founder};
 pub use outrigger_plan::recovery::{Record, Recovery, Request, Stage};
+use outrigger_settings::flags::{RESUMED_CLUSTER, RETIRED_CLUSTERS};
 
 use super::founding::Founding;
 use super::register::{self, RegisterError};
 use crate::crd::RaftCluster;
 use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, RecoveryStatus};
-
-/// The sidecar's variable that lists the retired clusters.
-pub const RETIRED_VARIABLE: &str = "OUTRIGGER_RETIRED_CLUSTERS";
 
 /// The recovery facts of a RaftCluster.
 ///
@@ -71,7 +69,7 @@ pub fn variables(cluster: &RaftCluster) -> Vec<(&'static str, String)> {
     let Some(status) = stored(cluster) else { return Vec::new() };
     let retired = Some(status.retired_clusters.join(",")).filter(|ids| !ids.is_empty());
     let variables =
-        [(RETIRED_VARIABLE, retired), ("OUTRIGGER_RESUMED_CLUSTER", status.resumed_cluster.clone())];
+        [(RETIRED_CLUSTERS.variable, retired), (RESUMED_CLUSTER.variable, status.resumed_cluster.clone())];
     variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 

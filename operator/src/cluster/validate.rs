@@ -9,6 +9,7 @@ mod volumes;
 
 use std::time::Duration;
 
+use outrigger_settings::{APP_PORT, CLIENT_PORT, flags, parse};
 use serde_json::Value;
 
 pub use self::parts::{Part, describe, disables};
@@ -83,7 +84,7 @@ pub struct Wanted {
     /// The name of the Service of `spec.leaderService`.
     pub leader_service: Option<String>,
     /// The sidecar's flags for `spec.clients`.
-    pub client_flags: Vec<(&'static str, String)>,
+    pub client_flags: Vec<String>,
 }
 
 impl Wanted {
@@ -93,12 +94,27 @@ impl Wanted {
         Self { name: self.name.learners(), replicas: self.learners, learners: 0, ..self.clone() }
     }
 
-    /// The sidecar's flags for the pods' own state machine, which it feeds at `listen`; none without one.
+    /// The sidecar's flags that depend only on the spec. `listen_app` is its address for the application's state machine.
     #[must_use]
-    pub fn application_flags(&self, listen: &str) -> Vec<(&'static str, String)> {
-        let flags =
-            |bytes: u64| vec![("--listen-app", listen.to_owned()), ("--app-limit-bytes", bytes.to_string())];
-        self.application_bytes.map(flags).unwrap_or_default()
+    pub fn flags(&self, listen_app: &str) -> Vec<String> {
+        let (mode, retention) = match self.history {
+            History::Age(age) => ("periodic", format!("{}s", age.as_secs())),
+            History::Revisions(revisions) => ("revision", revisions.to_string()),
+            History::All => ("periodic", "0".to_owned()),
+        };
+        let mut arguments = vec![
+            flags::HEARTBEAT_INTERVAL.with(format!("{}ms", self.heartbeat_interval.as_millis())),
+            flags::ELECTION_TIMEOUT.with(format!("{}ms", self.election_timeout.as_millis())),
+            flags::QUOTA_BYTES.with(self.quota_bytes),
+            flags::AUTO_COMPACTION_MODE.with(mode),
+            flags::AUTO_COMPACTION_RETENTION.with(retention),
+            flags::LOG_LEVEL.with(self.log_level),
+        ];
+        if let Some(bytes) = self.application_bytes {
+            arguments.extend([flags::LISTEN_APP.with(listen_app), flags::APP_LIMIT_BYTES.with(bytes)]);
+        }
+        arguments.extend(self.client_flags.iter().cloned());
+        arguments
     }
 }
 
@@ -111,19 +127,6 @@ pub enum History {
     Revisions(u64),
     /// All of it.
     All,
-}
-
-impl History {
-    /// The sidecar's flags for it.
-    #[must_use]
-    pub fn flags(self) -> [(&'static str, String); 2] {
-        let (mode, retention) = match self {
-            Self::Age(age) => ("periodic", format!("{}s", age.as_secs())),
-            Self::Revisions(revisions) => ("revision", revisions.to_string()),
-            Self::All => ("periodic", "0".to_owned()),
-        };
-        [("--auto-compaction-mode", mode.to_owned()), ("--auto-compaction-retention", retention)]
-    }
 }
 
 /// What is wrong with a spec that the schema cannot see.
@@ -215,7 +218,7 @@ pub enum Invalid {
         /// The variable's name.
         found: String,
         /// What to do instead.
-        remedy: &'static str,
+        remedy: String,
     },
     /// The pods would share their nodes' names and ports.
     #[error(
@@ -377,29 +380,8 @@ fn schedule(cluster: &RaftCluster) -> Option<Invalid> {
     }
 }
 
-/// Reads durations such as `1m30s` or `500ms`: whole numbers with the units h, m, s and ms.
 fn duration(field: &'static str, text: &str) -> Result<Duration, Invalid> {
-    let invalid = || Invalid::Duration { field, found: text.to_owned() };
-    let mut rest = text;
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let digits = rest.find(|letter: char| !letter.is_ascii_digit()).ok_or_else(invalid)?;
-        let (number, tail) = rest.split_at(digits);
-        let number: u64 = number.parse().map_err(|_| invalid())?;
-        let unit_end = tail.find(|letter: char| letter.is_ascii_digit()).unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit_end);
-        let milliseconds = match unit {
-            "ms" => Some(number),
-            "s" => number.checked_mul(1_000),
-            "m" => number.checked_mul(60_000),
-            "h" => number.checked_mul(3_600_000),
-            _ => None,
-        };
-        let part = Duration::from_millis(milliseconds.ok_or_else(invalid)?);
-        total = total.checked_add(part).ok_or_else(invalid)?;
-        rest = tail;
-    }
-    if text.is_empty() { Err(invalid()) } else { Ok(total) }
+    parse::duration(text).map_err(|_| Invalid::Duration { field, found: text.to_owned() })
 }
 
 fn template(template: &Value) -> Vec<Invalid> {
@@ -413,7 +395,8 @@ fn template(template: &Value) -> Vec<Invalid> {
             reserved(item, "name", &path, &mut wrong);
             for (position, port) in items(Some(item), "ports").enumerate() {
                 let port = port.get("containerPort").and_then(Value::as_i64);
-                if let Some(found) = port.filter(|port| (2379..=2382).contains(port)) {
+                if let Some(found) = port.filter(|port| (CLIENT_PORT.into()..=APP_PORT.into()).contains(port))
+                {
                     let field = format!("{path}.ports[{position}].containerPort");
                     wrong.push(Invalid::ReservedPort { field, found });
                 }
@@ -466,18 +449,6 @@ mod tests {
         let named = |name: &str| validate(&cluster(json!({"serviceName": name}))).unwrap();
         assert_eq!(named("orders-peers"), validate(&cluster(json!({}))).unwrap());
         assert_eq!(named("other-peers").service_name.as_deref(), Some("other-peers"));
-    }
-
-    #[test]
-    fn durations_add_up_and_garbage_is_refused() {
-        for (text, wanted) in
-            [("1s", 1_000), ("1m30s", 90_000), ("250ms", 250), ("1h", 3_600_000), ("1s500ms", 1_500)]
-        {
-            assert_eq!(duration("f", text), Ok(Duration::from_millis(wanted)), "{text}");
-        }
-        for text in ["", "1", "s", "1.5s", "-1s", "1d", "99999999999999999999s", "18446744073709551615h"] {
-            assert!(duration("f", text).is_err(), "{text}");
-        }
     }
 
     #[test]

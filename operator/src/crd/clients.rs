@@ -7,6 +7,7 @@
 )]
 
 use kube::KubeSchema;
+use outrigger_settings::{MAX_CLIENT_CONNECTIONS, MAX_REQUEST_BYTES, MAX_WATCH_STREAMS, MIN_REQUEST_BYTES};
 use serde::{Deserialize, Serialize};
 
 use super::quantity;
@@ -18,7 +19,7 @@ pub struct ClientsSpec {
     /// The largest request, from 4Ki to 16Mi. Defaults to 1536Ki.
     #[serde(default, deserialize_with = "quantity::optional_text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "quantity::optional_schema")]
-    #[x_kube(validation = Rule::new(quantity::rule_within(4 << 10, Some(16 << 20)))
+    #[x_kube(validation = Rule::new(quantity::rule_within(MIN_REQUEST_BYTES, Some(MAX_REQUEST_BYTES)))
         .message("must be a quantity from 4Ki to 16Mi, such as 4Mi")
         .reason(Reason::FieldValueInvalid))]
     pub max_request_size: Option<String>,
@@ -33,16 +34,16 @@ pub struct ClientsSpec {
         .message("must be a duration from 100ms to 8760h, such as 5s")
         .reason(Reason::FieldValueInvalid))]
     pub watch_progress_notify_interval: Option<String>,
-    /// The most client connections to one member. Defaults to 16384, or to as few as 1024 if the sidecar's memory limit has no room for more.
+    /// The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 1_000_000))]
+    #[schemars(range(min = 1, max = MAX_CLIENT_CONNECTIONS))]
     pub max_connections: Option<i32>,
     /// The most concurrent streams on one connection, or 0 for no limit. Defaults to 32768.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub max_concurrent_streams: Option<i32>,
-    /// The most watch streams on one member. Defaults to 40000, or to as few as 3072 if the sidecar's memory limit has no room for more.
+    /// The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 10_000_000))]
+    #[schemars(range(min = 1, max = MAX_WATCH_STREAMS))]
     pub max_watch_streams: Option<i32>,
 }

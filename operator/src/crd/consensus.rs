@@ -37,7 +37,7 @@ pub struct ConsensusSpec {
     /// The storage quota of the key space, including its history.
     #[serde(default = "default_quota", deserialize_with = "quantity::text")]
     #[schemars(schema_with = "quantity::schema")]
-    #[x_kube(validation = Rule::new(quantity::rule_within(16 << 20, Some(64 << 30)))
+    #[x_kube(validation = Rule::new(quantity::rule_within(16 << 20, Some(outrigger_settings::MAX_QUOTA_BYTES)))
         .message("must be a quantity from 16Mi to 64Gi, such as 512Mi")
         .reason(Reason::FieldValueInvalid))]
     pub quota: String,

@@ -135,7 +135,7 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 12 × spec.application.limit + 512Mi: each snapshot has the application's state, too")
         .field_path(".storage.size")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new(format!("!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || {}", quantity::rule_at_least("self.sidecar.resources.limits.memory", &[], 128 << 20)))
+    validation = Rule::new(format!("!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || {}", quantity::rule_at_least("self.sidecar.resources.limits.memory", &[], outrigger_settings::memory::MIN_LIMIT_BYTES)))
         .message("spec.sidecar.resources.limits.memory must be at least 128Mi: the sidecar needs that much under load")
         .field_path(".sidecar.resources.limits.memory")
         .reason(Reason::FieldValueInvalid),

@@ -19,7 +19,7 @@ pub use http::{Changes, HttpContext, admin_routes, serve_http};
 /// The largest `--max-request-bytes` that any member may have.
 ///
 /// A member takes requests of up to this size from other members, whose limit may be higher than its own.
-pub const MAX_REQUEST_BYTES: usize = 16 << 20;
+pub const MAX_REQUEST_BYTES: usize = outrigger_settings::MAX_REQUEST_BYTES as usize;
 
 /// The start of every answer from a faulted member; the fault follows.
 pub const FAULTED: &str = "etcdserver: this member is faulted and serves nobody: ";

@@ -9,6 +9,7 @@ use outrigger_proto::etcdserverpb::lease_client::LeaseClient;
 use outrigger_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::v1::admin_client::AdminClient;
+use outrigger_settings::{CLIENT_PORT, PEER_PORT};
 use outrigger_tls::{Ends, Expected, Source};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -45,9 +46,6 @@ enum Admin {
     /// The admin socket.
     Socket(PathBuf),
 }
-
-const CLIENT_PORT: u16 = 2379;
-const ADMIN_PORT: u16 = 2380;
 
 /// A client, with its endpoint for the text of errors.
 #[derive(Debug)]
@@ -104,10 +102,10 @@ impl Endpoints {
             }
         };
         let admin = Vec::from_iter(admin);
-        let ports = given_or_beside(&admin, &client, CLIENT_PORT, ADMIN_PORT);
+        let ports = given_or_beside(&admin, &client, CLIENT_PORT, PEER_PORT);
         Ok(Self {
             admin: socket.map(Admin::Socket).or(ports.map(Admin::Ports)),
-            client: given_or_beside(&client, &admin, ADMIN_PORT, CLIENT_PORT),
+            client: given_or_beside(&client, &admin, PEER_PORT, CLIENT_PORT),
             client_port: ClientPort::new(args.client.clone(), is_https, timeout),
             tls: args.tls_dir.clone().map(|directory| Source { directory, name: args.tls_name.clone() }),
             timeout,

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use outrigger_settings::flags::{CONFIG_VARIABLE, SETTINGS};
+
 use super::run_args::RunArgs;
-use super::settings::{SETTINGS, variable};
 use super::{ConfigError, ConfigErrors};
 
 /// Where a value came from.
@@ -43,7 +44,7 @@ impl Layers {
     /// # Errors
     /// When the file cannot be read, is no flat map, or has unknown keys.
     pub fn read(args: &RunArgs, environment: impl Fn(&str) -> Option<String>) -> Result<Self, ConfigErrors> {
-        let path = args.file.clone().or_else(|| environment(&variable("config")));
+        let path = args.file.clone().or_else(|| environment(CONFIG_VARIABLE));
         let file = match &path {
             Some(path) => {
                 let text =
@@ -60,7 +61,7 @@ impl Layers {
         let mut values = BTreeMap::new();
         for setting in SETTINGS {
             let flag = setting.flag;
-            let name = setting.variable();
+            let name = setting.variable.to_owned();
             let found = (args.flags.get(flag).map(|value| (value.clone(), Source::Flag)))
                 // Manifests write an empty variable for a setting that is not set. With this one a cluster would be founded without its keys.
                 .or_else(|| {

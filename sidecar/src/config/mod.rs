@@ -8,7 +8,6 @@ mod layers;
 pub(crate) mod parse;
 mod resolve;
 mod run_args;
-mod settings;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -16,10 +15,10 @@ use std::time::Duration;
 
 pub use layers::{Layers, Source};
 use outrigger_core::auto_compaction::Retention;
+pub use outrigger_settings::flags::SETTINGS;
 use outrigger_storage::identity::Retirement;
 pub use parse::LogFormat;
 pub use run_args::RunArgs;
-pub use settings::{SETTINGS, Setting};
 
 use crate::api::auth::AuthSettings;
 use crate::api::etcd::{Capacity, GatewaySettings};
@@ -186,7 +185,7 @@ pub enum ConfigError {
         /// The setting.
         flag: &'static str,
         /// Its variable.
-        variable: String,
+        variable: &'static str,
         /// How to fix it.
         fix: &'static str,
     },

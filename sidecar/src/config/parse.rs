@@ -1,18 +1,8 @@
 //! Parsers for the values of settings.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::time::Duration;
 
-/// What is wrong with a text, and what to write instead.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
-    pub(crate) problem: String,
-    pub(crate) fix: String,
-}
-
-pub(super) fn problem(problem: impl Into<String>, fix: impl Into<String>) -> Problem {
-    Problem { problem: problem.into(), fix: fix.into() }
-}
+pub(crate) use outrigger_settings::parse::{Problem, duration, problem};
 
 /// The format of the log output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,34 +26,6 @@ pub(super) fn log_level(text: &str) -> Result<String, Problem> {
     match tracing_subscriber::EnvFilter::try_new(text) {
         Ok(_) => Ok(text.to_owned()),
         Err(error) => Err(problem(error.to_string(), "write error, warn, info, debug, trace or directives")),
-    }
-}
-
-/// One or more decimal numbers, each with the unit `ms`, `s`, `m` or `h`: `1.5s`, `1m30s`.
-///
-/// `humantime` does not fit: it rejects `.5s` and `0.001h`, and reads `5M` as five months.
-pub(crate) fn duration(text: &str) -> Result<Duration, Problem> {
-    const FIX: &str = "write a number with its unit, as 100ms, 1.5s or 1m30s";
-    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut rest, mut total) = (text, Duration::ZERO);
-    loop {
-        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
-        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        let unit_seconds = match unit {
-            "ms" => 0.001,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            "" => return Err(problem("it has no unit", FIX)),
-            _ if number.is_empty() => return Err(problem("it is not a duration", FIX)),
-            _ => return Err(problem(format!("its unit {unit:?} is not known"), FIX)),
-        };
-        let add = |number: f64| total.checked_add(Duration::try_from_secs_f64(number * unit_seconds).ok()?);
-        total = number.parse().ok().and_then(add).ok_or_else(|| problem("it is not a duration", FIX))?;
-        if tail.is_empty() {
-            return Ok(total);
-        }
-        rest = tail;
     }
 }
 
@@ -196,24 +158,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_may_have_fractions_and_several_units_as_in_the_crd() {
-        for (text, milliseconds) in [
-            ("0s", 0),
-            ("100ms", 100),
-            ("1.5s", 1_500),
-            (".5s", 500),
-            ("1.s", 1_000),
-            ("0.001h", 3_600),
-            ("720h", 2_592_000_000),
-            ("1m30s", 90_000),
-            ("30s1m", 90_000),
-            ("1h1m1s1ms", 3_661_001),
-        ] {
-            assert_eq!(duration(text), Ok(Duration::from_millis(milliseconds)), "{text}");
-        }
-    }
-
-    #[test]
     fn sizes_with_a_unit_may_have_fractions() {
         for (text, expected) in
             [("7", 7), ("64MiB", 64 << 20), ("1.5Gi", 3 << 29), (".5K", 512), ("0.1Ki", 103)]
@@ -222,14 +166,6 @@ mod tests {
         }
         for text in ["", ".Gi", "1.500", "1.2.3Gi", "-1Gi", "17179869184Gi"] {
             assert!(bytes(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn malformed_and_overflowing_durations_are_rejected() {
-        let overflowing = "10000000000000000000s".repeat(2);
-        for text in ["", "1", "s", "1m30", "1m 30s", "-1s", "5M", "1µs", "1..5s", &overflowing] {
-            assert!(duration(text).is_err(), "{text}");
         }
     }
 }

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use outrigger_core::app_log::MAX_LIMIT_BYTES;
 use outrigger_core::auto_compaction::Retention;
+use outrigger_settings::flags::{self, Setting};
+use outrigger_settings::{MAX_QUOTA_BYTES, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES};
 use outrigger_tls::Source;
 
 use self::addresses::{Addresses, Ports};
 use super::parse::{self, Problem, problem};
-use super::settings::variable;
 use super::{Config, ConfigError, ConfigErrors, Layers, PeersDns};
-use crate::api::MAX_REQUEST_BYTES;
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -73,12 +73,12 @@ impl Reader<'_> {
 
     fn required<T>(
         &mut self,
-        flag: &'static str,
+        Setting { flag, variable, .. }: Setting,
         fix: &'static str,
         parse: impl FnOnce(&str) -> Result<T, Problem>,
     ) -> Option<T> {
         if self.layers.get(flag).is_none() {
-            self.errors.push(ConfigError::Missing { flag, variable: variable(flag), fix });
+            self.errors.push(ConfigError::Missing { flag, variable, fix });
         }
         self.optional(flag, parse)
     }
@@ -107,8 +107,8 @@ impl Config {
     /// All invalid settings.
     pub fn from_layers(layers: &Layers) -> Result<Self, ConfigErrors> {
         let mut reader = Reader { layers, errors: Vec::new() };
-        let name = reader.required("name", "the name of this member's pod", parse::dns_name);
-        let data_dir = reader.required("data-dir", "a directory on the member's own volume", |text| {
+        let name = reader.required(flags::NAME, "the name of this member's pod", parse::dns_name);
+        let data_dir = reader.required(flags::DATA_DIR, "a directory on the member's own volume", |text| {
             path(text, "/var/lib/outrigger")
         });
         let ports = Ports::read(&mut reader);
@@ -317,12 +317,8 @@ impl Sizes {
             within(parse::bytes(text)?, MIB, 64 * GIB, "1MiB to 64GiB")
         });
         let request = reader.with("max-request-bytes", 1536 * KIB, |text| {
-            within(
-                parse::bytes(text)?,
-                4 * KIB,
-                MAX_REQUEST_BYTES as u64,
-                "4KiB to 16MiB; larger values belong elsewhere",
-            )
+            let range = "4KiB to 16MiB; larger values belong elsewhere";
+            within(parse::bytes(text)?, MIN_REQUEST_BYTES, MAX_REQUEST_BYTES, range)
         });
         let least = MIB.max(REQUESTS_A_SEGMENT * request);
         let segment = reader.with("wal-segment-bytes", (64 * MIB).max(least), |text| {
@@ -345,7 +341,7 @@ impl Sizes {
         });
         let quota = reader.with("quota-bytes", DEFAULT_QUOTA, |text| match parse::bytes(text)? {
             0 => Ok(DEFAULT_QUOTA),
-            quota => within(quota, 32 * KIB, 64 * GIB, "32KiB to 64GiB, or 0 for 2GiB"),
+            quota => within(quota, 32 * KIB, MAX_QUOTA_BYTES, "32KiB to 64GiB, or 0 for 2GiB"),
         });
         let app_limit = reader.with("app-limit-bytes", 16 * MIB, |text| {
             within(parse::bytes(text)?, MIB, MAX_LIMIT_BYTES, "1MiB to 256MiB")

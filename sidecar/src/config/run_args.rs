@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-
-use super::settings::SETTINGS;
+use outrigger_settings::flags::SETTINGS;
 
 /// The settings as the command line gave them, and the file's path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,7 +22,7 @@ impl Args for RunArgs {
         );
         let args = SETTINGS.iter().map(|setting| {
             let default = setting.default.map(|value| format!(" [default: {value}]")).unwrap_or_default();
-            let help = format!("{}{default} [env: {}]", setting.help, setting.variable());
+            let help = format!("{}{default} [env: {}]", setting.help, setting.variable);
             let arg = Arg::new(setting.flag).long(setting.flag).help(help).action(ArgAction::Set);
             if setting.value_name.is_empty() {
                 arg.num_args(0..=1).require_equals(true).default_missing_value("true").value_name("BOOL")

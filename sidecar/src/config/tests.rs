@@ -36,7 +36,7 @@ fn the_help_names_every_setting_with_its_variable_and_default() {
     let flat: String = help.split_whitespace().collect::<Vec<_>>().join(" ");
     for setting in SETTINGS {
         assert!(flat.contains(&format!("--{}", setting.flag)), "{}", setting.flag);
-        assert!(flat.contains(&format!("[env: {}]", setting.variable())), "{}", setting.flag);
+        assert!(flat.contains(&format!("[env: {}]", setting.variable)), "{}", setting.flag);
         if let Some(default) = setting.default {
             assert!(flat.contains(&format!("[default: {default}]")), "{}", setting.flag);
         }

@@ -4,31 +4,17 @@
 //! data and half to the buffers, until either has all it can use. All buffers grow by the same fraction of their range.
 
 use outrigger_core::node::Buffers;
+use outrigger_settings::memory::{
+    ClientLimits, FULL_BUFFERS_BYTES, MIN_LIMIT_BYTES, data_bytes, needed_bytes,
+};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
-/// The smallest limit that holds the minimum buffers and some 25,000 small keys.
-pub const MIN_LIMIT_BYTES: u64 = 128 << 20;
-/// What the full buffers of a member with two peers add up to.
-const FULL_BYTES: u64 = 776 << 20;
 /// The memory above [`MIN_LIMIT_BYTES`] at which the buffers reach their full sizes.
-const GROWTH_BYTES: u64 = FULL_BYTES - MIN_LIMIT_BYTES;
-
-/// The client connections and the streams that [`FULL_BYTES`] covers.
-const COVERED_CONNECTIONS: usize = 1024;
-const COVERED_STREAMS: usize = 3072;
-/// The allowance for a further client connection, and for a further watch stream together with a keepalive stream.
-const CONNECTION_BYTES: u64 = 64 << 10;
-const STREAM_PAIR_BYTES: u64 = 48 << 10;
-
-/// The limit that a member needs for a keyspace that takes this much memory.
-///
-/// The keyspace counts twice, because the buffers grow with the limit too.
-#[must_use]
-pub fn needed_for_keyspace(keyspace_bytes: u64) -> u64 {
-    (2 * keyspace_bytes + (120 << 20)).max(MIN_LIMIT_BYTES)
-}
+const GROWTH_BYTES: u64 = FULL_BUFFERS_BYTES - MIN_LIMIT_BYTES;
+const COVERED_CONNECTIONS: usize = ClientLimits::COVERED.connections as usize;
+const COVERED_STREAMS: usize = ClientLimits::COVERED.watch_streams as usize;
 
 /// The settings that the budget depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +27,6 @@ pub struct Demand {
     pub request_bytes: usize,
     /// What the operations of the longest transaction count in addition to its size.
     pub operations_bytes: usize,
-    /// The client connections of a member without a memory limit.
-    pub connections: usize,
-    /// The watch streams of a member without a memory limit.
-    pub watch_streams: usize,
 }
 
 /// The sizes of a member's buffers.
@@ -142,14 +124,6 @@ impl WatchBuffers {
     };
 }
 
-impl Demand {
-    /// The most memory that the data can take: the keyspace twice while a snapshot is installed, and the application's state.
-    fn data_bytes(&self) -> u64 {
-        let application = self.app_limit_bytes.map_or(0, |limit| 7 * limit + (80 << 20));
-        2 * self.quota_bytes + application
-    }
-}
-
 /// A fraction of a range, at most 1.
 #[derive(Clone, Copy, Debug)]
 struct Fraction {
@@ -173,14 +147,14 @@ impl Budget {
     pub fn new(limit_bytes: Option<u64>, demand: &Demand) -> Self {
         let limit = limit_bytes.unwrap_or(u64::MAX);
         let excess = limit.saturating_sub(MIN_LIMIT_BYTES);
-        let growth = excess - demand.data_bytes().min(excess / 2);
+        let growth = excess - data_bytes(demand.quota_bytes, demand.app_limit_bytes).min(excess / 2);
         let size = |least, full| Fraction { part: growth, whole: GROWTH_BYTES }.between(least, full);
 
         // What the full buffers leave goes to further clients. A limit that holds the data at its worst lowers no default.
-        let more_connections = demand.connections.saturating_sub(COVERED_CONNECTIONS);
-        let more_streams = demand.watch_streams.saturating_sub(COVERED_STREAMS);
-        let whole = more_connections as u64 * CONNECTION_BYTES + more_streams as u64 * STREAM_PAIR_BYTES;
-        let is_ample = limit >= demand.data_bytes() + FULL_BYTES;
+        let more_connections = ClientLimits::DEFAULT.connections as usize - COVERED_CONNECTIONS;
+        let more_streams = ClientLimits::DEFAULT.watch_streams as usize - COVERED_STREAMS;
+        let whole = ClientLimits::DEFAULT.extra_bytes();
+        let is_ample = limit >= needed_bytes(demand.quota_bytes, demand.app_limit_bytes);
         let surplus =
             Fraction { part: if is_ample { whole } else { growth.saturating_sub(GROWTH_BYTES) }, whole };
 

@@ -5,7 +5,6 @@
 mod budget;
 mod cgroup;
 
-pub use budget::{
-    Budget, ClientBuffers, Demand, MIN_LIMIT_BYTES, PeerBuffers, WatchBuffers, needed_for_keyspace,
-};
+pub use budget::{Budget, ClientBuffers, Demand, PeerBuffers, WatchBuffers};
 pub use cgroup::{Cgroup, Version};
+pub use outrigger_settings::memory::{MIN_LIMIT_BYTES, needed_for_keyspace};

@@ -4,8 +4,6 @@
 //! The constants are private, so their values are read from the source.
 
 use anyhow::{Context, Result, bail, ensure};
-use outrigger_operator::cluster::memory::ClientLimits;
-use outrigger_sidecar::api::etcd::Capacity;
 
 use crate::page::Page;
 use crate::repository;
@@ -23,15 +21,6 @@ fn documented_limits_equal_their_constants() -> Result<()> {
         }
     }
     ensure!(checked > 0, "no page links a limit to its constant");
-    Ok(())
-}
-
-#[test]
-fn the_operator_knows_the_default_client_limits_of_the_sidecar() -> Result<()> {
-    let Capacity { connections, watch_streams, .. } = Capacity::default();
-    let actual =
-        ClientLimits { connections: connections.try_into()?, watch_streams: watch_streams.try_into()? };
-    assert_eq!(ClientLimits::DEFAULT, actual);
     Ok(())
 }
 

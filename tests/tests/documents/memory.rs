@@ -1,17 +1,23 @@
-//! Generates the memory tables, and compares the operator's memory formulas with the sidecar's.
+//! Generates the memory tables, and checks what a memory limit gives a member of a new RaftCluster.
 
 use std::borrow::Cow;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use outrigger_core::mvcc::{Content, Version, View};
-use outrigger_operator::cluster::memory::{ClientLimits, budgeted_bytes, needed_bytes, sets_client_limits};
-use outrigger_sidecar::config::{Config, Layers, RunArgs};
-use outrigger_sidecar::memory::{Budget, needed_for_keyspace};
+use outrigger_operator::cluster::budget::Needed;
+use outrigger_operator::cluster::build::{Blueprint, Defaults, Exposure, Settings, children};
+use outrigger_operator::cluster::validate::read;
+use outrigger_operator::crd::{AccessScope, RaftCluster};
+use outrigger_settings::memory::{ClientLimits, needed_for_keyspace};
+use outrigger_sidecar::config::{Config, Layers, RunArgs, SETTINGS};
+use outrigger_sidecar::memory::Budget;
+use serde_json::{Value, json};
 
 use crate::generated;
 
 /// The default quota of a RaftCluster.
 const QUOTA_BYTES: u64 = 512 << 20;
+const QUOTAS_BYTES: [u64; 3] = [16 << 20, QUOTA_BYTES, 8 << 30];
 /// The sizes that the page states below the table.
 const KEY_BYTES: usize = 24;
 const VALUE_BYTES: usize = 256;
@@ -25,20 +31,90 @@ const CLIENTS: [ClientLimits; 4] = [
     ClientLimits::DEFAULT,
 ];
 
-fn budget(limit_bytes: Option<u64>, quota_bytes: u64) -> Result<Budget> {
-    let quota = quota_bytes.to_string();
-    let variables =
-        [("OUTRIGGER_NAME", "a"), ("OUTRIGGER_DATA_DIR", "/a"), ("OUTRIGGER_QUOTA_BYTES", &quota)];
-    let environment =
-        |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
-    Ok(Config::from_layers(&Layers::read(&RunArgs::default(), environment)?.in_cgroup(limit_bytes))?.memory)
+/// The configuration of a sidecar that runs in a new cluster's pod template, with this limit on its cgroup.
+fn sidecar_config(spec: Value, cgroup_limit_bytes: Option<u64>) -> Result<Config> {
+    let cluster = RaftCluster::new("a", serde_json::from_value(spec)?);
+    let settings = Settings {
+        sidecar_image: "outrigger".to_owned(),
+        cluster_domain: "cluster.local".to_owned(),
+        operator_namespace: "outrigger-system".to_owned(),
+        user_ids: true,
+        network_policies: true,
+        default_access: AccessScope::Open,
+    };
+    let objects = children(Blueprint {
+        wanted: &read(&cluster).0,
+        spec: &cluster.spec,
+        owner: &Default::default(),
+        pods: 3,
+        claim_templates: None,
+        needed: Needed::None,
+        ready_voters: None,
+        defaults: Defaults::LATEST,
+        kept_cluster: None,
+        exposure: Exposure::default(),
+        server_ca: None,
+        settings: &settings,
+    });
+    let sidecar = objects.stateful_set.pointer("/spec/template/spec/containers/0").context("no sidecar")?;
+    let list = |key: &str| sidecar.get(key).and_then(Value::as_array).into_iter().flatten();
+    let expand = |value: &str| value.replace("$(POD_NAME)", "a-0");
+    let flags = SETTINGS.iter().filter_map(|setting| {
+        Some((setting.flag, expand(list("args").find_map(|argument| setting.value_in(argument.as_str()?))?)))
+    });
+    let environment = |name: &str| {
+        let variable =
+            list("env").find(|variable| variable.get("name").is_some_and(|found| found == name))?;
+        variable.get("value")?.as_str().map(expand)
+    };
+    let layers = Layers::read(&RunArgs { flags: flags.collect(), file: None }, environment)?;
+    Ok(Config::from_layers(&layers.in_cgroup(cgroup_limit_bytes))?)
+}
+
+/// A sidecar whose memory limit is in the spec.
+fn limited(limit_bytes: Option<u64>, quota_bytes: u64) -> Result<Config> {
+    let sidecar = json!({"resources": {"limits": {"memory": limit_bytes}}});
+    sidecar_config(json!({"consensus": {"quota": quota_bytes}, "sidecar": sidecar}), limit_bytes)
+}
+
+/// Limits from 128Mi to beyond the one at which every size is full.
+fn limits(quota_bytes: u64) -> impl Iterator<Item = u64> {
+    (1..=(2 * quota_bytes + (5 << 30)) / STEP_BYTES).map(|steps| steps * STEP_BYTES)
 }
 
 #[test]
-fn the_operator_and_the_sidecar_agree_on_the_memory_that_a_member_needs() -> Result<()> {
-    assert_eq!(needed_bytes(0, None), budget(None, QUOTA_BYTES)?.buffers_bytes());
-    for keyspace_bytes in [0, 4 << 20, 1 << 30] {
-        assert_eq!(budgeted_bytes(keyspace_bytes, None), needed_for_keyspace(keyspace_bytes));
+fn a_limit_in_the_spec_and_one_from_a_limit_range_give_the_same_sidecar() -> Result<()> {
+    for quota_bytes in QUOTAS_BYTES {
+        for limit in limits(quota_bytes).map(Some) {
+            let from_limit_range = sidecar_config(json!({"consensus": {"quota": quota_bytes}}), limit)?;
+            assert_eq!(limited(limit, quota_bytes)?, from_limit_range, "{limit:?}, quota {quota_bytes}");
+        }
+    }
+    assert_eq!(limited(Some(2 << 30), QUOTA_BYTES)?.capacity.connections, 16_384);
+    Ok(())
+}
+
+#[test]
+fn more_memory_never_gives_less_of_anything() -> Result<()> {
+    // Every number in the debug output, so that a new buffer is covered too.
+    let sizes = |config: &Config| -> Vec<u64> {
+        let text = format!("{:?} {:?}", config.capacity, config.memory);
+        text.split(|letter: char| !letter.is_ascii_digit()).filter_map(|number| number.parse().ok()).collect()
+    };
+    for quota_bytes in QUOTAS_BYTES {
+        let configs =
+            limits(quota_bytes).map(|limit| limited(Some(limit), quota_bytes)).collect::<Result<Vec<_>>>()?;
+        for (less, more) in configs.iter().zip(configs.iter().skip(1)) {
+            let has_grown = sizes(less).into_iter().zip(sizes(more)).all(|(less, more)| less <= more);
+            ensure!(
+                has_grown,
+                "{:?} {:?}, then {:?} {:?}",
+                less.capacity,
+                less.memory,
+                more.capacity,
+                more.memory
+            );
+        }
     }
     Ok(())
 }
@@ -76,37 +152,28 @@ fn one_key(value_bytes: usize) -> Result<View> {
     )?)
 }
 
-/// The limit from which on the keyspace fits and the default client limits admit `clients`.
-///
-/// The search goes downwards, because the client limits can drop at the memory limit where the operator takes over from the sidecar.
+/// The lowest limit whose default client limits admit `clients`, and that has room for them and the keyspace.
 fn lowest_limit(keyspace_bytes: u64, quota_bytes: u64, clients: ClientLimits) -> Result<u64> {
-    let worst_case = needed_bytes(quota_bytes, None);
-    let mut lowest = None;
-    for limit in (1..=(worst_case + (4 << 30)) / STEP_BYTES).rev().map(|steps| steps * STEP_BYTES) {
-        let admitted = if sets_client_limits(limit, quota_bytes) {
-            ClientLimits::fitting(limit.saturating_sub(worst_case), None, None)
-        } else {
-            let Budget { client_connections, watch_streams, .. } = budget(Some(limit), quota_bytes)?;
-            ClientLimits {
-                connections: client_connections.try_into()?,
-                watch_streams: watch_streams.try_into()?,
-            }
-        };
-        if limit < budgeted_bytes(keyspace_bytes, None)
-            || admitted.connections < clients.connections
-            || admitted.watch_streams < clients.watch_streams
+    for limit in limits(quota_bytes).filter(|limit| *limit >= needed_for_keyspace(keyspace_bytes)) {
+        let Config { capacity: admitted, memory, .. } = limited(Some(limit), quota_bytes)?;
+        if admitted.connections as u64 >= clients.connections
+            && admitted.watch_streams as u64 >= clients.watch_streams
+            && memory.buffers_bytes()
+                + memory.value_cache_bytes as u64
+                + keyspace_bytes
+                + clients.extra_bytes()
+                <= limit
         {
-            break;
+            return Ok(limit);
         }
-        lowest = Some(limit);
     }
-    lowest.with_context(|| format!("no limit admits {clients:?}"))
+    bail!("no limit admits {clients:?}")
 }
 
 fn buffers_table() -> Result<String> {
     let [small, medium, full] =
-        [Some(128 << 20), Some(512 << 20), None].map(|limit| budget(limit, QUOTA_BYTES));
-    let budgets = [small?, medium?, full?];
+        [Some(128 << 20), Some(512 << 20), None].map(|limit| limited(limit, QUOTA_BYTES));
+    let budgets = [small?.memory, medium?.memory, full?.memory];
     let row = |name: &str, size: fn(&Budget) -> String, when_full: &str| {
         let [small, medium, full] = budgets.each_ref().map(size);
         [name.to_owned(), small, medium, full, when_full.to_owned()]

@@ -2,6 +2,10 @@
 //!
 //! A spec without these fields gets none of them, so upgrading the operator does not change the pod template.
 
+use outrigger_settings::flags::{
+    CERT_FILE, CLIENT_CERT_AUTH, CLIENT_CERT_OPTIONAL, CLIENT_PLAINTEXT, KEY_FILE, LISTEN_CLIENT, LOCAL_USER,
+    REQUIRE_AUTH, Setting, TRUSTED_CA_FILE, WAIT_FOR_TLS_FILES,
+};
 use serde_json::{Value, json};
 
 use super::{
@@ -19,28 +23,16 @@ const CLIENT_CERTS_PATH: &str = "/etc/outrigger/client-certs";
 /// The file with the CAs that client certificates are verified with.
 pub const CLIENT_CA_FILE: &str = "client-ca.crt";
 
-const LISTEN_CLIENT: &str = "--listen-client";
-const CERT_FILE: &str = "--cert-file";
-const KEY_FILE: &str = "--key-file";
-const WAIT_FOR_FILES: &str = "--wait-for-tls-files";
-const PLAINTEXT: &str = "--client-plaintext";
-const TRUSTED_CA_FILE: &str = "--trusted-ca-file";
-const CERT_AUTH: &str = "--client-cert-auth";
-const CERT_OPTIONAL: &str = "--client-cert-optional";
-const LOCAL_USER: &str = "--local-user";
-const REQUIRE_AUTH: &str = "--require-auth";
-const FLAGS: [&str; 10] = [
-    LISTEN_CLIENT,
+const TLS_FLAGS: [Setting; 7] = [
     CERT_FILE,
     KEY_FILE,
-    WAIT_FOR_FILES,
-    PLAINTEXT,
+    WAIT_FOR_TLS_FILES,
+    CLIENT_PLAINTEXT,
     TRUSTED_CA_FILE,
-    CERT_AUTH,
-    CERT_OPTIONAL,
-    LOCAL_USER,
-    REQUIRE_AUTH,
+    CLIENT_CERT_AUTH,
+    CLIENT_CERT_OPTIONAL,
 ];
+const ACCESS_FLAGS: [Setting; 3] = [LISTEN_CLIENT, LOCAL_USER, REQUIRE_AUTH];
 
 /// What the client port's configuration depends on besides the spec. It is derived from live objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,15 +69,15 @@ impl PortFlags {
     pub fn wanted(wanted: &Wanted, exposure: Exposure) -> Self {
         let mut flags = Vec::new();
         if exposure.binds_loopback(wanted) {
-            flags.push(format!("{LISTEN_CLIENT}=127.0.0.1:{CLIENT_PORT}"));
+            flags.push(LISTEN_CLIENT.with(format!("127.0.0.1:{CLIENT_PORT}")));
         }
         flags.extend(wanted.tls.iter().flat_map(tls_flags));
         if let Some(user) = wanted.auth.as_ref().and_then(|auth| auth.local_user.as_ref()) {
             // The kubelet would expand `$(NAME)`.
-            flags.push(format!("{LOCAL_USER}={}", user.replace('$', "$$")));
+            flags.push(LOCAL_USER.with(user.replace('$', "$$")));
         }
         if exposure.require_auth {
-            flags.push(REQUIRE_AUTH.to_owned());
+            flags.push(REQUIRE_AUTH.switch());
         }
         Self(flags)
     }
@@ -93,7 +85,9 @@ impl PortFlags {
     /// The flags among a sidecar's arguments.
     #[must_use]
     pub fn among(arguments: &[String]) -> Self {
-        Self(arguments.iter().filter(|argument| FLAGS.contains(&name(argument))).cloned().collect())
+        let is_port_flag =
+            |argument: &&String| is_any(&TLS_FLAGS, argument) || is_any(&ACCESS_FLAGS, argument);
+        Self(arguments.iter().filter(is_port_flag).cloned().collect())
     }
 
     /// Whether the port listens on loopback only.
@@ -112,48 +106,48 @@ impl PortFlags {
     #[must_use]
     pub fn requires_certificates(&self) -> bool {
         self.has(TRUSTED_CA_FILE)
-            && !self.has(CERT_OPTIONAL)
+            && !self.has(CLIENT_CERT_OPTIONAL)
             && self.0.contains(&plaintext(TlsMode::Required))
     }
 
     /// The flags that configure TLS.
     pub fn tls(&self) -> impl Iterator<Item = &String> {
-        self.0.iter().filter(|flag| ![LISTEN_CLIENT, LOCAL_USER, REQUIRE_AUTH].contains(&name(flag)))
+        self.0.iter().filter(|argument| is_any(&TLS_FLAGS, argument))
     }
 
-    fn has(&self, flag: &str) -> bool {
-        self.0.iter().any(|argument| name(argument) == flag)
+    fn has(&self, flag: Setting) -> bool {
+        self.0.iter().any(|argument| is_any(&[flag], argument))
     }
 }
 
-fn name(argument: &str) -> &str {
-    argument.split_once('=').map_or(argument, |(name, _)| name)
+fn is_any(flags: &[Setting], argument: &str) -> bool {
+    flags.iter().any(|flag| flag.value_in(argument).is_some())
 }
 
 fn plaintext(mode: TlsMode) -> String {
     match mode {
-        TlsMode::Required => format!("{PLAINTEXT}=loopback"),
-        TlsMode::Permissive => format!("{PLAINTEXT}=all"),
+        TlsMode::Required => CLIENT_PLAINTEXT.with("loopback"),
+        TlsMode::Permissive => CLIENT_PLAINTEXT.with("all"),
     }
 }
 
 fn tls_flags(tls: &TlsSpec) -> Vec<String> {
     let directory = if tls.secret_name.is_some() { SERVER_TLS_PATH } else { CLIENT_CERTS_PATH };
     let mut flags = vec![
-        format!("{CERT_FILE}={directory}/tls.crt"),
-        format!("{KEY_FILE}={directory}/tls.key"),
+        CERT_FILE.with(format!("{directory}/tls.crt")),
+        KEY_FILE.with(format!("{directory}/tls.key")),
         // A bad certificate must not cost the cluster a voter.
-        WAIT_FOR_FILES.to_owned(),
+        WAIT_FOR_TLS_FILES.switch(),
         plaintext(tls.mode),
     ];
     if tls.client_certificates != ClientCertificates::None {
         flags.extend([
-            format!("{TRUSTED_CA_FILE}={CLIENT_CERTS_PATH}/{CLIENT_CA_FILE}"),
-            CERT_AUTH.to_owned(),
+            TRUSTED_CA_FILE.with(format!("{CLIENT_CERTS_PATH}/{CLIENT_CA_FILE}")),
+            CLIENT_CERT_AUTH.switch(),
         ]);
     }
     if tls.client_certificates == ClientCertificates::Optional {
-        flags.push(CERT_OPTIONAL.to_owned());
+        flags.push(CLIENT_CERT_OPTIONAL.switch());
     }
     flags
 }

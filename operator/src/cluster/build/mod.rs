@@ -25,6 +25,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+pub use outrigger_settings::{APP_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 use serde_json::Value;
 
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
@@ -44,16 +45,8 @@ use super::ids::{ClusterId, ClusterName};
 use super::validate::Wanted;
 use crate::crd::{AccessScope, RaftClusterSpec};
 
-/// Where clients are served.
-pub const CLIENT_PORT: u16 = 2379;
 /// The name of the sidecar's container port for clients.
 pub const CLIENT_PORT_NAME: &str = "etcd-client";
-/// Where peers and the operator are served.
-pub const PEER_PORT: u16 = 2380;
-/// Where probes and metrics are served.
-pub const HTTP_PORT: u16 = 2381;
-/// Where the application's own state machine is fed, inside the pod.
-pub const APP_PORT: u16 = 2382;
 
 /// What the operator was started with.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@
 //! application, it is the pod's only container. The template is handled as raw JSON, so that the user's text reaches the API server
 //! unchanged and typos are rejected there.
 
+use outrigger_settings::flags;
 use serde_json::{Map, Value, json};
 
 use super::client_port::{self, PortFlags};
@@ -12,11 +13,7 @@ use super::{
     labels, peer_tls_name,
 };
 use crate::cluster::ids::ClusterName;
-use crate::cluster::memory::{
-    CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, needed_bytes, sets_client_limits,
-};
-use crate::cluster::recovery::RETIRED_VARIABLE;
-use crate::crd::quantity;
+use crate::cluster::memory::pinned_client_limits;
 
 /// The sidecar's container.
 pub const SIDECAR: &str = "outrigger-sidecar";
@@ -179,9 +176,9 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
         // without a socket they connect with the same certificate.
         "env": [
             {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
-            {"name": "OUTRIGGER_PEER_TLS_DIR", "value": PEER_TLS_PATH},
-            {"name": "OUTRIGGER_PEER_TLS_NAME", "value": "$(POD_NAME)"},
-            {"name": "OUTRIGGER_DATA_DIR", "value": DATA_DIR},
+            {"name": flags::PEER_TLS_DIR.variable, "value": PEER_TLS_PATH},
+            {"name": flags::PEER_TLS_NAME.variable, "value": "$(POD_NAME)"},
+            {"name": flags::DATA_DIR.variable, "value": DATA_DIR},
         ],
         "ports": [
             port(CLIENT_PORT_NAME, CLIENT_PORT),
@@ -212,14 +209,16 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
         fields.remove("readinessProbe");
     }
     if let Some(Value::Array(variables)) = container.get_mut("env") {
+        let variable = |(name, value): (&str, String)| json!({"name": name, "value": value});
         if blueprint.defaults < Defaults::SidecarSizing {
-            variables.extend(client_limits(blueprint));
+            variables
+                .extend(pinned_client_limits(blueprint.spec, blueprint.wanted).into_iter().map(variable));
         }
         variables.extend(sidecar.env.iter().map(|variable| json!(variable)));
         let recorded = &blueprint.wanted.recovery_variables;
         let kept = blueprint.kept_cluster.filter(|_| recorded.is_empty());
-        let of_recovery = recorded.iter().cloned().chain(kept.map(|id| (RETIRED_VARIABLE, id.to_string())));
-        variables.extend(of_recovery.map(|(name, value)| json!({"name": name, "value": value})));
+        let retired = kept.map(|id| (flags::RETIRED_CLUSTERS.variable, id.to_string()));
+        variables.extend(recorded.iter().cloned().chain(retired).map(variable));
     }
     container
 }
@@ -232,32 +231,6 @@ fn resources(blueprint: Blueprint<'_>) -> Option<Value> {
         None => (blueprint.defaults >= Defaults::Requests && !has_pod_level)
             .then(|| json!({"requests": {"cpu": DEFAULT_CPU, "memory": DEFAULT_MEMORY}})),
     }
-}
-
-/// Lowers the client limits that `spec.clients` does not set, if their defaults do not fit into the memory limit.
-///
-/// These are variables because an older sidecar, whose fixed limits need no extra memory, rejects unknown flags.
-fn client_limits(blueprint: Blueprint<'_>) -> Vec<Value> {
-    let Blueprint { wanted, spec, .. } = blueprint;
-    let resources = spec.sidecar.resources.as_ref();
-    let memory = resources.and_then(|resources| resources.limits.as_ref()?.memory.as_deref());
-    let memory =
-        memory.and_then(quantity::bytes).filter(|bytes| sets_client_limits(*bytes, wanted.quota_bytes));
-    let Some(memory) = memory else { return Vec::new() };
-    let spare = memory.saturating_sub(needed_bytes(wanted.quota_bytes, wanted.application_bytes));
-    let clients = spec.clients.clone().unwrap_or_default();
-    let [connections, streams] =
-        [clients.max_connections, clients.max_watch_streams].map(|given| u64::try_from(given?).ok());
-    let (limits, default) = (ClientLimits::fitting(spare, connections, streams), ClientLimits::DEFAULT);
-    let variable = |name: &str, limit: u64| json!({"name": name, "value": limit.to_string()});
-    let mut variables = Vec::new();
-    if connections.is_none() && limits.connections < default.connections {
-        variables.push(variable(CONNECTIONS_VARIABLE, limits.connections));
-    }
-    if streams.is_none() && limits.watch_streams < default.watch_streams {
-        variables.push(variable(WATCH_STREAMS_VARIABLE, limits.watch_streams));
-    }
-    variables
 }
 
 /// The security context of the sidecar's image.
@@ -279,27 +252,17 @@ pub(super) fn sidecar_security(settings: &Settings) -> Value {
 
 /// The sidecar's arguments; none may depend on the number of replicas, or scaling would restart every pod.
 fn arguments(blueprint: Blueprint<'_>) -> Vec<String> {
-    let wanted = blueprint.wanted;
     let zone = blueprint.zone();
-    let [mode, retention] = wanted.history.flags();
-    let flags: [(&str, String); 10] = [
-        ("--name", "$(POD_NAME)".to_owned()),
-        ("--advertise-peer", format!("$(POD_NAME).{zone}:{PEER_PORT}")),
-        ("--advertise-client", client_port::advertised(blueprint)),
-        ("--peers-dns", zone.clone()),
-        ("--heartbeat-interval", format!("{}ms", wanted.heartbeat_interval.as_millis())),
-        ("--election-timeout", format!("{}ms", wanted.election_timeout.as_millis())),
-        ("--quota-bytes", wanted.quota_bytes.to_string()),
-        mode,
-        retention,
-        ("--log-level", wanted.log_level.to_string()),
+    let mut arguments = vec![
+        "run".to_owned(),
+        flags::NAME.with("$(POD_NAME)"),
+        flags::ADVERTISE_PEER.with(format!("$(POD_NAME).{zone}:{PEER_PORT}")),
+        flags::ADVERTISE_CLIENT.with(client_port::advertised(blueprint)),
+        flags::PEERS_DNS.with(zone),
     ];
-    let mut arguments = vec!["run".to_owned()];
-    let application = wanted.application_flags(&format!("127.0.0.1:{APP_PORT}"));
-    let flags = flags.into_iter().chain(application).chain(wanted.client_flags.iter().cloned());
-    arguments.extend(flags.map(|(flag, value)| format!("{flag}={value}")));
-    arguments.extend(PortFlags::wanted(wanted, blueprint.exposure).0);
-    arguments.push("--log-format=json".to_owned());
+    arguments.extend(blueprint.wanted.flags(&format!("127.0.0.1:{APP_PORT}")));
+    arguments.extend(PortFlags::wanted(blueprint.wanted, blueprint.exposure).0);
+    arguments.push(flags::LOG_FORMAT.with("json"));
     arguments
 }
 

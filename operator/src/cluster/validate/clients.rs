@@ -1,10 +1,12 @@
 //! Turns `spec.clients` into the sidecar's flags.
 
+use outrigger_settings::flags;
+
 use super::{Invalid, duration};
 use crate::crd::{ClientsSpec, quantity};
 
 /// The flags of the fields that are set. An unreadable field is added to `wrong`.
-pub(super) fn flags(clients: &ClientsSpec, wrong: &mut Vec<Invalid>) -> Vec<(&'static str, String)> {
+pub(super) fn flags(clients: &ClientsSpec, wrong: &mut Vec<Invalid>) -> Vec<String> {
     let size = clients.max_request_size.as_ref().map(|text| {
         let invalid = || Invalid::Quantity { field: "spec.clients.maxRequestSize", found: text.clone() };
         quantity::bytes(text).map(|bytes| bytes.to_string()).ok_or_else(invalid)
@@ -16,15 +18,15 @@ pub(super) fn flags(clients: &ClientsSpec, wrong: &mut Vec<Invalid>) -> Vec<(&'s
     let number = |number: Option<i32>| number.map(|number| Ok(number.to_string()));
     let mut flags = Vec::new();
     for (flag, value) in [
-        ("--max-request-bytes", size),
-        ("--max-txn-ops", number(clients.max_txn_ops)),
-        ("--watch-progress-notify-interval", interval),
-        ("--max-client-connections", number(clients.max_connections)),
-        ("--max-concurrent-streams", number(clients.max_concurrent_streams)),
-        ("--max-watch-streams", number(clients.max_watch_streams)),
+        (flags::MAX_REQUEST_BYTES, size),
+        (flags::MAX_TXN_OPS, number(clients.max_txn_ops)),
+        (flags::WATCH_PROGRESS_NOTIFY_INTERVAL, interval),
+        (flags::MAX_CLIENT_CONNECTIONS, number(clients.max_connections)),
+        (flags::MAX_CONCURRENT_STREAMS, number(clients.max_concurrent_streams)),
+        (flags::MAX_WATCH_STREAMS, number(clients.max_watch_streams)),
     ] {
         match value {
-            Some(Ok(value)) => flags.push((flag, value)),
+            Some(Ok(value)) => flags.push(flag.with(value)),
             Some(Err(invalid)) => wrong.push(invalid),
             None => {}
         }

@@ -2,46 +2,10 @@
 //!
 //! The operator's flag would override such a variable, or the variable would change what the operator relies on.
 
+use outrigger_settings::flags::{CONFIG_VARIABLE, SETTINGS, SetBy};
+
 use super::Invalid;
 use crate::crd::SidecarEnvVar;
-
-/// Settings that the operator manages, without `OUTRIGGER_`, and the remedy. A name that ends with `_` is a prefix.
-const MANAGED: [(&[&str], &str); 9] = [
-    (
-        &[
-            "CONFIG",
-            "NAME",
-            "DATA_DIR",
-            "LISTEN_PEER",
-            "LISTEN_HTTP",
-            "PEER_TLS_",
-            "LOG_FORMAT",
-            "EXIT_WITH_STDIN",
-            "RETIRED_CLUSTERS",
-            "RESUMED_CLUSTER",
-        ],
-        "remove it",
-    ),
-    (&["CLUSTER_SIZE", "FOUND", "INITIAL_MEMBERS", "RESTORE_"], "use spec.replicas and spec.bootstrap"),
-    (&["ADVERTISE_", "PEERS_DNS"], "use spec.serviceName"),
-    (&["LISTEN_CLIENT", "LOCAL_USER", "REQUIRE_AUTH"], "use spec.access and spec.auth"),
-    (
-        &[
-            "CERT_FILE",
-            "KEY_FILE",
-            "AUTO_TLS",
-            "TRUSTED_CA_FILE",
-            "CLIENT_CERT_",
-            "CLIENT_PLAINTEXT",
-            "WAIT_FOR_TLS_FILES",
-        ],
-        "use spec.tls",
-    ),
-    (&["HEARTBEAT_INTERVAL", "ELECTION_TIMEOUT", "QUOTA_BYTES", "AUTO_COMPACTION_"], "use spec.consensus"),
-    (&["MAX_", "WATCH_PROGRESS_NOTIFY_INTERVAL"], "use spec.clients"),
-    (&["LISTEN_APP", "APP_LIMIT_BYTES"], "use spec.application"),
-    (&["LOG_LEVEL"], "use spec.sidecar.logLevel"),
-];
 
 /// An error for each variable that the operator manages.
 pub(super) fn errors(variables: &[SidecarEnvVar]) -> impl Iterator<Item = Invalid> {
@@ -54,13 +18,17 @@ pub(super) fn errors(variables: &[SidecarEnvVar]) -> impl Iterator<Item = Invali
     })
 }
 
-fn remedy(variable: &str) -> Option<&'static str> {
-    if variable == "POD_NAME" {
-        return Some("remove it; $(POD_NAME) is already defined");
+fn remedy(variable: &str) -> Option<String> {
+    let set_by = match variable {
+        "POD_NAME" => return Some("remove it; $(POD_NAME) is already defined".to_owned()),
+        CONFIG_VARIABLE => SetBy::Operator,
+        _ => SETTINGS.iter().find(|setting| setting.variable == variable)?.set_by,
+    };
+    match set_by {
+        SetBy::User => None,
+        SetBy::Field(field) => Some(format!("use {field}")),
+        SetBy::Operator => Some("remove it".to_owned()),
     }
-    let setting = variable.strip_prefix("OUTRIGGER_")?;
-    let matches = |name: &&str| *name == setting || (name.ends_with('_') && setting.starts_with(*name));
-    MANAGED.iter().find(|(names, _)| names.iter().any(matches)).map(|(_, remedy)| *remedy)
 }
 
 #[cfg(test)]

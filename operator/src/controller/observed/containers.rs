@@ -5,14 +5,13 @@
 use k8s_openapi::api::core::v1::{Container, Pod as KubePod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
+use outrigger_settings::flags::{self, Setting};
+use outrigger_settings::memory::{ClientLimits, data_bytes, needed_bytes, needed_for_keyspace};
 
 use super::observe::Observed;
 use super::pod_status::{ended, statuses, waiting};
 use crate::cluster::build::SIDECAR;
 use crate::cluster::in_place::{Restart, patched_at, was_replaced};
-use crate::cluster::memory::{
-    CONNECTIONS_VARIABLE, ClientLimits, WATCH_STREAMS_VARIABLE, budgeted_bytes, needed_bytes,
-};
 use crate::cluster::status::Context;
 use crate::controller::objects::status::note;
 use crate::crd::RaftClusterStatus;
@@ -119,33 +118,30 @@ fn not_restarted(pod: &KubePod, event: Option<&str>, now: Timestamp) -> Option<S
     Some(format!("container {SIDECAR} has not started with its new image: {why}"))
 }
 
-/// A message if the sidecar's memory limit is too low for its data and the client limits that it was started with.
+/// A message if the sidecar's memory limit is too low for its data and the client limits that its pod sets.
 ///
 /// Without `keyspace_bytes`, the whole quota counts.
 fn too_small(pod: &KubePod, keyspace_bytes: Option<u64>) -> Option<String> {
     let sidecar = container(pod, SIDECAR)?;
     let limit = memory_limit(sidecar)?;
-    let value =
-        |name: &str| sidecar.args.iter().flatten().find_map(|flag| flag.strip_prefix(name)?.parse().ok());
-    let variable = |name: &str| {
-        let found = sidecar.env.iter().flatten().find(|variable| variable.name == name)?;
-        found.value.as_ref()?.parse().ok()
+    let value = |setting: Setting| {
+        let flag = sidecar.args.iter().flatten().find_map(|argument| setting.value_in(argument));
+        let variable = sidecar.env.iter().flatten().find(|variable| variable.name == setting.variable);
+        flag.or_else(|| variable?.value.as_deref())?.parse().ok()
     };
-    let (limit_bytes, application) = (bytes(limit)?, value("--app-limit-bytes="));
-    let worst_case = needed_bytes(value("--quota-bytes=")?, application);
-    let (data, cause, defaults) = match keyspace_bytes {
+    let (limit_bytes, application) = (bytes(limit)?, value(flags::APP_LIMIT_BYTES));
+    let worst_case = needed_bytes(value(flags::QUOTA_BYTES)?, application);
+    let (data, cause) = match keyspace_bytes {
         // The sidecar lowers its buffers and its default client limits to fit.
         Some(keyspace) if limit_bytes < worst_case => {
             // Rounded, so that the message does not change with every write.
             let keyspace = keyspace.div_ceil(KEYSPACE_STEP_BYTES).saturating_mul(KEYSPACE_STEP_BYTES);
-            (budgeted_bytes(keyspace, application), "data", ClientLimits::COVERED)
+            (needed_for_keyspace(keyspace).saturating_add(data_bytes(0, application)), "data")
         }
-        Some(_) => (worst_case, "quota", ClientLimits::DEFAULT),
-        None => (worst_case, "quota", ClientLimits::COVERED),
+        Some(_) | None => (worst_case, "quota"),
     };
-    let setting = |flag, name, default: u64| value(flag).or_else(|| variable(name)).unwrap_or(default);
-    let connections = setting("--max-client-connections=", CONNECTIONS_VARIABLE, defaults.connections);
-    let watch_streams = setting("--max-watch-streams=", WATCH_STREAMS_VARIABLE, defaults.watch_streams);
+    let connections = value(flags::MAX_CLIENT_CONNECTIONS).unwrap_or(ClientLimits::COVERED.connections);
+    let watch_streams = value(flags::MAX_WATCH_STREAMS).unwrap_or(ClientLimits::COVERED.watch_streams);
     let clients = ClientLimits { connections, watch_streams }.extra_bytes();
     let needed = data.saturating_add(clients);
     (limit_bytes < needed).then(|| {

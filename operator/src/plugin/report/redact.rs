@@ -2,23 +2,23 @@
 //!
 //! It goes by field names and not by paths, so it covers every pod template: a RaftCluster's, a StatefulSet's and a Job's.
 
+use outrigger_settings::flags;
 use serde_json::{Map, Value};
 
 use super::scrub::{REDACTED, Scrubber};
 use crate::cluster::build::SIDECAR;
 use crate::cluster::build::job::WORKER;
-use crate::cluster::memory::{CONNECTIONS_VARIABLE, WATCH_STREAMS_VARIABLE};
 
 /// Variables that the operator or the chart sets. All other values are redacted.
 const KEPT_VARIABLES: [&str; 8] = [
-    "OUTRIGGER_DATA_DIR",
-    "OUTRIGGER_PEER_TLS_DIR",
-    "OUTRIGGER_PEER_TLS_NAME",
-    "OUTRIGGER_RETIRED_CLUSTERS",
-    "OUTRIGGER_RESUMED_CLUSTER",
+    flags::DATA_DIR.variable,
+    flags::PEER_TLS_DIR.variable,
+    flags::PEER_TLS_NAME.variable,
+    flags::RETIRED_CLUSTERS.variable,
+    flags::RESUMED_CLUSTER.variable,
     "RUST_LOG",
-    CONNECTIONS_VARIABLE,
-    WATCH_STREAMS_VARIABLE,
+    flags::MAX_CLIENT_CONNECTIONS.variable,
+    flags::MAX_WATCH_STREAMS.variable,
 ];
 /// Prefixes of annotations that the operator or Kubernetes sets. All other values are redacted.
 const KEPT_ANNOTATIONS: [&str; 7] = [

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use outrigger_settings::{MAX_CLIENT_CONNECTIONS, MAX_WATCH_STREAMS};
+
 use super::{Reader, within};
 use crate::api::etcd::Capacity;
 use crate::config::parse::{self, Problem, problem};
@@ -20,10 +22,10 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Capacity {
             progress_interval,
         ),
         connections: reader
-            .with("max-client-connections", default.connections, |text| count(text, 1_000_000)),
+            .with("max-client-connections", default.connections, |text| count(text, MAX_CLIENT_CONNECTIONS)),
         concurrent_streams: reader.with("max-concurrent-streams", default.concurrent_streams, streams),
         watch_streams: reader
-            .with("max-watch-streams", default.watch_streams, |text| count(text, 10_000_000)),
+            .with("max-watch-streams", default.watch_streams, |text| count(text, MAX_WATCH_STREAMS)),
         buffers: default.buffers,
     }
 }

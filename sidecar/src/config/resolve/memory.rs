@@ -18,14 +18,11 @@ pub(super) fn read(reader: &mut Reader<'_>, sizes: &Sizes, has_app: bool) -> (Bu
         }
         bytes => Ok(bytes),
     });
-    let default = Capacity::default();
     let demand = Demand {
         quota_bytes: sizes.quota,
         app_limit_bytes: has_app.then_some(sizes.app_limit),
         request_bytes: usize::try_from(sizes.request).unwrap_or(0),
         operations_bytes: capacity.operations_bytes(),
-        connections: default.connections,
-        watch_streams: default.watch_streams,
     };
     let budget = Budget::new(limit.or(layers.cgroup_limit_bytes()).filter(|bytes| *bytes > 0), &demand);
     capacity.buffers = budget.clients;

@@ -1,14 +1,13 @@
 //! The budget over all limits, for several quotas and request sizes.
 
 use super::*;
+use crate::memory::needed_for_keyspace;
 
 const DEFAULT: Demand = Demand {
     quota_bytes: 512 << 20,
     app_limit_bytes: None,
     request_bytes: 1536 * KIB,
     operations_bytes: 640 * KIB,
-    connections: 16_384,
-    watch_streams: 40_000,
 };
 
 fn demands() -> impl Iterator<Item = Demand> {
@@ -43,7 +42,7 @@ fn without_a_limit_every_buffer_has_its_full_size() {
         watches: WatchBuffers::FULL,
     };
     assert_eq!(budget, expected);
-    assert_eq!((budget.buffers_bytes(), budget.shortfall()), (FULL_BYTES, None));
+    assert_eq!((budget.buffers_bytes(), budget.shortfall()), (FULL_BUFFERS_BYTES, None));
 }
 
 #[test]
@@ -63,7 +62,8 @@ fn the_buffers_fit_grow_with_the_limit_and_leave_room_for_the_data() {
         let mut previous = Budget::new(Some(MIN_LIMIT_BYTES), &demand);
         for limit in limits() {
             let budget = Budget::new(Some(limit), &demand);
-            let data = demand.data_bytes().min((limit - MIN_LIMIT_BYTES) / 2);
+            let data =
+                data_bytes(demand.quota_bytes, demand.app_limit_bytes).min((limit - MIN_LIMIT_BYTES) / 2);
             // The sum is rounded up to a whole MiB.
             assert!(budget.buffers_bytes() + data < limit + (1 << 20), "{limit}: {demand:?}");
             assert!(budget.buffers_bytes() >= previous.buffers_bytes(), "{limit}: {demand:?}");

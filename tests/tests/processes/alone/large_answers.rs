@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use outrigger_operator::cluster::memory::needed_bytes;
+use outrigger_settings::memory::needed_bytes;
 use outrigger_tests::attacks::{
     Overload, WITHIN, allow_many_files, ask_and_read_nothing, everything, everything_sorted, fill,
     peak_bytes, put, write_and_read,

@@ -99,12 +99,12 @@ fn from_level_2_the_limit_must_cover_the_keys_in_memory_and_not_the_quota() {
 }
 
 #[test]
-fn the_memory_limit_must_cover_the_client_limits_that_the_sidecar_runs_with() {
+fn the_memory_limit_must_cover_the_client_limits_that_the_pod_sets() {
     let variables = json!([
-        {"name": CONNECTIONS_VARIABLE, "value": "2048"}, {"name": WATCH_STREAMS_VARIABLE, "value": "4096"},
+        {"name": "OUTRIGGER_MAX_CLIENT_CONNECTIONS", "value": "2048"}, {"name": "OUTRIGGER_MAX_WATCH_STREAMS", "value": "4096"},
     ]);
     for (variables, flag, expected) in [
-        (json!([]), "", Some("4491Mi with its quota, 16384 connections and 40000 watch streams")),
+        (json!([]), "", None),
         (variables.clone(), "", None),
         (
             variables,
@@ -146,7 +146,4 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     assert_eq!(told, [("ContainersFailing", "OutOfMemory"), ("Undersized", "MemoryLimit")]);
     tell(&mut status, &observed(pod("2Gi", &json!({"running": {}}), &json!({}))), 0, context);
     assert!(status.conditions.is_empty(), "{:?}", status.conditions);
-    status.feature_level = Some(2);
-    tell(&mut status, &observed(pod("2Gi", &json!({"running": {}}), &json!({}))), 0, context);
-    assert_eq!(status.conditions[0].type_, "Undersized", "the default client limits need more");
 }

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use outrigger_core::mvcc::MAX_TXN_OPS;
+use outrigger_settings::memory::ClientLimits;
 
 use crate::memory::ClientBuffers;
 
-const CONNECTIONS: usize = 16_384;
 /// More than one connection's share of the watch streams, so that its other calls do not wait behind them.
 const CONCURRENT_STREAMS: u32 = 32_768;
-/// One connection can open 10,000 streams while 10,000 others have one each (`streams::places`).
-const WATCH_STREAMS: usize = 40_000;
 /// etcd's default.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -36,9 +34,9 @@ impl Default for Capacity {
         Self {
             max_txn_ops: MAX_TXN_OPS,
             progress_interval: PROGRESS_INTERVAL,
-            connections: CONNECTIONS,
+            connections: ClientLimits::DEFAULT.connections as usize,
             concurrent_streams: CONCURRENT_STREAMS,
-            watch_streams: WATCH_STREAMS,
+            watch_streams: ClientLimits::DEFAULT.watch_streams as usize,
             buffers: ClientBuffers::FULL,
         }
     }
