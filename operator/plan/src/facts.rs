@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::previous::{Previous, Survivor, backup_founder};
-pub use self::restore::{Restore, Staged, Staging};
+pub use self::restore::{Exclusions, Restore, Staged, Staging};
 pub use crate::application::{Application, Divergence, Side};
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
@@ -58,6 +58,8 @@ pub struct Facts {
     pub volumes: Volumes,
     /// A fresh random id, used if this decision permits a founding and dropped otherwise.
     pub fresh_cluster: ClusterId,
+    /// The revision at which a restore or recovery starts now, from the caller's clock; 0 if the clock is unusable.
+    pub revision_floor: i64,
     /// The learners' StatefulSet, described like the voters': its `name` is [`ClusterName::learners`], and its `replicas` is `spec.learners`.
     /// `None` if no learner is wanted or left. No other field includes a learner's pod.
     pub learners: Option<Box<Facts>>,
@@ -311,6 +313,10 @@ pub struct Report {
     pub tls_problem: String,
     /// The snapshot file that waits on its empty disk.
     pub staged: Option<Staged>,
+    /// Whether the sidecar can exclude keys from a restore.
+    pub can_exclude_keys: bool,
+    /// How many keys it excluded, if this process bootstrapped the cluster with exclusions.
+    pub excluded_keys: Option<u64>,
     /// What its volume holds of the cluster that was retired last; `None` until it has read that.
     pub previous: Option<Previous>,
 }

@@ -9,6 +9,7 @@ pub mod facts;
 pub mod founding;
 pub mod ids;
 pub mod keep;
+pub mod outage;
 pub mod readiness;
 pub mod recovery;
 pub mod rollout;

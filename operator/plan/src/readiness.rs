@@ -54,8 +54,9 @@ pub fn failing_updated_pods(facts: &Facts) -> Vec<String> {
 
 /// The number of ready pods, or `None` while anything but the application's own choice could explain it.
 fn ready_pods(facts: &Facts) -> Option<usize> {
-    let is_steady = facts.replicas > 1
-        && facts.pods.len() == usize::from(facts.replicas)
+    // A scale-down that waits for ready pods needs the observation too.
+    let is_steady = facts.pods.len() > 1
+        && facts.pods.len() == usize::from(facts.replicas.max(facts.pods_wanted))
         && !facts.rollout.mixed_templates
         && facts.rollout.down.is_empty()
         && facts.pods.values().all(|pod| pod.serves);

@@ -1,11 +1,21 @@
-//! The facts about the application's containers and the pod template that a rolling update depends on.
+//! The facts about the application's containers and the pod template that a rolling update or a scale-down depends on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::ids::Ordinal;
 
-/// What a rolling update depends on, beside the members' reports. The default fits members without application containers.
+/// On a RaftCluster: `POD@GENERATION`, separated by commas. The pods are restarted or removed without waiting for the application.
+///
+/// It applies only while `metadata.generation` has that value, so the next edit of the spec ends it.
+pub const ALLOW_DISRUPTION_ANNOTATION: &str = "outrigger.dev/allow-disruption";
+
+/// How long the other pods must have been ready before the application's leader is restarted.
+///
+/// A ready standby cannot always take over yet. Patroni chooses its synchronous standby once per `loop_wait`, which defaults to 10 s.
+pub const STANDBY_READY_FOR: Duration = Duration::from_secs(15);
+
+/// What a rolling update or a scale-down depends on, beside the members' reports. The default fits members without application containers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rollout {
     /// `spec.updateStrategy.activeStandby`.
@@ -24,6 +34,41 @@ pub struct Rollout {
     pub not_available: BTreeSet<Ordinal>,
     /// The pods whose application containers are not running.
     pub down: BTreeMap<Ordinal, Down>,
+    /// The pod template has containers beside the sidecar.
+    pub has_application: bool,
+    /// The pods that have not been ready for [`STANDBY_READY_FOR`].
+    pub just_ready: BTreeSet<Ordinal>,
+    /// The pods whose application PVCs are deleted once they are removed and the plan is settled.
+    pub scaled_down_claims: BTreeSet<Ordinal>,
+    /// `metadata.generation`.
+    pub generation: i64,
+    /// No reconcile has applied this generation yet, so the template may be about to change.
+    pub spec_pending: bool,
+    /// The pods that [`ALLOW_DISRUPTION_ANNOTATION`] names for this generation.
+    pub disruption_allowed: BTreeSet<Ordinal>,
+    /// The application's leader among voters and learners. Only the voters' facts have it.
+    pub leader: Leader,
+    /// How long the leader Service has had no endpoint; `None` if it has one or never had. Only the voters' facts have it.
+    pub no_endpoint_for: Option<Duration>,
+}
+
+/// The application's leader, which `spec.leaderService` follows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Leader {
+    /// No Service follows a key or an election.
+    #[default]
+    Untracked,
+    /// No member has reported it since the operator started, so the pods' labels may be stale.
+    Pending,
+    /// No pod leads.
+    Nobody,
+    /// A pod leads.
+    Pod {
+        /// Its name.
+        name: String,
+        /// Whether it exists and is ready.
+        is_ready: bool,
+    },
 }
 
 /// Why the application containers of a pod are not running. The worst comes last.

@@ -16,6 +16,9 @@ use super::validate::Wanted;
 use crate::crd::DeletionPolicy;
 use crate::crd::quantity::bytes;
 
+/// On a PVC whose pod a scale-down removes under `whenScaled: Delete`.
+pub const SCALED_DOWN_ANNOTATION: &str = "outrigger.dev/scaled-down";
+
 /// The next step of a growth.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Growth {
@@ -132,6 +135,12 @@ fn capacity(claim: &PersistentVolumeClaim) -> Option<&str> {
 #[must_use]
 pub fn is_kept(claim: &PersistentVolumeClaim) -> bool {
     claim.annotations().contains_key(KEEP_ANNOTATION)
+}
+
+/// Whether the policy was `Delete` when the PVC's pod was removed. Setting it later must not delete what was retained.
+#[must_use]
+pub fn is_scaled_down(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().contains_key(SCALED_DOWN_ANNOTATION)
 }
 
 /// A replaced cluster whose data a kept PVC still has under its original name. It is never the `current` one.

@@ -11,7 +11,7 @@ use crate::facts::{
 use crate::founding::{Founding, Permit};
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
 use crate::recovery::Recovery;
-use crate::rollout::Rollout;
+use crate::rollout::{Leader, Rollout};
 
 pub fn cluster(id: u64) -> ClusterId {
     ClusterId::from_wire(id).unwrap()
@@ -72,6 +72,8 @@ pub fn empty(ordinal: u8) -> Report {
         fault: String::new(),
         fault_kind: FaultKind::Unknown,
         staged: None,
+        can_exclude_keys: true,
+        excluded_keys: None,
         previous: None,
     }
 }
@@ -139,6 +141,7 @@ pub fn facts(size: u8, founding: Founding, report: impl Fn(u8) -> Report) -> Fac
         kept: BTreeSet::new(),
         terminating: BTreeSet::new(),
         fresh_cluster: cluster(0xf),
+        revision_floor: 0,
         learners: None,
         volumes: Volumes::default(),
     }
@@ -209,4 +212,17 @@ pub fn only_ready(facts: &mut Facts, ordinals: &[u8]) {
     for (ordinal, pod) in &mut facts.pods {
         pod.containers_ready = ordinals.contains(&ordinal.0);
     }
+}
+
+/// Gives every pod an application, whose leader Service selects this ready pod.
+pub fn led_by(mut facts: Facts, pod: &str) -> Facts {
+    facts.rollout.has_application = true;
+    facts.rollout.leader = Leader::Pod { name: pod.to_owned(), is_ready: true };
+    facts
+}
+
+/// Leaves the leader Service without an endpoint. `None`: it never had one.
+pub fn lose_leader(facts: &mut Facts, seconds: Option<u64>) {
+    facts.rollout.leader = Leader::Nobody;
+    facts.rollout.no_endpoint_for = seconds.map(Duration::from_secs);
 }

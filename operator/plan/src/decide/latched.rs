@@ -3,7 +3,7 @@
 use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, learners, recover, repair, scale, storage_class, update};
+use super::{found, learners, recover, repair, scale, scale_down, storage_class, update};
 use crate::facts::{Facts, FaultKind, MemberPhase, Peer, Report};
 use crate::ids::{ClusterId, Ordinal, quorum};
 
@@ -12,7 +12,9 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
     if facts.hibernated && facts.pods_wanted == 0 {
         return Decision::Wait(Wait::Hibernated);
     }
-    if let Some(decision) = update::halted_and_outdated(facts).or_else(|| update::dead_and_outdated(facts)) {
+    if let Some(decision) =
+        update::halted_and_outdated(facts).or_else(|| update::dead_and_outdated(facts, facts))
+    {
         return decision;
     }
     let Some((pod, leader)) = facts.leader_of(cluster) else {
@@ -25,17 +27,30 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
     if leader.configuration.is_joint() {
         return Decision::Wait(Wait::ConfigurationChanging);
     }
-    repair::repair(&live)
-        .or_else(|| scale::roster(&live))
-        .or_else(|| scale::pods(&live))
-        .or_else(|| found::strays(facts, cluster))
-        .or_else(|| scale::joining(&live).map(|joining| recover::kept_volume(facts).unwrap_or(joining)))
-        .or_else(|| hibernate(&live))
-        .or_else(|| learners::before_voters(&live))
-        .or_else(|| update::outdated(&live))
-        .or_else(|| repair::lost(&live))
-        .or_else(|| storage_class::voters(&live))
-        .or_else(|| unwell(&live))
+    if let Some(decision) =
+        repair::repair(&live).or_else(|| scale::roster(&live)).or_else(|| scale::pods(&live))
+    {
+        return decision;
+    }
+    // A scale-down that waits for the application delays nothing else: an update may be what repairs the application.
+    match (scale_down::wait(&live), after_scaling(&live)) {
+        (Some(wait @ Wait::PodTerminating { .. }), _)
+        | (Some(wait), Decision::Settled | Decision::Wait(Wait::RollQueued | Wait::RestartByHand { .. })) => {
+            Decision::Wait(wait)
+        }
+        (_, decision) => decision,
+    }
+}
+
+fn after_scaling(live: &Live<'_>) -> Decision {
+    found::strays(live.facts, live.cluster)
+        .or_else(|| scale::joining(live).map(|joining| recover::kept_volume(live.facts).unwrap_or(joining)))
+        .or_else(|| hibernate(live))
+        .or_else(|| learners::before_voters(live))
+        .or_else(|| update::outdated(live))
+        .or_else(|| repair::lost(live))
+        .or_else(|| storage_class::voters(live))
+        .or_else(|| unwell(live))
         .unwrap_or(Decision::Settled)
 }
 

@@ -1,14 +1,15 @@
 //! Scales, repairs and updates the learners of `spec.learners`.
 //!
 //! The learners have their own [`Facts`], so the code that counts voters never sees one. An unhealthy learner delays no repair and no scaling
-//! of the voters. It only stops a rolling update, in which the learners go first.
+//! of the voters. It only stops a rolling update, in which the learners go first, except one that leads the application.
 
 use std::cmp::Reverse;
 
 use super::live::Live;
+use super::protect::is_outdated;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, repair, storage_class, update};
+use super::{found, protect, repair, scale_down, storage_class, update};
 use crate::facts::{Facts, RosterRole};
 use crate::ids::{ClusterId, Ordinal};
 use crate::readiness;
@@ -68,8 +69,8 @@ fn next(facts: &Facts, cluster: ClusterId) -> Option<Decision> {
     {
         return Some(for_learners(Decision::Act(Step::SetPods { from: 0, to: set.replicas })));
     }
-    let dead =
-        set.and_then(|set| update::halted_and_outdated(set).or_else(|| update::dead_and_outdated(set)));
+    let dead = set
+        .and_then(|set| update::halted_and_outdated(set).or_else(|| update::dead_and_outdated(facts, set)));
     if let Some(restart) = dead {
         return Some(for_learners(restart));
     }
@@ -88,6 +89,7 @@ fn next(facts: &Facts, cluster: ClusterId) -> Option<Decision> {
         found::strays(live.facts, cluster),
         rolling_update(&live),
         repair::lost(&live),
+        scale_down::wait(&live).map(Decision::Wait),
         storage_class::learners(&live),
         unhealthy(&live),
     ];
@@ -107,7 +109,9 @@ fn for_learners(decision: Decision) -> Decision {
 fn roster(voters: &Live<'_>) -> Option<Decision> {
     let mut roster = voters.leader.roster.clone();
     roster.retain(|_, role| *role == RosterRole::Voter);
-    let names = voters.facts.learners.iter().flat_map(|set| set.target_roster().into_keys());
+    let names = voters.facts.learners.iter().flat_map(|set| {
+        set.target_roster().into_keys().chain(scale_down::retained(&Live { facts: set, ..*voters }))
+    });
     roster.extend(names.map(|name| (name, RosterRole::Learner)));
     if roster == voters.leader.roster {
         return None;
@@ -119,8 +123,9 @@ fn roster(voters: &Live<'_>) -> Option<Decision> {
 
 /// Changes the number of pods. A pod is removed only after the leader has removed its member.
 fn pods(live: &Live<'_>) -> Option<Decision> {
-    let (from, to) = (live.facts.pods_wanted, live.facts.replicas);
-    let leaving = names(live, (to..from).map(Ordinal).filter(|pod| is_configured(live, *pod)));
+    let (from, to) = (live.facts.pods_wanted, scale_down::next_size(live));
+    let removed = (scale_down::pods_needed(live)..from).map(Ordinal);
+    let leaving = names(live, removed.filter(|pod| live.is_configured(*pod)));
     if !leaving.is_empty() {
         return Some(Decision::Wait(Wait::Leaving { pods: leaving }));
     }
@@ -130,21 +135,26 @@ fn pods(live: &Live<'_>) -> Option<Decision> {
 /// Restarts one outdated learner, while the application works in all updated ones.
 fn rolling_update(live: &Live<'_>) -> Option<Decision> {
     let set = live.facts;
-    let outdated: Vec<Ordinal> = reachable(set).filter(|pod| is_outdated(set, *pod)).collect();
-    let pod = *outdated.iter().min_by_key(|pod| (works(live, **pod), Reverse(**pod)))?;
+    let outdated: Vec<Ordinal> = reachable(live).filter(|pod| is_outdated(set, *pod)).collect();
+    let leads = |pod: Ordinal| protect::leads(live.voting, set, pod);
+    let pod = *outdated.iter().min_by_key(|pod| (leads(**pod), works(live, **pod), Reverse(**pod)))?;
+    if leads(pod) && live.voting.pods.values().any(|voter| voter.outdated) {
+        return None;
+    }
     if !set.restart_outdated {
         return Some(Decision::Wait(Wait::RestartByHand { pods: names(live, outdated) }));
     }
     // A failing pod loses nothing by a template that works elsewhere. This lets a revert through.
     let is_repair = !works(live, pod) && (has_updated(live) || has_updated(&live.of_voters()));
-    let wait = failing(live).filter(|_| !is_repair);
+    let wait = failing(live).filter(|_| !is_repair && !protect::may_bring_back_leader(live, pod));
+    let wait = wait.or_else(|| protect::before_update(live, pod).map(Decision::Wait));
     let queued = || (!set.may_roll).then_some(Decision::Wait(Wait::RollQueued));
     Some(wait.or_else(queued).unwrap_or(Decision::Act(Step::RestartPod { pod })))
 }
 
 /// The wait for learners that have the current template and are not available.
 fn failing(live: &Live<'_>) -> Option<Decision> {
-    let updated = || reachable(live.facts).filter(|pod| !is_outdated(live.facts, *pod));
+    let updated = || reachable(live).filter(|pod| !is_outdated(live.facts, *pod));
     let unhealthy = names(live, updated().filter(|pod| !serves(live, *pod)));
     if !unhealthy.is_empty() {
         return Some(Decision::Wait(Wait::MembersUnwell { pods: unhealthy }));
@@ -160,7 +170,7 @@ fn failing(live: &Live<'_>) -> Option<Decision> {
 fn unhealthy(live: &Live<'_>) -> Option<Decision> {
     let wanted = (0..live.facts.replicas).map(Ordinal);
     let (members, joining): (Vec<Ordinal>, Vec<Ordinal>) =
-        wanted.filter(|pod| !is_in_sync(live, *pod)).partition(|pod| is_configured(live, *pod));
+        wanted.filter(|pod| !is_in_sync(live, *pod)).partition(|pod| live.is_configured(*pod));
     if !members.is_empty() {
         return Some(Decision::Wait(Wait::MembersUnwell { pods: names(live, members) }));
     }
@@ -168,24 +178,15 @@ fn unhealthy(live: &Live<'_>) -> Option<Decision> {
 }
 
 /// The pods that should run, except those on lost nodes: such a pod cannot be restarted, and proves nothing about a template.
-fn reachable(set: &Facts) -> impl Iterator<Item = Ordinal> {
-    let wanted = (0..set.replicas.min(set.pods_wanted)).map(Ordinal);
+fn reachable(live: &Live<'_>) -> impl Iterator<Item = Ordinal> {
+    let set = live.facts;
+    let wanted = live.members().filter(|pod| pod.0 < set.pods_wanted);
     wanted.filter(|pod| set.pods.get(pod).is_none_or(|pod| pod.lost_node.is_none()))
-}
-
-fn is_outdated(set: &Facts, pod: Ordinal) -> bool {
-    set.pods.get(&pod).is_some_and(|pod| pod.outdated)
 }
 
 /// Whether a pod has the current template and works.
 fn has_updated(live: &Live<'_>) -> bool {
-    reachable(live.facts).any(|pod| !is_outdated(live.facts, pod) && works(live, pod))
-}
-
-/// Whether the leader's configuration has a member with this pod's name.
-fn is_configured(live: &Live<'_>, pod: Ordinal) -> bool {
-    let name = live.facts.name.pod(pod);
-    live.leader.peers.iter().any(|peer| peer.name == name && live.leader.configuration.names(peer.id))
+    reachable(live).any(|pod| !is_outdated(live.facts, pod) && works(live, pod))
 }
 
 fn is_in_sync(live: &Live<'_>, pod: Ordinal) -> bool {

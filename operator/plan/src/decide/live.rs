@@ -1,5 +1,7 @@
 //! A cluster that has a leader, as the steps after founding see it.
 
+use std::collections::BTreeSet;
+
 use super::wait::Wait;
 use crate::facts::{Facts, Report};
 use crate::ids::{ClusterId, Ordinal, quorum};
@@ -21,6 +23,23 @@ impl<'a> Live<'a> {
     /// The same cluster, for decisions about the voters.
     pub(super) fn of_voters(&self) -> Self {
         Self { facts: self.voting, ..*self }
+    }
+
+    /// Whether the decision is about the voters' StatefulSet.
+    pub(super) fn is_about_voters(&self) -> bool {
+        self.facts.name == self.voting.name
+    }
+
+    /// The pods that the spec asks for, and those that a scale-down has not dropped from the roster yet, in ascending order.
+    pub(super) fn members(&self) -> impl Iterator<Item = Ordinal> + use<> {
+        let rostered = self.leader.roster.keys().filter_map(|name| self.facts.name.ordinal_of(name));
+        BTreeSet::from_iter((0..self.facts.replicas).map(Ordinal).chain(rostered)).into_iter()
+    }
+
+    /// Whether the leader's configuration has a member with this pod's name.
+    pub(super) fn is_configured(&self, pod: Ordinal) -> bool {
+        let name = self.facts.name.pod(pod);
+        self.leader.peers.iter().any(|peer| peer.name == name && self.leader.configuration.names(peer.id))
     }
 
     /// The pods of voters that answer, with their reports.
@@ -49,10 +68,9 @@ impl<'a> Live<'a> {
         (reported < needed).then_some(Wait::ConfigurationNotDurable { reported, needed })
     }
 
-    /// The pods of the target set that are not well.
+    /// The [members](Self::members) that are not well.
     pub(super) fn unwell(&self) -> Vec<String> {
-        let wanted = (0..self.facts.replicas).map(Ordinal);
-        wanted.filter(|pod| !self.is_well(*pod)).map(|pod| self.facts.name.pod(pod)).collect()
+        self.members().filter(|pod| !self.is_well(*pod)).map(|pod| self.facts.name.pod(pod)).collect()
     }
 }
 

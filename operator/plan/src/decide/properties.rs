@@ -72,7 +72,7 @@ fn restore() -> impl Strategy<Value = Option<Restore>> {
         1 => Just(Staging::Failed("no such key".to_owned())),
     ];
     let restore = (file(), any::<bool>(), staging).prop_map(|((sha256, source), is_known, staging)| {
-        Some(Restore { source, sha256: is_known.then_some(sha256), revision_bump: 0, staging })
+        Some(Restore { source, sha256: is_known.then_some(sha256), staging, ..Restore::default() })
     });
     prop_oneof![2 => Just(None), 1 => restore]
 }

@@ -2,12 +2,13 @@
 //!
 //! Scaling up: the names are admitted before their pods exist, so that the new members can join at once. Scaling down: the names are
 //! dropped, the leader removes the members from the configuration in one joint change, and the pods go only when a majority of the
-//! remaining voters has persisted that change.
+//! remaining voters has persisted that change. `scale_down` decides how many go at a time.
 
 use outrigger_mutants::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::live::{Live, volumes_terminating};
+use super::scale_down;
 use super::step::{Decision, Step};
 use super::wait::Wait;
 use crate::facts::RosterRole;
@@ -18,6 +19,7 @@ pub(super) fn roster(live: &Live<'_>) -> Option<Decision> {
     let mut target = live.leader.roster.clone();
     target.retain(|_, role| *role == RosterRole::Learner);
     target.extend(live.facts.target_roster());
+    target.extend(scale_down::retained(live).into_iter().map(|name| (name, RosterRole::Voter)));
     if live.leader.roster == target {
         return None;
     }
@@ -45,7 +47,7 @@ pub(super) fn roster(live: &Live<'_>) -> Option<Decision> {
 
 /// Changes the number of pods, once the roster is right.
 pub(super) fn pods(live: &Live<'_>) -> Option<Decision> {
-    let (from, to) = (live.facts.pods_wanted, live.facts.replicas);
+    let (from, to) = (live.facts.pods_wanted, scale_down::next_size(live));
     if from != to && mutant!(PodsDeletedEarly) {
         return Some(Decision::Act(Step::SetPods { from, to }));
     }
@@ -61,7 +63,7 @@ pub(super) fn pods(live: &Live<'_>) -> Option<Decision> {
     if let Some(wait) = live.not_durable() {
         return Some(Decision::Wait(wait));
     }
-    if (0..to).map(Ordinal).all(|pod| live.facts.terminating.contains(&pod))
+    if (0..live.facts.replicas).map(Ordinal).all(|pod| live.facts.terminating.contains(&pod))
         && let Some(wait) = volumes_terminating(live.facts)
     {
         // The pods that go have the only volumes that stay.
@@ -80,8 +82,10 @@ pub(super) fn pods(live: &Live<'_>) -> Option<Decision> {
 /// that go are not asked, because a removed member may never learn of its removal.
 fn still_configured(live: &Live<'_>, to: u8) -> Vec<String> {
     let name = &live.facts.name;
-    let stays =
-        || live.facts.members_of(live.cluster).filter(|(pod, _)| pod.0 < to).map(|(_, report)| report);
+    let members: BTreeSet<Ordinal> = live.members().collect();
+    let stays = || {
+        live.facts.members_of(live.cluster).filter(|(pod, _)| members.contains(pod)).map(|(_, report)| report)
+    };
     let leaves = |pod: &Ordinal| pod.0 >= to;
     // By the member id that each pod reports: a peer's name can be wrong, an id cannot.
     let by_id = live

@@ -1,15 +1,17 @@
-//! Moves the sidecars' volumes to another storage class by replacing them: one at a time, the leader's last.
+//! Moves the sidecars' volumes to another storage class by replacing them: one at a time, in the order of a rolling update,
+//! except that the voters go before the learners.
 //!
 //! A volume is replaced only while every other voter is in sync. So a class that never binds costs one member, and the change stops there.
 
 use std::cmp::Reverse;
 
 use super::live::Live;
+use super::protect;
 use super::step::{Decision, Step};
 use super::update::successor;
+use super::wait::Wait;
 use crate::facts::Facts;
 use crate::ids::Ordinal;
-use crate::readiness;
 use crate::standing::Standing;
 
 /// The next step for the voters.
@@ -18,7 +20,10 @@ pub(super) fn voters(live: &Live<'_>) -> Option<Decision> {
     if live.leader.configuration.voters.len() < 3 {
         return None;
     }
-    let pod = next(live.facts, Some(live.pod), |pod| live.is_well(pod))?;
+    let pod = match next(live, |pod| live.is_well(pod))? {
+        Ok(pod) => pod,
+        Err(wait) => return Some(Decision::Wait(wait)),
+    };
     let step = match successor(live).filter(|_| pod == live.pod) {
         Some(to) => Step::Transfer { pod, cluster: live.cluster, to },
         None => Step::ReplaceVolume { pod, lost_node: false },
@@ -26,43 +31,58 @@ pub(super) fn voters(live: &Live<'_>) -> Option<Decision> {
     Some(live.not_durable().map_or(Decision::Act(step), Decision::Wait))
 }
 
-/// The next step for the learners, once the voters are done.
+/// The next step for the learners, once the voters are done. A voter that leads the application waits for them.
 pub(super) fn learners(live: &Live<'_>) -> Option<Decision> {
-    if !live.voting.volumes.other_class.is_empty() || !live.of_voters().unwell().is_empty() {
+    let voting = live.voting;
+    let is_due = |pod: &Ordinal| pod.0 < voting.replicas && !protect::leads(voting, voting, *pod);
+    if voting.volumes.other_class.iter().any(is_due) || !live.of_voters().unwell().is_empty() {
         return None;
     }
     let is_in_sync = |pod| Standing::of(live.facts, pod, Some(live.leader)) == Standing::InStep;
-    let pod = next(live.facts, None, is_in_sync)?;
-    Some(Decision::Act(Step::ReplaceVolume { pod, lost_node: false }))
+    let replace = |pod| Decision::Act(Step::ReplaceVolume { pod, lost_node: false });
+    Some(next(live, is_in_sync)?.map_or_else(Decision::Wait, replace))
 }
 
-/// The pod whose volume can be replaced now.
-fn next(facts: &Facts, leader: Option<Ordinal>, is_in_sync: impl Fn(Ordinal) -> bool) -> Option<Ordinal> {
-    let pods = || (0..facts.replicas).map(Ordinal);
+/// The pod whose volume can be replaced now, or why the application does not allow that.
+fn next(live: &Live<'_>, is_in_sync: impl Fn(Ordinal) -> bool) -> Option<Result<Ordinal, Wait>> {
+    let facts = live.facts;
     // A member that is out of sync keeps its volume, unless it never had data: a reverted class may bind but fail to mount.
     let is_expendable = |pod: &Ordinal| {
         let has_data = facts.volume_clusters.contains_key(pod) && !facts.terminating.contains(pod);
         let is_reachable = facts.pods.get(pod).is_some_and(|fact| fact.lost_node.is_none());
         (is_in_sync(*pod) || !has_data) && is_reachable && !facts.kept.contains(pod)
     };
-    let others_are_available = |pod: &Ordinal| {
-        pods().all(|other| other == *pod || (is_in_sync(other) && is_available(facts, other)))
+    let keeps_serving = |pod: Ordinal| {
+        is_in_sync(pod)
+            && facts.pods.get(&pod).is_some_and(|fact| fact.serves)
+            && !facts.terminating.contains(&pod)
     };
-    let is_ready = |pod: &Ordinal| facts.pods.get(pod).is_some_and(|fact| fact.containers_ready);
-    pods()
+    let mut pods: Vec<Ordinal> = (0..facts.replicas)
+        .map(Ordinal)
         .filter(|pod| facts.restart_outdated && facts.volumes.other_class.contains(pod))
         .filter(is_expendable)
-        .filter(others_are_available)
-        .min_by_key(|pod| (Some(*pod) == leader, is_ready(pod), Reverse(*pod)))
+        .filter(|pod| live.members().all(|other| other == *pod || keeps_serving(other)))
+        .collect();
+    let is_ready = |pod: &Ordinal| facts.pods.get(pod).is_some_and(|fact| fact.containers_ready);
+    let leads_raft = |pod: &Ordinal| live.is_about_voters() && *pod == live.pod;
+    pods.sort_by_key(|pod| {
+        (protect::leads(live.voting, facts, *pod), leads_raft(pod), is_ready(pod), Reverse(*pod))
+    });
+    let wait = |pod: Ordinal| match protect::before_move(live, pod) {
+        // Replacing the volume of a member that is down repairs the quorum.
+        _ if !facts.pods.get(&pod).is_some_and(|fact| fact.serves) && !is_in_sync(pod) => None,
+        // The other pods wait for a replacement that has begun.
+        Some(Wait::ApplicationLeaderLast { .. }) if facts.terminating.contains(&pod) => None,
+        wait => wait,
+    };
+    let free = pods.iter().copied().find(|pod| wait(*pod).is_none());
+    free.map(Ok).or_else(|| wait(*pods.first()?).filter(|_| protect::has_application(live)).map(Err))
 }
 
 /// Whether the sidecar and the application work in a pod, and its volume is not being deleted.
 #[must_use]
 pub fn is_available(facts: &Facts, pod: Ordinal) -> bool {
-    facts.pods.get(&pod).is_some_and(|fact| fact.serves)
-        && readiness::works(facts, pod)
-        && !facts.rollout.not_available.contains(&pod)
-        && !facts.terminating.contains(&pod)
+    protect::is_ready(facts, pod) && !facts.terminating.contains(&pod)
 }
 
 #[cfg(test)]
@@ -71,7 +91,7 @@ mod tests {
 
     use super::*;
     use crate::decide::fixture::*;
-    use crate::decide::{Wait, plan};
+    use crate::decide::plan;
     use crate::ids::ConfigurationIndex;
 
     /// Three members whose volumes have data, and these of them the old class. Pod 1 leads.

@@ -1,9 +1,11 @@
-//! Restarts outdated pods, which run with another configuration than the spec asks for: dead ones first, the leader last.
+//! Restarts outdated pods, which run with another configuration than the spec asks for: dead ones first, then followers, then the raft leader,
+//! and the application's leader last.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::live::{Live, volumes_terminating};
+use super::protect;
 use super::step::{Decision, Step};
 use super::wait::Wait;
 use crate::facts::{Facts, FaultKind, Pod, Report};
@@ -22,7 +24,7 @@ const COMES_BACK_WITHIN: Duration = Duration::from_secs(300);
 /// the present configuration is dead, too, that one may be what kills, and this pod may only have lost its node for a moment. A silent pod
 /// that serves is not dead: an operator that cannot reach the members, because of a network policy or of certificates, would otherwise
 /// restart all of them at once. One whose volume would vanish with it is left to a person.
-pub(super) fn dead_and_outdated(facts: &Facts) -> Option<Decision> {
+pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decision> {
     if !facts.restart_outdated {
         return None;
     }
@@ -34,10 +36,16 @@ pub(super) fn dead_and_outdated(facts: &Facts) -> Option<Decision> {
         !fact.outdated && (killed_sidecar || broke_application)
     });
     let patience = if may_be_deadly { COMES_BACK_WITHIN } else { DEAD_AFTER };
-    let mut outdated =
-        facts.pods.iter().filter(|(pod, fact)| fact.outdated && !facts.terminating.contains(pod));
-    let found = outdated.find(|(pod, fact)| silent(pod) && dead(fact, patience));
-    found.map(|(pod, _)| Decision::Act(Step::RestartPod { pod: *pod }))
+    // While the quorum holds, the sidecar of the application's leader gets time to come back before that pod is updated out of turn.
+    let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some();
+    let leader_waits = has_quorum && voting.all_pods().filter(|pod| pod.outdated).count() > 1;
+    let leads = |pod: &Ordinal| protect::leads(voting, facts, *pod);
+    let patience_for = |pod: &Ordinal| {
+        if leader_waits && leads(pod) { patience.max(protect::FAILOVER_WITHIN) } else { patience }
+    };
+    let outdated = facts.pods.iter().filter(|(pod, fact)| fact.outdated && !facts.terminating.contains(pod));
+    let found = outdated.filter(|(pod, fact)| silent(pod) && dead(fact, patience_for(pod)));
+    found.map(|(pod, _)| *pod).min_by_key(leads).map(|pod| Decision::Act(Step::RestartPod { pod }))
 }
 
 /// Restarts an outdated pod whose member halted on data that another sidecar may be able to read.
@@ -55,6 +63,14 @@ pub(super) fn halted_and_outdated(facts: &Facts) -> Option<Decision> {
 
 /// Restarts one outdated pod, once all others are well.
 pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
+    let is_removed =
+        |pod: Ordinal| pod.0 < live.facts.pods_wanted && !live.members().any(|member| member == pod);
+    if live.facts.pods.keys().any(|pod| is_removed(*pod)) {
+        // Such a pod only waits for its deletion. It needs no update, and proves nothing about a template.
+        let mut facts = live.facts.clone();
+        facts.pods.retain(|pod, _| !is_removed(*pod));
+        return outdated(&Live { facts: &facts, voting: &facts, ..*live });
+    }
     let outdated: Vec<Ordinal> =
         live.facts.pods.iter().filter(|(_, pod)| pod.outdated).map(|(pod, _)| *pod).collect();
     if outdated.is_empty() {
@@ -64,18 +80,13 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
         let pods = outdated.into_iter().map(|pod| live.facts.name.pod(pod)).collect();
         return Some(Decision::Wait(Wait::RestartByHand { pods }));
     }
-    let well = |pod: &Ordinal| live.is_well(*pod);
     // A restart takes one member away, so all others have to be well.
     let others_unwell = |pod: Ordinal| -> Vec<String> {
         let name = live.facts.name.pod(pod);
         live.unwell().into_iter().filter(|other| *other != name).collect()
     };
-    let unready = outdated.iter().find(|pod| !well(pod));
-    let containers_ready = |pod: &Ordinal| live.facts.pods.get(pod).is_some_and(|pod| pod.containers_ready);
-    let followers = outdated.iter().filter(|pod| **pod != live.pod);
-    let follower = followers.min_by_key(|pod| (containers_ready(pod), Reverse(**pod)));
-    let pod = *unready.or(follower).unwrap_or(&live.pod);
-    let unsafe_for_application = protect_application(live.facts, pod);
+    let pod = next(live, &outdated)?;
+    let unsafe_for_application = protect_application(live, pod).or_else(|| protect::before_update(live, pod));
     if !live.facts.may_roll {
         // A stopped update that has lost its slot is still reported as stopped.
         let stopped = unsafe_for_application.filter(|wait| matches!(wait, Wait::RestartedNotReady { .. }));
@@ -98,8 +109,21 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
     Some(Decision::Act(Step::RestartPod { pod }))
 }
 
-/// The reason not to restart `next`, if that could take the application down.
-fn protect_application(facts: &Facts, next: Ordinal) -> Option<Wait> {
+/// The outdated pod whose turn it is.
+fn next(live: &Live<'_>, outdated: &[Ordinal]) -> Option<Ordinal> {
+    let facts = live.facts;
+    let standbys = || outdated.iter().copied().filter(|pod| !protect::leads(facts, facts, *pod));
+    let unhealthy = standbys().find(|pod| !live.is_well(*pod));
+    let is_ready = |pod: &Ordinal| facts.pods.get(pod).is_some_and(|pod| pod.containers_ready);
+    let is_urgent = |pod: &Ordinal| protect::may_bring_back_leader(live, *pod);
+    let in_order =
+        || standbys().min_by_key(|pod| (!is_urgent(pod), *pod == live.pod, is_ready(pod), Reverse(*pod)));
+    unhealthy.or_else(in_order).or(outdated.first().copied())
+}
+
+/// The reason not to restart `next`, if the new template could take the application down.
+fn protect_application(live: &Live<'_>, next: Ordinal) -> Option<Wait> {
+    let facts = live.facts;
     // Such a member passes its readiness probe, but may reject every TLS client.
     let is_updated = |pod: &Ordinal| facts.pods.get(pod).is_some_and(|fact| !fact.outdated);
     let without_tls =
@@ -109,7 +133,7 @@ fn protect_application(facts: &Facts, next: Ordinal) -> Option<Wait> {
         return Some(Wait::RestartedNotReady { pods });
     }
     let is_proven = facts.pods.iter().any(|(pod, fact)| !fact.outdated && readiness::works(facts, *pod));
-    if is_proven && !readiness::works(facts, next) {
+    if (is_proven && !readiness::works(facts, next)) || protect::may_bring_back_leader(live, next) {
         // A failing pod loses nothing by a template that works elsewhere. This lets a revert through.
         return None;
     }
@@ -142,7 +166,11 @@ fn protect_application(facts: &Facts, next: Ordinal) -> Option<Wait> {
 /// The follower that is least behind, of those with room on their disks if there is one. Drained members are left out: the leader refuses to hand over to them.
 pub(super) fn successor(live: &Live<'_>) -> Option<Ordinal> {
     let others = live.voters().filter(|(pod, report)| *pod != live.pod && !report.draining);
+    // The application's leader restarts last, so it would have to transfer the leadership again.
+    let is_standby = |pod: Ordinal| !protect::leads(live.voting, live.voting, pod);
     others
-        .max_by_key(|(_, report): &(Ordinal, &Report)| (!report.disk_full, report.applied))
+        .max_by_key(|(pod, report): &(Ordinal, &Report)| {
+            (!report.disk_full, is_standby(*pod), report.applied)
+        })
         .map(|(pod, _)| pod)
 }

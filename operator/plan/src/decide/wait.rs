@@ -6,6 +6,7 @@ use super::by_hand::ByHand;
 use super::words::{brief, list, named, plural};
 use crate::facts::MemberPhase;
 use crate::ids::{ClusterId, MemberId};
+use crate::rollout::STANDBY_READY_FOR;
 
 /// Why nothing is done; the texts go into the status, for people.
 ///
@@ -32,7 +33,7 @@ pub enum Wait {
         phase: MemberPhase,
     },
     /// The volumes carry the mark of a cluster, but no member reports it.
-    #[error("the volumes of {} carry cluster {cluster}, but no member reports it: no new cluster is bootstrapped over it; restore the data, or delete the volumes. After an interrupted recovery the data is still on them: see docs/operating/disaster-recovery.md", pods.join(", "))]
+    #[error("the PVCs of {} belong to cluster {cluster}, but no member reports it, so no new cluster is bootstrapped. Do not delete them: an interrupted recovery leaves the data on the volumes, and `kubectl outrigger quorum` shows how to get it back", pods.join(", "))]
     VolumesCarryCluster {
         /// The cluster.
         cluster: ClusterId,
@@ -316,6 +317,62 @@ pub enum Wait {
         /// The names.
         pods: Vec<String>,
     },
+    /// A scale-down would remove the application's leader, which the operator cannot move.
+    #[error(
+        "the scale-down would remove {leader}, which leads the application: switch the application over to a pod that stays, or revert \
+         the scale-down; {bypass}"
+    )]
+    RemovesApplicationLeader {
+        /// The leader's pod.
+        leader: String,
+        /// How to go ahead without waiting.
+        bypass: String,
+    },
+    /// A pod or a volume stays while the application has no ready leader.
+    #[error("{step} waits until the application has a ready leader; {bypass}")]
+    NoApplicationLeader {
+        /// The step that waits.
+        step: String,
+        /// How to go ahead without waiting.
+        bypass: String,
+    },
+    /// A pod or a volume stays while other pods are not ready.
+    #[error("{step} waits until {} ready; {bypass}", plural(pods))]
+    OtherPodsNotReady {
+        /// The step that waits.
+        step: String,
+        /// The names.
+        pods: Vec<String>,
+        /// How to go ahead without waiting.
+        bypass: String,
+    },
+    /// A pod that a scale-down has removed still runs.
+    #[error("{step} waits until {pod} has terminated; {bypass}")]
+    PodTerminating {
+        /// The step that waits.
+        step: String,
+        /// The terminating pod.
+        pod: String,
+        /// How to go ahead without waiting.
+        bypass: String,
+    },
+    /// No pod is restarted while the application may be promoting it.
+    #[error("the application has no ready leader: the rolling update waits up to a minute for a failover")]
+    AwaitingFailover,
+    /// The application's leader is restarted once the other pods can take over.
+    #[error(
+        "{leader} leads the application and restarts last, once {} up to date and ready for {} s; {bypass}",
+        plural(pods),
+        STANDBY_READY_FOR.as_secs()
+    )]
+    ApplicationLeaderLast {
+        /// The leader's pod.
+        leader: String,
+        /// The pods that it waits for.
+        pods: Vec<String>,
+        /// How to go ahead without waiting.
+        bypass: String,
+    },
     /// Not all pods are stopped, or the only one, while volumes vanish with them.
     #[error(
         "the PVCs of {} were deleted, and the data is lost when the pods stop: move it to new volumes first, by restarting one \
@@ -361,6 +418,7 @@ impl Wait {
             | Self::Diverged { .. }
             | Self::SidecarTooOld { .. }
             | Self::RepairRefused { .. }
+            | Self::RemovesApplicationLeader { .. }
             | Self::VolumesTerminating { .. } => true,
             // Even if all silent pods came back, they would not complete the quorum.
             Self::QuorumSilent { answering, needed, silent, .. } => answering + silent.len() < *needed,
@@ -384,6 +442,11 @@ impl Wait {
             | Self::RestartedNotReady { .. }
             | Self::ObservingReadiness
             | Self::MinReadySeconds { .. }
+            | Self::NoApplicationLeader { .. }
+            | Self::OtherPodsNotReady { .. }
+            | Self::PodTerminating { .. }
+            | Self::AwaitingFailover
+            | Self::ApplicationLeaderLast { .. }
             | Self::RestartByHand { .. } => false,
         }
     }

@@ -1,4 +1,4 @@
-//! The disruption budget: an eviction never takes a pod that a quorum needs.
+//! The disruption budget: an eviction never takes a pod that a quorum needs, nor a primary together with its standby.
 //!
 //! `minAvailable` is a number, not a percentage: 50 % of two pods is one pod, but a quorum of two voters is two.
 
@@ -6,7 +6,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::{Blueprint, Budget, budget_name, labels};
+use super::{Blueprint, Budget, Defaults, budget_name, labels};
 use crate::cluster::budget::Needed;
 
 pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
@@ -23,6 +23,7 @@ pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
     let (minimum, by_label) = match ready_voters {
         Some(ready) if ready < quorum && quorum > 1 => (pods.max(quorum), false),
         Some(_) | None if needed == Needed::AsBefore => return Budget::AsItIs,
+        ready if is_one_at_a_time(blueprint) => (quorum.max(pods.saturating_sub(1)), ready.is_some()),
         ready => (quorum, ready.is_some()),
     };
     let name = blueprint.name();
@@ -40,4 +41,11 @@ pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
         }),
         ..PodDisruptionBudget::default()
     }))
+}
+
+/// Whether the application has state or a leader of its own, whose replicas may be fewer than a quorum. Older clusters keep their budget.
+fn is_one_at_a_time(blueprint: Blueprint<'_>) -> bool {
+    let is_stateful =
+        !blueprint.wanted.volumes.templates.is_empty() || blueprint.spec.leader_service.is_some();
+    is_stateful && blueprint.defaults >= Defaults::SidecarSizing
 }

@@ -70,7 +70,9 @@ fn of_roll(facts: &Facts, wait: &Wait, previous: &RaftClusterStatus) -> Option<A
     if let Wait::RestartedNotReady { pods } | Wait::MinReadySeconds { pods } = wait {
         return Some((OperationType::Update, pods.first().cloned()));
     }
-    if *wait == Wait::ObservingReadiness {
+    let is_updating =
+        matches!(wait, Wait::ApplicationLeaderLast { .. }) && facts.all_pods().any(|pod| pod.outdated);
+    if is_updating || matches!(wait, Wait::ObservingReadiness | Wait::AwaitingFailover) {
         return Some((OperationType::Update, None));
     }
     let rolled = previous.operation.as_ref().filter(|before| before.kind == OperationType::Update);
@@ -128,7 +130,16 @@ fn of_wait(facts: &Facts, wait: &Wait, counts: &Counts<'_>) -> Option<About> {
             | Wait::UnknownMember { .. }
             | Wait::ScaleRefused { .. }
     );
-    if changes && let Some(kind) = direction(facts, counts) {
+    let protects_application = matches!(
+        wait,
+        Wait::RemovesApplicationLeader { .. }
+            | Wait::NoApplicationLeader { .. }
+            | Wait::OtherPodsNotReady { .. }
+            | Wait::PodTerminating { .. }
+    );
+    if (changes || protects_application)
+        && let Some(kind) = direction(facts, counts)
+    {
         return Some((kind, None));
     }
     // The number of voters is right, but one of them was lost: its pod joins again under a new member id.

@@ -1,5 +1,7 @@
 //! One word for people: where the cluster stands.
 
+use outrigger_plan::outage::has_lost_leader;
+
 use super::counts::Counts;
 use super::outage::Outage;
 use super::quorum::Quorum;
@@ -19,6 +21,9 @@ pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>, quo
     };
     if matches!(phase, Phase::Healthy | Phase::Degraded) && counts.writes_refused().is_some() {
         return Phase::ReadOnly;
+    }
+    if matches!(phase, Phase::Healthy | Phase::Reconciling) && has_lost_leader(facts) {
+        return Phase::Degraded;
     }
     if phase != Phase::Healthy {
         return phase;
@@ -48,11 +53,17 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
         (Founding::Latched(_), Decision::Wait(wait)) => match wait {
             Wait::ConfigurationChanging
             | Wait::ConfigurationNotDurable { .. }
+            | Wait::Recovering { .. }
             | Wait::Joining { .. }
             | Wait::Leaving { .. }
             | Wait::UnknownMember { .. }
             | Wait::RestartedNotReady { .. }
             | Wait::MinReadySeconds { .. }
+            | Wait::RemovesApplicationLeader { .. }
+            | Wait::OtherPodsNotReady { .. }
+            | Wait::PodTerminating { .. }
+            | Wait::AwaitingFailover
+            | Wait::ApplicationLeaderLast { .. }
             | Wait::ObservingReadiness => Phase::Reconciling,
             Wait::RollQueued
             | Wait::RestartByHand { .. }
@@ -68,7 +79,6 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::AwaitsUpload { .. }
             | Wait::RestoreFailed { .. }
             | Wait::RestoreRemoved { .. }
-            | Wait::Recovering { .. }
             | Wait::RecoveryBlocked { .. }
             | Wait::PodsSilent { .. }
             | Wait::NotEmpty { .. }
@@ -83,6 +93,7 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::NoLeader { .. }
             | Wait::AllDrained { .. }
             | Wait::ScaleRefused { .. }
+            | Wait::NoApplicationLeader { .. }
             | Wait::MembersUnwell { .. }
             | Wait::RepairLater { .. }
             | Wait::RepairByHand { .. }
@@ -94,5 +105,26 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::VolumesTerminating { .. }
             | Wait::RestartByHand { .. } => Phase::Degraded,
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use outrigger_plan::decide::fixture::{healthy, lose_leader};
+
+    use super::*;
+
+    #[test]
+    fn a_leader_service_that_had_a_leader_is_degraded_after_thirty_seconds_without_one() {
+        for (seconds, expected) in
+            [(None, Phase::Healthy), (Some(29), Phase::Healthy), (Some(30), Phase::Degraded)]
+        {
+            let mut facts = healthy(3);
+            lose_leader(&mut facts, seconds);
+            assert_eq!(
+                phase(&facts, &Decision::Settled, &Counts::of(&facts, None), Quorum::NotLost),
+                expected
+            );
+        }
     }
 }

@@ -1,28 +1,47 @@
-//! The facts about the application's containers, such as whether a pod has been ready for `spec.minReadySeconds`.
+//! The facts about the application's containers, such as whether a pod has been ready for `spec.minReadySeconds`, and which
+//! one leads.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use super::observe::Observed;
 use super::pod_status::app_down;
+use crate::cluster::build::SIDECAR;
+use crate::cluster::facts::Facts;
+use crate::cluster::ids::{ClusterName, Ordinal};
 use crate::cluster::in_place::REVISION_LABEL;
-use crate::cluster::rollout::Rollout;
+use crate::cluster::leader_service::labels::is_selected;
+use crate::cluster::leader_service::reports::Leader as Reported;
+use crate::cluster::rollout::{ALLOW_DISRUPTION_ANNOTATION, Leader, Rollout, STANDBY_READY_FOR};
+use crate::cluster::volumes::{is_kept, is_scaled_down};
 use crate::crd::RaftCluster;
+use crate::crd::conditions::LEADER_SERVICE_READY;
 
 impl Observed {
-    /// The facts that a rolling update depends on, except `one_ready_for`.
+    /// The facts that a rolling update depends on, except `one_ready_for` and those of [`note_leader`].
     pub(crate) fn rollout(&self, live: &RaftCluster, now: Timestamp) -> Rollout {
         let revisions: BTreeSet<_> = self.pods.values().map(|pod| pod.labels().get(REVISION_LABEL)).collect();
         let min_ready = live.spec.min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let min_ready = Duration::from_secs(min_ready.unwrap_or(0));
-        let not_available = self.pods.iter().filter(|(_, pod)| !is_available(pod, min_ready, now));
+        let not_ready_for = |time| {
+            self.pods
+                .iter()
+                .filter(|(_, pod)| !is_available(pod, time, now))
+                .map(|(ordinal, _)| *ordinal)
+                .collect()
+        };
+        let claims = self.storage.application.iter().filter(|found| {
+            is_scaled_down(&found.claim)
+                && !is_kept(&found.claim)
+                && found.claim.metadata.deletion_timestamp.is_none()
+        });
         Rollout {
             min_ready,
-            not_available: not_available.map(|(ordinal, _)| *ordinal).collect(),
+            not_available: not_ready_for(min_ready),
             active_standby: live.spec.update_strategy.active_standby,
             observed_active_standby: live.status.as_ref().and_then(|status| status.observed_active_standby),
             one_ready_for: Duration::ZERO,
@@ -33,8 +52,83 @@ impl Observed {
                 .iter()
                 .filter_map(|(ordinal, pod)| Some((*ordinal, app_down(pod, now)?)))
                 .collect(),
+            has_application: self.has_application(),
+            just_ready: not_ready_for(STANDBY_READY_FOR),
+            scaled_down_claims: claims.map(|found| found.pod).collect(),
+            generation: live.metadata.generation.unwrap_or_default(),
+            spec_pending: live.status.as_ref().and_then(|status| status.observed_generation)
+                != live.metadata.generation,
+            ..Rollout::default()
         }
     }
+
+    /// The template is asked first, because a container that a webhook injects is no application.
+    fn has_application(&self) -> bool {
+        let has_other = |spec: &PodSpec| spec.containers.iter().any(|container| container.name != SIDECAR);
+        match self.set.as_ref().and_then(|set| set.spec.as_ref()?.template.spec.as_ref()) {
+            Some(template) => has_other(template),
+            None => self.pods.values().filter_map(|pod| pod.spec.as_ref()).any(has_other),
+        }
+    }
+}
+
+/// Adds the application's leader and the user's override to the facts. `pods` are those of voters and learners.
+///
+/// The leader comes from the members' reports, because the labels lag behind them and are stale after the operator was down.
+pub(crate) fn note_leader(
+    facts: &mut Facts,
+    live: &RaftCluster,
+    pods: &[&Pod],
+    reported: &Reported,
+    now: Timestamp,
+) {
+    facts.rollout.disruption_allowed = disruption_allowed(live, &facts.name);
+    if let Some(learners) = &mut facts.learners {
+        learners.rollout.disruption_allowed = disruption_allowed(live, &learners.name);
+    }
+    let Some(status) = &live.status else { return };
+    let Some(service) = &status.leader_service else { return };
+    let selected = pods.iter().copied().find(|pod| is_selected(pod, &facts.name));
+    let named = |name: String| Leader::Pod {
+        is_ready: pods.iter().any(|pod| pod.name_any() == name && is_endpoint(pod)),
+        name,
+    };
+    let leader = match reported {
+        // The operator moves the raft leader itself.
+        _ if service.key.is_none() && service.election.is_none() => Leader::Untracked,
+        Reported::Unsupported => Leader::Untracked,
+        Reported::Pending => Leader::Pending,
+        Reported::Nobody | Reported::Unknown => Leader::Nobody,
+        Reported::Pod(name) => named(name.clone()),
+        Reported::Unconfirmed => selected.map_or(Leader::Nobody, |pod| named(pod.name_any())),
+    };
+    let has_endpoint = selected.is_some_and(is_endpoint);
+    let since = service.no_endpoint_since.as_ref().filter(|_| !has_endpoint);
+    let age = since.map(|since| Duration::try_from(now.duration_since(since.0)).unwrap_or_default());
+    // The status is one reconcile behind a failover that has just begun.
+    let was_ready =
+        status.conditions.iter().any(|found| found.type_ == LEADER_SERVICE_READY && found.status == "True");
+    let is_lost = !has_endpoint || matches!(leader, Leader::Nobody | Leader::Pod { is_ready: false, .. });
+    facts.rollout.no_endpoint_for = age.or((was_ready && is_lost).then_some(Duration::ZERO));
+    facts.rollout.leader = leader;
+}
+
+/// Whether a Service sends traffic to the pod.
+pub(crate) fn is_endpoint(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    pod.metadata.deletion_timestamp.is_none()
+        && conditions.any(|found| found.type_ == "Ready" && found.status == "True")
+}
+
+/// The pods of the StatefulSet `set` that the annotation names for the current generation.
+fn disruption_allowed(live: &RaftCluster, set: &ClusterName) -> BTreeSet<Ordinal> {
+    let entries =
+        live.annotations().get(ALLOW_DISRUPTION_ANNOTATION).into_iter().flat_map(|value| value.split(','));
+    let pod = |entry: &str| {
+        let (pod, generation) = entry.trim().split_once('@')?;
+        set.ordinal_of(pod).filter(|_| generation.parse().ok() == live.metadata.generation)
+    };
+    entries.filter_map(pod).collect()
 }
 
 /// Whether the pod has been ready for `min_ready`. A standby is never ready, so its time counts from the last start of a container.
@@ -58,9 +152,63 @@ fn since(pod: &Pod) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use outrigger_plan::decide::fixture::{healthy, learners, with_learners};
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::cluster::build::LEADER_LABEL;
+
+    /// The facts at second 100, while the ready pod orders-0 has the label and orders-1 is not ready.
+    fn noted(metadata: &Value, service: &Value, reported: &Reported) -> Facts {
+        let condition = json!({
+            "type": LEADER_SERVICE_READY, "status": "True", "reason": "", "message": "",
+            "lastTransitionTime": "1970-01-01T00:00:00Z",
+        });
+        let mut live = RaftCluster::new("orders", serde_json::from_value(json!({})).unwrap());
+        live.metadata = serde_json::from_value(metadata.clone()).unwrap();
+        let status = live.status.get_or_insert_default();
+        status.leader_service = serde_json::from_value(service.clone()).unwrap();
+        status.conditions = vec![serde_json::from_value(condition).unwrap()];
+        let pods: [Pod; 2] = serde_json::from_value(json!([
+            {
+                "metadata": {"name": "orders-0", "labels": {LEADER_LABEL: "orders"}},
+                "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+            },
+            {"metadata": {"name": "orders-1"}},
+        ]))
+        .unwrap();
+        let mut facts = with_learners(healthy(3), 1);
+        note_leader(&mut facts, &live, &pods.each_ref(), reported, Timestamp::from_second(100).unwrap());
+        facts
+    }
+
+    #[test]
+    fn the_members_report_counts_before_the_label() {
+        let pod = |name: &str, is_ready| Leader::Pod { name: name.to_owned(), is_ready };
+        let keyed = json!({"name": "primary", "key": "leader"});
+        for (service, reported, leader, seconds) in [
+            (&keyed, Reported::Pod("orders-0".into()), pod("orders-0", true), None),
+            (&keyed, Reported::Pod("orders-1".into()), pod("orders-1", false), Some(0)),
+            (&keyed, Reported::Nobody, Leader::Nobody, Some(0)),
+            (&keyed, Reported::Pending, Leader::Pending, None),
+            (&keyed, Reported::Unconfirmed, pod("orders-0", true), None),
+            (&keyed, Reported::Unsupported, Leader::Untracked, None),
+            (&json!({"name": "raft"}), Reported::Pod("orders-0".into()), Leader::Untracked, None),
+            (&Value::Null, Reported::Pending, Leader::Untracked, None),
+        ] {
+            let rollout = noted(&json!({}), service, &reported).rollout;
+            assert_eq!((rollout.leader, rollout.no_endpoint_for), (leader, seconds.map(Duration::from_secs)));
+        }
+    }
+
+    #[test]
+    fn the_override_ends_with_the_generation_that_it_names() {
+        let value = "orders-2@7, orders-learners-0@7,orders-1@6,orders-0,true";
+        let metadata = json!({"generation": 7, "annotations": {ALLOW_DISRUPTION_ANNOTATION: value}});
+        let mut facts = noted(&metadata, &Value::Null, &Reported::Pending);
+        assert_eq!(facts.rollout.disruption_allowed, [Ordinal(2)].into());
+        assert_eq!(learners(&mut facts).rollout.disruption_allowed, [Ordinal(0)].into());
+    }
 
     #[test]
     fn the_time_counts_from_readiness_or_from_the_start_of_a_standby() {

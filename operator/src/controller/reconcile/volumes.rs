@@ -18,7 +18,7 @@ use crate::cluster::claim_templates::Drift;
 use crate::cluster::ids::Ordinal;
 use crate::cluster::validate::Wanted;
 use crate::cluster::volumes::{
-    Growth, growth, is_kept, is_prunable, is_unbound, owners, still_growing, template_size,
+    Growth, growth, is_kept, is_prunable, is_scaled_down, is_unbound, owners, still_growing, template_size,
 };
 use crate::controller::objects::apply::{MANAGER, Obstacle};
 use crate::controller::objects::errors::{Doing as _, PassError};
@@ -133,7 +133,7 @@ impl<'a> Executor<'a> {
 
     /// Labels and resizes the claims, and finds what must be deleted.
     ///
-    /// `settled`: nothing else is under way.
+    /// `settled`: nothing else is under way. The plan is not settled while the application may need the PVCs of a removed pod.
     pub(crate) async fn tend_claims(&self, wanted: &'a Wanted, settled: bool) -> Result<Tended, PassError> {
         if self.observed.is_set_foreign(wanted) {
             return Ok(Tended::default());
@@ -159,7 +159,7 @@ impl<'a> Executor<'a> {
                 if settled
                     && family.when_scaled == DeletionPolicy::Delete
                     && self.is_surplus(wanted, *pod, claim)
-                    && (family.template == DATA_VOLUME || application::is_scaled_down(claim))
+                    && (family.template == DATA_VOLUME || is_scaled_down(claim))
                 {
                     tended.due.surplus.push((*claim).clone());
                 }

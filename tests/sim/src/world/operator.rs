@@ -143,6 +143,7 @@ impl Cluster {
             learners: None,
             recovery: Default::default(),
             volumes: Volumes::default(),
+            revision_floor: 0,
             fresh_cluster: fresh.unwrap_or_else(|| unreachable!("an id is never 0")),
         };
         if self.learners > 0 || self.learner_pods_wanted > 0 {
@@ -338,7 +339,7 @@ impl World {
                 self.call_process(pod.0, |world, process| world.stage(process, member, false));
             }
             Step::Recover(step) => self.take_recovery_step(step, version),
-            Step::Found { pod, permit, roster, seeds, revision_bump } => {
+            Step::Found { pod, permit, roster, seeds, revision_bump, exclude: _ } => {
                 self.recoveries.bump = revision_bump;
                 let founding = FoundingRequest {
                     cluster: core::ClusterId(permit.cluster.get()),

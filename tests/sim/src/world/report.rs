@@ -87,6 +87,8 @@ fn of_disk(
             identity::FaultKind::Undecodable => FaultKind::Undecodable,
         }),
         tls_problem: String::new(),
+        can_exclude_keys: false,
+        excluded_keys: None,
         staged: None,
         previous: None,
     })

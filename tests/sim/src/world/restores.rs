@@ -5,7 +5,7 @@
 use outrigger_core::mvcc::{Content, KeyRange, Range, Version, View};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::MemberId;
-use outrigger_plan::facts::{self, Restore, Staging};
+use outrigger_plan::facts::{self, Restore};
 use outrigger_plan::founding::Founding;
 use outrigger_plan::ids;
 use outrigger_shell::founding;
@@ -26,7 +26,7 @@ const BYTES: u64 = 9_000;
 
 /// What the spec asks for.
 pub(super) fn wanted() -> Restore {
-    Restore { source: SOURCE.to_owned(), sha256: None, revision_bump: BUMP, staging: Staging::Idle }
+    Restore { source: SOURCE.to_owned(), revision_bump: BUMP, ..Restore::default() }
 }
 
 /// Whether an operator that knows no restores can read the register, and would do nothing to a cluster that begins with a snapshot.

@@ -10,19 +10,11 @@ use super::{Family, Tended};
 use crate::cluster::build::claims;
 use crate::cluster::claim_templates::{is_generated, is_obsolete};
 use crate::cluster::validate::Wanted;
-use crate::cluster::volumes::is_unbound;
+use crate::cluster::volumes::{SCALED_DOWN_ANNOTATION, is_scaled_down, is_unbound};
 use crate::controller::objects::errors::PassError;
 use crate::controller::reconcile::execute::Executor;
 use crate::crd::DeletionPolicy;
 use crate::crd::volume_claims::ClaimTemplate;
-
-/// On a PVC whose pod a scale-down removes under `whenScaled: Delete`.
-const SCALED_DOWN_ANNOTATION: &str = "outrigger.dev/scaled-down";
-
-/// Whether the policy was `Delete` when the PVC's pod was removed. Setting it later must not delete what was retained.
-pub(super) fn is_scaled_down(claim: &PersistentVolumeClaim) -> bool {
-    claim.annotations().contains_key(SCALED_DOWN_ANNOTATION)
-}
 
 impl<'a> Executor<'a> {
     /// The PVCs of one template.

@@ -1,0 +1,158 @@
+//! Tests of the order in which updates and storage class changes disrupt the application.
+
+use super::*;
+use crate::decide::fixture::*;
+use crate::decide::tests::{act, wait};
+use crate::decide::{Decision, Step, plan};
+use crate::ids::Index;
+use crate::rollout::Down;
+
+/// Three voters, of which pod 1 leads raft, with these pods outdated.
+fn updating(leader: &str, left: &[u8]) -> Facts {
+    let mut facts = led_by(healthy(3), leader);
+    facts.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = left.contains(&pod.0));
+    facts.rollout.mixed_templates = left.len() < 3;
+    facts
+}
+
+fn restart(pod: u8) -> Step {
+    Step::RestartPod { pod: Ordinal(pod) }
+}
+
+/// Takes the plan's steps until it is settled, and returns the disrupted pods in order.
+fn disrupted(mut facts: Facts) -> Vec<String> {
+    let mut names = Vec::new();
+    while plan(&facts) != Decision::Settled {
+        let (set, step) = match act(&facts) {
+            Step::Learners(step) => (learners(&mut facts), *step),
+            step => (&mut facts, step),
+        };
+        let (Step::RestartPod { pod } | Step::ReplaceVolume { pod, .. } | Step::Transfer { pod, .. }) = step
+        else {
+            panic!("{step:?}")
+        };
+        set.pods.get_mut(&pod).unwrap().outdated = false;
+        set.volumes.other_class.remove(&pod);
+        names.push(set.name.pod(pod).replace("orders-", "").replace("learners-", "L"));
+    }
+    names
+}
+
+#[test]
+fn updates_and_storage_moves_take_the_applications_leader_last() {
+    for (leader, update, storage) in [
+        ("orders-2", "L1 L0 0 1 2", "0 1 L1 L0 2"),
+        ("orders-1", "L1 L0 2 0 1", "2 0 L1 L0 1"),
+        ("orders-learners-1", "L0 2 0 1 L1", "2 0 1 L0 L1"),
+    ] {
+        let with = |change: fn(&mut Facts)| {
+            let mut facts = led_by(with_learners(healthy(3), 2), leader);
+            change(&mut facts);
+            change(learners(&mut facts));
+            disrupted(facts).join(" ")
+        };
+        assert_eq!(with(|set| set.pods.values_mut().for_each(|pod| pod.outdated = true)), update);
+        assert_eq!(with(|set| set.volumes.other_class = set.pods.keys().copied().collect()), storage);
+    }
+}
+
+#[test]
+fn the_raft_leader_hands_over_to_a_pod_that_is_not_restarted_next() {
+    let transfer = Step::Transfer { pod: Ordinal(1), cluster: cluster(A), to: Ordinal(0) };
+    assert_eq!(act(&updating("orders-2", &[1, 2])), transfer);
+}
+
+#[test]
+fn the_active_pod_goes_last_without_a_leader_service() {
+    let mut facts = updating("", &[0, 1, 2]);
+    (facts.rollout.leader, facts.rollout.active_standby) = (Leader::Untracked, Some(true));
+    only_ready(&mut facts, &[2]);
+    assert_eq!(disrupted(facts), ["0", "1", "2"]);
+}
+
+#[test]
+fn a_leader_whose_member_lags_does_not_go_first() {
+    let mut facts = updating("orders-2", &[0, 1, 2]);
+    edit(&mut facts, 2, |report| report.applied = Index(1));
+    assert_eq!(wait(&facts), Wait::MembersUnwell { pods: vec!["orders-2".to_owned()] });
+    facts.rollout.disruption_allowed = [Ordinal(2)].into();
+    assert_eq!(act(&facts), restart(2));
+}
+
+#[test]
+fn the_leader_waits_until_a_standby_can_take_over_with_a_template_that_was_tried() {
+    type Change = fn(&mut Facts);
+    let rows: [(&str, Change); 5] = [
+        ("a standby has just restarted", |facts| facts.rollout.just_ready = [Ordinal(0)].into()),
+        ("a learner has", |facts| learners(facts).rollout.just_ready = [Ordinal(0)].into()),
+        ("a learner is restarting", |facts| silence(learners(facts), 0)),
+        ("the spec was edited again", |facts| facts.rollout.spec_pending = true),
+        ("the template was", |facts| learners(facts).rollout.template_pending = true),
+    ];
+    for (what, change) in rows {
+        let mut facts = with_learners(updating("orders-2", &[2]), 1);
+        facts.rollout.just_ready = [Ordinal(2)].into();
+        assert_eq!(act(&facts), restart(2));
+        change(&mut facts);
+        assert!(!matches!(plan(&facts), Decision::Act(_)), "{what}");
+    }
+}
+
+#[test]
+fn an_update_waits_a_minute_for_a_failover_and_not_for_a_leader_that_never_was() {
+    let mut facts = updating("orders-2", &[0, 1, 2]);
+    facts.rollout.leader = Leader::Pending;
+    assert_eq!(wait(&facts), Wait::AwaitingFailover, "the labels may be stale");
+    lose_leader(&mut facts, Some(59));
+    assert_eq!(wait(&facts), Wait::AwaitingFailover);
+    for seconds in [Some(60), None] {
+        lose_leader(&mut facts, seconds);
+        assert_eq!(disrupted(facts.clone()), ["2", "0", "1"]);
+    }
+    lose_leader(&mut facts, Some(0));
+    only_ready(&mut facts, &[0, 1]);
+    facts.rollout.down = [(Ordinal(2), Down::Crashing)].into();
+    assert_eq!(act(&facts), restart(2), "a crashing pod is not being promoted");
+}
+
+#[test]
+fn a_fix_reaches_every_pod_of_an_application_that_needs_a_leader_to_be_ready() {
+    let mut facts = updating("", &[0, 1]);
+    only_ready(&mut facts, &[]);
+    lose_leader(&mut facts, Some(60));
+    assert_eq!(disrupted(facts.clone()), ["0", "1"]);
+    facts.rollout.down = [(Ordinal(2), Down::Crashing)].into();
+    assert!(matches!(wait(&facts), Wait::RestartedNotReady { .. }), "this template is worse");
+}
+
+#[test]
+fn the_leaders_dead_sidecar_gets_a_minute_unless_it_is_last_or_the_quorum_needs_it() {
+    let dead_for = |left: &[u8], dead: &[u8], seconds| {
+        let mut facts = updating("orders-0", left);
+        for pod in dead {
+            silence(&mut facts, *pod);
+            facts.pods.get_mut(&Ordinal(*pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
+        }
+        plan(&facts)
+    };
+    assert!(matches!(dead_for(&[0, 1, 2], &[0], 59), Decision::Wait(Wait::MembersUnwell { .. })));
+    assert_eq!(dead_for(&[0, 1, 2], &[0], 60), Decision::Act(restart(0)));
+    assert_eq!(dead_for(&[0], &[0], 5), Decision::Act(restart(0)));
+    assert_eq!(dead_for(&[0, 1, 2], &[0, 1], 5), Decision::Act(restart(1)));
+}
+
+#[test]
+fn a_storage_move_waits_for_the_application_unless_it_repairs_a_member() {
+    let replace = Step::ReplaceVolume { pod: Ordinal(2), lost_node: false };
+    let mut facts = led_by(healthy(3), "orders-0");
+    facts.volumes.other_class = [Ordinal(2)].into();
+    only_ready(&mut facts, &[0, 2]);
+    assert!(matches!(wait(&facts), Wait::OtherPodsNotReady { pods, .. } if pods == ["orders-1"]));
+    lose_leader(&mut facts, None);
+    assert!(matches!(wait(&facts), Wait::NoApplicationLeader { .. }));
+    let mut allowed = facts.clone();
+    allowed.rollout.disruption_allowed = [Ordinal(2)].into();
+    assert_eq!(act(&allowed), replace);
+    silence(&mut facts, 2);
+    assert_eq!(act(&facts), replace);
+}
