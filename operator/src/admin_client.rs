@@ -16,8 +16,8 @@ use futures::Stream;
 use hyper_util::rt::TokioIo;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{
-    AbandonRequest, AdmitRequest, FormRequest, FoundFromRequest, FoundRequest, StagePreviousRequest,
-    StageRequest, Staged, StatusRequest, StatusResponse, TransferRequest,
+    AbandonRequest, AdmitRequest, FormRequest, FoundFromRequest, FoundRequest, RestoreRequest,
+    StagePreviousRequest, StageRequest, Staged, StatusRequest, StatusResponse, TransferRequest,
 };
 use outrigger_tls::{ClientStream as TlsStream, ConnectError, Ends, Expected};
 use tokio::net::TcpStream;
@@ -179,6 +179,16 @@ impl AdminClients {
         let call = self.long("FoundFrom", at);
         let mut client = self.client(at)?;
         call.finish(client.found_from(call.request(request))).await.map(drop)
+    }
+
+    /// As [`Self::found_from`], with exclusions or without a file.
+    ///
+    /// # Errors
+    /// See [`AdminError`]; older sidecars fail with `Unimplemented`.
+    pub async fn restore(&self, at: &Callee, request: RestoreRequest) -> Result<(), AdminError> {
+        let call = self.long("Restore", at);
+        let mut client = self.client(at)?;
+        call.finish(client.restore(call.request(request))).await.map(drop)
     }
 
     /// Gives an empty disk a snapshot file; `parts` begin with the message that says what comes.

@@ -165,6 +165,7 @@ fn ordinal(text: &str) -> Result<u8, String> {
 
 /// How to run a manifest.
 #[derive(ClapArgs, Debug)]
+#[command(mut_group("ExclusionArgs", |group| group.requires("restore_from")))]
 pub struct Up {
     /// The manifest: one RaftCluster. `-` is standard input, which is kept as manifest.yaml with the data and followed there.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
@@ -191,6 +192,9 @@ pub struct Up {
     /// Restore this snapshot, which may be etcd's, into a new cluster; an existing cluster is unchanged.
     #[arg(long, value_name = "SNAPSHOT")]
     pub restore_from: Option<PathBuf>,
+    /// The keys of that snapshot to exclude.
+    #[command(flatten)]
+    pub exclusions: outrigger_operator::backup::ExclusionArgs,
     /// The application: this command runs beside each member, with OUTRIGGER_APP, POD_NAME, POD_IP and DATA_DIR, and its output goes to
     /// logs/NAME-N-app.log. It is started again when it ends, after up to 10 s if it does so often. The manifest needs `application: {}` below `spec`.
     #[arg(long, value_name = "COMMAND")]
@@ -246,6 +250,7 @@ impl Up {
             service: self.service,
             sidecar: self.sidecar,
             restore_from: self.restore_from,
+            exclusions: self.exclusions,
             app: self.app,
             once_within_seconds: self.once.then_some(self.within),
             plain: self.plain || !terminal,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use futures::Stream;
 use outrigger_operator::admin_client::{AdminClients, AdminError, Callee};
 use outrigger_operator::backup::measure;
-use outrigger_operator::cluster::facts::{Pod, Restore, Staging};
+use outrigger_operator::cluster::facts::{Exclusions, Pod, Restore, Staging};
 use outrigger_operator::cluster::ids::{MemberId, Sha256};
 use outrigger_proto::v1::StageRequest;
 use tokio::sync::mpsc;
@@ -23,6 +23,7 @@ pub(crate) struct Snapshot {
     path: PathBuf,
     sha256: Sha256,
     bytes: u64,
+    exclude: Exclusions,
     /// The disk that refused it, and why: nothing is sent twice to be refused twice.
     refused: Option<(MemberId, String)>,
 }
@@ -32,10 +33,10 @@ impl Snapshot {
     ///
     /// # Errors
     /// The file cannot be read.
-    pub(crate) fn open(path: &Path) -> Result<Self, LocalError> {
+    pub(crate) fn open(path: &Path, exclude: Exclusions) -> Result<Self, LocalError> {
         let failed = |source| LocalError::File { what: "read", path: path.to_owned(), source };
         let (bytes, sha256) = measure(path).map_err(failed)?;
-        Ok(Self { path: path.to_owned(), sha256, bytes, refused: None })
+        Ok(Self { path: path.to_owned(), sha256, bytes, exclude, refused: None })
     }
 
     /// What the plan is told.
@@ -46,7 +47,13 @@ impl Snapshot {
             Some((member, problem)) if is_there(*member) => Staging::Failed(problem.clone()),
             Some(_) | None => Staging::Idle,
         };
-        Restore { source: self.source(), sha256: Some(self.sha256), revision_bump: 0, staging }
+        Restore {
+            source: self.source(),
+            sha256: Some(self.sha256),
+            revision_bump: 0,
+            exclude: self.exclude.clone(),
+            staging,
+        }
     }
 
     /// Sends the file to a member's empty disk.

@@ -113,8 +113,9 @@ pub async fn run(mut options: Options, screen: Screen<'_>) -> Result<(), LocalEr
     // A cluster that exists ignores it, so the file need not be there any more.
     let is_new = !matches!(record.founding()?, Founding::Latched(_));
     let restore_from = options.restore_from.as_deref().filter(|_| is_new);
+    let exclude = options.exclusions.choice(manifest.cluster.spec.on_restore.as_ref()).exclusions();
     let mut runner = Runner {
-        snapshot: restore_from.map(Snapshot::open).transpose()?,
+        snapshot: restore_from.map(|path| Snapshot::open(path, exclude)).transpose()?,
         marks: Marks::read(&ground.layout, &manifest.wanted.name),
         clients: AdminClients::new(DEADLINES, certificates.ends()?),
         certificates,

@@ -44,6 +44,8 @@ pub struct Options {
     pub sidecar: Option<PathBuf>,
     /// The snapshot that a new cluster begins with.
     pub restore_from: Option<PathBuf>,
+    /// Amends `spec.onRestore` for that snapshot.
+    pub exclusions: outrigger_operator::backup::ExclusionArgs,
     /// The command of the application that runs beside each member, if one does.
     pub app: Option<String>,
     /// End, with all members stopped, once the cluster is as the manifest says; after this many seconds, fail.

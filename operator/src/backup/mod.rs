@@ -2,12 +2,14 @@
 //!
 //! Pure: `controller/backups` and `controller/jobs` read and write the objects.
 
+mod exclusions;
 mod measure;
 mod report;
 mod review;
 mod slot;
 mod source;
 
+pub use self::exclusions::{ExclusionArgs, ExclusionConflict, stale_lock_risk};
 pub use self::measure::measure;
 pub use self::report::{Report, Saved};
 pub use self::review::{Review, review};

@@ -49,8 +49,8 @@ pub struct RestoreSource {
     /// If true, the cluster waits for a snapshot from `kubectl outrigger upload`.
     #[serde(default)]
     pub upload: bool,
-    /// How many revisions to add to the snapshot's revision. Absent: more than can have been written since it was taken, so that no
-    /// client sees a revision twice.
+    /// How many revisions to add to the snapshot's revision. Absent: the cluster starts at the current Unix time in microseconds,
+    /// which is above the revisions of earlier clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_099_511_627_776_i64))]
     pub revision_bump: Option<i64>,
@@ -131,14 +131,22 @@ pub struct SnapshotStatus {
     pub keys: i64,
     /// The newest revision.
     pub revision: i64,
+    /// How many of its keys `spec.onRestore` excluded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub excluded_keys: Option<i64>,
 }
 
 impl fmt::Display for RestoredStatus {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(SnapshotStatus { file, taken_at, keys, revision }) = &self.snapshot else {
+        let Some(SnapshotStatus { file, taken_at, keys, revision, excluded_keys }) = &self.snapshot else {
             return write!(out, "the snapshot with SHA-256 {}", self.sha256);
         };
         let taken = taken_at.as_ref().map_or_else(|| "an unknown time".to_owned(), |time| time.0.to_string());
-        write!(out, "{file}, taken at {taken}: {keys} keys at revision {revision}, SHA-256 {}", self.sha256)
+        let excluded = excluded_keys.map(|keys| format!(" ({keys} excluded)")).unwrap_or_default();
+        write!(
+            out,
+            "{file}, taken at {taken}: {keys} keys{excluded} at revision {revision}, SHA-256 {}",
+            self.sha256
+        )
     }
 }

@@ -28,16 +28,15 @@ pub async fn call(
 ) -> Result<Work, AdminError> {
     let at = |pod: Ordinal| Callee { pod: name.pod(pod), address: at(pod) };
     match step {
-        Step::Found { pod, permit, roster, seeds, revision_bump } => {
-            let founding = found_request(&permit, &roster, seeds);
-            match permit.staged {
-                None => clients.found(&at(pod), founding).await?,
-                Some(staged) => {
-                    let sha256 = staged.0.to_vec().into();
-                    let request = v1::FoundFromRequest { founding: Some(founding), sha256, revision_bump };
-                    clients.found_from(&at(pod), request).await?;
-                }
-            }
+        Step::Found { pod, permit, roster, seeds, revision_bump, exclude } => {
+            let request = v1::RestoreRequest {
+                founding: Some(found_request(&permit, &roster, seeds)),
+                sha256: permit.staged.map(|staged| staged.0.to_vec().into()).unwrap_or_default(),
+                revision_bump,
+                exclude_leased_keys: exclude.leased_keys,
+                exclude_prefixes: exclude.prefixes.into_iter().map(Into::into).collect(),
+            };
+            bootstrap(clients, &at(pod), request).await?;
         }
         Step::Unstage { pod, member } => clients.unstage(&at(pod), member.get()).await?,
         Step::Form { pod, cluster } => {
@@ -67,6 +66,29 @@ pub async fn call(
         | Step::RestartPod { .. }) => return Ok(Work::Ours(step)),
     }
     Ok(Work::Called)
+}
+
+/// Uses the oldest call that can express the request, so that older sidecars can bootstrap too.
+async fn bootstrap(
+    clients: &AdminClients,
+    at: &Callee,
+    request: v1::RestoreRequest,
+) -> Result<(), AdminError> {
+    if request.exclude_leased_keys || !request.exclude_prefixes.is_empty() {
+        return clients.restore(at, request).await;
+    }
+    let v1::RestoreRequest { founding, sha256, revision_bump, .. } = request.clone();
+    if !sha256.is_empty() {
+        return clients.found_from(at, v1::FoundFromRequest { founding, sha256, revision_bump }).await;
+    }
+    if revision_bump > 0 {
+        match clients.restore(at, request).await {
+            // An older sidecar starts an empty cluster at revision 1, as it always has.
+            Err(AdminError::Failed { code: tonic::Code::Unimplemented, .. }) => {}
+            result => return result,
+        }
+    }
+    clients.found(at, founding.unwrap_or_default()).await
 }
 
 fn found_request(permit: &Permit, roster: &facts::Roster, seeds: Vec<facts::Peer>) -> v1::FoundRequest {

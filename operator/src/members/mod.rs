@@ -4,7 +4,7 @@ mod execute;
 
 pub use self::execute::{Work, call};
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 pub use outrigger_plan::trackers::{LostNodes, Stuck, Unwell};
 
@@ -28,4 +28,10 @@ pub async fn ask(at: Callee, clients: &AdminClients) -> Answer {
 pub fn now() -> Duration {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     START.elapsed()
+}
+
+/// The value of [`Facts::revision_floor`](crate::cluster::facts::Facts::revision_floor) by this machine's clock.
+#[must_use]
+pub fn revision_floor() -> i64 {
+    outrigger_proto::restore::revision_floor(SystemTime::now()).unwrap_or(0)
 }

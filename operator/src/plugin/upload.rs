@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
+use kube::api::{Patch, PatchParams};
 use outrigger_text::Progress;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::args::Upload;
 use super::ask;
-use super::cluster_reader::ClusterReader;
+use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
-use crate::backup::{UPLOADED, measure, staged_for};
+use crate::backup::{ExclusionConflict, UPLOADED, measure, staged_for, stale_lock_risk};
 use crate::cluster::ids::{ClusterName, Ordinal};
 use crate::crd::{FoundingState, RaftCluster};
 use crate::output;
@@ -29,6 +31,7 @@ pub(super) async fn upload(reader: &ClusterReader<'_>, how: &Upload) -> Result<(
         let exists = !matches!(state, FoundingState::None | FoundingState::Staging);
         return Err(PluginError::NoUpload { name: how.name.clone(), exists });
     }
+    store_exclusions(reader, &cluster, how).await?;
     // The first pod founds.
     let pod = ClusterName(how.name.clone()).pod(Ordinal(0));
     let api = reader.pods();
@@ -50,6 +53,39 @@ pub(super) async fn upload(reader: &ClusterReader<'_>, how: &Upload) -> Result<(
     ];
     let said = ask::send(&api, &pod, &command, &how.file).await?;
     output::line(&mut io::stdout(), &format!("{pod}: {}", said.trim_end())).ok();
+    Ok(())
+}
+
+/// Writes the exclusion flags to the spec, where the operator reads them. This precedes the upload, because the bootstrap follows it at once.
+async fn store_exclusions(
+    reader: &ClusterReader<'_>,
+    cluster: &RaftCluster,
+    how: &Upload,
+) -> Result<(), PluginError> {
+    let change = how.exclusions.spec_change(cluster.spec.on_restore.as_ref());
+    let Some(choice) = change.map_err(PluginError::UploadExclusions)? else {
+        if let Some(risk) =
+            stale_lock_risk(&cluster.spec, &cluster.spec.on_restore.clone().unwrap_or_default())
+        {
+            output::line(&mut io::stderr(), &format!("warning: {risk}")).ok();
+        }
+        return Ok(());
+    };
+    let patch = Patch::Merge(json!({"spec": {"onRestore": choice}}));
+    let api: Api<RaftCluster> = Api::namespaced(reader.client.clone(), reader.namespace);
+    // Flux removes fields that are owned by kubectl's field managers.
+    let params = PatchParams { field_manager: Some("outrigger-upload".to_owned()), ..PatchParams::default() };
+    let what = || format!("setting spec.onRestore of RaftCluster {}/{}", reader.namespace, how.name);
+    let stored = api.patch(&how.name, &params, &patch).await.map_err(api_error(what))?;
+    // The API server drops a field that the installed CRD does not have.
+    if stored.spec.on_restore.as_ref() != Some(&choice) {
+        return Err(PluginError::UploadExclusions(ExclusionConflict::OldCrd));
+    }
+    output::line(
+        &mut io::stdout(),
+        "spec.onRestore is set, also for later recoveries: add it to your manifest",
+    )
+    .ok();
     Ok(())
 }
 
@@ -80,8 +116,6 @@ async fn is_empty(api: &Api<Pod>, pod: &str) -> Result<(), PluginError> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

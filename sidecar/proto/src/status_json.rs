@@ -93,6 +93,11 @@ pub struct StatusJson {
     pub tombstones: Vec<String>,
     /// Ids of clusters that its disk abandoned.
     pub abandoned: Vec<String>,
+    /// Whether this version can exclude keys from a restore.
+    pub can_exclude_keys: bool,
+    /// How many keys it excluded, if this process bootstrapped the cluster with exclusions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub excluded_keys: Option<u64>,
 }
 
 /// An application with a state machine of its own.
@@ -314,6 +319,8 @@ impl From<&v1::StatusResponse> for StatusJson {
             applied_index: status.applied_index,
             writes_refused: status.writes_refused.clone(),
             disk_full: status.disk_full,
+            can_exclude_keys: status.can_exclude_keys,
+            excluded_keys: status.excluded_keys,
             first_index: status.first_index,
             last_index: status.last_index,
             last_term: status.last_term,

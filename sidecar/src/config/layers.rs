@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use outrigger_settings::flags::{CONFIG_VARIABLE, SETTINGS};
+use outrigger_settings::flags::{CONFIG_VARIABLE, SETTINGS, Setting};
 
-use super::run_args::RunArgs;
+use super::run_args::{REPEAT_SEPARATOR, REPEATABLE, RunArgs};
 use super::{ConfigError, ConfigErrors};
 
 /// Where a value came from.
@@ -135,8 +135,13 @@ fn parse_file(path: &str, text: &str) -> Result<BTreeMap<&'static str, String>, 
             continue;
         };
         // etcd's file has `cipher-suites` as a list.
-        let items = value.as_sequence().filter(|_| setting.value_name == "LIST");
-        match items.map_or_else(|| scalar(value), |items| joined(items).map(Some)) {
+        let text = match (value.as_sequence(), setting.value_name) {
+            (Some(items), "LIST") => joined(items, ",").map(Some),
+            (Some(items), REPEATABLE) if items.is_empty() => Some(None),
+            (Some(items), REPEATABLE) => joined(items, REPEAT_SEPARATOR).map(Some),
+            _ => scalar(value),
+        };
+        match text {
             Some(Some(text)) => {
                 values.insert(setting.flag, text);
             }
@@ -147,10 +152,10 @@ fn parse_file(path: &str, text: &str) -> Result<BTreeMap<&'static str, String>, 
     if errors.is_empty() { Ok(values) } else { Err(ConfigErrors(errors)) }
 }
 
-/// Scalars separated by commas, as a flag has them; `None` if an item is not a scalar.
-fn joined(items: &[serde_yaml::Value]) -> Option<String> {
+/// Scalars as one text, as a flag has them; `None` if an item is not a scalar.
+fn joined(items: &[serde_yaml::Value], separator: &str) -> Option<String> {
     let items: Option<Vec<String>> = items.iter().map(|item| scalar(item).flatten()).collect();
-    Some(items?.join(","))
+    Some(items?.join(separator))
 }
 
 /// A scalar as text; `Some(None)` for null, `None` for what is no scalar.
@@ -166,6 +171,6 @@ fn scalar(value: &serde_yaml::Value) -> Option<Option<String>> {
 
 /// The setting with the fewest edits between its flag and `key`.
 fn nearest(key: &str) -> &'static str {
-    let distance = |setting: &&super::Setting| strsim::levenshtein(key, setting.flag);
+    let distance = |setting: &&Setting| strsim::levenshtein(key, setting.flag);
     SETTINGS.iter().min_by_key(distance).map_or("name", |setting| setting.flag)
 }

@@ -72,6 +72,8 @@ pub struct Config {
     pub found: Option<u32>,
     /// The snapshot that a founding begins with, and how many revisions after it, if that is given.
     pub restore: Option<(PathBuf, Option<i64>)>,
+    /// The keys of that snapshot that the cluster does not get.
+    pub restore_exclusions: crate::etcd_file::Exclusions,
     /// The clusters that a recovery has replaced.
     pub retirement: Retirement,
     /// The length of a tick.

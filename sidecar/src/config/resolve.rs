@@ -4,6 +4,7 @@ mod addresses;
 mod auth;
 mod capacity;
 mod client_tls;
+mod exclusions;
 mod gateway;
 mod memory;
 mod retirement;
@@ -20,6 +21,7 @@ use outrigger_tls::Source;
 use self::addresses::{Addresses, Ports};
 use super::parse::{self, Problem, problem};
 use super::{Config, ConfigError, ConfigErrors, Layers, PeersDns};
+use crate::etcd_file::Exclusions;
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -158,6 +160,7 @@ impl Config {
             cluster_size: founding.cluster_size,
             found: founding.found,
             restore: founding.restore,
+            restore_exclusions: founding.restore_exclusions,
             retirement,
             heartbeat_interval: times.heartbeat,
             election_ticks: times.election_ticks,
@@ -210,6 +213,7 @@ struct Founding {
     cluster_size: u32,
     found: Option<u32>,
     restore: Option<(PathBuf, Option<i64>)>,
+    restore_exclusions: Exclusions,
 }
 
 impl Founding {
@@ -238,8 +242,14 @@ impl Founding {
             let text = "it is given without --restore-from";
             reader.wrong("restore-revision-bump", problem(text, "add --restore-from, or leave it out"));
         }
+        let restore_exclusions = exclusions::read(reader, from.is_some());
         let restore = from.map(|from| (from, bump));
-        Self { cluster_size, found: found.then_some(initial.unwrap_or(cluster_size)), restore }
+        Self {
+            cluster_size,
+            found: found.then_some(initial.unwrap_or(cluster_size)),
+            restore,
+            restore_exclusions,
+        }
     }
 }
 

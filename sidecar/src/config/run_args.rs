@@ -5,6 +5,11 @@ use std::collections::BTreeMap;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use outrigger_settings::flags::SETTINGS;
 
+/// The `value_name` of a setting whose flag can be repeated.
+pub(super) const REPEATABLE: &str = "PREFIX";
+/// Separates the values of a repeated flag. A value may contain a comma, but no argument contains NUL.
+pub(super) const REPEAT_SEPARATOR: &str = "\0";
+
 /// The settings as the command line gave them, and the file's path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunArgs {
@@ -23,7 +28,8 @@ impl Args for RunArgs {
         let args = SETTINGS.iter().map(|setting| {
             let default = setting.default.map(|value| format!(" [default: {value}]")).unwrap_or_default();
             let help = format!("{}{default} [env: {}]", setting.help, setting.variable);
-            let arg = Arg::new(setting.flag).long(setting.flag).help(help).action(ArgAction::Set);
+            let action = if setting.value_name == REPEATABLE { ArgAction::Append } else { ArgAction::Set };
+            let arg = Arg::new(setting.flag).long(setting.flag).help(help).action(action);
             if setting.value_name.is_empty() {
                 arg.num_args(0..=1).require_equals(true).default_missing_value("true").value_name("BOOL")
             } else {
@@ -47,8 +53,8 @@ impl FromArgMatches for RunArgs {
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for setting in SETTINGS {
-            if let Some(value) = matches.get_one::<String>(setting.flag) {
-                self.flags.insert(setting.flag, value.clone());
+            if let Some(values) = matches.get_many::<String>(setting.flag) {
+                self.flags.insert(setting.flag, values.cloned().collect::<Vec<_>>().join(REPEAT_SEPARATOR));
             }
         }
         if let Some(path) = matches.get_one::<String>("config") {

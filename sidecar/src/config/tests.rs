@@ -152,6 +152,26 @@ fn only_a_founding_begins_with_a_snapshot() {
 }
 
 #[test]
+fn excluded_prefixes_are_repeatable_and_keep_their_commas() {
+    let restore = |flags: &[&str]| load(&[&["--found", "--restore-from", "/b.db"], flags].concat());
+    let flags =
+        ["--restore-exclude-prefix", "/a,b", "--restore-exclude-prefix= c", "--restore-exclude-leased-keys"];
+    let exclusions = restore(&flags).unwrap().restore_exclusions;
+    assert!(exclusions.leased_keys);
+    assert_eq!(exclusions.prefixes, ["/a,b", " c"]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (list, expected) in [("['/a,b', ' c']", exclusions.prefixes), ("[]", Vec::new())] {
+        std::fs::write(file.path(), format!("restore-exclude-prefix: {list}")).unwrap();
+        let config = restore(&["--config", file.path().to_str().unwrap()]).unwrap();
+        assert_eq!(config.restore_exclusions.prefixes, expected);
+    }
+    let error = restore(&["--restore-exclude-prefix="]).unwrap_err().to_string();
+    assert!(error.contains("every key"), "{error}");
+    let error = load(&["--found", "--restore-exclude-leased-keys"]).unwrap_err().to_string();
+    assert!(error.contains("add --restore-from"), "{error}");
+}
+
+#[test]
 fn addresses_are_derived_from_each_other() {
     let config = load(&["--listen-peer", "127.0.1.1:7380", "--listen-client", "127.0.1.1:7379"]).unwrap();
     assert_eq!(config.advertise_peer, "127.0.1.1:7380");

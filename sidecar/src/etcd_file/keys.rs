@@ -12,6 +12,7 @@ use outrigger_core::types::{Index, LeaseId};
 use outrigger_proto::{Message, mvccpb};
 
 use super::errors::Problem;
+use super::exclusions::Exclusions;
 use super::open::Buckets;
 use super::{KEYS, LEASES, StoredLease, parse_revision_key};
 
@@ -64,6 +65,29 @@ impl LiveKeys {
             }
         }
         Ok(Self { bits, count: latest.len(), revision: highest })
+    }
+
+    /// Drops the keys that `exclusions` match, and returns their number.
+    pub(super) fn exclude(
+        &mut self,
+        buckets: &Buckets<'_>,
+        exclusions: &Exclusions,
+    ) -> Result<usize, Problem> {
+        let (mut position, mut excluded) = (0_usize, 0);
+        buckets.each(KEYS, |_, value| {
+            let bit = 1 << (position % 64);
+            if let Some(word) = self.bits.get_mut(position / 64).filter(|word| **word & bit != 0) {
+                let kv = decode(value)?;
+                if exclusions.matches(&kv.key, kv.lease) {
+                    *word &= !bit;
+                    excluded += 1;
+                }
+            }
+            position += 1;
+            Ok(())
+        })?;
+        self.count -= excluded;
+        Ok(excluded)
     }
 
     /// Passes the live versions to `take`, in revision order.

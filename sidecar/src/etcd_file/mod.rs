@@ -7,6 +7,7 @@
 mod auth;
 mod draft;
 mod errors;
+mod exclusions;
 mod extras;
 mod keys;
 mod open;
@@ -26,7 +27,8 @@ use outrigger_storage::identity::Sha256;
 use ring::digest;
 
 pub use errors::FileError;
-pub use read::{Found, Verified, read, read_within, restore, restore_in};
+pub use exclusions::Exclusions;
+pub use read::{Found, Verified, empty_state, read, read_within, restore, restore_in};
 pub use write::{Origin, hand_out, save};
 
 /// Length of the SHA-256 after the pages.

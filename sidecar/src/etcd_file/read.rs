@@ -7,8 +7,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use outrigger_core::mvcc::{Import, ImportCheck};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::values::ValueStore;
+use outrigger_proto::restore::revision_floor;
 
 use super::errors::{FileError, Problem};
+use super::exclusions::Exclusions;
 use super::extras::Extras;
 use super::keys::{self, LiveKeys};
 use super::open::{Buckets, Opened};
@@ -76,7 +78,7 @@ pub fn read_within(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
     Ok(found)
 }
 
-/// How many revisions after a file a cluster begins if nobody says: more than were written since it was taken. It grows with time, so that the
+/// How many revisions after a file a cluster begins if the revision floor is not above the file: more than were written since it was taken. It grows with time, so that the
 /// same file gives other revisions the next time. A file that does not say when it was taken counts as taken in 1970: its own times change as it is copied.
 pub(super) fn usual_bump(taken: Option<u64>) -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -114,6 +116,7 @@ pub struct Verified<'a> {
     pub found: Found,
     opened: Opened<'a>,
     live: LiveKeys,
+    keeps_leases: bool,
     /// The revision at which the cluster begins.
     revision: i64,
 }
@@ -132,7 +135,17 @@ impl<'a> Verified<'a> {
         let opened = Opened::open(path, quota_bytes, work_dir)?;
         let (found, live) = verify(&opened, quota_bytes)?;
         let revision = first_revision(path, &found, bump)?;
-        Ok(Self { found, opened, live, revision })
+        Ok(Self { found, opened, live, keeps_leases: true, revision })
+    }
+
+    /// Leaves keys out of what [`Self::load`] builds, and returns their number. [`Self::found`] still describes the whole file.
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn exclude(&mut self, exclusions: &Exclusions) -> Result<u64, FileError> {
+        self.keeps_leases &= !exclusions.leased_keys;
+        let excluded = self.opened.buckets().and_then(|buckets| self.live.exclude(&buckets, exclusions));
+        Ok(excluded.map_err(|problem| problem.at(self.opened.path))? as u64)
     }
 
     /// Builds the state, with its values in `store` or else in memory.
@@ -141,7 +154,25 @@ impl<'a> Verified<'a> {
     /// [`FileError`].
     pub fn load(&self, store: Option<Arc<dyn ValueStore>>) -> Result<SavedState, FileError> {
         let import = Import::new(self.revision).storing(store);
-        load(&self.opened, &self.live, import).map_err(|problem| problem.at(self.opened.path))
+        load(self, import).map_err(|problem| problem.at(self.opened.path))
+    }
+}
+
+/// The state of a cluster that starts without keys, at the revision that a file at revision 1 would give.
+#[must_use]
+pub fn empty_state(bump: Option<i64>) -> SavedState {
+    let revision = bumped(1, None, bump).min(MAX_REVISION);
+    SavedState { view: Import::new(revision).finish(), ..SavedState::default() }
+}
+
+/// The first revision after a file at `revision`: an explicit bump counts, and otherwise the revision floor.
+///
+/// The floor gets no margin on top. A cluster that started ahead of the clock would be above the floor of the next restore.
+pub(super) fn bumped(revision: i64, taken: Option<u64>, bump: Option<i64>) -> i64 {
+    match (bump, revision_floor(SystemTime::now())) {
+        (Some(bump), _) => revision.saturating_add(bump),
+        (None, Some(floor)) if floor > revision => floor,
+        (None, _) => revision.saturating_add(usual_bump(taken)),
     }
 }
 
@@ -150,7 +181,7 @@ fn directory_of(path: &Path) -> &Path {
 }
 
 fn first_revision(path: &Path, found: &Found, bump: Option<i64>) -> Result<i64, FileError> {
-    let revision = found.revision.saturating_add(bump.unwrap_or_else(|| usual_bump(found.taken)));
+    let revision = bumped(found.revision, found.taken, bump);
     if revision > MAX_REVISION {
         let what = format!("its revision, {}, leaves no room for the bump", found.revision);
         return Err(FileError::Content { path: path.to_owned(), what });
@@ -218,9 +249,11 @@ fn compacted(buckets: &Buckets<'_>) -> Result<i64, Problem> {
 }
 
 /// Builds the state of a verified file.
-fn load(opened: &Opened<'_>, live: &LiveKeys, mut import: Import) -> Result<SavedState, Problem> {
-    let buckets = opened.buckets()?;
-    keys::leases(&buckets, |lease| import.lease(lease))?;
-    live.versions(&buckets, |version| import.version(version))?;
+fn load(file: &Verified<'_>, mut import: Import) -> Result<SavedState, Problem> {
+    let buckets = file.opened.buckets()?;
+    if file.keeps_leases {
+        keys::leases(&buckets, |lease| import.lease(lease))?;
+    }
+    file.live.versions(&buckets, |version| import.version(version))?;
     Extras::load(&buckets, import.finish().with_auth(super::auth::read(&buckets)?))
 }

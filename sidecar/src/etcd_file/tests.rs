@@ -154,3 +154,37 @@ fn a_file_that_does_not_say_when_it_was_taken_gives_other_revisions_each_time() 
     assert!(read::usual_bump(None) > read::usual_bump(Some(since_1970 / 2)));
     assert!(read::usual_bump(Some(since_1970)) < read::usual_bump(Some(since_1970 - 60)));
 }
+
+#[test]
+fn a_restore_starts_at_the_clock_without_a_margin_unless_the_file_is_ahead_of_it() {
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as i64;
+    let (before, first, after) = (now(), read::bumped(now() - 1_000, None, None), now());
+    assert!((before..=after).contains(&first), "{first}");
+    let ahead = after * 2;
+    assert!(read::bumped(ahead, Some(after as u64 / 1_000_000), None) >= ahead + 1_000_000_000);
+    assert_eq!(read::bumped(500, None, Some(7)), 507);
+}
+
+#[test]
+fn excluded_keys_and_leases_are_not_restored() {
+    let file = with_checksum(&pages());
+    // k003 has the only lease, and k004 is deleted.
+    for (leased_keys, prefixes, excluded) in [
+        (true, vec![], 1),
+        (false, vec!["k00"], 9),
+        (true, vec!["k00", "k001", "k1"], 109),
+        (false, vec!["0"], 0),
+    ] {
+        let exclusions =
+            Exclusions { leased_keys, prefixes: prefixes.iter().map(|prefix| (*prefix).into()).collect() };
+        let mut verified = Verified::open(file.path(), None, QUOTA, &std::env::temp_dir()).unwrap();
+        assert_eq!(verified.exclude(&exclusions).unwrap(), excluded as u64);
+        let restored = write::write(&verified.load(None).unwrap(), ORIGIN, Cursor::new(Vec::new()))
+            .unwrap()
+            .into_inner();
+        let found = read(with_checksum(&restored).path()).unwrap();
+        assert_eq!((found.keys, found.leases), (499 - excluded, usize::from(!leased_keys)), "{exclusions:?}");
+        let has = |key: &[u8]| restored.windows(key.len()).any(|bytes| bytes == key);
+        assert_eq!((has(b"k003"), has(b"k499")), (excluded == 0, true), "{exclusions:?}");
+    }
+}

@@ -10,6 +10,8 @@ use outrigger_storage::fs::File;
 use outrigger_storage::identity::{Sha256, Staged};
 use tokio::sync::{SemaphorePermit, mpsc, oneshot};
 
+use crate::etcd_file::Exclusions;
+
 /// Commands that may queue; beyond that, callers are told that the member is busy.
 ///
 /// Commands come from a person or an operator, one at a time, so a full queue means that the lifecycle is stuck.
@@ -48,12 +50,14 @@ impl Drop for Draft {
 }
 
 /// The staged file that a cluster begins with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beginning {
-    /// Its digest.
-    pub sha256: Sha256,
-    /// How many revisions after it the cluster begins; `None`: more than may have been written since it was taken.
+    /// Its digest; `None`: there is no file, and the cluster starts without keys.
+    pub sha256: Option<Sha256>,
+    /// How many revisions after it the cluster begins; `None`: at the revision floor.
     pub revision_bump: Option<i64>,
+    /// The keys that the cluster does not get.
+    pub exclude: Exclusions,
 }
 
 /// A command, and where its answer goes.

@@ -47,6 +47,8 @@ pub struct ProcessState {
     pub staged: Option<Staged>,
     /// What the volume holds of the cluster that was retired last; `None` until that is read.
     pub previous: Option<Previous>,
+    /// How many keys were excluded, if this process bootstrapped the cluster with exclusions.
+    pub excluded_keys: Option<u64>,
     /// This boot's nonce.
     pub boot_nonce: u64,
 }

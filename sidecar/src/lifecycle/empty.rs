@@ -12,7 +12,7 @@ use outrigger_shell::founding;
 use outrigger_shell::joining::{self, Candidates};
 use tokio::sync::oneshot;
 
-use super::new_member::NewMember;
+use super::new_member::{Bootstrapped, NewMember};
 use super::seeds::Seed;
 use super::{Commands, Lifecycle, LifecycleError, Next, by_hand, draw, seeds};
 use crate::api::refusals::is_tombstoned;
@@ -141,7 +141,9 @@ impl Lifecycle {
         {
             tracing::warn!(%error, "a damaged snapshot stays staged");
         }
-        Ok(founded)
+        Ok(founded.map(|Bootstrapped { excluded_keys }| {
+            self.standing.send_modify(|last| last.excluded_keys = excluded_keys);
+        }))
     }
 
     async fn join(&self, cluster: ClusterId, own: &Route, members: Vec<Route>) -> Result<(), LifecycleError> {

@@ -128,6 +128,7 @@ pub fn standing_of(dir: &DataDir, boot_nonce: u64) -> ProcessState {
         abandoned: identity.abandoned.clone(),
         staged: dir.staged().cloned(),
         previous: None,
+        excluded_keys: None,
         boot_nonce,
     }
 }
@@ -198,7 +199,14 @@ impl Lifecycle {
     /// Tells the services the phase, and what the process waits for.
     fn stand(&self, phase: Phase, waiting_for: String) {
         let previous = self.standing.borrow().previous.clone();
-        self.tell(ProcessState { phase, waiting_for, previous, ..standing_of(&self.dir(), self.boot_nonce) });
+        let excluded_keys = self.standing.borrow().excluded_keys.filter(|_| phase == Phase::Member);
+        self.tell(ProcessState {
+            phase,
+            waiting_for,
+            previous,
+            excluded_keys,
+            ..standing_of(&self.dir(), self.boot_nonce)
+        });
     }
 
     fn tell(&self, standing: ProcessState) {

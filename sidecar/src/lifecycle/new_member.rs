@@ -15,7 +15,7 @@ use outrigger_storage::identity::DataDir;
 use outrigger_storage::snapshot_store::ValueOptions;
 
 use super::LifecycleError;
-use crate::etcd_file::{self, FileError, Found, Verified};
+use crate::etcd_file::{self, Exclusions, FileError, Found, Verified};
 use crate::handle::lifecycle_commands::{Beginning, LifecycleRefusal};
 use crate::memory::{MIN_LIMIT_BYTES, needed_for_keyspace};
 use crate::runtime::disk::SharedDir;
@@ -33,8 +33,16 @@ pub(super) enum Source {
     File {
         path: PathBuf,
         revision_bump: Option<i64>,
+        exclude: Exclusions,
     },
     Staged(Beginning),
+}
+
+/// The result of a bootstrap.
+#[derive(Debug)]
+pub(super) struct Bootstrapped {
+    /// How many keys of the snapshot were excluded; `None` without exclusions.
+    pub(super) excluded_keys: Option<u64>,
 }
 
 /// A data directory that belongs to no cluster yet.
@@ -54,6 +62,7 @@ struct InitialState {
     state: SavedState,
     /// The files with its values, unless they are in memory.
     values: Option<Arc<RestoredValues>>,
+    excluded_keys: Option<u64>,
 }
 
 impl NewMember {
@@ -62,22 +71,22 @@ impl NewMember {
         self,
         founding: Founding,
         source: Source,
-    ) -> Result<Result<(), LifecycleRefusal>, LifecycleError> {
+    ) -> Result<Result<Bootstrapped, LifecycleRefusal>, LifecycleError> {
         // One thread builds and frees the state, so the allocator can reuse its memory when the member loads the snapshot.
         let work = move || {
             let Founding { cluster, roster, seeds, .. } = founding;
             self.dir().clear_unfounded()?;
             let initial = match source {
                 Source::Empty => Ok(Ok(InitialState::default())),
-                Source::File { path, revision_bump } => {
-                    self.restore(cluster, &path, revision_bump, &path.display().to_string()).map(Ok)
+                Source::File { path, revision_bump, exclude } => {
+                    self.restore(cluster, &path, revision_bump, &exclude).map(Ok)
                 }
                 Source::Staged(beginning) => Ok(self.read_staged(cluster, beginning)),
             };
             if !matches!(initial, Ok(Ok(_))) {
                 self.dir().clear_unfounded()?;
             }
-            let InitialState { state, values } = match initial? {
+            let InitialState { state, values, excluded_keys } = match initial? {
                 Ok(initial) => initial,
                 Err(refusal) => return Ok(Err(refusal)),
             };
@@ -91,7 +100,7 @@ impl NewMember {
                 None => founding::found(ground, &self.own, &roster, &seeds, &state),
             })?;
             tracing::info!(cluster = format!("{:016x}", cluster.0), "cluster bootstrapped on this disk");
-            Ok(Ok(()))
+            Ok(Ok(Bootstrapped { excluded_keys }))
         };
         tokio::task::spawn_blocking(work).await?
     }
@@ -109,13 +118,19 @@ impl NewMember {
         cluster: ClusterId,
         beginning: Beginning,
     ) -> Result<InitialState, LifecycleRefusal> {
-        let Beginning { sha256: wanted, revision_bump } = beginning;
+        let Beginning { sha256, revision_bump, exclude } = beginning;
         let path = self.dir().staged_path();
+        let Some(wanted) = sha256 else {
+            return Ok(InitialState {
+                state: etcd_file::empty_state(revision_bump),
+                ..InitialState::default()
+            });
+        };
         let found = etcd_file::sha256(&path).map_err(LifecycleRefusal::Disk)?;
         if found != wanted {
             return Err(FoundingRefusal::OtherFile { wanted, found: Some(found) }.into());
         }
-        Ok(self.restore(cluster, &path, revision_bump, "the staged snapshot")?)
+        Ok(self.restore(cluster, &path, revision_bump, &exclude)?)
     }
 
     fn restore(
@@ -123,10 +138,11 @@ impl NewMember {
         cluster: ClusterId,
         path: &Path,
         bump: Option<i64>,
-        name: &str,
+        exclude: &Exclusions,
     ) -> Result<InitialState, FileError> {
         let dir = self.dir().path().to_owned();
-        let file = Verified::open(path, bump, self.quota_bytes, &dir)?;
+        let mut file = Verified::open(path, bump, self.quota_bytes, &dir)?;
+        let excluded_keys = (!exclude.is_empty()).then(|| file.exclude(exclude)).transpose()?;
         let values = if self.fits_in_memory(&file.found) {
             None
         } else {
@@ -134,11 +150,14 @@ impl NewMember {
             Some(Arc::new(created.map_err(|source| FileError::Io { path: dir, source })?))
         };
         let state = file.load(values.clone().map(|values| values as _))?;
-        etcd_file::tell_of(&file.found, &state, name);
+        etcd_file::tell_of(&file.found, &state, &path.display().to_string());
+        if let Some(excluded_keys) = excluded_keys {
+            tracing::info!(excluded_keys, "keys were excluded from the restore");
+        }
         if state.view.stored_bytes() > 0 {
             tracing::info!("the values are restored to disk, so the cluster starts at feature level 2");
         }
-        Ok(InitialState { state, values })
+        Ok(InitialState { state, values, excluded_keys })
     }
 
     /// Whether the cluster can start at feature level 1, which older versions can join, but which keeps all values in memory.

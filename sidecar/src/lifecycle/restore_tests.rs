@@ -63,8 +63,8 @@ async fn restore(
         roster: vec![RosterEntry::voter("a")],
         seeds: Vec::new(),
     };
-    let source = Source::File { path: file.to_owned(), revision_bump: Some(1) };
-    new.found(founding, source).await.map(|founded| founded.unwrap())
+    let source = Source::File { path: file.to_owned(), revision_bump: Some(1), exclude: <_>::default() };
+    new.found(founding, source).await.map(|founded| assert_eq!(founded.unwrap().excluded_keys, None))
 }
 
 fn own() -> Route {

@@ -59,10 +59,12 @@ impl Lifecycle {
     /// A disk with a staged file founds no empty cluster, and one without this very file none at all.
     pub(super) fn source(&self, wanted: Option<Beginning>) -> Result<Source, LifecycleRefusal> {
         let staged = self.dir().staged().map(|staged| staged.sha256);
-        founding::check_staged(wanted.map(|wanted| wanted.sha256), staged)?;
+        founding::check_staged(wanted.as_ref().and_then(|wanted| wanted.sha256), staged)?;
         Ok(match (wanted, self.config.restore.clone()) {
             (Some(beginning), _) => Source::Staged(beginning),
-            (None, Some((path, revision_bump))) => Source::File { path, revision_bump },
+            (None, Some((path, revision_bump))) => {
+                Source::File { path, revision_bump, exclude: self.config.restore_exclusions.clone() }
+            }
             (None, None) => Source::Empty,
         })
     }

@@ -38,6 +38,7 @@ mod manual_replica;
 mod memory_budget;
 mod operator_users;
 mod range_stream;
+mod restore_options;
 mod scale;
 mod snapshot;
 mod snapshot_auth;

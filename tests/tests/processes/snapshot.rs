@@ -154,8 +154,8 @@ async fn a_snapshot_of_a_real_etcd_founds_a_cluster_of_three() -> Result<()> {
     let ctl = Etcdctl { endpoints: cluster.endpoints() };
     ctl.said(&["put", "new", "1"]).await?;
     let revision = cluster.leader_status().await?.revision;
-    // etcd's file does not say when it was taken: 20,000 a second since 1970.
-    ensure!(revision > 20_000 * 1_700_000_000, "revision {revision}");
+    // The Unix time in microseconds.
+    ensure!(revision > 1_000_000 * 1_700_000_000, "revision {revision}");
     ensure!(ctl.said(&["lease", "list"]).await?.starts_with("found 1 leases"));
     Ok(())
 }

@@ -34,10 +34,15 @@ pub(super) async fn snapshot(folder: &Path) -> Result<PathBuf> {
 
 /// All keys are there, at revisions that no client of the old cluster has seen; its watchers are told that theirs are gone.
 pub(super) async fn check(client: &mut Client) -> Result<()> {
-    for number in 0..KEYS {
-        let (found, revision) = client.get(&format!("k{number}").into(), false, STEP).await?;
-        ensure!(found.is_some_and(|found| found.value.len() == 20_000), "k{number} is missing");
-        ensure!(revision > 1_000_000_000, "revision {revision}");
+    check_without(client, &[]).await
+}
+
+async fn check_without(client: &mut Client, prefixes: &[&str]) -> Result<()> {
+    for key in (0..KEYS).map(|number| format!("k{number}")) {
+        let (found, revision) = client.get(&key.clone().into(), false, STEP).await?;
+        let expected = (!prefixes.iter().any(|prefix| key.starts_with(prefix))).then_some(20_000);
+        ensure!(found.map(|found| found.value.len()) == expected, "{key} should have {expected:?} bytes");
+        ensure!(revision > 1 << 50, "revision {revision}");
     }
     let create = WatchCreateRequest { key: "k1".into(), start_revision: 3, ..WatchCreateRequest::default() };
     let request = stream::iter([WatchRequest { create: Some(create) }]).chain(stream::pending());
@@ -52,7 +57,7 @@ pub(super) async fn check(client: &mut Client) -> Result<()> {
     };
     let oldest =
         tokio::time::timeout(Duration::from_secs(10), answers).await.context("nobody cancels it")??;
-    ensure!(oldest > 1_000_000_000, "watched from {oldest} on");
+    ensure!(oldest > 1 << 50, "watched from {oldest} on");
     Ok(())
 }
 
@@ -120,8 +125,13 @@ async fn the_local_runner_begins_a_cluster_with_a_snapshot_by_the_operators_own_
     let file = snapshot(folder.path()).await?;
     let file = file.to_str().context("a path that is no text")?;
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml");
-    let runner = LocalRunner::start_with(&manifest, folder.path(), &["--restore-from", file])?;
+    let excluding = folder.path().join("orders.yaml");
+    let text = std::fs::read_to_string(manifest)?
+        .replace("\nspec:\n", "\nspec:\n  onRestore: {excludePrefixes: [k1]}\n");
+    std::fs::write(&excluding, text)?;
+    let flags = ["--restore-from", file, "--exclude-prefix", "k49"];
+    let runner = LocalRunner::start_with(&excluding, folder.path(), &flags)?;
     runner.settled(3).await?;
-    check(&mut runner.etcd(2)?).await?;
+    check_without(&mut runner.etcd(2)?, &["k1", "k49"]).await?;
     runner.stop().await
 }

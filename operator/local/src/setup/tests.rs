@@ -17,6 +17,7 @@ fn options(directory: &Path, range: &str) -> Options {
         service: None,
         sidecar: Some(PathBuf::from("/bin/sh")),
         restore_from: None,
+        exclusions: Default::default(),
         app: None,
         once_within_seconds: None,
         plain: true,

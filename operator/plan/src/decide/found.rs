@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::{Facts, MemberPhase, Peer, Report, Roster, RosterRole, Staging};
+use crate::facts::{Exclusions, Facts, MemberPhase, Peer, Report, Roster, RosterRole, Staging};
 use crate::founding::{Founding, Permit};
 use crate::ids::{ClusterId, Ordinal, Sha256, quorum};
 
@@ -86,7 +86,7 @@ pub(super) fn permitted(facts: &Facts, permit: &Permit) -> Decision {
         MemberPhase::Empty if permit.staged.is_none() && founder.staged.is_some() => {
             Decision::Act(Step::Unstage { pod, member: founder.member })
         }
-        MemberPhase::Empty => found(facts, permit, pod),
+        MemberPhase::Empty => found(facts, permit, pod, founder),
         MemberPhase::Joining | MemberPhase::Removed => {
             Decision::Wait(Wait::NotEmpty { pod: permit.founder.clone(), phase: founder.phase })
         }
@@ -223,6 +223,11 @@ fn snapshot(facts: &Facts, founder: Ordinal, report: &Report) -> Result<Option<S
     if given_up.is_none() && facts.founding != Founding::Staging {
         return Err(Box::new(write(facts, Founding::Staging)));
     }
+    if restore.staging != Staging::NoBackup
+        && let Some(decision) = unsupported_exclusions(facts, founder, report)
+    {
+        return Err(Box::new(decision));
+    }
     // The transfer reports which file it chose only when it ends.
     let is_running = restore.staging == Staging::Running(report.member);
     if let Some(staged) = report.staged.as_ref().filter(|staged| restore.wants(staged) && !is_running) {
@@ -287,7 +292,11 @@ fn adopt(facts: &Facts, cluster: ClusterId) -> Decision {
     }
 }
 
-fn found(facts: &Facts, permit: &Permit, pod: Ordinal) -> Decision {
+fn found(facts: &Facts, permit: &Permit, pod: Ordinal, founder: &Report) -> Decision {
+    // The spec can gain exclusions after the permit was written.
+    if let Some(decision) = permit.staged.and_then(|_| unsupported_exclusions(facts, pod, founder)) {
+        return decision;
+    }
     let initial: Vec<Ordinal> = (0..permit.size).map(Ordinal).collect();
     let silent: Vec<String> = initial
         .iter()
@@ -305,8 +314,46 @@ fn found(facts: &Facts, permit: &Permit, pod: Ordinal) -> Decision {
     });
     let roster: Roster =
         initial.iter().map(|ordinal| (facts.name.pod(*ordinal), RosterRole::Voter)).collect();
-    let revision_bump = facts.restore.as_ref().map_or(0, |restore| restore.revision_bump);
-    Decision::Act(Step::Found { pod, permit: permit.clone(), roster, seeds: seeds.collect(), revision_bump })
+    let restore = facts.restore.as_ref().filter(|_| permit.staged.is_some());
+    Decision::Act(Step::Found {
+        pod,
+        permit: permit.clone(),
+        roster,
+        seeds: seeds.collect(),
+        revision_bump: revision_bump(facts, founder),
+        exclude: restore.map_or_else(Exclusions::default, |restore| restore.exclude.clone()),
+    })
+}
+
+/// The bump that takes a restored cluster to the revision floor, unless the spec names one.
+///
+/// A cluster that starts empty because the store has no backup goes there too: an earlier cluster of its name may still have watchers.
+fn revision_bump(facts: &Facts, founder: &Report) -> i64 {
+    let Some(restore) = &facts.restore else { return 0 };
+    let to_floor = |revision: i64| facts.revision_floor.saturating_sub(revision).max(0);
+    match (&founder.staged, restore.revision_bump) {
+        (Some(staged), 0) => to_floor(staged.revision),
+        (Some(_), explicit) => explicit,
+        (None, 0) => to_floor(1),
+        (None, _) => 0,
+    }
+}
+
+/// What to do if the restore excludes keys and the founder's sidecar is too old for that.
+fn unsupported_exclusions(facts: &Facts, pod: Ordinal, founder: &Report) -> Option<Decision> {
+    let restore = facts.restore.as_ref()?;
+    if restore.exclude.is_empty() || founder.can_exclude_keys {
+        return None;
+    }
+    if facts.pods.get(&pod).is_some_and(|pod| pod.outdated) {
+        return Some(Decision::Act(Step::RestartPod { pod }));
+    }
+    let problem = format!(
+        "the sidecar of {} is too old to exclude {}: set spec.sidecar.image to a newer version, or remove the exclusions from spec.onRestore",
+        facts.name.pod(pod),
+        restore.exclude
+    );
+    Some(Decision::Wait(Wait::RestoreFailed { snapshot: restore.source.clone(), problem }))
 }
 
 /// Whether the cluster may be latched: a majority of the initial voters has applied the final configuration and persisted its commit.

@@ -3,7 +3,7 @@
 use super::fixture::*;
 use super::tests::{act, next, wait};
 use super::*;
-use crate::facts::{MemberPhase, Restore, Staged, Staging};
+use crate::facts::{Exclusions, MemberPhase, Restore, Staged, Staging};
 use crate::founding::Permit;
 use crate::ids::{Ordinal, Sha256};
 
@@ -11,7 +11,7 @@ const FILE: Sha256 = Sha256([1; 32]);
 const OTHER: Sha256 = Sha256([2; 32]);
 
 fn restore() -> Restore {
-    Restore { source: "backup monday".to_owned(), sha256: None, revision_bump: 7, staging: Staging::Idle }
+    Restore { source: "backup monday".to_owned(), revision_bump: 7, ..Restore::default() }
 }
 
 fn staged(sha256: Sha256) -> Option<Staged> {
@@ -189,4 +189,45 @@ fn a_backup_that_vanishes_during_its_restore_does_not_start_an_empty_cluster() {
     edit_all(&mut facts, |report| report.abandoned = [cluster(A)].into());
     facts.restore.as_mut().unwrap().staging = Staging::NoBackup;
     assert!(matches!(wait(&facts), Wait::RestoreFailed { .. }));
+}
+
+#[test]
+fn a_restore_starts_at_the_floor_unless_the_spec_names_a_bump_or_the_file_is_above_it() {
+    for (explicit, floor, expected) in [(0, 1_000, 991), (7, 1_000, 7), (0, 9, 0), (0, 0, 0)] {
+        let mut facts = with_the_file(Founding::Permitted(restored(3)));
+        (facts.restore.as_mut().unwrap().revision_bump, facts.revision_floor) = (explicit, floor);
+        let Step::Found { revision_bump, .. } = act(&facts) else { panic!() };
+        assert_eq!(revision_bump, expected, "{explicit} {floor}");
+    }
+}
+
+#[test]
+fn only_an_empty_start_that_replaces_a_restore_goes_to_the_floor() {
+    let none = |revision_bump| Restore { revision_bump, staging: Staging::NoBackup, ..excluding() };
+    for (restore, expected) in [(Some(none(0)), 999), (Some(none(7)), 0), (None, 0)] {
+        let facts = Facts { restore, revision_floor: 1_000, ..restoring(Founding::Permitted(permit(3))) };
+        let Step::Found { revision_bump, exclude, .. } = act(&facts) else { panic!() };
+        assert_eq!((revision_bump, exclude), (expected, Exclusions::default()));
+    }
+}
+
+fn excluding() -> Restore {
+    Restore { exclude: Exclusions { leased_keys: true, prefixes: ["/sync".to_owned()].into() }, ..restore() }
+}
+
+#[test]
+fn exclusions_reach_the_founder_or_block_the_restore() {
+    let mut facts = Facts { restore: Some(excluding()), ..with_the_file(Founding::Permitted(restored(3))) };
+    assert!(matches!(act(&facts), Step::Found { exclude, .. } if exclude == excluding().exclude));
+    edit(&mut facts, 0, |report| report.can_exclude_keys = false);
+    for founding in [Founding::Staging, Founding::Permitted(restored(3))] {
+        let mut facts = Facts { founding, ..facts.clone() };
+        assert!(
+            matches!(wait(&facts), Wait::RestoreFailed { problem, .. } if problem.contains("spec.sidecar.image"))
+        );
+        facts.pods.get_mut(&Ordinal(0)).unwrap().outdated = true;
+        assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+    }
+    facts.restore = Some(restore());
+    assert!(matches!(act(&facts), Step::Found { .. }), "an old sidecar still restores all keys");
 }

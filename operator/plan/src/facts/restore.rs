@@ -1,18 +1,53 @@
 //! The snapshot file that a cluster is restored from.
 
+use std::collections::BTreeSet;
+use std::fmt;
+
 use crate::ids::{MemberId, Sha256};
 
 /// The snapshot file that the spec wants a new cluster to begin with.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restore {
     /// Identifies the file, in words that people understand: a staged file counts only if it was staged with the same words.
     pub source: String,
     /// The file's digest, where the spec or a backup's record knows it: no other file counts.
     pub sha256: Option<Sha256>,
-    /// How many revisions after the file's the cluster begins; 0: as many as may have been written since the file was made.
+    /// How many revisions after the file's the cluster begins; 0: it begins at [`Facts::revision_floor`](super::Facts::revision_floor).
     pub revision_bump: i64,
+    /// The keys of the file that the cluster does not get.
+    pub exclude: Exclusions,
     /// How far the caller is with [`Step::Stage`](crate::decide::Step::Stage).
     pub staging: Staging,
+}
+
+/// The keys that a restore or a recovery leaves out. A key is left out if any rule matches it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Exclusions {
+    /// Every key that is attached to a lease, and all leases.
+    pub leased_keys: bool,
+    /// Every key that starts with one of these.
+    pub prefixes: BTreeSet<String>,
+}
+
+impl Exclusions {
+    /// Whether all keys are kept.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.leased_keys && self.prefixes.is_empty()
+    }
+}
+
+impl fmt::Display for Exclusions {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefixes =
+            self.prefixes.iter().map(|prefix| format!("{prefix:?}")).collect::<Vec<_>>().join(", ");
+        match (self.leased_keys, self.prefixes.is_empty()) {
+            (false, true) => write!(out, "no keys"),
+            (true, true) => write!(out, "leased keys"),
+            (false, false) => write!(out, "keys under {prefixes}"),
+            (true, false) => write!(out, "leased keys and keys under {prefixes}"),
+        }
+    }
 }
 
 /// How far the caller is with bringing a snapshot file to a member.

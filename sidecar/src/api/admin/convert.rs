@@ -5,10 +5,12 @@ use outrigger_core::admin::{AdminRequest, MemberSelector};
 use outrigger_core::level::Level;
 use outrigger_core::roster::{RosterEntry, RosterRole, Route};
 use outrigger_core::types::{ClusterId, Index, MemberId};
+use outrigger_proto::restore::prefix_problem;
 use outrigger_proto::v1;
 use outrigger_storage::identity::{Sha256, Staged};
 use tonic::{Code, Status};
 
+use crate::etcd_file::Exclusions;
 use crate::handle::lifecycle_commands::{Beginning, Founding, FoundingRefusal, LifecycleRefusal};
 
 /// # Errors
@@ -62,18 +64,29 @@ pub(super) fn staged(staged: Staged) -> v1::Staged {
 }
 
 /// # Errors
-/// `InvalidArgument` without a founding's fields, for a digest of another length, and for a negative bump.
-pub(super) fn beginning(request: v1::FoundFromRequest) -> Result<(v1::FoundRequest, Beginning), Status> {
-    let v1::FoundFromRequest { founding, sha256, revision_bump } = request;
+/// `InvalidArgument` for a digest of another length.
+pub(super) fn sha256(digest: &[u8]) -> Result<Sha256, Status> {
+    digest.try_into().map(Sha256).map_err(|_| Status::invalid_argument("sha256 must be 32 bytes long"))
+}
+
+/// # Errors
+/// `InvalidArgument` without a founding's fields, for a digest of another length, a negative bump, or an invalid prefix.
+pub(super) fn beginning(request: v1::RestoreRequest) -> Result<(v1::FoundRequest, Beginning), Status> {
+    let v1::RestoreRequest { founding, sha256: digest, revision_bump, exclude_leased_keys, exclude_prefixes } =
+        request;
     let founding = founding.ok_or_else(|| Status::invalid_argument("founding is missing"))?;
-    let sha256 = sha256.as_ref().try_into().map(Sha256);
-    let sha256 = sha256.map_err(|_| Status::invalid_argument("sha256 must be 32 bytes long"))?;
+    let sha256 = (!digest.is_empty()).then(|| sha256(&digest)).transpose()?;
+    if let Some(problem) = prefix_problem(&exclude_prefixes) {
+        return Err(Status::invalid_argument(format!("exclude_prefixes: {problem}")));
+    }
     if revision_bump < 0 {
         return Err(Status::invalid_argument(
             "revision_bump is negative: clients would see old revisions again",
         ));
     }
-    Ok((founding, Beginning { sha256, revision_bump: Some(revision_bump).filter(|bump| *bump != 0) }))
+    let revision_bump = Some(revision_bump).filter(|bump| *bump != 0);
+    let exclude = Exclusions { leased_keys: exclude_leased_keys, prefixes: exclude_prefixes };
+    Ok((founding, Beginning { sha256, revision_bump, exclude }))
 }
 
 /// # Errors

@@ -167,6 +167,17 @@ impl Admin for AdminContext {
         &self,
         request: Request<v1::FoundFromRequest>,
     ) -> Result<Response<v1::FoundResponse>, Status> {
+        let v1::FoundFromRequest { founding, sha256, revision_bump } = request.into_inner();
+        // Restore would take an empty digest for "no file".
+        convert::sha256(&sha256)?;
+        let request = v1::RestoreRequest { founding, sha256, revision_bump, ..v1::RestoreRequest::default() };
+        self.restore(Request::new(request)).await
+    }
+
+    async fn restore(
+        &self,
+        request: Request<v1::RestoreRequest>,
+    ) -> Result<Response<v1::FoundResponse>, Status> {
         let (founding, beginning) = convert::beginning(request.into_inner())?;
         let (founding, beginning) = (convert::founding(founding)?, Some(beginning));
         self.ask_lifecycle(|reply| LifecycleCommand::Found { founding, beginning, reply }).await?;
