@@ -43,6 +43,9 @@ pub struct Saved {
     /// What went wrong besides, such as an old file that could not be deleted.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// Whether the Job knew `keep.pruneReplacedClusters` and had it set.
+    #[serde(default)]
+    pub prunes_replaced_clusters: bool,
 }
 
 impl Report {

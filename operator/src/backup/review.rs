@@ -132,7 +132,7 @@ fn newest(
 }
 
 /// The schedule's records beyond those that are kept. Their files stay: the Job that makes a backup deletes old files. Complete ones of a former
-/// cluster of this name stay, too: nothing else says where its data is.
+/// cluster of this name stay, too: nothing else says where its data is. With `pruneReplacedClusters` they go, as their files do.
 fn old(ours: &[&RaftBackup], cluster: Option<&str>, keep: KeepSpec) -> Vec<String> {
     let is_of_cluster = |backup: &RaftBackup| {
         backup.status.as_ref().is_some_and(|status| status.cluster_id.as_deref() == cluster)
@@ -141,7 +141,7 @@ fn old(ours: &[&RaftBackup], cluster: Option<&str>, keep: KeepSpec) -> Vec<Strin
         let counts = |backup: &&&RaftBackup| {
             is_scheduled(backup)
                 && phase(backup) == Some(wanted)
-                && (wanted == BackupPhase::Failed || is_of_cluster(backup))
+                && (wanted == BackupPhase::Failed || keep.prune_replaced_clusters || is_of_cluster(backup))
         };
         let mut found: Vec<&&RaftBackup> = ours.iter().filter(counts).collect();
         found.sort_by_key(|backup| {

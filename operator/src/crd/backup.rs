@@ -11,6 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use super::meta_schema::{ConditionSchema, TimeSchema};
 
+/// The annotation by which a person confirms that a cluster replaces the others that back up under its name.
+///
+/// Its value is the cluster's ID, so a copy of the manifest in a drill has no effect.
+pub const TAKE_OVER_ANNOTATION: &str = "outrigger.dev/take-over-backups";
+
 /// Where a cluster's backups go, when they are made, and how many are kept.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
@@ -52,11 +57,14 @@ pub struct KeepSpec {
     #[serde(default)]
     #[schemars(range(min = 0, max = 36_500))]
     pub days: i32,
+    /// Count and delete the scheduled backups of the cluster IDs that a restore or a recovery has replaced, too. By default they stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prune_replaced_clusters: bool,
 }
 
 impl Default for KeepSpec {
     fn default() -> Self {
-        Self { last: default_last(), days: 0 }
+        Self { last: default_last(), days: 0, prune_replaced_clusters: false }
     }
 }
 

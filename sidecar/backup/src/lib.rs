@@ -14,6 +14,7 @@ pub mod retention;
 mod retry;
 mod role;
 mod s3;
+pub mod succession;
 #[cfg(test)]
 mod tests;
 mod trouble;

@@ -1,7 +1,7 @@
 //! What a backup is called: `PREFIX/NAMESPACE/CLUSTER/CLUSTER-ID/scheduled/20261129T120000Z-LABEL-ATTEMPT.db`.
 //!
 //! Files of the schedule have a folder of their own, in which old ones are deleted; what a person asked for is under `requested`. Each attempt has
-//! a key of its own, so that no two ever write the same one.
+//! a key of its own, so that no two ever write the same one. The attempt may end with a [`Mark`], which older releases read as part of it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,6 +14,9 @@ use time::{OffsetDateTime, PrimitiveDateTime};
 const MAX_PART_BYTES: usize = 253;
 const STAMP: &[BorrowedFormatItem<'_>] = format_description!("[year][month][day]T[hour][minute][second]Z");
 const STAMP_BYTES: usize = 16;
+const SITE: &str = ".site-";
+const UNCONFIRMED: &str = ".unconfirmed";
+const MAX_SITE_BYTES: usize = 32;
 
 /// Why a name cannot be part of a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +29,43 @@ pub enum NameError {
         "{0:?} cannot be part of a file's name: use 1 to 253 letters, digits, dots, dashes and underscores, and no dot first"
     )]
     Part(String),
+    /// A site has characters that a mark may not have.
+    #[error("{0:?} is not a site: use 1 to 32 letters, digits and dashes")]
+    Site(String),
+}
+
+/// Where a backup was taken; see [`crate::succession`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mark<'a> {
+    /// The site of its cluster.
+    pub site: &'a str,
+    /// False if that cluster may be a copy of one at another site.
+    pub is_confirmed: bool,
+}
+
+impl<'a> Mark<'a> {
+    /// The mark in a key, if it has one.
+    #[must_use]
+    pub fn of(key: &'a str) -> Option<Self> {
+        let name = key.rsplit('/').next()?.strip_suffix(".db")?;
+        let unconfirmed = name.strip_suffix(UNCONFIRMED);
+        let (_, site) = unconfirmed.unwrap_or(name).rsplit_once(SITE)?;
+        is_site(site).then_some(Self { site, is_confirmed: unconfirmed.is_none() })
+    }
+
+    /// An attempt with this mark, for [`file()`].
+    #[must_use]
+    pub fn after(self, attempt: &str) -> String {
+        format!("{attempt}{SITE}{}{}", self.site, if self.is_confirmed { "" } else { UNCONFIRMED })
+    }
+}
+
+/// Validates the name of a site.
+///
+/// # Errors
+/// [`NameError::Site`].
+pub fn site(text: &str) -> Result<String, NameError> {
+    if is_site(text) { Ok(text.to_owned()) } else { Err(NameError::Site(text.to_owned())) }
 }
 
 /// The folder of one cluster's backups in a store.
@@ -56,7 +96,20 @@ impl Home {
     #[must_use]
     pub fn folder(&self, cluster_id: u64, is_scheduled: bool) -> String {
         let kind = if is_scheduled { "scheduled" } else { "requested" };
-        format!("{}/{cluster_id:016x}/{kind}", self.0)
+        format!("{}/{kind}", self.cluster_folder(cluster_id))
+    }
+
+    /// The folder with all backups of one cluster ID.
+    #[must_use]
+    pub fn cluster_folder(&self, cluster_id: u64) -> String {
+        format!("{}/{cluster_id:016x}", self.0)
+    }
+
+    /// The cluster ID whose folder holds this key.
+    #[must_use]
+    pub fn cluster_of(&self, key: &str) -> Option<u64> {
+        let (id, _) = key.strip_prefix(&self.0)?.strip_prefix('/')?.split_once('/')?;
+        u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16)
     }
 
     /// The folders of other cluster ids that have backups among `keys`, the one with the newest backup first.
@@ -64,16 +117,15 @@ impl Home {
     pub fn other_clusters<'a>(&self, keys: impl Iterator<Item = &'a str>, cluster_id: u64) -> Vec<String> {
         let mut newest = BTreeMap::new();
         for key in keys {
-            let below = key.strip_prefix(&self.0).and_then(|rest| rest.strip_prefix('/')?.split_once('/'));
-            let id = below.and_then(|(id, _)| u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16));
-            if let (Some(id), Some(taken)) = (id.filter(|id| *id != cluster_id), taken(key)) {
+            if let (Some(id), Some(taken)) = (self.cluster_of(key).filter(|id| *id != cluster_id), taken(key))
+            {
                 let time = newest.entry(id).or_insert(taken);
                 *time = taken.max(*time);
             }
         }
         let mut newest: Vec<(u64, i64)> = newest.into_iter().collect();
         newest.sort_by_key(|(_, taken)| Reverse(*taken));
-        newest.into_iter().map(|(id, _)| format!("{}/{id:016x}", self.0)).collect()
+        newest.into_iter().map(|(id, _)| self.cluster_folder(id)).collect()
     }
 }
 
@@ -116,6 +168,11 @@ pub fn taken(key: &str) -> Option<i64> {
     }
     let at = PrimitiveDateTime::parse(name.get(..STAMP_BYTES)?, STAMP).ok()?;
     Some(at.assume_utc().unix_timestamp())
+}
+
+fn is_site(text: &str) -> bool {
+    (1..=MAX_SITE_BYTES).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 fn is_part(text: &str) -> bool {

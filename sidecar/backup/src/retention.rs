@@ -22,9 +22,20 @@ const DAY_SECONDS: i64 = 86_400;
 /// moment ago, so no other clock is needed. What the store calls later than that was written under a wrong clock, this time or then: it stays, and does not count.
 #[must_use]
 pub fn surplus<'a>(files: &'a [Stored], folder: &str, written: &str, keep: Keep) -> Vec<&'a str> {
+    surplus_across(files, &[folder.to_owned()], written, keep)
+}
+
+/// As [`surplus`], with the files of all `folders` counted together.
+#[must_use]
+pub fn surplus_across<'a>(
+    files: &'a [Stored],
+    folders: &[String],
+    written: &str,
+    keep: Keep,
+) -> Vec<&'a str> {
     let is_ours = |key: &str| {
-        let rest = key.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/'));
-        rest.is_some_and(|rest| !rest.contains('/')) && name::taken(key).is_some()
+        let parent = key.rsplit_once('/').map(|(parent, _)| parent);
+        folders.iter().any(|folder| Some(folder.as_str()) == parent) && name::taken(key).is_some()
     };
     let Some(now) = files.iter().find(|file| file.key == written).map(|file| file.modified) else {
         return Vec::new();

@@ -125,6 +125,56 @@ async fn a_backup_keeps_recent_files_and_warns_about_those_of_another_cluster() 
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drill_neither_prunes_nor_becomes_the_latest_backup_until_it_takes_over() -> Result<()> {
+    let work = tempfile::tempdir()?;
+    let cluster = Cluster::start(&binaries::outrigger()?, &work.path().join("members"), 1).await?;
+    let (claim, production) = (work.path().join("claim"), "shop/orders/0000000000000001");
+    let [scheduled, requested] = ["scheduled", "requested"]
+        .map(|kind| claim.join(production).join(kind).join("20200101T000000Z-a-b.site-eu.db"));
+    for file in [&scheduled, &requested] {
+        fs::create_dir_all(file.parent().context("no folder")?)?;
+        fs::write(file, "")?;
+    }
+    let (root, member) = (claim.display().to_string(), cluster.member(0)?.peer().to_string());
+    let common = [
+        ("OUTRIGGER_FOLDER", root.as_str()),
+        ("OUTRIGGER_MEMBERS", member.as_str()),
+        ("OUTRIGGER_CLUSTER", "shop/orders"),
+        ("OUTRIGGER_SCHEDULED", "true"),
+        ("OUTRIGGER_KEEP_LAST", "1"),
+        ("OUTRIGGER_RESTORED", "true"),
+        ("OUTRIGGER_SITE", "us"),
+    ];
+    let save = async |label, options: &[(&str, &str)]| {
+        backup(work.path(), "save", &[&common[..], &[("OUTRIGGER_LABEL", label)], options].concat()).await
+    };
+    let (prune, take_over) = (("OUTRIGGER_PRUNE_REPLACED_CLUSTERS", "true"), ("OUTRIGGER_TAKE_OVER", "true"));
+    for label in ["a", "b"] {
+        let report = save(label, &[prune]).await?;
+        let warning = report["warnings"][0].as_str().unwrap_or_default();
+        ensure!(warning.contains("unconfirmed") && scheduled.exists(), "{report}");
+    }
+    let latest =
+        [("OUTRIGGER_LATEST", "shop/orders"), ("OUTRIGGER_MEMBER", &member), ("OUTRIGGER_MEMBER_ID", "ff")];
+    let refused = backup(work.path(), "stage", &[&common[..], &latest].concat()).await?;
+    ensure!(refused["error"].as_str().is_some_and(|error| error.contains(production)), "{refused}");
+
+    let report = save("c", &[take_over]).await?;
+    ensure!(report["warnings"] == json!([]) && scheduled.exists(), "pruning is opt-in: {report}");
+    let report = save("d", &[take_over, prune]).await?;
+    ensure!(!scheduled.exists() && requested.exists(), "{report}");
+
+    let mut fetch = Command::new(binaries::outrigger()?);
+    let (file, key) = (work.path().join("fetched.db"), report["key"].as_str().context("no key")?);
+    fetch.args(["backup", "fetch", "--folder", &root, "--key", key]).arg(&file);
+    for (sha256, is_right) in [("00", false), (report["sha256"].as_str().context("no digest")?, true)] {
+        let output = fetch.env("OUTRIGGER_SHA256", sha256).output().await?;
+        ensure!(output.status.success() == is_right && file.exists() == is_right, "{output:?}");
+    }
+    Ok(())
+}
+
 /// The pod of `kubectl outrigger export` runs this command to stay alive.
 #[tokio::test]
 async fn txn_waits_for_its_input_without_output() -> Result<()> {

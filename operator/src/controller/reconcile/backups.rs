@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
@@ -16,6 +17,7 @@ use kube::runtime::watcher;
 use kube::{Api, Resource as _, ResourceExt as _};
 use outrigger_text::error_chain;
 use outrigger_tls::Who;
+use ring::digest;
 
 use super::pass::Tools;
 use super::requeue::LONGEST_BACKOFF;
@@ -30,13 +32,19 @@ use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::events::Note;
 use crate::controller::objects::watched::{Seen, api};
 use crate::crd::RaftCluster;
-use crate::crd::backup::{BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus};
+use crate::crd::backup::{
+    BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus, TAKE_OVER_ANNOTATION,
+};
 use crate::crd::conditions::{self, Verdict};
 
 /// How soon a backup that waits for its cluster, or whose Job is under way, is looked at again; the Job's end is seen at once.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 /// The wait for a write that is already under way.
 const SOON: Duration = Duration::from_secs(1);
+/// Kubernetes publishes its CA certificate in every namespace under this name.
+const ROOT_CA: &str = "kube-root-ca.crt";
+const SITE_VARIABLE: &str = "OUTRIGGER_SITE";
+const OLD_IMAGE: &str = "spec.backup.keep.pruneReplacedClusters had no effect on this backup: set spec.sidecar.image to a version that supports it";
 
 /// Looks after the RaftBackups of one namespace, or of all, until `stop`.
 pub(crate) async fn watch_backups(
@@ -104,7 +112,8 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
     let job = backup_job_name(name);
     let next = match jobs::state(&tools.client, (namespace, &job), &owner, Who::BackupJob).await? {
         JobState::Pending { why, generation: made_from } => {
-            if generation(tools, &live).await?.is_some_and(|now| made_from != Some(now)) {
+            if cluster_of(tools, &live).await?.is_some_and(|cluster| made_from != cluster.metadata.generation)
+            {
                 jobs::delete(&tools.client, (namespace, &job)).await?;
                 return Ok(Action::requeue(SOON));
             }
@@ -122,7 +131,16 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
             jobs::delete(&tools.client, (namespace, &job)).await?;
             return Ok(Action::requeue(SOON));
         }
-        JobState::Ended { report, .. } => {
+        JobState::Ended { mut report, generation: made_from, .. } => {
+            if let Report::Saved(saved) = &mut report
+                && is_scheduled(&live)
+                && !saved.prunes_replaced_clusters
+                && cluster_of(tools, &live).await?.is_some_and(|cluster| {
+                    prunes_replaced(&cluster) && cluster.metadata.generation == made_from
+                })
+            {
+                saved.warnings.push(OLD_IMAGE.to_owned());
+            }
             end(tools, live, report).await?;
             return Ok(Action::await_change());
         }
@@ -173,21 +191,36 @@ async fn carry_out(tools: &Tools, live: RaftBackup, next: Next) -> Result<Action
     }
 }
 
-/// The generation of a backup's RaftCluster; `None` if there is none.
-async fn generation(tools: &Tools, live: &RaftBackup) -> Result<Option<i64>, PassError> {
+/// A backup's RaftCluster; `None` if there is none.
+async fn cluster_of(tools: &Tools, live: &RaftBackup) -> Result<Option<RaftCluster>, PassError> {
     let (namespace, name) = (live.namespace().unwrap_or_default(), &live.spec.cluster);
     let clusters: Api<RaftCluster> = Api::namespaced(tools.client.clone(), &namespace);
-    let cluster = clusters.get_opt(name).await.doing(|| format!("reading RaftCluster {namespace}/{name}"))?;
-    Ok(cluster.and_then(|cluster| cluster.metadata.generation))
+    clusters.get_opt(name).await.doing(|| format!("reading RaftCluster {namespace}/{name}"))
+}
+
+fn prunes_replaced(cluster: &RaftCluster) -> bool {
+    cluster.spec.backup.as_ref().is_some_and(|backup| backup.keep.prune_replaced_clusters)
+}
+
+/// A fingerprint of this Kubernetes cluster, from its CA certificate; `None` if it publishes none, or if `spec.jobs.env` names the site.
+async fn site(tools: &Tools, cluster: &RaftCluster) -> Result<Option<String>, PassError> {
+    if cluster.spec.jobs.iter().flat_map(|jobs| &jobs.env).any(|variable| variable.name == SITE_VARIABLE) {
+        return Ok(None);
+    }
+    let namespace = cluster.namespace().unwrap_or_default();
+    let api: Api<ConfigMap> = Api::namespaced(tools.client.clone(), &namespace);
+    let root = api.get_opt(ROOT_CA).await.doing(|| format!("reading ConfigMap {namespace}/{ROOT_CA}"))?;
+    Ok(root.and_then(|root| root.data?.remove("ca.crt")).map(|certificate| {
+        let digest = digest::digest(&digest::SHA256, certificate.as_bytes());
+        digest.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect()
+    }))
 }
 
 /// Whether a backup without a Job can begin.
 async fn next(tools: &Tools, live: &RaftBackup) -> Result<Next, PassError> {
     let namespace = live.namespace().unwrap_or_default();
     let name = &live.spec.cluster;
-    let clusters: Api<RaftCluster> = Api::namespaced(tools.client.clone(), &namespace);
-    let cluster = clusters.get_opt(name).await.doing(|| format!("reading RaftCluster {namespace}/{name}"))?;
-    let Some(cluster) = cluster else {
+    let Some(cluster) = cluster_of(tools, live).await? else {
         return Ok(Next::Fail(format!("there is no RaftCluster {name} in the namespace {namespace}")));
     };
     let status = cluster.status.as_ref();
@@ -239,6 +272,8 @@ async fn begin(
         arguments.push(format!("--keep-last={}", spec.keep.last));
         arguments.push(format!("--keep-days={}", spec.keep.days));
     }
+    let mut options = options(live, cluster, spec);
+    options.extend(site(tools, cluster).await?.map(|site| (SITE_VARIABLE, site)));
     let owner = live.controller_owner_ref(&()).unwrap_or_default();
     let blueprint = JobBlueprint {
         name: &backup_job_name(&live.name_any()),
@@ -250,7 +285,7 @@ async fn begin(
         store: &spec.to,
         account: spec.service_account_name.as_deref(),
         arguments: &arguments,
-        options: &options(live, cluster, spec),
+        options: &options,
         is_read_only: false,
     };
     jobs::create(&tools.client, blueprint, Who::BackupJob).await
@@ -269,6 +304,13 @@ fn options(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec) -> Vec<(
     let is_recovered = recovery.is_some_and(|recovery| !recovery.retired_clusters.is_empty());
     if is_recovered || status.is_some_and(|status| status.restored.is_some()) {
         options.push(("OUTRIGGER_RESTORED", "true".to_owned()));
+    }
+    let cluster_id = status.and_then(|status| status.cluster_id.as_ref());
+    if cluster_id.is_some() && cluster.annotations().get(TAKE_OVER_ANNOTATION) == cluster_id {
+        options.push(("OUTRIGGER_TAKE_OVER", "true".to_owned()));
+    }
+    if prunes_replaced(cluster) {
+        options.push(("OUTRIGGER_PRUNE_REPLACED_CLUSTERS", "true".to_owned()));
     }
     options
 }

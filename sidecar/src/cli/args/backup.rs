@@ -113,6 +113,16 @@ pub(in crate::cli) struct SaveArgs {
     /// The cluster was restored from a backup: do not warn about files of earlier clusters with its name
     #[arg(long, env = "OUTRIGGER_RESTORED")]
     pub(in crate::cli) restored: bool,
+    /// Where the cluster runs, used in the file name. If the latest backup is another cluster's from another site, this backup is
+    /// marked as unconfirmed, and --latest does not select it
+    #[arg(long, value_name = "NAME", env = "OUTRIGGER_SITE", value_parser = outrigger_backup::name::site)]
+    pub(in crate::cli) site: Option<String>,
+    /// Confirm that this cluster replaces the other clusters of its name, also those at other sites
+    #[arg(long, env = "OUTRIGGER_TAKE_OVER")]
+    pub(in crate::cli) take_over: bool,
+    /// With --keep-last or --keep-days: also delete the scheduled backups of replaced cluster IDs. Needs --restored and --site, or --take-over
+    #[arg(long, env = "OUTRIGGER_PRUNE_REPLACED_CLUSTERS")]
+    pub(in crate::cli) prune_replaced_clusters: bool,
     #[command(flatten)]
     pub(in crate::cli) report: ReportArgs,
 }
@@ -120,7 +130,7 @@ pub(in crate::cli) struct SaveArgs {
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ReportArgs {
     /// Write the result or the error to this file as JSON of at most 4,000 bytes: a Job's /dev/termination-log
-    #[arg(long = "report", value_name = "FILE", env = "OUTRIGGER_REPORT")]
+    #[arg(id = "report", long = "report", value_name = "FILE", env = "OUTRIGGER_REPORT")]
     pub(in crate::cli) file: Option<PathBuf>,
 }
 
@@ -142,6 +152,14 @@ pub(in crate::cli) struct FetchArgs {
     pub(in crate::cli) key: String,
     /// The local file
     pub(in crate::cli) file: PathBuf,
+    /// Expected SHA-256 of the file
+    #[arg(long, value_name = "HEX", env = "OUTRIGGER_SHA256")]
+    pub(in crate::cli) sha256: Option<String>,
+    /// Fail if a cluster with this storage quota cannot restore the file
+    #[arg(long, value_name = "N", env = "OUTRIGGER_QUOTA_BYTES")]
+    pub(in crate::cli) quota_bytes: Option<u64>,
+    #[command(flatten)]
+    pub(in crate::cli) report: ReportArgs,
 }
 
 #[derive(Debug, Args)]

@@ -124,29 +124,54 @@ fn newest_first(files: Vec<Stored>) -> Vec<(i64, Stored)> {
 }
 
 async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
-    let (store, _) = open_with(&args.store, Duration::ZERO)?;
-    let (found, sha256) = download(&store, &args.key, &args.file, u64::MAX).await?;
-    let Found { keys, revision, bytes, .. } = found;
+    let report = report::Report::open(&args.report)?;
+    let work = async {
+        let (store, _) = open_with(&args.store, Duration::ZERO)?;
+        let wanted =
+            Download { key: &args.key, sha256: args.sha256.as_deref(), quota_bytes: args.quota_bytes };
+        let (Found { keys, revision, bytes, .. }, sha256) = download(&store, wanted, &args.file).await?;
+        Ok(Fetched { file: &args.file, key: &args.key, keys, revision, bytes, sha256: hex(&sha256) })
+    };
+    let fetched = report.finish(work.await)?;
     match output.format() {
-        Format::Json => {
-            output.json(&json!({ "file": args.file, "keys": keys, "revision": revision, "bytes": bytes, "sha256": hex(&sha256) }))?;
-        }
+        Format::Json => output.json(&fetched)?,
         Format::Table => {
-            let said =
-                format!("{keys} keys at revision {revision}: {bytes} bytes saved at {}", args.file.display());
-            output.line(&said)?;
+            let Fetched { file, keys, revision, bytes, .. } = fetched;
+            output.line(&format!(
+                "{keys} keys at revision {revision}: {bytes} bytes saved at {}",
+                file.display()
+            ))?;
         }
     }
     Ok(())
 }
 
+/// The result of `backup fetch`.
+#[derive(Debug, serde::Serialize)]
+struct Fetched<'a> {
+    file: &'a Path,
+    key: &'a str,
+    keys: usize,
+    revision: i64,
+    bytes: u64,
+    sha256: String,
+}
+
+/// A file to download, and what it must satisfy.
+#[derive(Clone, Copy, Debug)]
+struct Download<'a> {
+    key: &'a str,
+    sha256: Option<&'a str>,
+    quota_bytes: Option<u64>,
+}
+
 /// Copies a file of the store, which gets its name once it was decoded as a restore would; returns its SHA-256, too.
 async fn download(
     store: &Store,
-    key: &str,
+    wanted: Download<'_>,
     to: &Path,
-    quota_bytes: u64,
 ) -> Result<(Found, digest::Digest), CliError> {
+    let (key, quota_bytes) = (wanted.key, wanted.quota_bytes.unwrap_or(u64::MAX));
     let mut draft = Draft::create(to)?;
     let mut checksum = digest::Context::new(&digest::SHA256);
     // The member takes no longer one either.
@@ -165,9 +190,17 @@ async fn download(
     });
     read.await?;
     let found = etcd_file::read_within(draft.path(), quota_bytes).map_err(|problem| problem.of(key))?;
+    let sha256 = checksum.finish();
+    if let Some(expected) = wanted.sha256.filter(|expected| !expected.eq_ignore_ascii_case(&hex(&sha256))) {
+        return Err(CliError::OtherFile {
+            key: key.to_owned(),
+            found: hex(&sha256),
+            expected: expected.to_owned(),
+        });
+    }
     let total = draft.written();
     draft.finish(total)?;
-    Ok((found, checksum.finish()))
+    Ok((found, sha256))
 }
 
 fn hex(digest: &digest::Digest) -> String {

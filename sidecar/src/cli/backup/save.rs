@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use outrigger_backup::Store;
-use outrigger_backup::name::{self, Home};
+use outrigger_backup::name::{self, Home, Mark};
 use outrigger_backup::retention::{self, Keep};
+use outrigger_backup::succession::{Succession, Writer};
+use outrigger_backup::{Store, Stored};
 use outrigger_proto::v1;
 use outrigger_text::{Progress, error_chain};
 use ring::digest;
@@ -37,6 +38,9 @@ struct Saved {
     taken: String,
     member: String,
     warnings: Vec<String>,
+    /// Tells the operator that this version has not ignored `--prune-replaced-clusters`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    prunes_replaced_clusters: bool,
 }
 
 pub(super) async fn save(
@@ -65,7 +69,11 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     // Whatever is wrong with the names is said before anything is copied.
     let own = || rustix::system::uname().nodename().to_string_lossy().into_owned();
     let attempt = args.attempt.clone().unwrap_or_else(own);
+    let site = args.site.as_deref();
+    let marked =
+        |is_confirmed| site.map_or(attempt.clone(), |site| Mark { site, is_confirmed }.after(&attempt));
     name::file(0, &args.label, &attempt)?;
+    name::file(0, &args.label, &marked(false))?;
     let file = work_file(&args.work_dir, &format!("{attempt}.db"))?;
     let members: Result<Vec<_>, _> =
         args.members.iter().map(|member| connect::address("--members", member)).collect();
@@ -75,21 +83,33 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let taken = i64::try_from(now).unwrap_or(i64::MAX);
     let (member, found) = take(endpoints, &members?, args, &file.0).await?;
-    let folder = home.folder(member.status.cluster_id, args.scheduled);
-    let key = format!("{folder}/{}", name::file(taken, &args.label, &attempt)?);
-    let sha256 = send(&store, &key, &file.0).await?;
+    let cluster_id = member.status.cluster_id;
     let mut warnings = Vec::new();
-    if !args.restored {
-        warnings.extend(other_clusters(&store, &home, member.status.cluster_id).await);
-    }
+    let files = store.list(home.path()).await.unwrap_or_else(|error| {
+        warnings.push(format!("cannot check for backups of other clusters: {}", error_chain(&error)));
+        Vec::new()
+    });
+    let succession = Succession::new(&home, &files, Writer { cluster_id, site, takes_over: args.take_over });
+    let name = name::file(taken, &args.label, &marked(succession.original().is_none()))?;
+    let key = format!("{}/{name}", home.folder(cluster_id, args.scheduled));
+    let sha256 = send(&store, &key, &file.0).await?;
+    // A cluster that started empty has replaced nobody's data: it may have been recreated by mistake.
+    let is_successor = args.restored || args.take_over;
+    let unrelated = other_clusters(&files, &home, cluster_id)
+        .filter(|_| !is_successor && succession.original().is_none());
+    warnings.extend(unrelated.or_else(|| copy_warning(&succession, &home, cluster_id)));
     if args.scheduled && (args.keep_last.is_some() || args.keep_days.is_some()) {
         let last = usize::try_from(args.keep_last.unwrap_or(1)).unwrap_or(usize::MAX);
         let keep = Keep { last, days: args.keep_days.unwrap_or(0), since: args.keep_since };
-        warnings.extend(tidy(&store, (&folder, &key), keep).await);
+        let replaced =
+            succession.replaced().into_iter().filter(|_| args.prune_replaced_clusters && is_successor);
+        let folders: Vec<String> = replaced.chain([cluster_id]).map(|id| home.folder(id, true)).collect();
+        warnings.extend(tidy(&store, &folders, &key, keep).await);
     }
     let Found { revision, keys, bytes, .. } = found;
     let (sha256, taken, member) = (hex(&sha256), rfc3339(taken), member.status.name);
-    Ok(Saved { key, revision, keys, bytes, sha256, taken, member, warnings })
+    let prunes_replaced_clusters = args.prune_replaced_clusters;
+    Ok(Saved { key, revision, keys, bytes, sha256, taken, member, warnings, prunes_replaced_clusters })
 }
 
 /// Takes a snapshot of the best member that gives one, and decodes it.
@@ -142,14 +162,27 @@ async fn send(store: &Store, key: &str, from: &Path) -> Result<digest::Digest, C
     Err(problem)
 }
 
+/// A warning if this cluster may be a copy of another one, or if two clusters take turns at writing the latest backup.
+fn copy_warning(succession: &Succession<'_>, home: &Home, cluster_id: u64) -> Option<String> {
+    if let Some(original) = succession.original() {
+        return Some(format!(
+            "this backup is unconfirmed, because {} has backups from another site (Kubernetes cluster), and a restore of the latest backup \
+             stops while it is the newest. For a drill, back up to another prefix and delete {}. If this cluster replaces the other, annotate \
+             the RaftCluster with outrigger.dev/take-over-backups={cluster_id:016x} (--take-over) and take another backup",
+            home.cluster_folder(original),
+            home.cluster_folder(cluster_id)
+        ));
+    }
+    Some(format!(
+        "another running cluster with this name, such as a drill, writes backups to {}, so the latest backup in {} may be its: give one of \
+         the two another prefix",
+        home.cluster_folder(succession.concurrent()?),
+        home.path()
+    ))
+}
+
 /// A warning if another cluster with this name has backups: this one may have been recreated empty by mistake.
-async fn other_clusters(store: &Store, home: &Home, cluster_id: u64) -> Option<String> {
-    let files = match store.list(home.path()).await {
-        Ok(files) => files,
-        Err(error) => {
-            return Some(format!("cannot check for backups of other clusters: {}", error_chain(&error)));
-        }
-    };
+fn other_clusters(files: &[Stored], home: &Home, cluster_id: u64) -> Option<String> {
     let mut folders = home.other_clusters(files.iter().map(|file| file.key.as_str()), cluster_id);
     // The warning must fit in an Event.
     folders.truncate(3);
@@ -164,13 +197,16 @@ async fn other_clusters(store: &Store, home: &Home, cluster_id: u64) -> Option<S
 }
 
 /// Deletes what the schedule does not keep; what cannot be deleted is a warning, because the new backup is there.
-async fn tidy(store: &Store, (folder, written): (&str, &str), keep: Keep) -> Vec<String> {
-    let files = match store.list(folder).await {
-        Ok(files) => files,
-        Err(error) => return vec![format!("old backups stay: {}", error_chain(&error))],
-    };
+async fn tidy(store: &Store, folders: &[String], written: &str, keep: Keep) -> Vec<String> {
+    let mut files = Vec::new();
+    for folder in folders {
+        match store.list(folder).await {
+            Ok(listed) => files.extend(listed),
+            Err(error) => return vec![format!("old backups stay: {}", error_chain(&error))],
+        }
+    }
     let mut warnings = Vec::new();
-    for key in retention::surplus(&files, folder, written, keep) {
+    for key in retention::surplus_across(&files, folders, written, keep) {
         if let Err(error) = store.delete(key).await {
             warnings.push(format!("{key} stays: {}", error_chain(&error)));
         }

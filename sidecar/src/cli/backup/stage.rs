@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use outrigger_backup::{Store, name};
+use outrigger_backup::{Store, name, succession};
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{StageRequest, Staged};
 use outrigger_text::Progress;
@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use super::report::Report;
-use super::{download, hex, newest_first, nothing_in, open, rfc3339, work_file};
+use super::{Download, download, hex, newest_first, nothing_in, open, rfc3339, work_file};
 use crate::cli::args::backup::StageArgs;
 use crate::cli::connect::{self, Asked, Endpoints};
 use crate::cli::error::CliError;
@@ -93,16 +93,16 @@ async fn work(endpoints: &Endpoints, args: &StageArgs) -> Result<Outcome, CliErr
                 confirm_none(&store, folder, meant.iter().flatten()).await?;
                 return Ok(Outcome::NoBackup { folder: folder.to_owned() });
             }
-            let newest = newest_first(files).into_iter().next();
-            newest.ok_or_else(|| nothing_in(folder))?.1.key
+            let backups = newest_first(files);
+            let newest = succession::latest(backups.iter().map(|(_, file)| file.key.as_str()));
+            let newest = newest.map_err(|ambiguous| CliError::Usage(ambiguous.to_string()))?;
+            newest.ok_or_else(|| nothing_in(folder))?.to_owned()
         }
     };
     let file = work_file(&args.work_dir, "staged.db")?;
-    let (found, sha256) = download(&store, &key, &file.0, args.quota_bytes.unwrap_or(u64::MAX)).await?;
+    let wanted = Download { key: &key, sha256: args.sha256.as_deref(), quota_bytes: args.quota_bytes };
+    let (found, sha256) = download(&store, wanted, &file.0).await?;
     let digest = hex(&sha256);
-    if let Some(expected) = args.sha256.as_ref().filter(|expected| !expected.eq_ignore_ascii_case(&digest)) {
-        return Err(CliError::OtherFile { key, found: digest, expected: expected.clone() });
-    }
     let mut source = args.source.clone().unwrap_or_else(|| key.clone());
     while source.len() > MAX_SOURCE_BYTES {
         source.pop();

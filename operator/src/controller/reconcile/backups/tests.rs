@@ -142,3 +142,56 @@ async fn a_backup_is_pending_until_its_pod_runs_and_picks_up_a_corrected_spec() 
         assert_eq!(reconciled(&api).await.phase, Some(phase), "a pod of the {job_uid} Job");
     }
 }
+
+/// The value of a variable in the Job of a cluster that `change` has edited.
+async fn variable(name: &str, change: impl FnOnce(&mut Value)) -> Option<String> {
+    let api = api("scheduled");
+    api.put("/api/v1/namespaces/shop/configmaps/kube-root-ca.crt", json!({"data": {"ca.crt": "abc"}}));
+    edit(&api, CLUSTER, change);
+    reconciled(&api).await;
+    let job = api.get(JOB).unwrap();
+    let env = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
+    Some(env.iter().rfind(|variable| variable["name"] == name)?["value"].as_str()?.to_owned())
+}
+
+#[tokio::test]
+async fn the_site_is_the_kubernetes_ca_unless_the_user_names_it() {
+    assert_eq!(variable(SITE_VARIABLE, |_| {}).await.unwrap(), "ba7816bf");
+    let jobs = json!({"env": [{"name": SITE_VARIABLE, "value": "eu"}]});
+    assert_eq!(variable(SITE_VARIABLE, |cluster| cluster["spec"]["jobs"] = jobs).await.unwrap(), "eu");
+}
+
+#[tokio::test]
+async fn a_copied_take_over_annotation_has_no_effect() {
+    for (id, takes_over) in [("00000000000000c1", true), ("00000000000000c0", false)] {
+        let annotate =
+            |cluster: &mut Value| cluster["metadata"]["annotations"] = json!({TAKE_OVER_ANNOTATION: id});
+        assert_eq!(variable("OUTRIGGER_TAKE_OVER", annotate).await.is_some(), takes_over);
+    }
+}
+
+#[tokio::test]
+async fn an_image_that_ignores_the_pruning_of_replaced_clusters_causes_a_warning() {
+    for is_supported in [true, false] {
+        let api = api("scheduled");
+        edit(&api, CLUSTER, |cluster| {
+            cluster["spec"]["backup"]["keep"]["pruneReplacedClusters"] = json!(true)
+        });
+        reconciled(&api).await;
+        assert!(api.get(JOB).unwrap().to_string().contains("OUTRIGGER_PRUNE_REPLACED_CLUSTERS"));
+        edit(&api, JOB, |job| {
+            job["metadata"]["uid"] = json!("first");
+            job["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
+        });
+        let report = json!({"key": "k", "revision": 1, "keys": 1, "bytes": 1, "sha256": "00", "prunes_replaced_clusters": is_supported});
+        let mut ended = pod("first", "Succeeded");
+        ended["status"]["containerStatuses"] = json!([{
+            "name": crate::cluster::build::job::WORKER, "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            "state": {"terminated": {"exitCode": 0, "message": report.to_string()}},
+        }]);
+        list(&api, PODS, &[ended]);
+        let status = reconciled(&api).await;
+        assert_eq!(status.phase, Some(BackupPhase::Complete));
+        assert_eq!(status.message.as_deref(), (!is_supported).then_some(OLD_IMAGE));
+    }
+}
