@@ -128,8 +128,7 @@ impl Config {
         let auth = auth::read(&mut reader);
         let (memory, capacity) = memory::read(&mut reader, &sizes, ports.app.is_some());
         let gateway = gateway::read(&mut reader);
-        let http_token_file =
-            reader.optional("http-token-file", |text| path(text, "/etc/outrigger/http-token"));
+        let token_file = reader.optional("http-token-file", |text| path(text, "/etc/outrigger/http-token"));
         let log_level = reader.with("log-level", String::new(), parse::log_level);
         let log_format = reader.with("log-format", parse::LogFormat::Text, parse::log_format);
         let worker_threads =
@@ -156,7 +155,7 @@ impl Config {
             capacity,
             memory,
             gateway,
-            http_token_file,
+            http_token_file: token_file,
             cluster_size: founding.cluster_size,
             found: founding.found,
             restore: founding.restore,
