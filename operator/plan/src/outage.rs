@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use outrigger_mutants::mutant;
+
 use crate::facts::Facts;
 
 /// How long a leader Service that had a leader may be without an endpoint. A failover normally takes less.
@@ -11,4 +13,5 @@ pub const NO_LEADER_AFTER: Duration = Duration::from_secs(30);
 #[must_use]
 pub fn has_lost_leader(facts: &Facts) -> bool {
     facts.rollout.no_endpoint_for.is_some_and(|time| time >= NO_LEADER_AFTER)
+        && !mutant!(ApplicationOutageHidden)
 }

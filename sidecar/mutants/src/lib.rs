@@ -204,6 +204,33 @@ mutants! {
     LearnerPromoted = "learner-promoted",
     /// a permanent learner serves linearizable reads without asking the leader
     LearnerReadsAlone = "learner-reads-alone",
+    // The simulator looks for the bugs whose names begin with `application-` only in runs with a database.
+    /// an update takes the application's leader in the order of its ordinal
+    ApplicationLeaderIgnored = "application-leader-ignored",
+    /// a storage class change takes the application's leader in the order of its ordinal
+    ApplicationLeaderMoved = "application-leader-moved",
+    /// the application's leader is updated out of turn as soon as its sidecar is down
+    ApplicationLeaderTakenForDead = "application-leader-taken-for-dead",
+    /// the application's leader restarts although a standby has only just become ready
+    ApplicationStandbyNotAwaited = "application-standby-not-awaited",
+    /// the application's leader restarts while a newer template is being applied
+    ApplicationTemplateUntried = "application-template-untried",
+    /// an update goes on during a failover
+    ApplicationFailoverNotAwaited = "application-failover-not-awaited",
+    /// a revert stops at a standby that needs a leader to become ready
+    ApplicationRevertBlocked = "application-revert-blocked",
+    /// a scale-down removes the application's leader
+    ApplicationLeaderRemoved = "application-leader-removed",
+    /// a scale-down does not wait for the previous pod to terminate
+    ApplicationPodsRemovedTogether = "application-pods-removed-together",
+    /// a scale-down goes on while the application has no leader
+    ApplicationLeaderNotNeeded = "application-leader-not-needed",
+    /// a scale-down goes on while a remaining pod is not ready
+    ApplicationReadinessIgnored = "application-readiness-ignored",
+    /// an application's volume is deleted as soon as its pod is gone
+    ApplicationVolumeDeletedEarly = "application-volume-deleted-early",
+    /// a leader Service without an endpoint does not affect the phase
+    ApplicationOutageHidden = "application-outage-hidden",
 }
 
 static ALIVE: AtomicU8 = AtomicU8::new(u8::MAX);

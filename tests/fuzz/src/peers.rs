@@ -33,6 +33,7 @@ pub fn peer_message(script: &[u8]) {
                 restores: false,
                 apps: false,
                 auth: false,
+                database: false,
                 faults,
             };
             (World::to_be_forged(schedule, 30 * SECOND), 0)

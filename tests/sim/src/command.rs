@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::coverage::{BOUNDARIES, LASTING, LEARNERS, STEPS, VALUES, VERSIONS};
+use crate::coverage::{BOUNDARIES, DATABASE, LASTING, LEARNERS, STEPS, VALUES, VERSIONS};
 use crate::generate::Shape;
 use crate::input::{BadInput, Many, One, What, asked, make_room};
 use crate::input::{SHRINKING_RUNS, ShapeArgs, chosen};
 use crate::runs::{Plan, Total, note_panics, run, run_seeds};
-use crate::schedule::{Kind, Schedule};
+use crate::schedule::{DatabaseFault, Kind, Schedule};
 use crate::shrink::shrink;
 use crate::world::{Outcome, SECOND};
 
@@ -81,6 +81,7 @@ fn many_runs(many: &Many) -> anyhow::Result<()> {
         budget: Duration::from_secs(many.budget_seconds),
         threads: many.threads,
         stop_at_failure: false,
+        only_databases: many.only_databases,
         observer: Some(tell_progress),
     };
     let total = run_seeds(plan, many.shape.into(), None);
@@ -112,7 +113,9 @@ fn mutants(only: &[String], seeds: u64, threads: usize, shape: ShapeArgs) -> any
     let chosen = chosen(only)?;
     let tried = chosen.len();
     for mutant in chosen {
-        let mut hunt = Hunt { name: mutant.name(), next: 1, last: seeds, threads, shape: shape.into() };
+        let only_databases = mutant.name().starts_with("application-");
+        let mut hunt =
+            Hunt { name: mutant.name(), next: 1, last: seeds, threads, shape: shape.into(), only_databases };
         let mut total = hunt.next_failure();
         all_runs.merge(&total);
         if total.failures.is_empty() {
@@ -145,6 +148,8 @@ struct Hunt {
     last: u64,
     threads: usize,
     shape: Shape,
+    /// The bug is in the protection of an application, which no other run has.
+    only_databases: bool,
 }
 
 impl Hunt {
@@ -153,7 +158,15 @@ impl Hunt {
         let count = (self.last + 1).saturating_sub(self.next);
         let budget = Duration::from_secs(3_600);
         let (first, threads) = (self.next, self.threads);
-        let plan = Plan { first, count, budget, threads, stop_at_failure: true, observer: None };
+        let plan = Plan {
+            first,
+            count,
+            budget,
+            threads,
+            stop_at_failure: true,
+            only_databases: self.only_databases,
+            observer: None,
+        };
         let total = run_seeds(plan, self.shape, Some(self.name));
         self.next = total.failures.first().map_or(self.last + 1, |found| found.schedule.seed + 1);
         total
@@ -192,8 +205,13 @@ fn replaying(schedule: &Schedule, replicas: Option<u8>) -> String {
     }
 }
 
+fn fault_names() -> Vec<&'static str> {
+    [&Kind::NAMES[..], &DatabaseFault::NAMES].concat()
+}
+
 fn unmet(total: &Total) -> Vec<&'static str> {
-    let all = [&Kind::NAMES[..], &STEPS, &VALUES, &VERSIONS, &LEARNERS, &LASTING, &BOUNDARIES].concat();
+    let all = [&fault_names()[..], &STEPS, &VALUES, &VERSIONS, &LEARNERS, &DATABASE, &LASTING, &BOUNDARIES]
+        .concat();
     all.into_iter().filter(|what| total.coverage.of(what) == 0).collect()
 }
 
@@ -203,8 +221,8 @@ fn summary(total: &Total) -> String {
         asked.map(|(what, count)| format!("{what} {count}")).collect::<Vec<_>>().join(", ")
     };
     let (is_fault, is_end) =
-        (|what: &str| Kind::NAMES.contains(&what), |what: &str| BOUNDARIES.contains(&what));
-    let faults: u64 = Kind::NAMES.iter().map(|kind| total.coverage.of(kind)).sum();
+        (|what: &str| fault_names().contains(&what), |what: &str| BOUNDARIES.contains(&what));
+    let faults: u64 = fault_names().iter().map(|kind| total.coverage.of(kind)).sum();
     format!(
         "steps: {}\nends: {}\nsim: {}, {} violations; {faults} faults: {}",
         listed(&|what| !is_fault(what) && !is_end(what)),

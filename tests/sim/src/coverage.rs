@@ -102,6 +102,18 @@ pub const VERSIONS: [&str; 3] =
 pub const LEARNERS: [&str; 4] =
     ["learner joined", "learner removed", "all learners lost", "leader left with only learners"];
 
+/// What happens only in runs with a database; every set of runs has to have met each.
+pub const DATABASE: [&str; 8] = [
+    "database promoted",
+    "database restarted",
+    "sidecar updated in place",
+    "primary restarted by the operator",
+    "scale-down waited for a switchover",
+    "database pod removed",
+    "database volume deleted",
+    "settled during a long outage of the database",
+];
+
 /// The lasting faults of a settled cluster; every set of runs has to have met each.
 pub const LASTING: [&str; 6] = [
     "lasting hung disk",

@@ -3,7 +3,10 @@
 //! Each run draws a few kinds of faults and a rate. Over many seeds all kinds are combined; within one run the same kinds recur
 //! often enough to reach unusual states.
 
+mod database;
 mod learners;
+
+pub use database::has_database;
 
 use crate::random::Random;
 use crate::schedule::{Fault, Kind, Schedule, ValueCall};
@@ -26,6 +29,11 @@ const OF_VALUES: u64 = 0x5c4e_7a1e;
 /// The schedule of a seed.
 #[must_use]
 pub fn schedule(seed: u64, shape: Shape) -> Schedule {
+    if has_database(seed) { database::schedule(seed, shape) } else { without_database(seed, shape) }
+}
+
+/// A seed's faults of disks, processes and the network.
+pub(crate) fn without_database(seed: u64, shape: Shape) -> Schedule {
     let mut random = Random::new(seed, PURPOSE);
     let drawn = match random.below(20) {
         0 => 1,
@@ -93,6 +101,7 @@ pub fn schedule(seed: u64, shape: Shape) -> Schedule {
         restores,
         apps,
         auth,
+        database: false,
         faults,
     };
     if shape.replicas.is_none() {

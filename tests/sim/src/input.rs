@@ -80,6 +80,9 @@ pub(crate) struct Many {
     /// Fail if a kind of fault, a step or a boundary was never met
     #[arg(long)]
     pub(crate) all_met: bool,
+    /// Skip the seeds that have no database
+    #[arg(long, conflicts_with = "all_met")]
+    pub(crate) only_databases: bool,
     /// Runs that shrinking the first failure may take; 0: it is left as it is
     #[arg(long, default_value_t = SHRINKING_RUNS)]
     pub(crate) shrinking_runs: usize,

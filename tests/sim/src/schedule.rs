@@ -2,10 +2,12 @@
 //!
 //! A seed expands to a schedule, a failing run is shrunk to one, and a file replays one.
 
+mod database;
 mod validate;
 
 use serde::{Deserialize, Serialize};
 
+pub use database::{Container, DatabaseFault, Target};
 pub use validate::{REPLICAS, SECONDS};
 
 /// In a run with learners, this pod is the first learner, and only the pods before it can be voters.
@@ -40,6 +42,9 @@ pub struct Schedule {
     /// Users write while their permissions change, and auth is enabled and disabled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auth: bool,
+    /// Beside each pod runs a database with a primary and a synchronous standby.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub database: bool,
     /// In order of time.
     pub faults: Vec<Fault>,
 }
@@ -135,6 +140,8 @@ pub enum Kind {
     ValueRot { pod: u8 },
     /// The next such call to a value file fails, in this process or a later one; with `power`, a power cut follows.
     FailedValueCall { pod: u8, call: ValueCall, power: bool },
+    /// An edit or a fault in a run with a database.
+    Database(DatabaseFault),
 }
 
 /// A call to a value file.
@@ -199,6 +206,7 @@ impl Kind {
             Self::UsedUpQuota { .. } => "used-up quota",
             Self::ValueRot { .. } => "bit rot in a value",
             Self::FailedValueCall { .. } => "failed call to a value file",
+            Self::Database(fault) => fault.name(),
         }
     }
 
@@ -243,11 +251,12 @@ impl Kind {
             | Self::FalseAlarm { .. }
             | Self::OperatorCrash
             | Self::ForgetRegister
+            | Self::Database(_)
             | Self::Roll => None,
         }
     }
 
-    /// All names, to check that a set of runs has met each.
+    /// All names but those of [`DatabaseFault`], to check that a set of runs has met each.
     pub const NAMES: [&'static str; 36] = [
         "kill",
         "power cut",

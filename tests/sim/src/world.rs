@@ -12,6 +12,7 @@ mod calls;
 mod claims;
 mod clients;
 mod compactions;
+mod database;
 mod disaster;
 mod empty;
 mod end;
@@ -117,6 +118,7 @@ pub struct World {
     pods: Vec<pods::Pod>,
     addresses: pods::Addresses,
     apps: apps::Apps,
+    database: database::Database,
     links: streams::Links,
     clients: clients::Clients,
     users: users::Users,
@@ -188,6 +190,7 @@ impl World {
             pods: Vec::new(),
             addresses: pods::Addresses::default(),
             apps: apps::Apps::new(seed),
+            database: database::Database::new(seed),
             links: streams::Links::default(),
             clients: clients::Clients::new(seed, schedule.clients),
             users: users::Users::new(seed),
@@ -225,6 +228,7 @@ impl World {
         self.start_watchers();
         self.start_apps();
         self.start_users();
+        self.start_database();
     }
 
     /// Runs the schedule to its end: the safety phase, the healing, the liveness phase, the judgement of the history.
@@ -297,6 +301,7 @@ impl World {
             Happening::ClientCall(client, call) => self.call_arrives(client, call),
             Happening::Watcher(client) => self.watcher_acts(client),
             Happening::Apps => self.apps_act(),
+            Happening::Database => self.database_acts(),
             Happening::Users => self.users_act(),
             Happening::Operator(operator) => self.operator_acts(operator),
             Happening::Tear(at) => self.tear(at),

@@ -22,3 +22,10 @@ fn a_seed_with_learners_violates_nothing() {
         assert!(outcome.coverage.of(step) > 0, "{step}");
     }
 }
+
+#[test]
+fn a_seed_with_a_database_violates_nothing() {
+    let outcome = run(&schedule(5, Shape { seconds: 150, replicas: None }), false);
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.coverage.of("database promoted") > 0);
+}

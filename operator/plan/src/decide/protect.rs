@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use outrigger_mutants::mutant;
+
 use super::live::Live;
 use super::wait::Wait;
 use crate::facts::Facts;
@@ -22,7 +24,7 @@ pub(super) fn has_application(live: &Live<'_>) -> bool {
 
 /// Whether a pod of `set` leads the application, and the user has not allowed its disruption.
 pub(super) fn leads(voting: &Facts, set: &Facts, pod: Ordinal) -> bool {
-    leader(voting) == Some(set.name.pod(pod)) && !is_allowed(set, pod)
+    leader(voting) == Some(set.name.pod(pod)) && !is_allowed(set, pod) && !mutant!(ApplicationLeaderIgnored)
 }
 
 /// Whether the members report that no ready pod leads the application.
@@ -41,7 +43,10 @@ pub(super) fn may_bring_back_leader(live: &Live<'_>, pod: Ordinal) -> bool {
     let is_updated = |other: &Ordinal| pods.get(other).is_some_and(|fact| !fact.outdated);
     // A running pod does not get a template whose containers fail to run.
     let is_no_worse = rollout.down.contains_key(&pod) || !rollout.down.keys().any(is_updated);
-    is_down(live.voting) && !readiness::works(live.facts, pod) && is_no_worse
+    is_down(live.voting)
+        && !readiness::works(live.facts, pod)
+        && is_no_worse
+        && !mutant!(ApplicationRevertBlocked)
 }
 
 /// The reason not to restart a pod for a new template.
@@ -51,7 +56,8 @@ pub(super) fn before_update(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
     }
     // Any running pod may be the one that is being promoted.
     let may_take_over = !live.facts.rollout.down.contains_key(&pod) && !is_allowed(live.facts, pod);
-    (may_take_over && is_failing_over(live.voting)).then_some(Wait::AwaitingFailover)
+    (may_take_over && is_failing_over(live.voting) && !mutant!(ApplicationFailoverNotAwaited))
+        .then_some(Wait::AwaitingFailover)
 }
 
 /// The reason not to restart a pod with a sidecar volume of another storage class.
@@ -65,7 +71,8 @@ pub(super) fn before_move(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
         is_outdated(set, other) || (other.0 < set.replicas && set.volumes.other_class.contains(&other))
     };
     let wait = others_serve(live, pod, step, bypass(live, pod));
-    wait.or_else(|| leads(live.voting, live.facts, pod).then(|| leader_last(live, pod, is_due))?)
+    let is_last = leads(live.voting, live.facts, pod) && !mutant!(ApplicationLeaderMoved);
+    wait.or_else(|| is_last.then(|| leader_last(live, pod, is_due))?)
 }
 
 /// The reason not to remove a pod beyond `spec.replicas`, or its name from the roster.
@@ -77,6 +84,7 @@ pub(super) fn before_removal(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
         live.voting.sets().any(|set| set.name.ordinal_of(name).is_some_and(|pod| pod.0 >= set.replicas))
     };
     if let Some(leader) = leader(live.voting).filter(|name| is_surplus(name) && has_ready_leader(live.voting))
+        && !mutant!(ApplicationLeaderRemoved)
     {
         return Some(Wait::RemovesApplicationLeader { leader, bypass: bypass(live, pod) });
     }
@@ -127,13 +135,13 @@ fn is_failing_over(voting: &Facts) -> bool {
 
 /// The reason to wait, unless the application has a leader and the pods that stay are ready.
 fn others_serve(live: &Live<'_>, pod: Ordinal, step: String, bypass: String) -> Option<Wait> {
-    if !has_ready_leader(live.voting) {
+    if !has_ready_leader(live.voting) && !mutant!(ApplicationLeaderNotNeeded) {
         return Some(Wait::NoApplicationLeader { step, bypass });
     }
     // An unhealthy learner delays no step of the voters.
     let sets = std::iter::once(live.voting).chain((!live.is_about_voters()).then_some(live.facts));
     let pods = others(live, pod, sets, |set, other| other.0 < set.replicas && !is_ready(set, other));
-    if !pods.is_empty() {
+    if !pods.is_empty() && !mutant!(ApplicationReadinessIgnored) {
         return Some(Wait::OtherPodsNotReady { step, pods, bypass });
     }
     // Nothing confirms the end of a pod on a lost node.
@@ -141,16 +149,23 @@ fn others_serve(live: &Live<'_>, pod: Ordinal, step: String, bypass: String) -> 
         let mut removed = set.pods.range(Ordinal(set.pods_wanted)..);
         removed.find(|(_, fact)| fact.lost_node.is_none()).map(|(pod, _)| set.name.pod(*pod))
     });
-    terminating.map(|pod| Wait::PodTerminating { step, pod, bypass })
+    terminating.filter(|_| !mutant!(ApplicationPodsRemovedTogether)).map(|pod| Wait::PodTerminating {
+        step,
+        pod,
+        bypass,
+    })
 }
 
 /// The reason not to restart the leader: another pod `is_due` for the same step, or may not be able to take over yet.
 fn leader_last(live: &Live<'_>, pod: Ordinal, is_due: fn(&Facts, Ordinal) -> bool) -> Option<Wait> {
     let voting = live.voting;
     // The pod would be created from a template that no other pod has tried.
-    let is_early = voting.rollout.spec_pending || voting.is_template_pending();
+    let is_early =
+        (voting.rollout.spec_pending && !mutant!(ApplicationTemplateUntried)) || voting.is_template_pending();
     let is_new = |set: &Facts, other| {
-        voting.rollout.leader != Leader::Untracked && set.rollout.just_ready.contains(&other)
+        voting.rollout.leader != Leader::Untracked
+            && set.rollout.just_ready.contains(&other)
+            && !mutant!(ApplicationStandbyNotAwaited)
     };
     let pods = others(live, pod, voting.sets(), |set, other| {
         is_early || is_due(set, other) || !is_ready(set, other) || is_new(set, other)

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use outrigger_mutants::mutant;
+
 use super::live::Live;
 use super::protect;
 use super::wait::Wait;
@@ -49,7 +51,8 @@ pub(super) fn wait(live: &Live<'_>) -> Option<Wait> {
     if let Some(pod) = next_pod(live).or_else(|| next_members(live).pop()) {
         return protect::before_removal(live, pod);
     }
-    let claims = &live.facts.rollout.scaled_down_claims;
+    let claims =
+        Some(&live.facts.rollout.scaled_down_claims).filter(|_| !mutant!(ApplicationVolumeDeletedEarly))?;
     protect::before_claim_deletion(live, *claims.range(Ordinal(live.facts.replicas)..).next_back()?)
 }
 

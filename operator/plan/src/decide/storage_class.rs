@@ -5,6 +5,8 @@
 
 use std::cmp::Reverse;
 
+use outrigger_mutants::mutant;
+
 use super::live::Live;
 use super::protect;
 use super::step::{Decision, Step};
@@ -66,7 +68,12 @@ fn next(live: &Live<'_>, is_in_sync: impl Fn(Ordinal) -> bool) -> Option<Result<
     let is_ready = |pod: &Ordinal| facts.pods.get(pod).is_some_and(|fact| fact.containers_ready);
     let leads_raft = |pod: &Ordinal| live.is_about_voters() && *pod == live.pod;
     pods.sort_by_key(|pod| {
-        (protect::leads(live.voting, facts, *pod), leads_raft(pod), is_ready(pod), Reverse(*pod))
+        (
+            protect::leads(live.voting, facts, *pod) && !mutant!(ApplicationLeaderMoved),
+            leads_raft(pod),
+            is_ready(pod),
+            Reverse(*pod),
+        )
     });
     let wait = |pod: Ordinal| match protect::before_move(live, pod) {
         // Replacing the volume of a member that is down repairs the quorum.

@@ -4,6 +4,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use outrigger_mutants::mutant;
+
 use super::live::{Live, volumes_terminating};
 use super::protect;
 use super::step::{Decision, Step};
@@ -38,7 +40,9 @@ pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decisio
     let patience = if may_be_deadly { COMES_BACK_WITHIN } else { DEAD_AFTER };
     // While the quorum holds, the sidecar of the application's leader gets time to come back before that pod is updated out of turn.
     let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some();
-    let leader_waits = has_quorum && voting.all_pods().filter(|pod| pod.outdated).count() > 1;
+    let leader_waits = has_quorum
+        && !mutant!(ApplicationLeaderTakenForDead)
+        && voting.all_pods().filter(|pod| pod.outdated).count() > 1;
     let leads = |pod: &Ordinal| protect::leads(voting, facts, *pod);
     let patience_for = |pod: &Ordinal| {
         if leader_waits && leads(pod) { patience.max(protect::FAILOVER_WITHIN) } else { patience }

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::{FIRST_LEARNER, Kind, MOST_LEARNERS, Schedule};
+use super::{DatabaseFault, FIRST_LEARNER, Kind, MOST_LEARNERS, Schedule, Target};
 
 /// Sizes of a cluster.
 pub const REPLICAS: [u8; 4] = [1, 3, 5, 7];
@@ -143,6 +143,20 @@ impl Kind {
                 duration(ms)
             }
             Self::SlowNetwork { ms, .. } | Self::TwoOperators { ms } => duration(ms),
+            Self::Database(_) if !schedule.database => {
+                Err("the run has no database: set its database to true".to_owned())
+            }
+            Self::Roll if schedule.database => {
+                Err("the run has a database: edit its template instead".to_owned())
+            }
+            Self::Database(DatabaseFault::Switchover { to }) => check("to", u64::from(*to), &PODS),
+            Self::Database(DatabaseFault::Crash { target: Target::Pod(at), ms, .. }) => {
+                pod(at).and_then(|()| duration(ms))
+            }
+            Self::Database(DatabaseFault::Crash { ms, .. } | DatabaseFault::Hibernate { ms }) => duration(ms),
+            Self::Database(
+                DatabaseFault::Edit { .. } | DatabaseFault::Revert | DatabaseFault::StorageClass,
+            ) => Ok(()),
             Self::PowerCutAll | Self::OperatorCrash | Self::ForgetRegister | Self::Roll => Ok(()),
         }
     }
@@ -242,6 +256,7 @@ mod tests {
             ),
             (r#"{"slowOperator":{"delayMs":60001,"ms":5}}"#, "delayMs is 60001: 0 to 60000 is allowed"),
             (r#"{"twoOperators":{"ms":4294967295}}"#, "ms is 4294967295: 0 to 600000 is allowed"),
+            (r#"{"database":"revert"}"#, "the run has no database: set its database to true"),
             (r#""roll""#, ""),
         ] {
             let told = with_faults(&format!(r#"{{"at_ms":0,"kind":"roll"}},{{"at_ms":0,"kind":{kind}}}"#))

@@ -16,6 +16,12 @@ impl World {
     pub(super) fn see_replaced(&mut self, facts: &Facts, decision: &Decision) {
         let Some(pod) = replaced(decision) else { return };
         let name = self.name_of(pod);
+        let is_moved = |set: &Facts| {
+            set.name.ordinal_of(&name).is_some_and(|pod| set.volumes.other_class.contains(&pod))
+        };
+        if facts.sets().any(is_moved) {
+            return;
+        }
         let kind = facts.all_reports().find(|(other, _)| *other == name).map(|(_, report)| report.fault_kind);
         if kind != Some(FaultKind::Damaged) || self.pod(pod).is_some_and(|pod| pod.volume.has_diverged) {
             let what = format!("{name}'s volume is replaced, its fault is {kind:?}");

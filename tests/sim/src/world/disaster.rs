@@ -45,7 +45,7 @@ impl World {
     /// Runs the recovery that a seed describes. With `log`, everything that happens is kept as text.
     #[must_use]
     pub fn run_recovery(seed: u64, log: bool) -> Outcome {
-        let drawn = generate::schedule(seed, Shape { seconds: BEFORE, replicas: None });
+        let drawn = generate::without_database(seed, Shape { seconds: BEFORE, replicas: None });
         let mut world = Self::new(Schedule { restores: false, apps: false, auth: false, ..drawn }, log);
         world.versions.only_the_shipped_level();
         // The model of watching clients cannot change clusters.
@@ -68,6 +68,7 @@ impl World {
             cluster: old,
             backup: from_backup.then(|| "monday".to_owned()),
             lost: lost.iter().map(|pod| self.name_of(*pod)).collect(),
+            exclude: None,
             cancel: false,
         };
         self.run_until(self.now + 5 * SECOND);

@@ -37,6 +37,8 @@ pub(super) enum Happening {
     Apps,
     /// Users write, and their permissions change.
     Users,
+    /// The database's processes and their kubelets act.
+    Database,
     Operator(OperatorEvent),
     /// The power fails while this process writes its log, if it still does.
     Tear(At),
@@ -159,6 +161,7 @@ impl Happening {
             Self::Watcher(client) => of(10, *client as u64),
             Self::Apps => of(11, 0),
             Self::Users => of(12, 0),
+            Self::Database => of(13, 0),
             Self::Process(process, input) => of(9, at(process)) ^ input.digest().rotate_left(17),
         }
     }

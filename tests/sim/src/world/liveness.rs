@@ -37,6 +37,10 @@ impl World {
     pub(super) fn check_liveness(&mut self) {
         let committed = self.known.formed.map_or(Index(0), |cluster| self.committed(cluster).0);
         self.run_until(self.now + GRACE);
+        if self.schedule.database {
+            // The members may be hibernating, or have a broken image that the operator has yet to revert.
+            self.wait_until_settled(committed);
+        }
         self.clients.hurry(&self.operator.pods());
         self.watchers.calm();
         self.wait_for_answers("a healed cluster serves", &[]);
@@ -125,6 +129,9 @@ impl World {
         }
         if self.operator.last != Some(Decision::Settled) {
             return Some("the operator is not at rest".to_owned());
+        }
+        if let Some(missing) = self.unsettled_database() {
+            return Some(missing);
         }
         let pods = self.operator.pods();
         for pod in 0..self.pods.len() as u8 {

@@ -133,6 +133,7 @@ impl World {
                 }
                 self.crash(pod, false)
             }
+            Kind::Database(fault) => self.database_fault(fault),
             Kind::Transfer { to } => self.transfer_to(to),
             Kind::Snapshot { pod } => self.tell_node(pod, |_| Event::SnapshotDue),
             Kind::FalseAlarm { pod } => self.tell_node(pod, |term| Event::LeaderGone { term }),
@@ -346,6 +347,7 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.tell(None, || "everything is healed".to_owned(), 11);
         self.nemesis.is_over = true;
+        self.database.heal();
         self.links.cut.clear();
         self.links.lossy = Lossy::default();
         self.links.slow = (0, 0);

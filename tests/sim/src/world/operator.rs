@@ -20,6 +20,7 @@ use outrigger_plan::trackers::{Stuck, Unwell};
 use outrigger_shell::founding::Founding as FoundingRequest;
 
 use super::claims::by_hand;
+use super::database::Restart;
 use super::end::Ending;
 use super::event::Happening;
 use super::process::AdminCaller;
@@ -67,6 +68,7 @@ struct Operator {
     pass: Option<Pass>,
     unwell: Unwell,
     stuck: Stuck,
+    has_decided: bool,
 }
 
 /// By pod, the numbers of its volume and of its process.
@@ -121,7 +123,8 @@ impl Cluster {
         (0..self.replicas).chain(FIRST_LEARNER..FIRST_LEARNER + self.learners).collect()
     }
 
-    fn empty_facts(&mut self) -> Facts {
+    /// `has_learner_volumes`: the learners' facts are needed even if none is wanted.
+    fn empty_facts(&mut self, has_learner_volumes: bool) -> Facts {
         let fresh = std::iter::repeat_with(|| ClusterId::from_wire(self.random.id())).flatten().next();
         let mut facts = Facts {
             name: ClusterName("orders".to_owned()),
@@ -146,7 +149,7 @@ impl Cluster {
             revision_floor: 0,
             fresh_cluster: fresh.unwrap_or_else(|| unreachable!("an id is never 0")),
         };
-        if self.learners > 0 || self.learner_pods_wanted > 0 {
+        if self.learners > 0 || self.learner_pods_wanted > 0 || has_learner_volumes {
             let (name, replicas, pods_wanted) =
                 (facts.name.learners(), self.learners, self.learner_pods_wanted);
             facts.learners = Some(Box::new(Facts { name, replicas, pods_wanted, ..facts.clone() }));
@@ -212,7 +215,7 @@ impl World {
     }
 
     fn begin_pass(&mut self, operator: usize) {
-        let mut facts = self.operator.empty_facts();
+        let mut facts = self.operator.empty_facts(self.schedule.database && self.schedule.learners > 0);
         self.add_recovery(&mut facts);
         if operator == 1 && self.operator.second_is_old {
             if !restores::is_read_by_old_operators(&facts.founding) {
@@ -277,6 +280,10 @@ impl World {
         let Some(this) = self.operator.operators.get_mut(operator) else { return };
         let Some(mut pass) = this.pass.take() else { return };
         this.stuck.note(&mut pass.facts, now);
+        let is_first = !std::mem::replace(&mut this.has_decided, true);
+        if self.schedule.database {
+            self.add_database(&mut pass.facts, is_first);
+        }
         let (of_voters, of_learners) = (keep::changes(&pass.facts), keep::learner_changes(&pass.facts));
         self.keep_claims(0, of_voters, &mut pass.facts);
         if let Some(set) = &mut pass.facts.learners {
@@ -292,6 +299,9 @@ impl World {
         };
         for (first, set) in [0, FIRST_LEARNER].into_iter().zip(pass.facts.sets()) {
             self.mark_claims(first, set);
+        }
+        if self.schedule.database {
+            self.reconcile_database(&pass.facts, &decision);
         }
         self.tell(None, || format!("operator {operator}: {decision:?}"), 10);
         self.operator.last = Some(decision.clone());
@@ -318,6 +328,7 @@ impl World {
         match step {
             Step::SetPods { to, .. } => {
                 self.operator.pods_wanted = to;
+                self.check_size(0, to);
                 self.set_pods(0, to);
             }
             Step::WriteFounding { expected, next } => {
@@ -358,6 +369,7 @@ impl World {
                 self.admin_call(OPERATOR, pod.0, AdminRequest::Form { cluster }, AdminCaller::Operator);
             }
             Step::Admit { pod, cluster, expected, roster } => {
+                self.check_roster(&roster);
                 let cluster = core::ClusterId(cluster.get());
                 let expected = Some(core::Index(expected.0));
                 let request = AdminRequest::Admit { cluster, expected, roster: entries(&roster) };
@@ -372,6 +384,7 @@ impl World {
                     self.pod(pod.0).map(|pod| pod.volume.number) == seen.get(&pod.0).map(|seen| seen.0);
                 if is_same {
                     self.coverage.note("volume replaced by the operator");
+                    self.restart_database(pod.0, Restart::StorageClass);
                     self.replace_volume(pod.0);
                 }
             }
@@ -388,6 +401,7 @@ impl World {
                 there.outdated = false;
             }
             self.coverage.note("pod restarted in order");
+            self.restart_database(pod, Restart::Template);
             self.stop_softly(pod);
         }
     }
@@ -397,6 +411,7 @@ impl World {
         match &mut step {
             Step::SetPods { to, .. } => {
                 self.operator.learner_pods_wanted = *to;
+                self.check_size(FIRST_LEARNER, *to);
                 self.set_pods(FIRST_LEARNER, *to);
             }
             Step::Abandon { pod, .. } | Step::ReplaceVolume { pod, .. } | Step::RestartPod { pod } => {

@@ -183,6 +183,7 @@ impl World {
                 self.stop_pod(pod);
             }
         }
+        self.follow_stateful_sets();
     }
 
     pub(super) fn start_pod_after(&mut self, pod: u8, low: Time, high: Time) {
@@ -195,7 +196,7 @@ impl World {
 
     pub(super) fn pod_starts(&mut self, pod: u8, life: u32) {
         let is_due = self.pod(pod).is_some_and(|pod| pod.life == life && pod.wanted && pod.process.is_none());
-        if !is_due || self.recoveries.away.contains(&pod) {
+        if !is_due || self.recoveries.away.contains(&pod) || self.database.holds_sidecar(pod, self.now) {
             return;
         }
         if let Some(there) = self.pod_mut(pod) {

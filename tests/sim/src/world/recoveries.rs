@@ -11,7 +11,7 @@ use outrigger_core::types as core;
 use outrigger_plan::decide::RecoveryStep;
 use outrigger_plan::facts::{Answer, Configuration, Facts, Pod, Previous, Survivor};
 use outrigger_plan::ids::{ClusterId, Index, MemberId, Ordinal, Term};
-use outrigger_plan::recovery::{Record, Recovery, Request};
+use outrigger_plan::recovery::{Record, Recovery, Request, Verification};
 use outrigger_shell::retired::{self, Retired};
 use outrigger_storage::identity::{DataDir, IdentityError, Retirement, Sha256, Staged};
 
@@ -27,6 +27,8 @@ pub(super) struct Recoveries {
     pub(super) request: Option<Request>,
     pub(super) record: Option<Record>,
     recorded_at: Time,
+    /// The attempt whose backup was verified. The simulated store loses no file.
+    verified: Option<u32>,
     /// The template of each pod that exists. A restarted container keeps it.
     templates: BTreeMap<u8, Retirement>,
     /// Pods whose node is lost. They do not start.
@@ -87,7 +89,16 @@ impl World {
     pub(super) fn add_recovery(&self, facts: &mut Facts) {
         let Recoveries { request, record, recorded_at, terminating, .. } = &self.recoveries;
         let elapsed = Duration::from_micros(self.now - recorded_at);
-        facts.recovery = Recovery { request: request.clone(), record: record.clone(), elapsed };
+        let is_verified =
+            request.as_ref().is_some_and(|request| Some(request.attempt) == self.recoveries.verified);
+        let verification = if is_verified { Verification::Passed } else { Verification::Idle };
+        facts.recovery = Recovery {
+            request: request.clone(),
+            record: record.clone(),
+            elapsed,
+            verification,
+            ..Recovery::default()
+        };
         let Some(active) = facts.recovery.active() else { return };
         facts.restore = active.backup.as_ref().map(|_| restores::wanted());
         for pod in terminating {
@@ -121,6 +132,9 @@ impl World {
                 (self.recoveries.record, self.recoveries.recorded_at) = (Some(*record), self.now);
             }
             RecoveryStep::Record(_) => self.coverage.note("operator refused"),
+            RecoveryStep::Verify { .. } => {
+                self.recoveries.verified = self.recoveries.request.as_ref().map(|request| request.attempt);
+            }
             RecoveryStep::ForceDelete { pod } => {
                 self.coverage.note("pod force-deleted");
                 self.recoveries.terminating.remove(&pod.0);

@@ -23,10 +23,9 @@ fn restart(pod: u8) -> Step {
 fn disrupted(mut facts: Facts) -> Vec<String> {
     let mut names = Vec::new();
     while plan(&facts) != Decision::Settled {
-        let (set, step) = match act(&facts) {
-            Step::Learners(step) => (learners(&mut facts), *step),
-            step => (&mut facts, step),
-        };
+        let step = act(&facts);
+        let (set, step) =
+            if let Step::Learners(step) = step { (learners(&mut facts), *step) } else { (&mut facts, step) };
         let (Step::RestartPod { pod } | Step::ReplaceVolume { pod, .. } | Step::Transfer { pod, .. }) = step
         else {
             panic!("{step:?}")

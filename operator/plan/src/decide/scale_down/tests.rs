@@ -14,10 +14,8 @@ fn shrinking(from: u8, to: u8, leader: &str) -> Facts {
 fn steps(facts: &mut Facts) -> String {
     let mut taken = Vec::new();
     while let Decision::Act(step) = plan(facts) {
-        let (set, step) = match step {
-            Step::Learners(step) => (learners(facts), *step),
-            step => (&mut *facts, step),
-        };
+        let (set, step) =
+            if let Step::Learners(step) = step { (learners(facts), *step) } else { (&mut *facts, step) };
         if let Step::SetPods { to, .. } = step {
             set.pods_wanted = to;
             set.pods.retain(|pod, _| pod.0 < to);

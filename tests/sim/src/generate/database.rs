@@ -1,0 +1,95 @@
+//! Makes the schedule of a run with a database: spec edits that overlap each other, and crashes in the middle of them.
+//!
+//! There are no faults of disks or the network. They take a database down by themselves, which would hide a step that does.
+
+use super::Shape;
+use crate::random::Random;
+use crate::schedule::{Container, DatabaseFault, FIRST_LEARNER, Fault, Kind, Schedule, Target};
+
+const PURPOSE: u64 = 0x5c4e_da7a;
+
+/// Whether a seed describes a run with a database: one in six does.
+#[must_use]
+pub fn has_database(seed: u64) -> bool {
+    seed % 6 == 5
+}
+
+pub(super) fn schedule(seed: u64, shape: Shape) -> Schedule {
+    let mut random = Random::new(seed, PURPOSE);
+    let has_learners = shape.replicas.is_none() && random.chance(400);
+    let learners = if has_learners { random.within(1, 3) as u8 } else { 0 };
+    let drawn = if has_learners || random.chance(400) { FIRST_LEARNER } else { 5 };
+    let mut faults = Vec::new();
+    let mut at_ms = random.within(20_000, 40_000);
+    while at_ms < u64::from(shape.seconds) * 1_000 {
+        let kind =
+            if random.chance(700) { edit(has_learners, &mut random) } else { disturbance(&mut random) };
+        faults.extend(sequels(&Fault { at_ms, kind: kind.clone() }, &mut random));
+        faults.push(Fault { at_ms, kind });
+        // Most operations take less than the long gap, and more than the short one.
+        at_ms += if random.chance(500) { random.within(200, 25_000) } else { random.within(25_000, 80_000) };
+    }
+    faults.sort_by_key(|fault| fault.at_ms);
+    let mut schedule = Schedule {
+        seed,
+        replicas: shape.replicas.unwrap_or(drawn),
+        learners,
+        clients: 1,
+        seconds: shape.seconds,
+        mutant: None,
+        restores: false,
+        apps: false,
+        auth: false,
+        database: true,
+        faults,
+    };
+    schedule.drop_late_faults();
+    schedule
+}
+
+fn edit(has_learners: bool, random: &mut Random) -> Kind {
+    let container = if random.chance(650) { Container::Database } else { Container::Sidecar };
+    match random.below(20) {
+        0..=5 if has_learners => super::learners::scale(random),
+        6 if has_learners => Kind::Scale { replicas: if random.chance(300) { 1 } else { FIRST_LEARNER } },
+        0..=6 => Kind::Scale { replicas: random.pick(&[1, 3, 3, 3, 3, 5, 5, 5, 7]).copied().unwrap_or(3) },
+        7..=12 => Kind::Database(DatabaseFault::Edit { container, broken: false }),
+        13..=15 => Kind::Database(DatabaseFault::Edit { container, broken: true }),
+        16..=18 => Kind::Database(DatabaseFault::StorageClass),
+        _ => Kind::Database(DatabaseFault::Hibernate { ms: random.within(1_000, 60_000) as u32 }),
+    }
+}
+
+fn disturbance(random: &mut Random) -> Kind {
+    let pod = random.below(5) as u8;
+    match random.below(12) {
+        0 => Kind::OperatorCrash,
+        1 => Kind::Transfer { to: pod },
+        2..=4 => Kind::Database(DatabaseFault::Switchover { to: pod }),
+        5..=8 => crash(Target::Primary, random),
+        9 => crash(Target::Standby, random),
+        _ => crash(Target::Pod(pod), random),
+    }
+}
+
+fn crash(target: Target, random: &mut Random) -> Kind {
+    let container = if random.chance(700) { Container::Database } else { Container::Sidecar };
+    Kind::Database(DatabaseFault::Crash { target, container, ms: random.within(1_000, 100_000) as u32 })
+}
+
+/// What follows a fault: the revert of a broken template, a disturbance in the middle of an operation, or a second crash.
+fn sequels(fault: &Fault, random: &mut Random) -> Vec<Fault> {
+    let mut faults = Vec::new();
+    if let Kind::Database(DatabaseFault::Edit { broken: true, .. }) = fault.kind {
+        let at_ms = fault.at_ms + random.within(5_000, 150_000);
+        faults.push(Fault { at_ms, kind: Kind::Database(DatabaseFault::Revert) });
+    }
+    if let Kind::Database(DatabaseFault::Crash { target: Target::Primary, .. }) = fault.kind {
+        faults.extend(
+            random.chance(400).then(|| Fault { at_ms: fault.at_ms, kind: crash(Target::Standby, random) }),
+        );
+    } else if random.chance(300) {
+        faults.push(Fault { at_ms: fault.at_ms + random.within(0, 12_000), kind: disturbance(random) });
+    }
+    faults
+}

@@ -1,0 +1,248 @@
+//! Judges the operator's steps by the database's true state, which the operator does not see.
+//!
+//! The operator is not blamed for a step just after a crash or a switchover, which it cannot have noticed. Nor is it with fewer than three
+//! voters, where every restart takes the quorum.
+
+use std::collections::BTreeSet;
+
+use outrigger_plan::decide::Decision;
+use outrigger_plan::facts::{Facts, Roster};
+use outrigger_plan::outage::has_lost_leader;
+
+use super::Spec;
+use super::patroni::{PODS, Role};
+use crate::world::{SECOND, Time, World};
+
+const KEEPS_WRITES: &str = "the database keeps its acknowledged writes";
+const KEEPS_LEADER: &str = "no step leaves the database without a leader";
+const ONE_FAILOVER: &str = "a rollout causes at most one failover";
+const STOPS_AT_STANDBY: &str = "a broken template stops at a standby";
+const ONE_AT_A_TIME: &str = "a scale-down removes one pod at a time";
+const WHILE_SERVING: &str = "pods and volumes go only while the remaining pods serve";
+const TRUE_PHASE: &str = "the phase is not Healthy while the database has long been down";
+
+/// The time in which a change reaches the operator's step: a probe, a reconcile and a request.
+const NOTICED_WITHIN: Time = 2 * SECOND;
+/// The leader key's TTL and a promotion. No failover is in progress after that.
+const FAILS_OVER_WITHIN: Time = 40 * SECOND;
+/// The phase must tell an outage of this length. The operator may be down for a part of it.
+const LONG: Time = 45 * SECOND;
+
+/// What the checks remember.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    disturbed_at: Time,
+    /// When a primary last ran or the cluster last hibernated.
+    served_at: Time,
+    /// When the database last had no primary.
+    down_at: Time,
+    /// The same as `served_at`, but a primary counts only once the operator must have seen it.
+    stable_at: Time,
+    /// How often the operator has stopped a primary for the current template, and for the current storage class.
+    failovers: [u32; 2],
+    /// The numbers of voters and learners, and `spec.hibernated`, as the operator last read them.
+    sizes: (u8, u8),
+    is_hibernating: bool,
+    /// The pods that the last roster lacked.
+    dropped: BTreeSet<u8>,
+}
+
+/// Why the operator restarts a pod.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::world) enum Restart {
+    Template,
+    StorageClass,
+}
+
+impl History {
+    pub(super) fn disturb(&mut self, now: Time) {
+        self.disturbed_at = now;
+    }
+
+    pub(super) fn follow_spec(&mut self, before: Spec, after: Spec, facts: &Facts) {
+        let sizes = (facts.replicas, facts.learners.as_ref().map_or(0, |set| set.replicas));
+        let [for_template, for_class] = &mut self.failovers;
+        if before.template != after.template {
+            *for_template = 0;
+        }
+        // A scale-up may bring back a volume of the other class, which starts another move.
+        if before.has_second_class != after.has_second_class || sizes != self.sizes {
+            *for_class = 0;
+        }
+        (self.sizes, self.is_hibernating) = (sizes, facts.hibernated);
+    }
+}
+
+impl World {
+    pub(super) fn follow_history(&mut self, has_quorum: bool) {
+        let (now, is_stopped) = (self.now, self.database.pods.is_empty());
+        let (patroni, history) = (&self.database.patroni, &mut self.database.history);
+        let is_served =
+            patroni.primary().and_then(|pod| self.database.pods.get(&pod)).is_some_and(|pod| pod.is_ready);
+        if !has_quorum {
+            history.disturbed_at = now;
+        }
+        if is_served || is_stopped {
+            history.served_at = now;
+        } else {
+            history.down_at = now;
+        }
+        if is_stopped || history.down_at + 10 * SECOND < now {
+            history.stable_at = now;
+        }
+        if !(0..PODS).any(|pod| patroni.node(pod).writes.unwrap_or(0) >= patroni.acknowledged) {
+            self.blame(KEEPS_WRITES, "no volume has them all".to_owned());
+        }
+    }
+
+    /// Restarts the database's side of a pod for the operator.
+    pub(in crate::world) fn restart_database(&mut self, pod: u8, why: Restart) {
+        if !self.database.pods.contains_key(&pod) {
+            return;
+        }
+        let (could_lead, was_primary) = (self.can_lead(), self.database.patroni.primary() == Some(pod));
+        let is_in_place = match why {
+            Restart::Template => self.database.update(pod, self.now),
+            Restart::StorageClass => {
+                self.database.recreate(pod, self.now);
+                false
+            }
+        };
+        self.coverage.note(if is_in_place { "sidecar updated in place" } else { "database restarted" });
+        if !self.is_accountable() {
+            return;
+        }
+        if was_primary && self.database.applied.template.is_broken() {
+            self.blame(STOPS_AT_STANDBY, format!("the primary, pod {pod}, gets it"));
+        }
+        let is_expected = self.now < self.database.history.stable_at + FAILS_OVER_WITHIN;
+        if could_lead && is_expected && !self.can_lead() {
+            self.blame(KEEPS_LEADER, format!("pod {pod} restarts, and no other can be promoted"));
+        }
+        if was_primary && !is_in_place {
+            self.coverage.note("primary restarted by the operator");
+            let [for_template, for_class] = &mut self.database.history.failovers;
+            let count = if matches!(why, Restart::Template) { for_template } else { for_class };
+            *count += 1;
+            if *count > 1 {
+                self.blame(
+                    ONE_FAILOVER,
+                    format!("pod {pod} is the second primary that restarts for the {why:?}"),
+                );
+            }
+        }
+    }
+
+    /// Checks a roster that the operator is about to write. A member that it lacks stops serving its database.
+    pub(in crate::world) fn check_roster(&mut self, roster: &Roster) {
+        let dropped: BTreeSet<u8> = self
+            .database
+            .pods
+            .keys()
+            .copied()
+            .filter(|pod| !roster.contains_key(&self.name_of(*pod)))
+            .collect();
+        let before = std::mem::replace(&mut self.database.history.dropped, dropped.clone());
+        let pods: Vec<u8> = dropped.difference(&before).copied().collect();
+        // Dropping members that are down repairs the quorum.
+        if pods.iter().all(|pod| self.database.patroni.node(*pod).has_store) {
+            self.check_removal(&pods);
+        }
+    }
+
+    /// Checks that the StatefulSet which begins at the pod `first` may shrink to `count` pods.
+    pub(in crate::world) fn check_size(&mut self, first: u8, count: u8) {
+        let is_of_set = |pod: &u8| self.learner_ordinal(*pod).is_some() == (first > 0);
+        let pods: Vec<u8> =
+            self.database.pods.range(first + count..).map(|(pod, _)| *pod).filter(is_of_set).collect();
+        if pods.is_empty() || (count == 0 && self.database.history.is_hibernating) {
+            return;
+        }
+        self.coverage.note("database pod removed");
+        let going: Vec<u8> = self.database.terminating.keys().chain(&pods).copied().collect();
+        if going.len() > 1 {
+            self.blame(ONE_AT_A_TIME, format!("the pods {going:?} go together"));
+        }
+        self.check_removal(&pods);
+    }
+
+    fn check_removal(&mut self, pods: &[u8]) {
+        let Some(pod) = pods.first().filter(|_| self.is_accountable()) else { return };
+        if let Some(primary) = self.database.patroni.primary().filter(|primary| pods.contains(primary)) {
+            self.blame(KEEPS_LEADER, format!("the primary, pod {primary}, is cut off"));
+        }
+        self.check_remaining(format!("pod {pod} is removed"));
+    }
+
+    pub(super) fn check_deletion(&mut self, pod: u8) {
+        self.coverage.note("database volume deleted");
+        if self.is_accountable() {
+            self.check_remaining(format!("the volume of pod {pod} is deleted"));
+        }
+    }
+
+    fn check_remaining(&mut self, step: String) {
+        let (patroni, history) = (&self.database.patroni, &self.database.history);
+        let is_down = |pod: &u8| patroni.node(*pod).role == Role::Stopped;
+        if history.served_at + NOTICED_WITHIN < self.now {
+            self.blame(WHILE_SERVING, format!("{step} while no primary serves"));
+        } else if let Some(pod) = (0..history.sizes.0).find(is_down) {
+            self.blame(WHILE_SERVING, format!("{step} while the database of pod {pod} is down"));
+        }
+    }
+
+    /// The operator's phase is `Healthy` only if the leader is not lost, whatever the decision.
+    pub(super) fn check_phase(&mut self, facts: &Facts, decision: &Decision) {
+        let seconds = (self.now - self.database.history.served_at) / SECOND;
+        if *decision == Decision::Settled
+            && self.database.patroni.acknowledged > 20
+            && seconds * SECOND >= LONG
+        {
+            self.coverage.note("settled during a long outage of the database");
+            if !has_lost_leader(facts) {
+                self.blame(TRUE_PHASE, format!("no primary has served for {seconds} s"));
+            }
+        }
+    }
+
+    /// What a healed cluster's database still lacks.
+    pub(in crate::world) fn unsettled_database(&self) -> Option<String> {
+        let database = &self.database;
+        let is_lagging = |pod: &&u8| {
+            database
+                .patroni
+                .node(**pod)
+                .writes
+                .is_none_or(|writes| writes + 1 < database.patroni.acknowledged)
+        };
+        let unready = database.pods.iter().find(|(pod, there)| {
+            !there.is_ready || there.template != database.spec.template || is_lagging(pod)
+        });
+        let missing = match unready {
+            Some((pod, _)) => format!("the database of pod {pod} is not ready and up to date"),
+            None if self.schedule.database && database.patroni.primary().is_none() => {
+                "the database has no primary".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("{missing}: {:?}", database.patroni))
+    }
+
+    fn can_lead(&self) -> bool {
+        (0..PODS).any(|pod| self.database.patroni.can_lead(pod))
+    }
+
+    fn is_accountable(&self) -> bool {
+        let newest = self.known.formed.and_then(|cluster| self.known.configurations.get(&cluster));
+        let has_three = newest.is_some_and(|(_, configuration)| configuration.voters.len() >= 3);
+        has_three
+            && self.database.patroni.acknowledged > 0
+            && self.database.history.disturbed_at + NOTICED_WITHIN < self.now
+    }
+
+    fn blame(&mut self, rule: &str, what: String) {
+        let patroni = &self.database.patroni;
+        let (primary, standby) = (patroni.last_promoted(), patroni.synchronous_standby());
+        self.broken(rule, format!("{what}; promoted last: {primary:?}, synchronous standby: {standby:?}"));
+    }
+}

@@ -1,0 +1,133 @@
+//! What the operator reads about the database's pods, and what it writes apart from the plan's steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use outrigger_plan::decide::{Decision, Step, are_voters_settled};
+use outrigger_plan::facts::{Answer, Facts, Pod};
+use outrigger_plan::ids::Ordinal;
+use outrigger_plan::rollout::{Down, Leader, STANDBY_READY_FOR};
+
+use super::patroni::{PODS, Role};
+use crate::schedule::FIRST_LEARNER;
+use crate::world::{Time, World};
+
+/// What the API server stores between reconciles.
+#[derive(Debug, Default)]
+pub(super) struct Status {
+    hibernated_pods: u8,
+    had_leader: bool,
+    no_endpoint_since: Option<Time>,
+    /// The pods whose database volume is marked for deletion.
+    scaled_down: BTreeSet<u8>,
+    /// By the number of a sidecar's volume, whether it has the second storage class.
+    classes: BTreeMap<u64, bool>,
+}
+
+impl World {
+    /// Adds the database to the facts. `is_first`: the operator has just started, and no member has reported the leader yet.
+    pub(in crate::world) fn add_database(&mut self, facts: &mut Facts, is_first: bool) {
+        facts.hibernated = self.now < self.database.hibernated_until;
+        facts.hibernated_pods = self.database.status.hibernated_pods;
+        facts.rollout.spec_pending = self.database.spec != self.database.applied;
+        self.add_pods(0, facts);
+        if let Some(set) = &mut facts.learners {
+            self.add_pods(FIRST_LEARNER, set);
+        }
+        let leader = self.database.patroni.leader_key();
+        let is_ready = leader.and_then(|pod| self.database.pods.get(&pod)).is_some_and(|pod| pod.is_ready);
+        facts.rollout.leader = match leader {
+            _ if is_first => Leader::Pending,
+            Some(pod) => Leader::Pod { name: self.name_of(pod), is_ready },
+            None => Leader::Nobody,
+        };
+        let status = &mut self.database.status;
+        status.had_leader |= is_ready;
+        let since = status.no_endpoint_since.filter(|_| facts.pods_wanted > 0).unwrap_or(self.now);
+        status.no_endpoint_since = (status.had_leader && !is_ready).then_some(since);
+        facts.rollout.no_endpoint_for =
+            status.no_endpoint_since.map(|since| Duration::from_micros(self.now - since));
+    }
+
+    /// The StatefulSet of `set` begins at the pod `first`.
+    fn add_pods(&mut self, first: u8, set: &mut Facts) {
+        // All pods of a database are ready together, which the operator soon observes.
+        (set.rollout.has_application, set.rollout.observed_active_standby) = (true, Some(false));
+        for pod in self.pods_of(first) {
+            let (ordinal, volume) = (Ordinal(pod - first), self.disk_number(pod));
+            let is_stopping = self.process(pod).is_some_and(|process| process.is_stopping);
+            let database = &mut self.database;
+            set.rollout
+                .scaled_down_claims
+                .extend(database.status.scaled_down.contains(&pod).then_some(ordinal));
+            if database.terminating.contains_key(&pod) {
+                set.pods.insert(ordinal, terminating());
+                set.rollout.down.insert(ordinal, Down::Starting);
+            }
+            let Some((there, fact)) = database.pods.get(&pod).zip(set.pods.get_mut(&ordinal)) else {
+                continue;
+            };
+            fact.outdated = there.template != database.applied.template && !is_stopping;
+            fact.containers_ready = database.patroni.is_ready(pod, self.now);
+            if !there.is_ready || Duration::from_micros(self.now - there.changed_at) < STANDBY_READY_FOR {
+                set.rollout.just_ready.insert(ordinal);
+            }
+            // Half of the broken images run and never become ready.
+            let image = there.template.database;
+            let hangs = image.is_broken
+                && (image.version / 1_000).is_multiple_of(2)
+                && there.database_starts_at <= self.now;
+            if database.patroni.node(pod).role == Role::Stopped && !hangs {
+                let has_run = there.ran_at > 0 || image.is_broken;
+                set.rollout.down.insert(ordinal, if has_run { Down::Crashing } else { Down::Starting });
+            }
+            let class = database.applied.has_second_class;
+            if *database.status.classes.entry(volume).or_insert(class) != class {
+                set.volumes.other_class.insert(ordinal);
+            }
+        }
+    }
+
+    /// Does what a reconcile does between its decision and its step: it applies the spec, and marks and deletes the database's volumes.
+    pub(in crate::world) fn reconcile_database(&mut self, facts: &Facts, decision: &Decision) {
+        self.check_phase(facts, decision);
+        let database = &mut self.database;
+        let before = std::mem::replace(&mut database.applied, database.spec);
+        database.history.follow_spec(before, database.spec, facts);
+        if let Decision::Act(Step::SetPods { from, to: 0 }) = decision {
+            database.status.hibernated_pods = *from;
+        } else if facts.pods_wanted > 0 {
+            database.status.hibernated_pods = 0;
+        }
+        for (first, set) in [0, FIRST_LEARNER].into_iter().zip(facts.sets()) {
+            let is_settled = *decision == Decision::Settled || (first == 0 && are_voters_settled(facts));
+            for pod in self.pods_of(first) {
+                let (ordinal, marks) = (Ordinal(pod - first), &mut self.database.status.scaled_down);
+                if ordinal.0 < set.replicas || !self.database.deletes_volumes {
+                    marks.remove(&pod);
+                } else if set.pods.contains_key(&ordinal) {
+                    marks.insert(pod);
+                } else if is_settled && marks.remove(&pod) {
+                    self.database.patroni.change(pod, |node| node.writes = None);
+                    self.check_deletion(pod);
+                }
+            }
+        }
+    }
+
+    fn pods_of(&self, first: u8) -> std::ops::Range<u8> {
+        first..if first == 0 && self.schedule.learners > 0 { FIRST_LEARNER } else { PODS }
+    }
+}
+
+fn terminating() -> Pod {
+    Pod {
+        answer: Answer::Silent("the pod is being deleted".to_owned()),
+        outdated: false,
+        unhealthy_for: Duration::ZERO,
+        stuck_for: Duration::ZERO,
+        serves: false,
+        containers_ready: false,
+        lost_node: None,
+    }
+}
