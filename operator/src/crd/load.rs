@@ -69,6 +69,32 @@ pub fn document(parser: serde_yaml::Deserializer<'_>) -> Result<serde_yaml::Valu
     Ok(value)
 }
 
+/// Reads all documents of a YAML text, or of a sequence of JSON objects as `jq` prints it. An empty document is null.
+///
+/// # Errors
+/// The first document that cannot be read.
+pub fn documents(text: &str) -> Result<Vec<Value>, LoadError> {
+    // Like kubectl, this tries JSON first and then YAML, whose flow mappings begin alike.
+    let as_json = text
+        .trim_start()
+        .starts_with('{')
+        .then(|| serde_json::Deserializer::from_str(text).into_iter().collect());
+    let values: Vec<serde_yaml::Value> = match as_json {
+        Some(Ok(values)) => values,
+        Some(Err(_)) | None => {
+            let parsers = serde_yaml::Deserializer::from_str(text).zip(1..);
+            let read = |(parser, number)| {
+                document(parser).map_err(|source| LoadError::Yaml { document: number, source })
+            };
+            parsers.map(read).collect::<Result<_, _>>()?
+        }
+    };
+    let convert = |(value, document)| {
+        serde_json::to_value(value).map_err(|source| LoadError::Json { document, source })
+    };
+    values.into_iter().zip(1..).map(convert).collect()
+}
+
 /// Resolves merge keys from the inside out, because `apply_merge` alone would leave a merge key inside a merged mapping.
 fn resolve_merge_keys(value: &mut serde_yaml::Value) -> Result<(), serde_yaml::Error> {
     if let Some(mapping) = value.as_mapping_mut() {
@@ -109,14 +135,8 @@ fn kind(object: &Value) -> Option<&str> {
 pub fn load(yaml: &str) -> Result<Vec<RaftCluster>, LoadError> {
     let mut clusters: Vec<RaftCluster> = Vec::new();
     let mut documents = 0;
-    for (index, parser) in serde_yaml::Deserializer::from_str(yaml).enumerate() {
-        let document = index + 1;
-        let value = self::document(parser).map_err(|source| LoadError::Yaml { document, source })?;
-        if value.is_null() {
-            continue;
-        }
-        documents += 1;
-        let value = serde_json::to_value(value).map_err(|source| LoadError::Json { document, source })?;
+    for (value, document) in self::documents(yaml)?.into_iter().zip(1..) {
+        documents += usize::from(!value.is_null());
         for value in objects(value).into_iter().filter(|object| !is_other_kind(object)) {
             let cluster = check(&value, None).map_err(|violations| LoadError::Refused {
                 document,

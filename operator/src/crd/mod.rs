@@ -17,6 +17,7 @@ pub mod load;
 mod meta_schema;
 pub mod quantity;
 pub mod recovery;
+pub mod restore;
 pub mod schema;
 mod security;
 mod services;

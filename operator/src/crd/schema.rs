@@ -1,6 +1,6 @@
 //! Checks a document against the same schema and rules as an API server does, and writes the definition as YAML.
 //!
-//! The walk below covers what our own schema uses (types, required fields, enums, ranges, lengths, unknown fields); the rules
+//! The walk below covers what our own schema uses (types, required fields, enums, ranges, sizes, unknown fields); the rules
 //! are evaluated by kube's CEL. Pure: no API server, no file.
 
 use std::fmt;
@@ -109,6 +109,9 @@ fn root_schema() -> Value {
 ///
 /// In YAML, a section whose lines are all comments is null.
 fn without_nulls(schema: &Value, document: &Value) -> Value {
+    if let (Some(items), Some(inner)) = (document.as_array(), schema.get("items")) {
+        return items.iter().map(|item| without_nulls(inner, item)).collect();
+    }
     let (Some(fields), Some(properties)) =
         (document.as_object(), schema.get("properties").and_then(Value::as_object))
     else {
@@ -198,6 +201,7 @@ fn walk(schema: &Value, value: &Value, path: &str, found: &mut Vec<Violation>) {
         return;
     }
     check_enum(schema, value, path, found);
+    check_length(schema, value, path, found);
     match value {
         Value::Object(fields) => walk_object(schema, fields, path, found),
         Value::Array(items) => {
@@ -208,17 +212,7 @@ fn walk(schema: &Value, value: &Value, path: &str, found: &mut Vec<Violation>) {
             }
         }
         Value::Number(number) => check_range(schema, number, path, found),
-        Value::String(text) => {
-            let longest = schema.get("maxLength").and_then(Value::as_u64);
-            if let Some(longest) = longest.filter(|longest| text.chars().count() as u64 > *longest) {
-                found.push(Violation::new(
-                    path,
-                    format!("must be at most {longest} characters"),
-                    Some(value),
-                ));
-            }
-        }
-        Value::Null | Value::Bool(_) => {}
+        Value::Null | Value::Bool(_) | Value::String(_) => {}
     }
 }
 
@@ -233,6 +227,12 @@ fn walk_object(
     for field in required.into_iter().flatten().filter_map(Value::as_str) {
         if !fields.contains_key(field) {
             found.push(Violation::new(&join(field), "is required", None));
+        }
+    }
+    if let Some(inner) = schema.get("additionalProperties") {
+        // An API server drops null values from a map.
+        for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
+            walk(inner, value, &join(key), found);
         }
     }
     let Some(properties) = schema.get("properties").and_then(Value::as_object) else {
@@ -263,6 +263,23 @@ fn check_enum(schema: &Value, value: &Value, path: &str, found: &mut Vec<Violati
         let names: Vec<&str> = allowed.iter().filter_map(Value::as_str).collect();
         found.push(Violation::new(path, format!("must be one of {}", names.join(", ")), Some(value)));
     }
+}
+
+fn check_length(schema: &Value, value: &Value, path: &str, found: &mut Vec<Violation>) {
+    let (length, keyword, unit) = match value {
+        Value::String(text) => (text.chars().count(), "Length", "characters"),
+        Value::Array(items) => (items.len(), "Items", "items"),
+        Value::Object(fields) => (fields.len(), "Properties", "entries"),
+        Value::Null | Value::Bool(_) | Value::Number(_) => return,
+    };
+    let bound = |side: &str| schema.get(format!("{side}{keyword}")).and_then(Value::as_u64);
+    let rule = match (bound("min"), bound("max")) {
+        (Some(1), _) if length == 0 => "must not be empty".to_owned(),
+        (Some(least), _) if (length as u64) < least => format!("must be at least {least} {unit}"),
+        (_, Some(most)) if length as u64 > most => format!("must be at most {most} {unit}"),
+        _ => return,
+    };
+    found.push(Violation::new(path, rule, Some(value)));
 }
 
 fn check_range(schema: &Value, number: &serde_json::Number, path: &str, found: &mut Vec<Violation>) {

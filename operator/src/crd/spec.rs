@@ -273,6 +273,10 @@ pub struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
 
+    /// Which keys every restore and every `kubectl outrigger recover` excludes, such as the application's locks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_restore: Option<super::restore::OnRestore>,
+
     /// Settings for the backup and restore Jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobsSpec>,

@@ -9,6 +9,7 @@ mod app;
 mod args;
 mod ask;
 mod backup;
+mod check;
 mod cluster_reader;
 mod complete;
 mod errors;

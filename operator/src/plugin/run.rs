@@ -27,6 +27,7 @@ pub async fn execute(args: Args) -> ExitCode {
         |text: &str| output::line(&mut io::stdout(), text).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     let verb = match args.action {
         Action::Cluster(verb) => verb,
+        Action::Check(how) => return super::check::check(&how, args.place.namespace.as_deref()),
         Action::Completion => return print(complete::SCRIPT),
         Action::Complete { words } => return print(&complete::respond(&words)),
     };

@@ -171,7 +171,11 @@ settings! {
         "With --found: restore a snapshot from etcd or `snapshot save`; ignored if this disk belongs to a cluster";
     RESTORE_REVISION_BUMP: "restore-revision-bump", "N", None, Field("spec.replicas and spec.bootstrap"),
         "With --restore-from: amount to add to the snapshot's revision, 1 to 1099511627776; must exceed the revisions written since it was \
-         taken, so that no client sees a revision twice [default: 1000000000, and 20000 for each second since then]";
+         taken, so that no client sees a revision twice [default: start at the Unix time in microseconds]";
+    RESTORE_EXCLUDE_LEASED_KEYS: "restore-exclude-leased-keys", "", None, Field("spec.replicas and spec.bootstrap"),
+        "With --restore-from: exclude all leases and their keys, such as locks";
+    RESTORE_EXCLUDE_PREFIX: "restore-exclude-prefix", "PREFIX", None, Field("spec.replicas and spec.bootstrap"),
+        "With --restore-from: exclude the keys that start with PREFIX; repeatable, and a list in the file";
     RETIRED_CLUSTERS: "retired-clusters", "ID,...", None, Operator,
         "Set by the operator in a recovery: never run or join these clusters, and rename a data directory of one to DIR-ID";
     RESUMED_CLUSTER: "resumed-cluster", "ID", None, Operator,

@@ -30,6 +30,29 @@ fn a_section_whose_lines_are_all_comments_has_its_defaults() {
 }
 
 #[test]
+fn lists_and_maps_are_checked_like_other_fields() {
+    let claim = |modes: Value| {
+        let spec =
+            json!({"accessModes": modes, "volumeMode": null, "resources": {"requests": {"storage": "1Gi"}}});
+        json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": spec}]})
+    };
+    assert_eq!(violations(&claim(json!(["ReadWriteOnce"]))), [""; 0]);
+    let labels = |labels: Value| json!({"storage": {"metadata": {"labels": labels}}});
+    for (spec, expected) in [
+        (claim(json!([])), "spec.volumeClaimTemplates[0].spec.accessModes: must not be empty"),
+        (claim(json!(vec!["ReadWriteOnce"; 5])), "accessModes: must be at most 4 items"),
+        (labels(json!({"version": 1})), "spec.storage.metadata.labels.version: must be of type string"),
+        (
+            labels((0..257).map(|key| (format!("k{key}"), "v")).collect()),
+            "labels: must be at most 256 entries",
+        ),
+    ] {
+        let found = violations(&spec);
+        assert!(matches!(&found[..], [only] if only.contains(expected)), "{expected}: {found:?}");
+    }
+}
+
+#[test]
 fn every_rule_names_its_field_and_what_stands_there() {
     let rows = [
         (json!({"replicas": 4}), "spec.replicas", "1, 3, 5, 7 or 9", "4"),

@@ -1,0 +1,116 @@
+//! Compares a RaftCluster with the other objects of its namespace, as the operator does when it applies the generated objects.
+
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::ResourceExt as _;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::input::Object;
+use crate::cluster::budget::Needed;
+use crate::cluster::build::{self, Blueprint, Budget, CLUSTER_LABEL, Children, Defaults, Exposure, Settings};
+use crate::cluster::headless;
+use crate::cluster::validate::Wanted;
+use crate::crd::{AccessScope, RaftClusterSpec};
+
+/// What the operator would report as `NameConflict` or `HeadlessServiceInvalid`, or about the name of the leader Service.
+pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Object]) -> Vec<String> {
+    // Names and labels do not depend on these values.
+    let settings = Settings {
+        sidecar_image: String::new(),
+        cluster_domain: String::new(),
+        operator_namespace: String::new(),
+        user_ids: true,
+        network_policies: true,
+        default_access: AccessScope::Open,
+    };
+    let blueprint = Blueprint {
+        wanted,
+        spec,
+        owner: &OwnerReference::default(),
+        pods: wanted.replicas,
+        claim_templates: None,
+        needed: if wanted.replicas > 1 { Needed::AtLeast(wanted.replicas / 2 + 1) } else { Needed::None },
+        ready_voters: None,
+        defaults: Defaults::LATEST,
+        kept_cluster: None,
+        exposure: Exposure::default(),
+        server_ca: wanted.tls.as_ref().map(|_| ""),
+        settings: &settings,
+    };
+    let children = build::children(blueprint);
+    let foreign = |kind: &str, name: &str| {
+        let is_generated = |object: &Object| {
+            object.value.pointer("/metadata/labels").and_then(|labels| labels.get(CLUSTER_LABEL)?.as_str())
+                == Some(&wanted.name.0)
+        };
+        others
+            .iter()
+            .find(|other| other.kind() == Some(kind) && other.name() == Some(name) && !is_generated(other))
+    };
+    let mut problems = Vec::new();
+    let mut generated = generated(blueprint, &children);
+    match spec.leader_service.as_ref().map(|service| build::leader_service(wanted, blueprint.owner, service))
+    {
+        Some(Ok(service)) => generated.push(("Service", service.name_any())),
+        Some(Err(problem)) => problems.push(problem),
+        None => {}
+    }
+    for (kind, name) in generated {
+        problems.extend(foreign(kind, &name).map(|other| {
+            format!("{kind} {name} in {} has the name of an object that the operator generates: rename or remove it", other.source)
+        }));
+    }
+    let name = children.headless.name_any();
+    if children.allows_own_headless
+        && let Some(own) = foreign("Service", &name)
+    {
+        let labels =
+            children.stateful_set.pointer("/spec/template/metadata/labels").and_then(Value::as_object);
+        let labels = labels
+            .into_iter()
+            .flatten()
+            .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
+        let found = match Service::deserialize(&own.value) {
+            Ok(service) => headless::problems(&service, &labels.collect()),
+            Err(error) => vec![error.to_string()],
+        };
+        problems.extend(
+            found
+                .iter()
+                .map(|problem| format!("spec.serviceName: Service {name} in {}: {problem}", own.source)),
+        );
+    }
+    problems
+}
+
+/// The kind and name of each object that the operator must own, except the leader Service.
+fn generated(blueprint: Blueprint<'_>, children: &Children) -> Vec<(&'static str, String)> {
+    let name = &blueprint.wanted.name;
+    let mut objects = vec![
+        ("StatefulSet", build::stateful_set_name(name)),
+        ("Service", children.client.name_any()),
+        ("ConfigMap", children.config.name_any()),
+        ("Secret", build::authority_name(name)),
+        ("Secret", build::peer_tls_name(name)),
+    ];
+    objects.extend((!children.allows_own_headless).then(|| ("Service", children.headless.name_any())));
+    objects.extend(children.policy.iter().map(|policy| ("NetworkPolicy", policy.name_any())));
+    if let Budget::Wanted(budget) = &children.budget {
+        objects.push(("PodDisruptionBudget", budget.name_any()));
+    }
+    if let Some(client_ca) = &children.client_ca {
+        objects.push(("ConfigMap", client_ca.name_any()));
+        objects.extend(
+            [build::client_issuer_name(name), build::client_certs_name(name)].map(|name| ("Secret", name)),
+        );
+    }
+    if blueprint.wanted.learners > 0 {
+        let learners = build::learner_children(Blueprint { pods: blueprint.wanted.learners, ..blueprint });
+        objects.push(("StatefulSet", name.learners().0));
+        objects.extend(learners.services.iter().map(|service| ("Service", service.name_any())));
+        objects.extend(learners.budget.iter().map(|budget| ("PodDisruptionBudget", budget.name_any())));
+        objects.extend(learners.policy.iter().map(|policy| ("NetworkPolicy", policy.name_any())));
+    }
+    objects
+}

@@ -1,0 +1,3 @@
+port: 4222
+publishNotReadyAddresses: true
+greeting: first
