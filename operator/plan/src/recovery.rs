@@ -3,10 +3,13 @@
 //! `Stopping → Checking → Founding → Complete`, or `Canceling → Canceled` from any of the first three. The [`Record`] is stored next to the
 //! founding register and changes by compare-and-set. `Complete` is written together with `Latched(new)`, and the new cluster serves only
 //! after that. Until then, the old data can be put back unchanged.
+//!
+//! A request with a backup stays pending, without a record, until its file is verified.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::facts::Exclusions;
 use crate::founding::{Founding, Permit};
 use crate::ids::ClusterId;
 
@@ -19,6 +22,24 @@ pub struct Recovery {
     pub record: Option<Record>,
     /// How long ago the record changed.
     pub elapsed: Duration,
+    /// The result of the caller's checks of `request`.
+    pub verification: Verification,
+    /// Clusters that kept PVCs name as replaced. Unlike [`Record::retired`], they survive the loss of the status.
+    pub retired: BTreeSet<ClusterId>,
+}
+
+/// How far the caller is with checking a request, and with reading its backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Verification {
+    /// The backup has not been read.
+    #[default]
+    Idle,
+    /// It is being read.
+    Running,
+    /// The whole file was decoded.
+    Passed,
+    /// Why the request cannot be carried out.
+    Failed(String),
 }
 
 impl Recovery {
@@ -42,10 +63,12 @@ pub struct Request {
     pub attempt: u32,
     /// The cluster to replace.
     pub cluster: ClusterId,
-    /// The RaftBackup to start from; `None` means the most up-to-date member.
+    /// The RaftBackup or the file to start from; `None` means the most up-to-date member.
     pub backup: Option<String>,
     /// Pods whose data may be lost, and that may be force-deleted.
     pub lost: BTreeSet<String>,
+    /// The keys that the new cluster does not get; `None` if nobody has chosen, which keeps all.
+    pub exclude: Option<Exclusions>,
     /// Cancel the recovery in progress instead.
     pub cancel: bool,
 }
@@ -93,6 +116,8 @@ pub struct Record {
     pub backup: Option<String>,
     /// [`Request::lost`].
     pub lost: BTreeSet<String>,
+    /// [`Request::exclude`].
+    pub exclude: Option<Exclusions>,
     /// How many pods have their volumes checked.
     pub pods: u8,
     /// The permit of the new cluster, from `Founding` on.

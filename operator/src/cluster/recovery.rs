@@ -2,16 +2,21 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
+use outrigger_plan::facts::Exclusions;
 pub use outrigger_plan::facts::{Previous, Survivor, backup_founder};
-pub use outrigger_plan::recovery::{Record, Recovery, Request, Stage};
+pub use outrigger_plan::recovery::{Record, Recovery, Request, Stage, Verification};
 use outrigger_settings::flags::{RESUMED_CLUSTER, RETIRED_CLUSTERS};
 
+use super::build::KEEP_ANNOTATION;
 use super::founding::Founding;
+use super::ids::ClusterId;
 use super::register::{self, RegisterError};
 use crate::crd::RaftCluster;
 use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, RecoveryStatus};
+use crate::crd::restore::OnRestore;
 
 /// The recovery facts of a RaftCluster.
 ///
@@ -20,16 +25,41 @@ use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, R
 pub fn read(cluster: &RaftCluster, now: &Time) -> Result<Recovery, RegisterError> {
     let status = stored(cluster);
     let elapsed = status.map(|status| now.0.duration_since(status.last_transition_time.0));
-    let request = pending(cluster).and_then(|request| {
-        let RecoveryRequest { uid: _, cluster_id, attempt, backup, lost, cancel } = request;
-        let (attempt, cluster) = (u32::try_from(attempt).ok()?, cluster_id.parse().ok()?);
-        Some(Request { attempt, cluster, backup, lost: lost.into_iter().collect(), cancel })
+    let pending = pending(cluster);
+    let choice =
+        pending.as_ref().and_then(|request| request.on_restore.as_ref().or(standing_choice(cluster)));
+    let request = pending.as_ref().and_then(|request| {
+        Some(Request {
+            attempt: u32::try_from(request.attempt).ok()?,
+            cluster: request.cluster_id.parse().ok()?,
+            backup: request.source(),
+            lost: request.lost.iter().cloned().collect(),
+            exclude: choice.filter(|choice| choice.is_stated()).map(OnRestore::exclusions),
+            cancel: request.cancel,
+        })
     });
+    let has_two_sources =
+        pending.as_ref().is_some_and(|request| request.backup.is_some() && request.file.is_some());
+    let problem = has_two_sources.then(|| "the request has both backup and file: remove one".to_owned());
     Ok(Recovery {
         request,
         record: status.map(from_status).transpose()?,
         elapsed: elapsed.and_then(|elapsed| Duration::try_from(elapsed).ok()).unwrap_or_default(),
+        verification: problem.or_else(|| choice?.problem()).map_or(Verification::Idle, Verification::Failed),
+        ..Recovery::default()
     })
+}
+
+/// The keys that a request excludes unless it says otherwise: those of the recovery in progress, or else those of the spec.
+#[must_use]
+pub fn standing_choice(cluster: &RaftCluster) -> Option<&OnRestore> {
+    active(cluster).and_then(|active| active.on_restore.as_ref()).or(cluster.spec.on_restore.as_ref())
+}
+
+/// The replaced cluster whose data a PVC is kept for.
+#[must_use]
+pub fn retired_on(claim: &PersistentVolumeClaim) -> Option<ClusterId> {
+    claim.annotations().get(KEEP_ANNOTATION)?.strip_prefix("RETIRED/")?.parse().ok()
 }
 
 /// `status.recovery`.
@@ -51,12 +81,15 @@ pub fn next_attempt(cluster: &RaftCluster) -> i32 {
 }
 
 /// The request in the annotation, if it is for this object and cluster, and has not been processed.
+///
+/// If the status names no cluster, the plan compares the request with the PVCs.
 #[must_use]
 pub fn pending(cluster: &RaftCluster) -> Option<RecoveryRequest> {
     let request: RecoveryRequest =
         serde_json::from_str(cluster.annotations().get(RECOVER_ANNOTATION)?).ok()?;
+    let current = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref());
     let is_current = cluster.metadata.uid.as_ref() == Some(&request.uid)
-        && cluster.status.as_ref()?.cluster_id.as_ref() == Some(&request.cluster_id)
+        && current.is_none_or(|current| *current == request.cluster_id)
         && request.attempt == next_attempt(cluster);
     is_current.then_some(request)
 }
@@ -76,8 +109,20 @@ pub fn variables(cluster: &RaftCluster) -> Vec<(&'static str, String)> {
 /// The record's form in `status.recovery`.
 #[must_use]
 pub fn to_status(record: Record, now: Time) -> RecoveryStatus {
-    let Record { attempt, stage, cluster, backup, lost, pods, permit, revision, retired, resumed, message } =
-        record;
+    let Record {
+        attempt,
+        stage,
+        cluster,
+        backup,
+        lost,
+        exclude,
+        pods,
+        permit,
+        revision,
+        retired,
+        resumed,
+        message,
+    } = record;
     RecoveryStatus {
         attempt: i32::try_from(attempt).unwrap_or(i32::MAX),
         stage: stage.into(),
@@ -86,12 +131,17 @@ pub fn to_status(record: Record, now: Time) -> RecoveryStatus {
         cluster_id: cluster.to_string(),
         backup,
         lost: lost.into_iter().collect(),
+        on_restore: exclude.as_ref().map(to_choice),
         pods: i32::from(pods),
         founding: permit.map(|permit| register::to_status(&Founding::Permitted(permit))),
         revision,
         retired_clusters: retired.iter().map(ToString::to_string).collect(),
         resumed_cluster: resumed.map(|cluster| cluster.to_string()),
     }
+}
+
+fn to_choice(exclude: &Exclusions) -> OnRestore {
+    OnRestore { keep_all_keys: exclude.is_empty(), ..OnRestore::from(exclude) }
 }
 
 fn from_status(status: &RecoveryStatus) -> Result<Record, RegisterError> {
@@ -109,6 +159,7 @@ fn from_status(status: &RecoveryStatus) -> Result<Record, RegisterError> {
         cluster: status.cluster_id.parse().map_err(|_| wrong("clusterID"))?,
         backup: status.backup.clone(),
         lost: status.lost.iter().cloned().collect(),
+        exclude: status.on_restore.as_ref().map(OnRestore::exclusions),
         pods: u8::try_from(status.pods).map_err(|_| wrong("pods"))?,
         permit,
         revision: status.revision,
@@ -165,7 +216,7 @@ mod tests {
     fn founding() -> Value {
         json!({
             "attempt": 1, "stage": "Founding", "lastTransitionTime": "2026-12-01T00:00:00Z", "message": "m", "clusterID": OLD,
-            "backup": "nightly", "lost": ["orders-0"], "pods": 3, "revision": 7, "retiredClusters": ["0000000000000009", OLD],
+            "onRestore": {"keepAllKeys": true}, "backup": "nightly", "lost": ["orders-0"], "pods": 3, "revision": 7, "retiredClusters": ["0000000000000009", OLD],
             "founding": {
                 "state": "Restoring", "clusterID": "000000000000000b", "founder": "orders-2",
                 "founderMemberID": "0000000000000007", "size": 1, "stagedSha256": "07".repeat(32),
@@ -184,6 +235,28 @@ mod tests {
         {
             assert_eq!(pending(&cluster(&stale, &founding())), None, "{stale}");
         }
+    }
+
+    #[test]
+    fn a_request_without_a_choice_excludes_what_the_running_recovery_or_the_spec_does() {
+        let read = |fields: Value, recovery: &Value, spec: Value| {
+            let mut request =
+                json!({"uid": "u1", "clusterID": OLD, "attempt": 1 + i32::from(!recovery.is_null())});
+            request.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            let mut live = cluster(&request, recovery);
+            live.spec.on_restore = serde_json::from_value(spec).unwrap();
+            let found = read(&live, &Time(k8s_openapi::jiff::Timestamp::UNIX_EPOCH)).unwrap();
+            let is_refused = matches!(found.verification, Verification::Failed(_));
+            (found.request.unwrap().exclude.map(|exclude| exclude.to_string()), is_refused)
+        };
+        let (leased, none) = (json!({"excludeLeasedKeys": true}), Value::Null);
+        let excludes = |keys: &str| (Some(keys.to_owned()), false);
+        assert_eq!(read(json!({}), &none, json!({})), (None, false));
+        assert_eq!(read(json!({}), &none, leased.clone()), excludes("leased keys"));
+        assert_eq!(read(json!({}), &founding(), leased.clone()), excludes("no keys"));
+        assert_eq!(read(json!({"onRestore": {"keepAllKeys": true}}), &none, leased), excludes("no keys"));
+        assert!(read(json!({"onRestore": {"excludePrefixes": [""]}}), &none, Value::Null).1);
+        assert!(read(json!({"backup": "a", "file": "b"}), &none, Value::Null).1);
     }
 
     #[test]

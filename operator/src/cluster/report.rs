@@ -114,6 +114,8 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         tls_problem: status.client_tls.map(|tls| tls.problem).unwrap_or_default(),
         staged: status.staged.and_then(staged),
         previous: status.previous.and_then(previous),
+        can_exclude_keys: status.can_exclude_keys,
+        excluded_keys: status.excluded_keys,
     })
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::FoundingStatus;
 use super::meta_schema::TimeSchema;
+use super::restore::OnRestore;
 
 /// The annotation on a RaftCluster that holds a [`RecoveryRequest`] as JSON.
 pub const RECOVER_ANNOTATION: &str = "outrigger.dev/recover";
@@ -26,12 +27,33 @@ pub struct RecoveryRequest {
     /// The RaftBackup to start from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
+    /// Instead of `backup`, the key of a file in `spec.backup.to`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// The keys to exclude. Absent: as in the recovery in progress, or else as in `spec.onRestore`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_restore: Option<OnRestore>,
     /// Pods whose data may be lost, and that may be force-deleted.
     #[serde(default)]
     pub lost: Vec<String>,
     /// Cancel the recovery in progress instead.
     #[serde(default)]
     pub cancel: bool,
+}
+
+impl RecoveryRequest {
+    /// What to start from, in the form of [`RecoveryStatus::backup`].
+    #[must_use]
+    pub fn source(&self) -> Option<String> {
+        let with_slash = |key: &String| if key.contains('/') { key.clone() } else { format!("/{key}") };
+        self.file.as_ref().map(with_slash).or_else(|| self.backup.clone())
+    }
+}
+
+/// The file's key, if a value of [`RecoveryStatus::backup`] names a file. No RaftBackup has a slash in its name.
+#[must_use]
+pub fn file_key(source: &str) -> Option<&str> {
+    source.contains('/').then(|| source.strip_prefix('/').unwrap_or(source))
 }
 
 /// The current or last run of `kubectl outrigger recover`.
@@ -51,12 +73,15 @@ pub struct RecoveryStatus {
     /// The cluster that is replaced.
     #[serde(rename = "clusterID")]
     pub cluster_id: String,
-    /// The RaftBackup that the new cluster starts from. Absent if it starts from the most up-to-date member.
+    /// The RaftBackup that the new cluster starts from, or with a slash, the key of a file in `spec.backup.to`. Absent if it starts from the most up-to-date member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// Pods whose data was given up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
+    /// The keys that the new cluster does not get. Absent if nobody has chosen, which keeps all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_restore: Option<OnRestore>,
     /// How many pods have their volumes checked.
     pub pods: i32,
     /// The permit to bootstrap the new cluster.

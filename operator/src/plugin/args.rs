@@ -4,11 +4,14 @@ use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 
+use crate::backup::ExclusionArgs;
+
 const EXAMPLES: &str = "\
 Examples:
   kubectl outrigger status orders -n shop             everything on one screen
   kubectl outrigger status orders -n shop --watch     again whenever something changes
   kubectl outrigger status orders -o json             for programs
+  kubectl outrigger check -f orders.yaml              validate a manifest, without a cluster
   kubectl outrigger report orders                     save status, Events and logs for a bug report
   kubectl outrigger transfer orders --to orders-1     move the leadership
   kubectl outrigger backup orders --wait              make a backup now
@@ -38,6 +41,8 @@ pub struct Args {
 pub(super) enum Action {
     #[command(flatten)]
     Cluster(Verb),
+    /// Validate RaftCluster manifests as the API server and the operator would. Needs no cluster.
+    Check(super::check::Check),
     /// Print the script that kubectl's shell completion runs: save it as an executable kubectl_complete-outrigger on the PATH.
     Completion,
     /// Print the candidates for the last word.
@@ -172,22 +177,25 @@ pub(super) struct Backup {
 }
 
 /// `kubectl outrigger recover`.
-#[derive(ClapArgs, Debug)]
+#[derive(ClapArgs, Clone, Debug, Default)]
 pub(super) struct Recover {
     /// The RaftCluster.
     #[arg(value_parser = name)]
     pub(super) name: String,
-    /// Start from this RaftBackup instead of the most up-to-date member, even if there is a quorum.
+    /// Start from this RaftBackup, or from the file with this key in spec.backup.to, even if there is a quorum. The file is verified first.
     #[arg(long, value_name = "BACKUP")]
     pub(super) from_backup: Option<String>,
     /// Pods whose volumes are permanently gone, although their PVCs exist.
     #[arg(long, value_name = "POD,...", value_delimiter = ',')]
     pub(super) lost: Vec<String>,
+    /// Keys to exclude.
+    #[command(flatten)]
+    pub(super) exclusions: ExclusionArgs,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     pub(super) yes: bool,
-    /// Stop the recovery in progress, and start the old cluster again.
-    #[arg(long, conflicts_with_all = ["from_backup", "lost"])]
+    /// Stop the recovery in progress, or undo one whose status was lost, and start the old cluster again.
+    #[arg(long, conflicts_with_all = ["from_backup", "lost", "exclude_leased_keys", "exclude_prefix", "keep_all_keys"])]
     pub(super) cancel: bool,
 }
 
@@ -251,6 +259,9 @@ pub(super) struct Upload {
     /// The snapshot on this machine.
     #[arg(short, long, value_name = "FILE")]
     pub(super) file: PathBuf,
+    /// Keys to exclude; stored in spec.onRestore.
+    #[command(flatten)]
+    pub(super) exclusions: ExclusionArgs,
 }
 
 /// Reads a name, alone or with its kind before it as kubectl prints it.

@@ -64,6 +64,9 @@ pub enum PluginError {
     /// A recovery did not replace the cluster.
     #[error(transparent)]
     Recovery(#[from] super::recover_refusal::Refusal),
+    /// The flags of an upload cannot be stored in the spec.
+    #[error("{0}")]
+    UploadExclusions(crate::backup::ExclusionConflict),
     /// A running member's volume is in use.
     #[error(
         "{pod} has a pod, and its volume is in use: stop the members first, with `kubectl patch rcl {cluster} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":true}}}}'`"

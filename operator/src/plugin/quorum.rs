@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -18,12 +19,17 @@ use crate::cluster::recovery;
 use crate::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
 
 mod advice;
+#[cfg(test)]
+mod consistency;
 mod proposal;
 mod voters;
 
 pub(super) use advice::{members, render};
-pub(super) use proposal::{Proposal, from_backup, propose};
+pub(super) use proposal::{Proposal, can_put_back, from_backup, propose};
 use voters::Majority;
+
+/// How long a sidecar that has just responded may take to list a directory.
+const LIST_WITHIN: Duration = Duration::from_secs(10);
 
 /// One voter, as it is found.
 #[derive(Clone, Debug)]
@@ -37,6 +43,10 @@ pub(super) struct Voter {
     pub(super) node: Option<String>,
     /// The PersistentVolume with its data; `None` if it is gone, also if another claim of its name has taken its place.
     pub(super) volume: Option<String>,
+    /// Its PVC was deleted, so its data is lost when its pod stops.
+    is_terminating: bool,
+    /// Its volume has the cluster's data in the directory to which an interrupted recovery has moved it.
+    is_set_aside: bool,
 }
 
 /// What was found.
@@ -44,6 +54,8 @@ pub(super) struct Voter {
 pub(super) struct Found {
     pub(super) namespace: String,
     pub(super) name: String,
+    /// The cluster's ID, by the members, the status or the PVCs.
+    pub(super) cluster: Option<String>,
     /// Those that vote, and members that answer without a vote: they may have the newest data.
     pub(super) voters: Vec<Voter>,
     /// The other pods of the voters' StatefulSet.
@@ -53,13 +65,38 @@ pub(super) struct Found {
     /// The backup with the highest revision.
     pub(super) backup: Option<BackupSummary>,
     pub(super) is_hibernated: bool,
+    is_paused: bool,
     is_recovering: bool,
+    /// `status.recovery` exists.
+    has_record: bool,
+    /// `spec.onRestore` excludes keys.
+    excludes_keys: bool,
 }
 
 impl Found {
     /// Every pod of the voters' StatefulSet.
     fn pods(&self) -> impl Iterator<Item = &Voter> {
         self.voters.iter().chain(&self.others)
+    }
+
+    /// How many more voters have to respond for a quorum.
+    fn missing(&self) -> usize {
+        (self.majority.names.len() / 2 + 1).saturating_sub(self.majority.answering)
+    }
+
+    /// The same, once the data that an interrupted recovery has set aside is back.
+    fn missing_after_put_back(&self) -> usize {
+        self.missing()
+            .saturating_sub(self.set_aside().filter(|pod| self.majority.names.contains(&pod.name)).count())
+    }
+
+    fn set_aside(&self) -> impl Iterator<Item = &Voter> {
+        self.pods().filter(|pod| pod.is_set_aside)
+    }
+
+    /// The backup's name and revision.
+    fn named_backup(&self) -> Option<(&str, i64)> {
+        self.backup.as_ref().and_then(|backup| Some((backup.name.as_deref()?, backup.revision?)))
     }
 
     /// The member with the most up-to-date log.
@@ -71,12 +108,15 @@ impl Found {
 }
 
 /// A volume that has a member's data.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Volume {
     /// The id of its cluster.
     cluster: String,
     /// The PersistentVolume; `None` while the claim has none.
     name: Option<String>,
+    /// The replaced cluster whose data the PVC is kept for.
+    retired: Option<String>,
+    is_terminating: bool,
 }
 
 /// The volumes with data, by the names of their pods.
@@ -92,7 +132,7 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
     let asked = async |names: BTreeSet<String>| {
         let voters = names.into_iter().map(|name| {
             let pod = pods.iter().chain(&learners).find(|pod| pod.name_any() == name);
-            let volume = volumes.get(&name).and_then(|volume| volume.name.clone());
+            let volume = volumes.get(&name);
             voter(&api, name, pod, volume)
         });
         join_all(voters).await.into_iter().collect::<Result<Vec<_>, _>>()
@@ -100,15 +140,18 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
     let expected = voters::expected(reader.name, spec.replicas, &status, &volumes);
     let mut voters = asked(expected.clone()).await?;
     let cluster_id = voters::identity(&voters, status.cluster_id.as_deref(), &volumes);
-    let leave_out = |voters: &mut [Voter]| {
+    let leave_out = async |voters: &mut [Voter]| {
+        let asked = voters.iter_mut().map(|voter| voter.find_set_aside(&api, cluster_id.as_deref()));
+        join_all(asked).await;
         voters.iter_mut().for_each(|voter| voter.leave_out_others(cluster_id.as_deref()));
     };
-    leave_out(&mut voters);
+    leave_out(&mut voters).await;
     let majority = match voters::configured(&voters) {
         Some(configured) => {
             let met: BTreeSet<String> = voters.iter().map(|voter| voter.name.clone()).collect();
-            voters.extend(asked(configured.names().difference(&met).cloned().collect()).await?);
-            leave_out(&mut voters);
+            let mut more = asked(configured.names().difference(&met).cloned().collect()).await?;
+            leave_out(&mut more).await;
+            voters.extend(more);
             configured.mark(&mut voters);
             configured.weakest(&voters)
         }
@@ -119,8 +162,7 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
     let others = pods.iter().map(kube::ResourceExt::name_any).chain(wanted).filter(is_other).collect();
     let (mut others, mut of_learners) =
         tokio::try_join!(asked(others), asked(learners.iter().map(kube::ResourceExt::name_any).collect()))?;
-    leave_out(&mut others);
-    leave_out(&mut of_learners);
+    tokio::join!(leave_out(&mut others), leave_out(&mut of_learners));
     Ok(Found {
         namespace: reader.namespace.to_owned(),
         name: reader.name.to_owned(),
@@ -131,6 +173,10 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
         majority,
         backup: backup(reader, cluster_id.as_deref(), status.backup).await,
         is_hibernated: spec.hibernated,
+        is_paused: spec.paused,
+        has_record: status.recovery.is_some(),
+        excludes_keys: spec.on_restore.is_some_and(|choice| !choice.exclusions().is_empty()),
+        cluster: cluster_id.or(status.cluster_id),
     })
 }
 
@@ -146,7 +192,9 @@ async fn volumes(reader: &ClusterReader<'_>) -> Result<Volumes, PluginError> {
     let with_data = claims(reader).await?.into_iter().filter_map(|claim| {
         let cluster = claim.annotations().get(CLUSTER_ANNOTATION)?.clone();
         let pod = claim.name_any().strip_prefix(&claim_name(""))?.to_owned();
-        Some((pod, Volume { cluster, name: claim.spec?.volume_name }))
+        let retired = recovery::retired_on(&claim).map(|retired| retired.to_string());
+        let is_terminating = claim.metadata.deletion_timestamp.is_some();
+        Some((pod, Volume { cluster, name: claim.spec?.volume_name, retired, is_terminating }))
     });
     Ok(with_data.collect())
 }
@@ -155,7 +203,7 @@ async fn voter(
     api: &Api<Pod>,
     name: String,
     pod: Option<&Pod>,
-    volume: Option<String>,
+    volume: Option<&Volume>,
 ) -> Result<Voter, PluginError> {
     let said = match pod {
         None => Err("it has no pod".to_owned()),
@@ -167,7 +215,8 @@ async fn voter(
         },
     };
     let node = pod.and_then(|pod| pod.spec.as_ref()?.node_name.clone());
-    Ok(Voter { name, said, votes: true, node, volume })
+    let Volume { name: volume, is_terminating, .. } = volume.cloned().unwrap_or_default();
+    Ok(Voter { name, said, votes: true, node, volume, is_terminating, is_set_aside: false })
 }
 
 /// The backup with the highest revision: the newest may have been taken of a member that was behind.
@@ -177,16 +226,15 @@ async fn backup(
     newest: Option<BackupSummary>,
 ) -> Option<BackupSummary> {
     let api: Api<RaftBackup> = Api::namespaced(reader.client.clone(), reader.namespace);
-    // Without the right to list them, the newest is known from the cluster's status.
-    let backups = api.list(&ListParams::default()).await.map(|backups| backups.items).unwrap_or_default();
-    fullest(&backups, (reader.name, cluster), newest)
+    match api.list(&ListParams::default()).await {
+        // The status may name a RaftBackup that was deleted since.
+        Ok(backups) => fullest(&backups.items, reader.name, cluster),
+        // Without the right to list them, the newest is known from the cluster's status.
+        Err(_) => newest,
+    }
 }
 
-fn fullest(
-    backups: &[RaftBackup],
-    (name, cluster): (&str, Option<&str>),
-    newest: Option<BackupSummary>,
-) -> Option<BackupSummary> {
+fn fullest(backups: &[RaftBackup], name: &str, cluster: Option<&str>) -> Option<BackupSummary> {
     let complete = backups.iter().filter_map(|backup| {
         let status = backup.status.as_ref().filter(|_| backup.spec.cluster == name)?;
         let counts = status.phase == Some(BackupPhase::Complete)
@@ -198,9 +246,7 @@ fn fullest(
             ..BackupSummary::default()
         })
     });
-    newest
-        .into_iter()
-        .chain(complete)
+    complete
         .max_by(|one, other| (one.revision, &one.last_success).cmp(&(other.revision, &other.last_success)))
 }
 
@@ -210,12 +256,34 @@ impl Voter {
         self.said.as_deref().ok().filter(|said| said.phase == "member")
     }
 
+    /// Whether a recovery can read its data now.
+    fn has_data(&self) -> bool {
+        self.member().is_some() || self.is_set_aside
+    }
+
+    /// Whether it may still run although it does not respond.
+    fn may_run(&self) -> bool {
+        self.said.is_err() && self.node.is_some() && !self.is_set_aside
+    }
+
     /// Whether it may come back with what it had: its PVC had data and may only be unreachable or unmounted, or it halted on intact data.
     fn may_return(&self) -> bool {
         match &self.said {
+            _ if self.is_set_aside => false,
             Err(_) => self.volume.is_some(),
             Ok(said) if said.phase == "faulted" => said.fault_kind != "damaged",
             Ok(said) => said.phase != "member" && self.volume.is_some(),
+        }
+    }
+
+    /// Asks a sidecar that runs no cluster, or one that never served, whether its volume has this cluster's data in a retired directory.
+    async fn find_set_aside(&mut self, api: &Api<Pod>, cluster: Option<&str>) {
+        let (Ok(said), Some(cluster)) = (&self.said, cluster) else { return };
+        if said.phase != "faulted" && !said.formed && said.cluster_id != cluster {
+            // A sidecar without this command has never retired anything.
+            let listed =
+                ask::run(api, &self.name, &["retired", "list"], LIST_WITHIN).await.unwrap_or_default();
+            self.is_set_aside = listed.lines().any(|dir| dir.ends_with(&format!("-{cluster}")));
         }
     }
 
@@ -244,8 +312,7 @@ mod tests {
             revision,
             ..StatusJson::default()
         };
-        let volume = Some("pv".to_owned());
-        Voter { name: name.to_owned(), said: Ok(Box::new(said)), votes: true, node: None, volume }
+        Voter { said: Ok(Box::new(said)), ..silent(name, true) }
     }
 
     pub(super) fn found(voters: Vec<Voter>, backup: Option<i64>) -> Found {
@@ -264,14 +331,26 @@ mod tests {
             learners: Vec::new(),
             backup: backup.map(nightly),
             is_hibernated: false,
+            is_paused: false,
             is_recovering: false,
+            has_record: false,
+            excludes_keys: false,
+            cluster: Some("c1".to_owned()),
         }
     }
 
     pub(super) fn silent(name: &str, volume: bool) -> Voter {
         let volume = volume.then(|| "pv".to_owned());
         let said = Err("it has no pod".to_owned());
-        Voter { name: name.to_owned(), said, votes: true, node: None, volume }
+        Voter {
+            name: name.to_owned(),
+            said,
+            votes: true,
+            node: None,
+            volume,
+            is_terminating: false,
+            is_set_aside: false,
+        }
     }
 
     #[test]
@@ -288,16 +367,9 @@ mod tests {
             backup("stale", "c1", 3000, "2026-12-02T00:00:00Z"),
             backup("of-the-former", "c0", 9000, "2026-11-01T00:00:00Z"),
         ];
-        let newest = |revision| BackupSummary {
-            name: Some("newest".to_owned()),
-            revision: Some(revision),
-            ..BackupSummary::default()
-        };
         let named = |found: Option<BackupSummary>| found.and_then(|found| found.name);
-        let ours = ("orders", Some("c1"));
-        assert_eq!(named(fullest(&backups, ours, Some(newest(3000)))).as_deref(), Some("nightly"));
-        assert_eq!(named(fullest(&backups, ours, Some(newest(6000)))).as_deref(), Some("newest"));
-        assert_eq!(named(fullest(&backups, ("carts", None), None)), None);
+        assert_eq!(named(fullest(&backups, "orders", Some("c1"))).as_deref(), Some("nightly"));
+        assert_eq!(named(fullest(&backups, "carts", None)), None);
     }
 
     #[test]

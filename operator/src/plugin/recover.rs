@@ -4,24 +4,26 @@
 //! interrupted and repeated at any time.
 
 mod follow;
+mod request;
+mod source;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube::api::{Patch, PatchParams};
-use kube::{Api, ResourceExt as _};
-use serde_json::json;
+use kube::ResourceExt as _;
 
+use self::request::{annotate, next_request, submit};
 use super::args::Recover;
-use super::cluster_reader::{ClusterReader, api_error};
+use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::quorum::{self, Proposal};
 use super::recover_refusal::Refusal;
+use crate::backup::{ExclusionArgs, stale_lock_risk};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::recovery;
-use crate::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
-use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage};
+use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, file_key};
+use crate::crd::restore::OnRestore;
 use crate::crd::{RaftCluster, conditions};
 use crate::output;
 
@@ -37,22 +39,30 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     if cluster.spec.paused {
         return Err(Refusal::Stopped("paused").into());
     }
-    if let Some(attempt) = earlier_run(&cluster, how)? {
+    let mut how = how.clone();
+    if let Some(given) = &how.from_backup {
+        how.from_backup = Some(source::normalized(reader, given).await?);
+    }
+    if let Some(attempt) = earlier_run(&cluster, &how)? {
         say("Following the recovery that was requested earlier.");
         return follow::follow(reader, attempt, false).await;
     }
-    let next = next_request(&cluster)?;
-    let (backup, proposal) = propose(reader, &cluster, how).await?;
-    say(&format!("{}\n{CONSEQUENCES}", proposal.losses.join("\n")));
-    let lost: Vec<String> = proposal.lost.into_iter().collect();
-    if !lost.is_empty() {
-        say(&format!(
-            "The recovery goes on without: {}. Those on a node that is not ready are force-deleted. Power such a node off first, or the \
-             application may run twice.",
-            lost.join(", ")
-        ));
+    let choice = how.exclusions.choice(recovery::standing_choice(&cluster));
+    if let Some(problem) = choice.problem() {
+        return Err(Refusal::Exclusions(problem).into());
     }
-    let terminating = terminating(&quorum::claims(reader).await?, &lost);
+    let (mut request, proposal) = propose(reader, &cluster, &how).await?;
+    say(&proposal.losses.join("\n"));
+    if proposal.cancels {
+        say("All pods stop and start again, including the application.");
+        request.cancel = true;
+    } else {
+        say(&consequences(&cluster, &choice, &proposal.lost));
+        request.lost = proposal.lost.into_iter().collect();
+        // An older operator refuses a request with this field.
+        request.on_restore = Some(choice).filter(|_| how.exclusions != ExclusionArgs::default());
+    }
+    let terminating = terminating(&quorum::claims(reader).await?, &request.lost);
     if !terminating.is_empty() {
         if how.yes {
             return Err(Refusal::Terminating(terminating).into());
@@ -65,28 +75,55 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     if !how.yes {
         confirm(reader.name).await?;
     }
-    let request = RecoveryRequest { backup, lost, ..next };
     submit(reader, &request).await?;
     say("Requested. The recovery continues if you interrupt this command.");
-    follow::follow(reader, request.attempt, false).await
+    follow::follow(reader, request.attempt, request.cancel).await
+}
+
+/// What the recovery does beside choosing the data, and what it risks.
+fn consequences(cluster: &RaftCluster, choice: &OnRestore, lost: &BTreeSet<String>) -> String {
+    let mut lines = vec![CONSEQUENCES.to_owned()];
+    let excluded = Some(choice.exclusions()).filter(|excluded| !excluded.is_empty());
+    lines.extend(excluded.map(|excluded| format!("The new cluster does not get: {excluded}.")));
+    lines.extend(stale_lock_risk(&cluster.spec, choice).map(|risk| {
+        format!("WARNING: {risk}.\nFor this recovery only, use --exclude-leased-keys, --exclude-prefix or --keep-all-keys.")
+    }));
+    if !lost.is_empty() {
+        lines.push(format!(
+            "The recovery goes on without: {}. Those on a node that is not ready are force-deleted. Power such a node off first, or the \
+             application may run twice.",
+            Vec::from_iter(lost.iter().cloned()).join(", ")
+        ));
+    }
+    lines.join("\n")
 }
 
 /// The attempt that this command line has already requested, if it has.
 fn earlier_run(cluster: &RaftCluster, how: &Recover) -> Result<Option<i32>, Refusal> {
-    let covers = |backup: &Option<String>, lost: &[String]| {
-        (how.from_backup.is_none() || how.from_backup == *backup)
+    let covers = |backup: Option<&String>, lost: &[String], choice: Option<&OnRestore>| {
+        (how.from_backup.is_none() || how.from_backup.as_ref() == backup)
             && how.lost.iter().all(|pod| lost.contains(pod))
+            && how.exclusions.choice(choice).exclusions()
+                == choice.map(OnRestore::exclusions).unwrap_or_default()
     };
     if let Some(pending) = recovery::pending(cluster) {
-        return if covers(&pending.backup, &pending.lost) {
-            Ok(Some(pending.attempt))
-        } else {
-            Err(Refusal::Concurrent)
-        };
+        let choice = pending.on_restore.as_ref().or(recovery::standing_choice(cluster));
+        let is_same = covers(pending.source().as_ref(), &pending.lost, choice);
+        return if is_same { Ok(Some(pending.attempt)) } else { Err(Refusal::Concurrent) };
     }
-    let Some(stored) = recovery::stored(cluster).filter(|stored| covers(&stored.backup, &stored.lost)) else {
+    let stored = recovery::stored(cluster);
+    let Some(stored) =
+        stored.filter(|stored| covers(stored.backup.as_ref(), &stored.lost, stored.on_restore.as_ref()))
+    else {
         return Ok(None);
     };
+    // A blocked recovery advises `--lost` for its bootstrap member, also if that pod was given up before it came back.
+    let founder = stored.founding.as_ref().and_then(|founding| founding.founder.as_ref());
+    let is_blocked =
+        follow::holding(cluster, conditions::STALLED).is_some() && stored.stage == RecoveryStage::Founding;
+    if is_blocked && founder.is_some_and(|founder| how.lost.contains(founder)) {
+        return Ok(None);
+    }
     // The annotation is removed when the outcome has been shown. Repeating an interrupted rollback must not discard the writes since.
     let is_unreported = stored.stage == RecoveryStage::Complete
         && cluster.annotations().contains_key(RECOVER_ANNOTATION)
@@ -94,24 +131,27 @@ fn earlier_run(cluster: &RaftCluster, how: &Recover) -> Result<Option<i32>, Refu
     Ok((is_unreported || recovery::active(cluster).is_some()).then_some(stored.attempt))
 }
 
-/// The backup to start from, and what the person has to confirm.
+/// The request with its source, and what the person has to confirm.
 async fn propose(
     reader: &ClusterReader<'_>,
     cluster: &RaftCluster,
     how: &Recover,
-) -> Result<(Option<String>, Proposal), PluginError> {
+) -> Result<(RecoveryRequest, Proposal), PluginError> {
     let mut lost: BTreeSet<String> = how.lost.iter().cloned().collect();
     let backup = match &how.from_backup {
-        Some(name) => Some(backup(reader, name).await?),
+        Some(name) => Some(source::describe(reader, cluster, name).await?),
         None => None,
     };
+    let request = |source: Option<&String>, on_volumes: Option<&str>| {
+        let file = source.and_then(|source| file_key(source)).map(str::to_owned);
+        let backup = source.filter(|_| file.is_none()).cloned();
+        next_request(cluster, on_volumes).map(|next| RecoveryRequest { backup, file, ..next })
+    };
     let Some(active) = recovery::active(cluster) else {
-        if cluster.spec.hibernated {
-            return Err(Refusal::Stopped("hibernated").into());
-        }
         let found = quorum::look(reader).await?;
         say(&quorum::members(&found));
-        return Ok((how.from_backup.clone(), quorum::propose(&found, &lost, backup.as_ref())?));
+        let proposal = quorum::propose(&found, &lost, backup.as_ref())?;
+        return Ok((request(how.from_backup.as_ref(), found.cluster.as_deref())?, proposal));
     };
     // The pods run no members now, so only the operator knows what their volumes have.
     let voters = ClusterName(reader.name.to_owned());
@@ -123,21 +163,10 @@ async fn propose(
     let mut losses = vec!["This restarts the recovery in progress with other options.".to_owned()];
     losses.extend(backup.as_ref().map(quorum::from_backup));
     losses.push("Acknowledged writes that the remaining source of data does not have are LOST.".to_owned());
-    Ok((how.from_backup.clone().or_else(|| active.backup.clone()), Proposal { lost, losses }))
-}
-
-async fn backup(reader: &ClusterReader<'_>, name: &str) -> Result<BackupSummary, PluginError> {
-    let api: Api<RaftBackup> = Api::namespaced(reader.client.clone(), reader.namespace);
-    let found = api.get_opt(name).await.map_err(api_error(|| format!("reading RaftBackup {name}")))?;
-    let unusable = |problem: String| PluginError::from(Refusal::Backup { name: name.to_owned(), problem });
-    let found = found.ok_or_else(|| unusable("there is no such RaftBackup".to_owned()))?;
-    if found.spec.cluster != reader.name {
-        return Err(unusable(format!("it is a backup of the RaftCluster {}", found.spec.cluster)));
-    }
-    let status = found.status.filter(|status| status.phase == Some(BackupPhase::Complete));
-    let status = status.ok_or_else(|| unusable("it is not complete".to_owned()))?;
-    let (name, revision, last_success) = (Some(name.to_owned()), status.revision, status.completed_at);
-    Ok(BackupSummary { name, revision, last_success, ..BackupSummary::default() })
+    Ok((
+        request(how.from_backup.as_ref().or(active.backup.as_ref()), None)?,
+        Proposal { lost, losses, cancels: false },
+    ))
 }
 
 /// The deleted PVCs of sidecars and applications, except those of pods that were given up.
@@ -156,13 +185,23 @@ async fn confirm(name: &str) -> Result<(), Refusal> {
 }
 
 async fn cancel(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> Result<(), PluginError> {
-    if recovery::active(cluster).is_some() {
-        let request = RecoveryRequest { cancel: true, ..next_request(cluster)? };
+    let submit_for = async |on_volumes: Option<&str>| {
+        let request = RecoveryRequest { cancel: true, ..next_request(cluster, on_volumes)? };
         submit(reader, &request).await?;
-        return follow::follow(reader, request.attempt, true).await;
+        follow::follow(reader, request.attempt, true).await
+    };
+    if recovery::active(cluster).is_some() {
+        return submit_for(None).await;
     }
     if recovery::pending(cluster).is_none() {
-        return Err(Refusal::NothingToCancel.into());
+        let found = quorum::look(reader).await?;
+        if !quorum::can_put_back(&found) {
+            return Err(Refusal::NothingToCancel.into());
+        }
+        if cluster.spec.paused {
+            return Err(Refusal::Stopped("paused").into());
+        }
+        return submit_for(found.cluster.as_deref()).await;
     }
     if !annotate(reader, cluster, None).await? {
         // The operator may have just started it.
@@ -172,67 +211,6 @@ async fn cancel(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> Result<(),
     Ok(())
 }
 
-/// A request that is valid until the cluster or its recovery changes.
-fn next_request(cluster: &RaftCluster) -> Result<RecoveryRequest, Refusal> {
-    let cluster_id =
-        cluster.status.as_ref().and_then(|status| status.cluster_id.clone()).ok_or(Refusal::NoCluster)?;
-    let (uid, attempt) = (cluster.uid().unwrap_or_default(), recovery::next_attempt(cluster));
-    Ok(RecoveryRequest { uid, cluster_id, attempt, ..RecoveryRequest::default() })
-}
-
-/// Writes the request. It is no error if a concurrent run has requested the same.
-async fn submit(reader: &ClusterReader<'_>, request: &RecoveryRequest) -> Result<(), PluginError> {
-    loop {
-        let cluster = reader.cluster().await?;
-        let next = next_request(&cluster)?;
-        if (&next.uid, &next.cluster_id, next.attempt) != (&request.uid, &request.cluster_id, request.attempt)
-        {
-            let stored = recovery::stored(&cluster).filter(|stored| stored.cluster_id == request.cluster_id);
-            return match stored {
-                Some(stored) if request.cancel && stored.stage == RecoveryStage::Complete => {
-                    Err(Refusal::NothingToCancel.into())
-                }
-                Some(stored)
-                    if !request.cancel
-                        && stored.attempt >= request.attempt
-                        && stored.backup == request.backup =>
-                {
-                    Ok(())
-                }
-                Some(_) | None => Err(Refusal::Concurrent.into()),
-            };
-        }
-        match recovery::pending(&cluster) {
-            Some(pending) if pending == *request => return Ok(()),
-            Some(_) if !request.cancel => return Err(Refusal::Concurrent.into()),
-            Some(_) | None => {}
-        }
-        if annotate(reader, &cluster, Some(request)).await? {
-            return Ok(());
-        }
-    }
-}
-
-/// Sets or removes the annotation. Returns false if the RaftCluster has changed since it was read.
-async fn annotate(
-    reader: &ClusterReader<'_>,
-    cluster: &RaftCluster,
-    request: Option<&RecoveryRequest>,
-) -> Result<bool, PluginError> {
-    let api: Api<RaftCluster> = Api::namespaced(reader.client.clone(), reader.namespace);
-    let value = request.map(|request| json!(request).to_string());
-    let patch = json!({"metadata": {"resourceVersion": cluster.resource_version(), "annotations": {RECOVER_ANNOTATION: value}}});
-    // Flux removes fields that are owned by kubectl's field managers.
-    let how = PatchParams { field_manager: Some("outrigger-recover".to_owned()), ..PatchParams::default() };
-    match api.patch(reader.name, &how, &Patch::Merge(&patch)).await {
-        Ok(_) => Ok(true),
-        Err(kube::Error::Api(status)) if status.is_conflict() => Ok(false),
-        Err(error) => {
-            Err(api_error(|| format!("annotating RaftCluster {}/{}", reader.namespace, reader.name))(error))
-        }
-    }
-}
-
 fn say(text: &str) {
     // A closed pipe must not end the command.
     output::line(&mut io::stdout(), text).ok();
@@ -240,7 +218,7 @@ fn say(text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -267,19 +245,32 @@ mod tests {
     }
 
     #[test]
+    fn the_prompt_names_the_risk_until_the_user_has_chosen() {
+        let cluster =
+            RaftCluster::new("orders", serde_json::from_value(json!({"leaderService": {}})).unwrap());
+        let prompt = |choice: Value| {
+            consequences(&cluster, &serde_json::from_value(choice).unwrap(), &BTreeSet::new())
+        };
+        assert!(prompt(json!({})).contains("--exclude-leased-keys"));
+        assert_eq!(prompt(json!({"keepAllKeys": true})), CONSEQUENCES);
+        let chosen = prompt(json!({"excludePrefixes": ["/locks"]}));
+        assert!(chosen.contains("/locks") && !chosen.contains("WARNING"), "{chosen}");
+    }
+
+    #[test]
     fn a_repeated_command_follows_and_never_rolls_back_twice() {
         let how = |backup: &str, lost: &str| Recover {
             name: "orders".to_owned(),
             from_backup: Some(backup.to_owned()),
             lost: vec![lost.to_owned()],
-            yes: true,
-            cancel: false,
+            ..Recover::default()
         };
         let (same, unreported) = (how("nightly", "orders-0"), json!({RECOVER_ANNOTATION: "{}"}));
         assert_eq!(earlier_run(&cluster("Checking", &json!({})), &same), Ok(Some(4)));
         assert_eq!(earlier_run(&cluster("Complete", &unreported), &same), Ok(Some(4)));
         assert_eq!(earlier_run(&cluster("Complete", &json!({})), &same), Ok(None));
-        for other in [how("weekly", "orders-0"), how("nightly", "orders-1")] {
+        let exclusions = ExclusionArgs { exclude_leased_keys: true, ..ExclusionArgs::default() };
+        for other in [how("weekly", "orders-0"), how("nightly", "orders-1"), Recover { exclusions, ..same }] {
             assert_eq!(earlier_run(&cluster("Checking", &unreported), &other), Ok(None));
         }
     }

@@ -4,7 +4,9 @@
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The cluster was never bootstrapped.
-    #[error("status.clusterID is not set, so there is no cluster to recover; see the condition Ready")]
+    #[error(
+        "neither the status nor a PVC names a cluster, so there is nothing to recover; see the condition Ready"
+    )]
     NoCluster,
     /// The spec keeps the operator from acting, or the members from responding.
     #[error("spec.{0} is true; set it to false, and run this command again")]
@@ -21,11 +23,7 @@ pub enum Refusal {
     )]
     HasQuorum,
     /// Enough volumes exist.
-    #[error(
-        "the quorum can return without any loss: bring back {missing} of {}. Only if their volumes are gone permanently, add --lost {}",
-        pods.join(", "),
-        pods.join(",")
-    )]
+    #[error("the quorum can return without any loss: bring back {missing} of {}", pods.join(", "))]
     CanReturn {
         /// How many more voters are needed.
         missing: usize,
@@ -33,7 +31,7 @@ pub enum Refusal {
         pods: Vec<String>,
     },
     /// A volume that cannot be read now may be the most up to date.
-    #[error("{} may have newer data than the members that respond; bring that back first, or add --lost {}", .0.join(", "), .0.join(","))]
+    #[error("{} may have newer data than the members that respond; bring that back first", .0.join(", "))]
     MayBeNewer(Vec<String>),
     /// A pod may have to be force-deleted.
     #[error("{} may still run without responding; try again, or power the node off and add --lost {}", .0.join(", "), .0.join(","))]
@@ -42,12 +40,28 @@ pub enum Refusal {
     #[error("the PVCs {} are terminating, and their data is deleted when the pods stop; save it, and confirm without --yes", .0.join(", "))]
     Terminating(Vec<String>),
     /// Only a backup is left.
-    #[error("no voter has readable data; use --from-backup {}", .0.as_deref().unwrap_or("with a RaftBackup of this cluster"))]
-    NoData(Option<String>),
+    #[error("no voter has readable data")]
+    NoData,
+    /// The only data would vanish with its pods.
+    #[error("the PVCs of {} are terminating, so stopping the pods would delete their data", .0.join(", "))]
+    SurvivorsDeleted(Vec<String>),
+    /// A refusal, and the command that is accepted instead.
+    #[error("{cause}.\nTo replace the cluster anyway, {remedy}")]
+    Instead {
+        /// Why this command is refused.
+        cause: Box<Refusal>,
+        /// What to run.
+        remedy: String,
+    },
+    /// The keys to exclude are invalid.
+    #[error("{0}")]
+    Exclusions(String),
     /// The backup cannot be used.
-    #[error("--from-backup {name}: {problem}; `kubectl get rbk` lists the backups")]
+    #[error(
+        "--from-backup {name}: {problem}; `kubectl get rbk -o wide` lists the backups and the keys of their files"
+    )]
     Backup {
-        /// The RaftBackup.
+        /// The RaftBackup or the file.
         name: String,
         /// What is wrong with it.
         problem: String,
@@ -61,7 +75,9 @@ pub enum Refusal {
     )]
     Concurrent,
     /// There is nothing to cancel.
-    #[error("no recovery is in progress, and a complete one cannot be canceled")]
+    #[error(
+        "no recovery is in progress or has set a responding pod's data aside, and a complete one cannot be canceled"
+    )]
     NothingToCancel,
     /// The request was not processed.
     #[error(

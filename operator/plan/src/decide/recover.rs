@@ -4,30 +4,34 @@
 //! all earlier pods are gone, the old cluster cannot be reached through a Service.
 
 mod check;
+mod request;
+mod status_lost;
+mod step;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub use self::step::RecoveryStep;
 use super::by_hand::ByHand;
 use super::learners;
-use super::step::{Decision, RecoveryStep, Step};
+use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::{Configuration, Facts, MemberPhase, Peer, RosterRole};
-use crate::founding::{Founding, Permit};
-use crate::ids::{ClusterId, MemberId, quorum};
-use crate::recovery::{Record, Request, Stage};
+use crate::facts::{Configuration, Facts, MemberPhase, Peer, Report, RosterRole};
+use crate::founding::Permit;
+use crate::ids::{ClusterId, MemberId, Ordinal, quorum};
+use crate::recovery::{Record, Stage};
 
 /// How long a pod that the recovery needs may be silent before a person is asked.
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// The next step of a recovery; `None` if none is requested or in progress.
+/// The next step of a recovery; `None` if none is requested or in progress, and the status was not lost.
 pub(super) fn recover(facts: &Facts) -> Option<Decision> {
-    if let Some(record) = requested(facts) {
-        return Some(write(record));
+    if let Some(decision) = request::decide(facts) {
+        return Some(decision);
     }
-    let record = facts.recovery.active()?;
+    let Some(record) = facts.recovery.active() else { return status_lost::adopt(facts) };
     let stopped = |stage| stop(facts, record).unwrap_or_else(|| write(Record { stage, ..record.clone() }));
     Some(match (record.stage, &record.permit) {
         (Stage::Stopping, _) => stopped(Stage::Checking),
@@ -48,42 +52,6 @@ pub(super) fn kept_volume(facts: &Facts) -> Option<Decision> {
     let (pod, node) = kept.find_map(|(ordinal, pod)| Some((*ordinal, pod.lost_node.as_ref()?)))?;
     let (pod, fault) = (facts.name.pod(pod), format!("needs {node}, which is gone or not ready"));
     Some(Decision::Wait(Wait::RepairByHand { pod, fault, why: ByHand::Kept }))
-}
-
-/// The record of a request that is new and names the current cluster.
-fn requested(facts: &Facts) -> Option<Record> {
-    let Request { attempt, cluster, backup, lost, cancel } = facts.recovery.request.clone()?;
-    let (last, active) = (facts.recovery.record.as_ref(), facts.recovery.active());
-    let is_current =
-        active.map_or(facts.founding == Founding::Latched(cluster), |now| now.cluster == cluster);
-    if !is_current || attempt != last.map_or(0, |last| last.attempt).saturating_add(1) {
-        return None;
-    }
-    if let Some(active) = active.filter(|_| cancel) {
-        return Some(Record { attempt, ..canceled(active, "canceled on request") });
-    }
-    let record = Record {
-        attempt,
-        stage: Stage::Refused,
-        cluster,
-        backup,
-        lost,
-        pods: facts.replicas.max(facts.pods_wanted).max(active.map_or(facts.hibernated_pods, |now| now.pods)),
-        permit: active.and_then(|now| now.permit.clone()),
-        revision: last.map_or(0, |last| last.revision),
-        retired: last.map(|last| last.retired.clone()).unwrap_or_default(),
-        resumed: last.and_then(|last| last.resumed),
-        message: String::new(),
-    };
-    let refusal = match active {
-        Some(_) => None,
-        None if cancel => Some("no recovery is in progress".to_owned()),
-        None if record.backup.is_none() && answers_with_quorum(facts, cluster) => {
-            Some("a quorum of the voters responds, so nothing is lost".to_owned())
-        }
-        None => deleted_volumes(facts, &record),
-    };
-    Some(refusal.map_or_else(|| restarted(&record), |message| Record { message, ..record.clone() }))
 }
 
 /// The record that starts over with new pods. A cluster that was permitted is retired too; it has never served.
@@ -111,14 +79,6 @@ fn others_retired(record: &Record) -> Vec<ClusterId> {
     earlier.chain(record.permit.as_ref().map(|permit| permit.cluster)).collect()
 }
 
-fn answers_with_quorum(facts: &Facts, cluster: ClusterId) -> bool {
-    let reports = || facts.members_of(cluster).map(|(_, report)| report);
-    let newest = reports().max_by_key(|report| report.configuration_index);
-    newest.is_some_and(|newest| {
-        is_quorum(&newest.configuration, &reports().map(|report| report.member).collect())
-    })
-}
-
 /// Whether these members can elect a leader. A joint configuration needs a majority of both halves.
 fn is_quorum(configuration: &Configuration, members: &BTreeSet<MemberId>) -> bool {
     let is_majority =
@@ -133,12 +93,22 @@ fn deleted_volumes(facts: &Facts, record: &Record) -> Option<String> {
     let pods: Vec<String> = pods.filter(|pod| !record.lost.contains(pod)).collect();
     (record.backup.is_none() && !pods.is_empty()).then(|| {
         format!(
-            "the PVCs of {} are terminating, so stopping the pods would delete their data: run `kubectl outrigger backup {} --stale --wait`, \
-             then recover with --from-backup",
+            "the PVCs of {} are terminating, so stopping the pods would delete their data: with spec.backup.to set, run \
+             `kubectl outrigger backup {} --stale --wait`, then recover with --from-backup",
             pods.join(", "),
             facts.name
         )
     })
+}
+
+/// Why this pod could not bootstrap the new cluster without the excluded keys, if it could not.
+fn too_old(facts: &Facts, record: &Record, pod: Ordinal, report: &Report) -> Option<String> {
+    let exclude =
+        record.exclude.as_ref().filter(|exclude| !exclude.is_empty() && !report.can_exclude_keys)?;
+    Some(format!(
+        "the sidecar of {} is too old to exclude {exclude}: update spec.sidecar.image, or recover with --keep-all-keys",
+        facts.name.pod(pod)
+    ))
 }
 
 /// The next step towards having no pods; `None` when there are none.
@@ -197,11 +167,14 @@ fn found(facts: &Facts, record: &Record, permit: &Permit) -> Decision {
         if report.configuration.voters.is_empty() {
             return waiting(format!("{} is loading the new cluster's data", permit.founder));
         }
-        return write(Record { stage: Stage::Complete, ..record.clone() });
+        let excluded = report.excluded_keys.map(|keys| format!("; excluded keys: {keys}"));
+        let message = format!("{}{}", record.message, excluded.unwrap_or_default());
+        return write(Record { stage: Stage::Complete, message, ..record.clone() });
     }
     let staged = report.staged.as_ref().filter(|staged| Some(staged.sha256) == permit.staged);
-    let Some(staged) = staged.filter(|_| report.member == permit.founder_member) else {
-        // The volume was replaced, or has lost the file.
+    let is_usable = report.member == permit.founder_member && too_old(facts, record, pod, report).is_none();
+    let Some(staged) = staged.filter(|_| is_usable) else {
+        // The volume was replaced or has lost the file, or the pod has an older image now.
         return write(restarted(record));
     };
     let (name, address) = (permit.founder.clone(), report.address.clone());
@@ -211,6 +184,7 @@ fn found(facts: &Facts, record: &Record, permit: &Permit) -> Decision {
         roster: [(name.clone(), RosterRole::Voter)].into(),
         seeds: vec![Peer { id: report.member, name, address, progress: None }],
         revision_bump: record.revision - staged.revision,
+        exclude: record.exclude.clone().unwrap_or_default(),
     })
 }
 

@@ -1,10 +1,10 @@
 //! What a plan can say: one step, or one reason to wait.
 
+pub use super::recover::RecoveryStep;
 use super::wait::Wait;
-use crate::facts::{Peer, Roster};
+use crate::facts::{Exclusions, Peer, Roster};
 use crate::founding::{Founding, Permit};
 use crate::ids::{ClusterId, ConfigurationIndex, MemberId, Ordinal};
-use crate::recovery::Record;
 
 /// The outcome of a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,8 +60,10 @@ pub enum Step {
         roster: Roster,
         /// How the initial members are reached.
         seeds: Vec<Peer>,
-        /// [`Restore::revision_bump`](crate::facts::Restore::revision_bump); without a file of no meaning.
+        /// How many revisions after the file's the cluster begins, or after revision 1 without a file; 0: the sidecar's default.
         revision_bump: i64,
+        /// The keys of the file that the cluster does not get.
+        exclude: Exclusions,
     },
     /// Tell a disk to forget a cluster that was never formed.
     Abandon {
@@ -113,27 +115,6 @@ pub enum Step {
     Learners(Box<Step>),
     /// A step that only a recovery takes.
     Recover(RecoveryStep),
-}
-
-/// A step that only a recovery takes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RecoveryStep {
-    /// Store this record and [`Record::register`] in one compare-and-set.
-    Record(Box<Record>),
-    /// Delete a pod of a lost node without waiting for its kubelet. Its volumes stay.
-    ForceDelete {
-        /// The pod.
-        pod: Ordinal,
-    },
-    /// Have a pod export the retired cluster's data on its volume, and stage the file.
-    StagePrevious {
-        /// The pod.
-        pod: Ordinal,
-        /// The member ID of its new, empty data directory.
-        member: MemberId,
-        /// The name of the staged file.
-        source: String,
-    },
 }
 
 impl Step {

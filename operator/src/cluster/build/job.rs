@@ -24,7 +24,8 @@ pub const WORKER: &str = "outrigger-job";
 const TLS_PATH: &str = "/etc/outrigger/job-tls";
 const CA_PATH: &str = "/etc/outrigger/store-ca";
 const STORE_PATH: &str = "/var/lib/outrigger/store";
-const WORK_PATH: &str = "/var/lib/outrigger/work";
+/// Where the Job has room for a file.
+pub const WORK_PATH: &str = "/var/lib/outrigger/work";
 /// How long a Job may take, with all its tries, in seconds, and longer for a large quota.
 const DEADLINE_SECONDS: u64 = 3600;
 /// How much of a file a slow store takes and gives back in a second.
@@ -61,6 +62,13 @@ pub struct JobBlueprint<'a> {
     pub is_read_only: bool,
 }
 
+impl JobBlueprint<'_> {
+    /// Whether the Job only verifies a file. A person waits for its result, so it is not retried.
+    fn is_fetch(&self) -> bool {
+        self.arguments.get(1).is_some_and(|verb| verb == "fetch")
+    }
+}
+
 /// Makes the Job.
 #[must_use]
 pub fn job(blueprint: JobBlueprint<'_>) -> Value {
@@ -76,7 +84,7 @@ pub fn job(blueprint: JobBlueprint<'_>) -> Value {
             "name": name, "namespace": wanted.namespace, "labels": labels, "annotations": made_from, "ownerReferences": [owner],
         },
         "spec": {
-            "backoffLimit": TRIED_AGAIN,
+            "backoffLimit": if blueprint.is_fetch() { 0 } else { TRIED_AGAIN },
             "activeDeadlineSeconds": DEADLINE_SECONDS + wanted.quota_bytes / SLOW_BYTES_A_SECOND,
             "ttlSecondsAfterFinished": KEPT_SECONDS,
             "template": {"metadata": {"labels": labels, "annotations": annotations}, "spec": pod(blueprint)},
@@ -106,11 +114,14 @@ fn pod(blueprint: JobBlueprint<'_>) -> Value {
     let image = spec.sidecar.image.as_deref().unwrap_or(&settings.sidecar_image);
     let mut arguments = blueprint.arguments.to_vec();
     arguments.extend(store_arguments(store));
-    arguments.extend([
-        format!("--tls-dir={TLS_PATH}"),
-        format!("--work-dir={WORK_PATH}"),
-        "--report=/dev/termination-log".to_owned(),
-    ]);
+    // Older images reject these flags in `backup fetch`.
+    if !blueprint.is_fetch() {
+        arguments.extend([
+            format!("--tls-dir={TLS_PATH}"),
+            format!("--work-dir={WORK_PATH}"),
+            "--report=/dev/termination-log".to_owned(),
+        ]);
+    }
     let mut pod = json!({
         "restartPolicy": "Never",
         "automountServiceAccountToken": false,

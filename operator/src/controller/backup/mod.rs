@@ -4,3 +4,4 @@ pub(crate) mod backup_schedule;
 pub(crate) mod job_start;
 pub(crate) mod jobs;
 pub(crate) mod restores;
+pub(crate) mod verification;

@@ -23,7 +23,9 @@ use crate::cluster::validate::Wanted;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::crd::RaftCluster;
 use crate::crd::backup::RaftBackup;
-use crate::crd::bootstrap::{BootstrapSpec, RestoreSource, SnapshotStatus};
+use crate::crd::bootstrap::{BootstrapSpec, RestoreSource, SnapshotLocation, SnapshotStatus};
+use crate::crd::recovery::file_key;
+use crate::crd::restore::OnRestore;
 
 /// How long a failure or an empty listing stands before the store is asked again: it may be back, or have the file now.
 const TRIED_AGAIN_AFTER: Duration = Duration::from_secs(300);
@@ -65,6 +67,7 @@ pub(crate) async fn wanted(
         source: String::new(),
         sha256: None,
         revision_bump: bootstrap.restore_from.revision_bump.unwrap_or(0),
+        exclude: live.spec.on_restore.as_ref().map(OnRestore::exclusions).unwrap_or_default(),
         staging: Staging::Idle,
     };
     let found = match found {
@@ -99,10 +102,32 @@ pub(crate) async fn wanted(
 /// What the next cluster starts from. A recovery ignores `spec.bootstrap`.
 fn bootstrap(live: &RaftCluster) -> Option<BootstrapSpec> {
     let Some(recovery) = recovery::active(live) else { return live.spec.bootstrap.clone() };
-    let backup = Some(recovery.backup.clone()?);
-    Some(BootstrapSpec {
-        restore_from: RestoreSource { backup, from: None, upload: false, revision_bump: None },
-    })
+    Some(recovery_source(live, recovery.backup.as_deref()?))
+}
+
+/// The source of a recovery from `backup`. The key of a file needs `spec.backup`; without it, the source names nothing.
+fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
+    let key = file_key(backup);
+    let from = key.zip(live.spec.backup.as_ref()).map(|(key, store)| SnapshotLocation {
+        s3: store.to.s3.clone(),
+        persistent_volume_claim: store.to.persistent_volume_claim.clone(),
+        key: Some(key.to_owned()),
+        latest: None,
+        start_empty_if_none: None,
+        service_account_name: store.service_account_name.clone(),
+    });
+    let backup = key.is_none().then(|| backup.to_owned());
+    BootstrapSpec { restore_from: RestoreSource { backup, from, upload: false, revision_bump: None } }
+}
+
+/// The file that a recovery from `backup` starts with, or why there is none.
+pub(super) async fn find_backup(
+    client: &Client,
+    live: &RaftCluster,
+    backup: &str,
+) -> Result<Result<Stored, String>, PassError> {
+    let found = find(client, &live.namespace().unwrap_or_default(), &recovery_source(live, backup)).await?;
+    Ok(found.and_then(|found| found.stored.ok_or_else(|| "it has no file".to_owned())))
 }
 
 /// The snapshot that a spec names, or why there is none.
@@ -112,6 +137,9 @@ async fn find(
     bootstrap: &BootstrapSpec,
 ) -> Result<Result<Source, String>, PassError> {
     let of = &bootstrap.restore_from;
+    if of.backup.is_none() && of.from.is_none() && !of.upload {
+        return Ok(Err("the RaftCluster names no backup store: set spec.backup.to".to_owned()));
+    }
     let backup = match &of.backup {
         Some(name) => {
             let api: Api<RaftBackup> = Api::namespaced(client.clone(), namespace);
@@ -122,7 +150,11 @@ async fn find(
     Ok(source(of, backup.as_ref()))
 }
 
-async fn job_state(client: &Client, live: &RaftCluster, name: &str) -> Result<JobState, PassError> {
+pub(super) async fn job_state(
+    client: &Client,
+    live: &RaftCluster,
+    name: &str,
+) -> Result<JobState, PassError> {
     let owner = live.controller_owner_ref(&()).unwrap_or_default();
     jobs::state(client, (&live.namespace().unwrap_or_default(), name), &owner, Who::RestoreJob).await
 }
@@ -154,6 +186,8 @@ fn staging(job: JobState, name: &str, progress: Progress) -> Staging {
 }
 
 /// Describes the snapshot that `next` permits, if it permits one. The founder stops reporting it once the cluster is created.
+///
+/// If `next` completes a restore, returns the stored description with the number of excluded keys.
 pub(crate) async fn permitted_snapshot(
     client: &Client,
     live: &RaftCluster,
@@ -161,6 +195,12 @@ pub(crate) async fn permitted_snapshot(
     facts: &Facts,
     next: &Founding,
 ) -> Result<Option<SnapshotStatus>, PassError> {
+    if let Founding::Latched(cluster) = next {
+        let excluded = facts.members_of(*cluster).find_map(|(_, report)| report.excluded_keys);
+        let excluded_keys = excluded.map(|keys| i64::try_from(keys).unwrap_or(i64::MAX));
+        let stored = live.status.as_ref().and_then(|status| status.restoring.clone());
+        return Ok(stored.map(|stored| SnapshotStatus { excluded_keys, ..stored }));
+    }
     let (Founding::Permitted(permit), Some(bootstrap)) = (next, &live.spec.bootstrap) else {
         return Ok(None);
     };
@@ -170,7 +210,13 @@ pub(crate) async fn permitted_snapshot(
     let Ok(found) = find(client, &wanted.namespace, bootstrap).await? else { return Ok(None) };
     let job = job_state(client, live, &job_name(wanted, &found, permit.founder_member)).await?;
     let keys = i64::try_from(staged.keys).unwrap_or(i64::MAX);
-    let mut snapshot = SnapshotStatus { file: found.name, taken_at: None, keys, revision: staged.revision };
+    let mut snapshot = SnapshotStatus {
+        file: found.name,
+        taken_at: None,
+        keys,
+        revision: staged.revision,
+        excluded_keys: None,
+    };
     if let JobState::Ended { report: Report::Saved(saved), .. } = job
         && saved.sha256 == staged.sha256.to_string()
     {

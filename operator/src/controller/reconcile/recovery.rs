@@ -1,59 +1,121 @@
-//! Carries out the steps that only a recovery takes.
+//! Gathers the facts of a recovery, and carries out the steps that only a recovery takes.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
+use kube::api::PostParams;
+use kube::{Api, Client, ResourceExt as _};
 use outrigger_proto::v1::StagePreviousRequest;
 
 use super::execute::Executor;
+use super::pass::Tools;
 use crate::admin_client::{AdminClients, AdminError, Callee};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::plan::RecoveryStep;
-use crate::cluster::{recovery, register};
+use crate::cluster::recovery::{self, Record, Recovery, Stage, Verification};
+use crate::cluster::register;
+use crate::controller::backup::verification;
 use crate::controller::objects::apply::Obstacle;
-use crate::controller::objects::errors::PassError;
-use crate::controller::objects::status;
-use crate::crd::RaftCluster;
+use crate::controller::objects::errors::{Doing as _, PassError};
+use crate::controller::objects::{events, status};
+use crate::controller::observed::observe::Observed;
+use crate::crd::{RaftCluster, RaftClusterStatus};
+
+/// The request and the record, with what the PVCs and the verification Job add to them.
+pub(crate) async fn observe(
+    client: &Client,
+    live: &RaftCluster,
+    observed: &Observed,
+    now: &Time,
+) -> Result<Recovery, PassError> {
+    let mut found = recovery::read(live, now)?;
+    found.retired = observed.claims.values().filter_map(recovery::retired_on).collect();
+    let backup = found.request.as_ref().and_then(|request| request.backup.as_deref());
+    if let Some(backup) = backup.filter(|_| !found.is_active() && found.verification == Verification::Idle) {
+        found.verification = verification::state(client, live, backup, now).await?;
+    }
+    Ok(found)
+}
 
 impl Executor<'_> {
     /// Carries out a step; returns what prevented it.
-    pub(crate) async fn recover(
+    pub(crate) async fn take_recovery_step(
         &self,
         step: RecoveryStep,
         live: RaftCluster,
-        name: &ClusterName,
+        tools: &Tools,
         clients: Option<&AdminClients>,
     ) -> Result<Vec<Obstacle>, PassError> {
-        match step {
-            RecoveryStep::Record(record) => {
-                let mut next = live.status.clone().unwrap_or_default();
-                if let Some(founding) = record.register() {
-                    next.founding = register::to_status(&founding);
-                    next.cluster_id.clone_from(&next.founding.cluster_id);
+        let refusal = match step {
+            RecoveryStep::Record(record) => store(tools, live, *record).await?,
+            RecoveryStep::Verify { backup, refusal } => {
+                match verification::start(self.client, &tools.settings, &live, &backup).await? {
+                    Some(problem) => {
+                        let message = format!(
+                            "the backup {backup} cannot be verified, so no pod was stopped: {problem}"
+                        );
+                        store(tools, live, Record { message, ..*refusal }).await?
+                    }
+                    None => None,
                 }
-                next.recovery = Some(recovery::to_status(*record, Time(Timestamp::now())));
-                status::write(self.client, live, next).await?;
             }
-            RecoveryStep::ForceDelete { pod } => self.force_delete(pod).await?,
+            RecoveryStep::ForceDelete { pod } => self.force_delete(pod).await.map(|()| None)?,
             RecoveryStep::StagePrevious { pod, member, source } => {
                 let Some((clients, address)) = clients.zip(self.observed.address(pod)) else {
                     return Ok(Vec::new());
                 };
-                let at = Callee { pod: name.pod(pod), address };
+                let at = Callee { pod: ClusterName(live.name_any()).pod(pod), address };
                 match clients
                     .stage_previous(&at, StagePreviousRequest { member_id: member.get(), source })
                     .await
                 {
                     // For example, the volume is too small. Only a person can change that.
                     Err(AdminError::Refused { text, .. } | AdminError::Failed { text, .. }) => {
-                        return Ok(vec![Obstacle::Refused(format!(
-                            "{} cannot export its data: {text}",
-                            at.pod
-                        ))]);
+                        Some(format!("{} cannot export its data: {text}", at.pod))
                     }
-                    staged => staged?,
+                    staged => staged.map(|()| None)?,
                 }
             }
-        }
-        Ok(Vec::new())
+        };
+        Ok(refusal.into_iter().map(Obstacle::Refused).collect())
     }
+}
+
+/// Writes the record; returns why it cannot be stored, if it cannot.
+async fn store(tools: &Tools, live: RaftCluster, record: Record) -> Result<Option<String>, PassError> {
+    let (client, before) = (&tools.client, live.status.clone().unwrap_or_default());
+    let is_request = i64::from(record.attempt) == i64::from(recovery::next_attempt(&live));
+    let starts = is_request && record.stage == Stage::Stopping;
+    let verified = record.backup.clone().filter(|_| is_request);
+    let excludes = record.exclude.as_ref().is_some_and(|exclude| !exclude.is_empty());
+    let mut next = before.clone();
+    if let Some(founding) = record.register() {
+        next.founding = register::to_status(&founding);
+        next.cluster_id.clone_from(&next.founding.cluster_id);
+    }
+    next.recovery = Some(recovery::to_status(record, Time(Timestamp::now())));
+    if starts && excludes && !keeps_exclusions(client, &live, &next).await? {
+        let problem = "the RaftCluster CRD has no status.recovery.onRestore, so the recovery would exclude no keys: update the CRD";
+        return Ok(Some(problem.to_owned()));
+    }
+    let risk = events::risks(&live.spec, &before, &next);
+    status::write(client, live.clone(), next).await?;
+    tools.teller.tell(&live, Vec::from_iter(risk)).await;
+    if let Some(backup) = verified {
+        verification::delete(client, &live, &backup).await?;
+    }
+    Ok(None)
+}
+
+/// The API server silently drops the fields that an older CRD does not have.
+async fn keeps_exclusions(
+    client: &Client,
+    live: &RaftCluster,
+    next: &RaftClusterStatus,
+) -> Result<bool, PassError> {
+    let (namespace, name) = (live.namespace().unwrap_or_default(), live.name_any());
+    let api: Api<RaftCluster> = Api::namespaced(client.clone(), &namespace);
+    let changed = RaftCluster { status: Some(next.clone()), ..live.clone() };
+    let tried = api.replace_status(&name, &PostParams { dry_run: true, field_manager: None }, &changed).await;
+    let tried = tried.doing(|| format!("writing the status of RaftCluster {namespace}/{name}"))?;
+    Ok(recovery::stored(&tried).is_some_and(|stored| stored.on_restore.is_some()))
 }

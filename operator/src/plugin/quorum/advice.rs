@@ -3,6 +3,7 @@
 
 use outrigger_text::table;
 
+use super::proposal::{can_put_back, last_resort};
 use super::{Found, Voter};
 
 /// The voters, and what to do.
@@ -28,19 +29,23 @@ fn row(voter: &Voter) -> Vec<String> {
         ),
         Err(why) => ("silent".to_owned(), "-".to_owned(), "-".to_owned(), why.clone()),
     };
+    let message = if voter.is_set_aside {
+        "an interrupted recovery has set its data aside".to_owned()
+    } else {
+        message
+    };
     vec![voter.name.clone(), state, last, revision, dash(&voter.node), dash(&voter.volume), message]
 }
 
 fn advice(found: &Found) -> String {
     let Found { namespace, name, .. } = found;
     let recover = format!("kubectl outrigger recover {name} -n {namespace}");
-    let wake = format!(
-        "kubectl patch rcl {name} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":false}}}}'"
-    );
     let (voters, members) = (found.majority.names.len(), found.majority.answering);
     let quorum = voters / 2 + 1;
     if found.is_recovering {
-        return format!("A recovery is in progress, so the pods run no members. Follow it with: {recover}");
+        let next =
+            resume(found).filter(|_| found.is_paused).unwrap_or_else(|| format!("Follow it with: {recover}"));
+        return format!("A recovery is in progress, so the pods run no members. {next}");
     }
     if voters == 0 {
         return "There is no cluster yet, and nothing to lose.".to_owned();
@@ -48,59 +53,78 @@ fn advice(found: &Found) -> String {
     if members >= quorum {
         return format!("{members} of {voters} voters respond, and {quorum} are a quorum: nothing is lost.");
     }
-    let missing = quorum - members;
+    let head = format!("{members} of {voters} voters respond with their data, and a quorum needs {quorum}.");
+    if let Some(resume) = resume(found) {
+        return format!("{head} Do not delete any PVC or volume.\n{resume}");
+    }
+    let missing = found.missing_after_put_back();
     let returns = |voter: &&Voter| voter.may_return() && found.majority.names.contains(&voter.name);
     let back: Vec<&str> = found.voters.iter().filter(returns).map(|voter| voter.name.as_str()).collect();
-    let head = format!("{members} of {voters} voters respond with their data, and a quorum needs {quorum}.");
-    if back.len() >= missing {
+    if back.len() < missing {
+        return format!("{head} The quorum is lost for good.\n{}", what_is_left(found, &back));
+    }
+    let mut lines = vec![head];
+    if can_put_back(found) {
+        let pods: Vec<&str> = found.set_aside().map(|pod| pod.name.as_str()).collect();
+        lines.push(format!(
+            "An interrupted recovery has set the data of {} aside. Put it back with: {recover} --cancel",
+            pods.join(", ")
+        ));
+    }
+    if missing > 0 {
         let which = if back.len() == missing { "" } else { "any " };
-        let next = if found.is_hibernated {
-            format!("spec.hibernated stops them: {wake}")
-        } else {
-            format!(
-                "See the messages above, and kubectl describe pod -n {namespace} NAME.\n\
-                 Only if those volumes are gone permanently: {recover} --lost {}",
-                back.join(",")
-            )
-        };
-        return format!(
-            "{head} Bring back {which}{missing} of {}, with their volumes, and nothing is lost.\nDo not delete any PVC or volume. {next}",
-            back.join(", ")
-        );
+        lines.push(format!(
+            "Bring back {which}{missing} of {}, with their volumes, and nothing is lost.\n\
+             Do not delete any PVC or volume. See the messages above, and kubectl describe pod -n {namespace} NAME.\n\
+             Only if those volumes are gone permanently, {}",
+            back.join(", "),
+            last_resort(found)
+        ));
+        lines.extend(old_sidecar(found));
     }
-    if found.is_hibernated {
-        return format!(
-            "{head} Too few volumes are left. Start the members, so that their data can be compared: {wake}\nThen run: {recover}"
-        );
-    }
-    format!("{head} The quorum is lost for good.\n{}", last_resort(found, &recover, &back))
+    lines.join("\n")
+}
+
+/// How to undo the spec's field that keeps the operator from acting, or the members from running.
+fn resume(found: &Found) -> Option<String> {
+    let Found { namespace, name, .. } = found;
+    let (field, _) =
+        [("paused", found.is_paused), ("hibernated", found.is_hibernated)].into_iter().find(|(_, is)| *is)?;
+    Some(format!(
+        "spec.{field} is true. Undo that, and run this command again: \
+         kubectl patch rcl {name} -n {namespace} --type merge -p '{{\"spec\":{{\"{field}\":false}}}}'"
+    ))
 }
 
 /// Too few volumes are left for a quorum. `silent` are the voters that may still have theirs.
-fn last_resort(found: &Found, recover: &str, silent: &[&str]) -> String {
-    let newest = found.newest().map(|(voter, said)| (&voter.name, said.revision));
-    let backup = found.backup.as_ref().and_then(|backup| Some((backup.name.as_deref()?, backup.revision?)));
-    let mut lines = vec![match newest {
-        Some((pod, revision)) => format!("{pod} has the newest data that is left (revision {revision})."),
-        None => "No voter's data can be read.".to_owned(),
-    }];
+fn what_is_left(found: &Found, silent: &[&str]) -> String {
+    let mut lines = Vec::from_iter(found.newest().map(|(voter, said)| {
+        format!("{} has the newest data that can be read (revision {}).", voter.name, said.revision)
+    }));
+    lines.extend(
+        found
+            .set_aside()
+            .map(|pod| format!("{} has data that an interrupted recovery has set aside.", pod.name)),
+    );
+    if lines.is_empty() {
+        lines.push("No voter's data can be read.".to_owned());
+    }
     if !silent.is_empty() {
         lines
             .push(format!("{} may have newer data: bring it back first, and look again.", silent.join(", ")));
     }
-    lines.push(match (newest, backup) {
-        (None, None) => "And there is no backup.".to_owned(),
-        (Some(_), None) => format!("Run: {recover}"),
-        (Some((_, newest)), Some((backup, revision))) if revision <= newest => {
-            format!("The newest backup, {backup}, is older (revision {revision}). Run: {recover}")
-        }
-        (_, Some((backup, revision))) => {
-            format!(
-                "The backup {backup} is newer (revision {revision}). Run: {recover} --from-backup {backup}"
-            )
-        }
-    });
+    lines.push(format!("To replace the cluster, {}", last_resort(found)));
+    lines.extend(old_sidecar(found));
     lines.join("\n")
+}
+
+/// The operator refuses a recovery whose exclusions the sidecars would ignore.
+fn old_sidecar(found: &Found) -> Option<String> {
+    let is_old = |pod: &&Voter| pod.said.as_ref().is_ok_and(|said| !said.can_exclude_keys);
+    let pod = &found.pods().find(is_old).filter(|_| found.excludes_keys)?.name;
+    Some(format!(
+        "Before that, update spec.sidecar.image: the sidecar of {pod} is too old for spec.onRestore."
+    ))
 }
 
 #[cfg(test)]
@@ -117,10 +141,7 @@ mod tests {
         let found =
             found(vec![silent("orders-0", true), silent("orders-1", false), silent("orders-2", false)], None);
         let stopped = advice(&Found { is_hibernated: true, ..found.clone() });
-        assert!(
-            stopped.contains(r#""hibernated":false"#) && stopped.ends_with("recover orders -n shop"),
-            "{stopped}"
-        );
+        assert!(stopped.contains(r#""hibernated":false"#) && !stopped.contains("recover"), "{stopped}");
         assert!(advice(&Found { is_recovering: true, ..found }).contains("in progress"));
     }
 
@@ -188,14 +209,14 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_backup_is_preferred_and_an_older_one_is_named() {
+    fn a_newer_backup_is_preferred_and_an_older_one_is_not() {
         let voters =
             || vec![answers("orders-0", (2, 9), 5), silent("orders-1", false), silent("orders-2", false)];
         assert!(said(voters(), Some(7)).contains("nightly is newer (revision 7)"));
-        assert!(said(voters(), Some(4)).contains("nightly, is older (revision 4)"));
+        assert!(said(voters(), Some(4)).ends_with("recover orders -n shop"));
         let lost = || vec![silent("orders-0", false), silent("orders-1", false), silent("orders-2", false)];
         assert!(said(lost(), Some(4)).contains("recover orders -n shop --from-backup nightly"));
-        assert!(said(lost(), None).contains("there is no backup"));
+        assert!(said(lost(), None).contains("there is no RaftBackup"));
     }
 
     #[test]

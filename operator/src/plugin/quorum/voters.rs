@@ -30,10 +30,16 @@ pub(super) fn expected(
 
 /// The cluster's id: what most of the members say, whatever became of the status (`in_status`); then the status, then the volumes.
 pub(super) fn identity(found: &[Voter], in_status: Option<&str>, volumes: &Volumes) -> Option<String> {
-    let told = found.iter().filter_map(|voter| Some(voter.member()?.cluster_id.as_str()));
-    let told = commonest(told.filter(|id| !id.is_empty()));
+    // A cluster that never served and that no PVC names was begun by an interrupted recovery.
+    let is_marked = |id: &str| volumes.values().any(|volume| volume.cluster == id);
+    let members = found.iter().filter_map(Voter::member);
+    let told = members.filter(|said| said.formed || volumes.is_empty() || is_marked(&said.cluster_id));
+    let told = commonest(told.map(|said| said.cluster_id.as_str()).filter(|id| !id.is_empty()));
     let of_most = told.filter(|(_, count)| count * 2 > found.len()).map(|(id, _)| id);
-    let of_volumes = || commonest(volumes.values().map(|volume| volume.cluster.as_str())).map(|(id, _)| id);
+    let marked = || volumes.values().map(|volume| volume.cluster.as_str());
+    let is_current = |id: &&str| volumes.values().all(|volume| volume.retired.as_deref() != Some(*id));
+    let of_volumes =
+        || commonest(marked().filter(is_current)).or_else(|| commonest(marked())).map(|(id, _)| id);
     of_most.or(in_status).or_else(of_volumes).or(told.map(|(id, _)| id)).map(str::to_owned)
 }
 
@@ -167,10 +173,25 @@ mod tests {
     fn without_an_identity_in_the_status_volumes_with_data_are_a_cluster() {
         let nothing = RaftClusterStatus::default();
         assert_eq!(expected("orders", 3, &nothing, &Volumes::new()), names(&[]));
-        let volume = Volume { cluster: "c1".to_owned(), name: None };
+        let volume = Volume { cluster: "c1".to_owned(), ..Volume::default() };
         let volumes = Volumes::from([("orders-3".to_owned(), volume)]);
         assert_eq!(expected("orders", 3, &nothing, &volumes), names(&[0, 1, 2, 3]));
         assert_eq!(identity(&[silent("orders-0", true)], None, &volumes).as_deref(), Some("c1"));
+    }
+
+    #[test]
+    fn neither_a_replaced_cluster_nor_one_that_a_recovery_began_is_the_current_one() {
+        let volume = |cluster: &str, retired: Option<&str>| Volume {
+            cluster: cluster.to_owned(),
+            retired: retired.map(str::to_owned),
+            ..Volume::default()
+        };
+        let recovered = [volume("c0", Some("c0")), volume("c0", Some("c0")), volume("c1", None)];
+        let volumes: Volumes = names(&[0, 1, 2]).into_iter().zip(recovered).collect();
+        assert_eq!(identity(&[], None, &volumes).as_deref(), Some("c1"));
+        let mut founder = answers("orders-0", (1, 1), 5);
+        "c2".clone_into(&mut founder.said.as_mut().unwrap().cluster_id);
+        assert_eq!(identity(&[founder], None, &volumes).as_deref(), Some("c1"));
     }
 
     #[test]

@@ -30,6 +30,12 @@ pub(super) async fn follow(
         sleep(POLL_INTERVAL).await;
         let cluster = reader.cluster().await?;
         let Some(stored) = recovery::stored(&cluster).filter(|stored| stored.attempt >= attempt) else {
+            if let Some(verifying) = verifying(&cluster) {
+                stage_since = Instant::now();
+                if std::mem::replace(&mut last, verifying.to_owned()) != verifying {
+                    say(verifying);
+                }
+            }
             let is_late = stage_since.elapsed() > PATIENCE;
             if recovery::pending(&cluster).is_none() || (is_late && annotate(reader, &cluster, None).await?) {
                 let is_over = cancels && recovery::active(&cluster).is_none();
@@ -49,9 +55,7 @@ pub(super) async fn follow(
         let progress =
             condition(&cluster, conditions::READY).map(|ready| ready.message.clone()).unwrap_or_default();
         let outcome = match stored.stage {
-            RecoveryStage::Canceled if cancels => {
-                Some(Ok("Canceled. The old cluster's members are starting.".to_owned()))
-            }
+            RecoveryStage::Canceled if cancels => Some(Ok(canceled(&cluster))),
             RecoveryStage::Canceled | RecoveryStage::Refused => {
                 Some(Err(Refusal::Kept(stored.message.clone())))
             }
@@ -64,10 +68,10 @@ pub(super) async fn follow(
             | RecoveryStage::Checking
             | RecoveryStage::Founding
             | RecoveryStage::Canceling => {
-                // An error in an unrelated part of the spec sets `Stalled` too, while the recovery advances.
-                match stalled
-                    .filter(|stalled| stalled.reason != "SpecInvalid" || stage_since.elapsed() > PATIENCE)
-                {
+                // An unrelated error in the spec, or a refused pod that was given up, sets `Stalled` too while the recovery advances.
+                let is_its_own =
+                    |stalled: &Condition| cluster.spec.paused || stalled.reason == "RecoveryBlocked";
+                match stalled.filter(|stalled| is_its_own(stalled) || stage_since.elapsed() > PATIENCE) {
                     Some(stalled) => return Err(Refusal::Blocked(stalled.message.clone()).into()),
                     None => None,
                 }
@@ -84,6 +88,15 @@ pub(super) async fn follow(
             last = progress;
         }
     }
+}
+
+fn canceled(cluster: &RaftCluster) -> String {
+    let when = if cluster.spec.hibernated {
+        "start with their data once spec.hibernated is false"
+    } else {
+        "are starting"
+    };
+    format!("Canceled. The old cluster's members {when}.")
 }
 
 fn summary(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> String {
@@ -105,6 +118,14 @@ fn summary(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> String {
          kubectl exec -n {namespace} {name}-0 -c outrigger-sidecar -- /outrigger retired delete"
     ));
     lines.join("\n")
+}
+
+/// What to print while the operator verifies the backup of a pending request. An obstacle may replace the reason of `Ready`.
+fn verifying(cluster: &RaftCluster) -> Option<&str> {
+    let conditions = &cluster.status.as_ref()?.conditions;
+    let is_verifying =
+        recovery::active(cluster).is_none() && conditions.iter().any(|found| found.reason == "Recovering");
+    is_verifying.then_some("Verifying the backup. No pod is stopped before that has succeeded.")
 }
 
 fn paused(cluster: &RaftCluster) -> Option<&Condition> {

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::{PATIENCE, blocked, canceled, is_quorum, needs_consent, waiting, write};
+use super::{PATIENCE, blocked, canceled, is_quorum, needs_consent, too_old, waiting, write};
 use crate::decide::step::{Decision, RecoveryStep, Step};
 use crate::facts::{Answer, Facts, MemberPhase, Report, Staged, Staging, Survivor, backup_founder};
 use crate::founding::Permit;
@@ -14,7 +14,8 @@ use crate::recovery::{Record, Stage};
 
 /// How long a pod that was given up may take to start. If it does, its data counts.
 const GRACE: Duration = Duration::from_secs(30);
-/// How far the new cluster starts beyond every known revision. Lost members may be ahead, but not by 18 months of 20,000 writes per second.
+/// How far the new cluster starts beyond every known revision if the clock is behind them. Lost members may be ahead, but not by 18 months
+/// of 20,000 writes per second.
 pub(super) const REVISION_STEP: i64 = 1_000_000_000_000;
 
 /// What is known of a pod's volume.
@@ -190,7 +191,11 @@ fn permit(
             "{founder} has the newest data, but spec.replicas excludes it: raise spec.replicas"
         ));
     }
-    let known = survivors.iter().map(|(_, survivor)| survivor.revision).fold(staged.revision, i64::max);
+    if let Some(why) = too_old(facts, record, pod, report) {
+        return blocked(why);
+    }
+    let revisions = survivors.iter().map(|(_, survivor)| survivor.revision);
+    let known = revisions.fold(staged.revision.max(record.revision), i64::max);
     write(Record {
         stage: Stage::Founding,
         permit: Some(Permit {
@@ -200,7 +205,12 @@ fn permit(
             size: 1,
             staged: Some(staged.sha256),
         }),
-        revision: known.max(record.revision).saturating_add(REVISION_STEP),
+        // Adding the step to a revision near the floor would put this cluster above the floor of a later restore.
+        revision: if facts.revision_floor > known {
+            facts.revision_floor
+        } else {
+            known.saturating_add(REVISION_STEP)
+        },
         message: format!(
             "the new cluster starts from {name}: {} keys at revision {}",
             staged.keys, staged.revision

@@ -2,16 +2,18 @@ use super::check::REVISION_STEP;
 use super::*;
 use crate::decide::fixture::*;
 use crate::decide::plan;
-use crate::facts::{Previous, Survivor};
+use crate::facts::{Exclusions, Previous, Survivor};
 use crate::facts::{Report, Restore, Staged, Staging};
+use crate::founding::Founding;
 use crate::ids::{Index, Ordinal, Sha256, Term};
 use crate::keep;
+use crate::recovery::{Request, Verification};
 
 const NEW: u64 = 0xf;
 
 fn request(lost: &[u8]) -> Request {
     let lost = lost.iter().map(|pod| format!("orders-{pod}")).collect();
-    Request { attempt: 1, cluster: cluster(A), backup: None, lost, cancel: false }
+    Request { attempt: 1, cluster: cluster(A), backup: None, lost, exclude: None, cancel: false }
 }
 
 /// A restarted pod. Its volume has the old cluster's log up to `last`, or nothing.
@@ -63,6 +65,7 @@ impl World {
                 facts.founding = record.register().unwrap_or_else(|| facts.founding.clone());
                 facts.recovery.record = Some(*record);
             }
+            Step::Recover(RecoveryStep::Verify { .. }) => facts.recovery.verification = Verification::Passed,
             Step::SetPods { to, .. } if to == facts.pods_wanted => {}
             Step::SetPods { to, .. } => {
                 let start = |(at, last): (u8, &Option<_>)| (Ordinal(at), pod(restarted_pod(at, to, *last)));
@@ -244,7 +247,7 @@ fn no_empty_cluster_is_founded() {
 fn only_pods_that_were_given_up_are_force_deleted() {
     let mut world = World { facts: with_learners(healthy(3), 1), ..World::new(&ONE_LEFT) };
     world.facts.recovery.request = Some(Request { backup: Some("nightly".to_owned()), ..request(&[0]) });
-    world.run(1);
+    world.run(2);
     world.facts.pods_wanted = 0;
     assert_eq!(plan(&world.facts), Decision::Act(Step::Learners(Box::new(Step::SetPods { from: 1, to: 0 }))));
     world.facts.learners = None;
@@ -282,7 +285,7 @@ fn the_learners_start_again_after_a_cancellation_without_a_leader() {
 #[test]
 fn a_rollback_starts_beyond_every_earlier_revision() {
     let mut world = World { facts: healthy(3), ..World::new(&[Some((4, 90)); 3]) };
-    let restore = |staging| Restore { source: "backup".to_owned(), sha256: None, revision_bump: 0, staging };
+    let restore = |staging| Restore { source: "backup".to_owned(), staging, ..Restore::default() };
     world.facts.restore = Some(restore(Staging::Failed("access denied".to_owned())));
     world.facts.recovery.request = Some(Request { backup: Some("nightly".to_owned()), ..request(&[]) });
     assert!(world.blocked().contains("access denied"));
@@ -298,4 +301,71 @@ fn the_old_volume_of_an_absent_pod_is_kept() {
     world.finish();
     silence(&mut world.facts, 0);
     assert_eq!(keep::changes(&world.facts), [(Ordinal(0), Some(format!("RETIRED/{}", cluster(A))))].into());
+}
+
+fn rollback(exclude: Option<Exclusions>) -> World {
+    let mut world = World { facts: healthy(3), ..World::new(&[Some((4, 90)); 3]) };
+    world.facts.restore = Some(Restore { source: "backup".to_owned(), ..Restore::default() });
+    world.facts.recovery.request =
+        Some(Request { backup: Some("nightly".to_owned()), exclude, ..request(&[]) });
+    world
+}
+
+#[test]
+fn nothing_is_recorded_or_stopped_until_the_backup_is_verified() {
+    let mut world = rollback(None);
+    assert!(matches!(plan(&world.facts), Decision::Act(Step::Recover(RecoveryStep::Verify { .. }))));
+    world.facts.recovery.verification = Verification::Running;
+    assert!(matches!(plan(&world.facts), Decision::Wait(Wait::Recovering { .. })));
+    let mut scaled = world.facts.clone();
+    scaled.replicas = 5;
+    assert!(matches!(plan(&scaled), Decision::Act(Step::Admit { .. })), "the old cluster is still managed");
+    world.facts.recovery.verification = Verification::Failed("no such file".to_owned());
+    assert_eq!((world.finish(), world.record().message.as_str()), (Stage::Refused, "no such file"));
+    assert!(world.record().retired.is_empty() && plan(&world.facts) == Decision::Settled);
+}
+
+#[test]
+fn an_old_sidecar_refuses_exclusions_before_pods_stop_or_blocks_before_the_bootstrap() {
+    let leased = Exclusions { leased_keys: true, ..Exclusions::default() };
+    let make_old = |world: &mut World| edit_all(&mut world.facts, |report| report.can_exclude_keys = false);
+    for (exclude, stage) in [(leased.clone(), Stage::Refused), (Exclusions::default(), Stage::Complete)] {
+        let mut world = rollback(Some(exclude));
+        make_old(&mut world);
+        assert_eq!(world.finish(), stage);
+    }
+    // Without a quorum, only the recovery can give outdated pods the new image.
+    let mut world = World::new(&ONE_LEFT);
+    world.facts.recovery.request.as_mut().unwrap().exclude = Some(leased.clone());
+    make_old(&mut world);
+    world.facts.pods.values_mut().for_each(|pod| pod.outdated = true);
+    world.run(4);
+    make_old(&mut world);
+    assert!(world.blocked().contains("--keep-all-keys"));
+    edit_all(&mut world.facts, |report| (report.can_exclude_keys, report.excluded_keys) = (true, Some(4)));
+    assert!(matches!(world.run(1), Some(Decision::Act(Step::Found { exclude, .. })) if exclude == leased));
+    assert!(world.finish() == Stage::Complete && world.record().message.ends_with("excluded keys: 4"));
+}
+
+#[test]
+fn the_first_revision_is_the_floor_unless_the_clock_is_behind_the_data() {
+    let now = 1_800_000_000_000_000;
+    for (earlier, first) in [(0, now), (now - 1, now), (now, now + REVISION_STEP)] {
+        let mut world = World::new(&ONE_LEFT);
+        world.facts.revision_floor = now;
+        world.run(1);
+        world.facts.recovery.record.as_mut().unwrap().revision = earlier;
+        assert_eq!((world.finish(), world.first_revision), (Stage::Complete, Some(first)));
+    }
+}
+
+#[test]
+fn a_cancellation_without_a_recovery_restarts_nothing_unless_a_pod_lacks_its_data() {
+    let mut silent = healthy(3);
+    (0..2).for_each(|pod| silence(&mut silent, pod));
+    for facts in [healthy(3), silent] {
+        let mut world = World { facts, ..World::new(&ONE_LEFT) };
+        world.facts.recovery.request = Some(Request { cancel: true, ..request(&[]) });
+        assert_eq!((world.finish(), world.facts.pods_wanted), (Stage::Refused, 3));
+    }
 }

@@ -6,6 +6,10 @@ use crate::cluster::validate::validate;
 use crate::crd::RaftCluster;
 
 fn made(spec: Value, user_ids: bool) -> Value {
+    running("save", spec, user_ids)
+}
+
+fn running(verb: &str, spec: Value, user_ids: bool) -> Value {
     let cluster = RaftCluster::new("orders", serde_json::from_value(spec).unwrap());
     let wanted = validate(&cluster).unwrap();
     let settings = Settings {
@@ -26,7 +30,7 @@ fn made(spec: Value, user_ids: bool) -> Value {
         settings: &settings,
         store,
         account: cluster.spec.backup.as_ref().unwrap().service_account_name.as_deref(),
-        arguments: &["backup".to_owned(), "save".to_owned()],
+        arguments: &["backup".to_owned(), verb.to_owned()],
         options: &[],
         is_read_only: false,
     })
@@ -124,4 +128,13 @@ fn spec_jobs_replaces_the_defaults() {
     let resources =
         json!({"requests": {"cpu": 0.5, "memory": "32Mi"}, "limits": {"cpu": 1, "memory": "300Mi"}});
     assert_eq!(container["resources"], resources);
+}
+
+#[test]
+fn a_verification_is_not_retried_and_has_only_the_flags_of_released_images() {
+    let job =
+        running("fetch", json!({"backup": {"to": {"persistentVolumeClaim": {"claimName": "files"}}}}), true);
+    let arguments = strings(&job["spec"]["template"]["spec"]["containers"][0]["args"]);
+    assert_eq!(arguments, ["backup", "fetch", "--folder=/var/lib/outrigger/store"]);
+    assert_eq!(job["spec"]["backoffLimit"], 0);
 }
