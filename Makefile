@@ -11,7 +11,7 @@ CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 # rustc allocates with jemalloc, and is about 15% faster when it uses huge pages and keeps freed memory.
 export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
-.PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e images cluster-parts cluster-up cluster-down cluster-status
+.PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e soak images cluster-parts cluster-up cluster-down cluster-status
 .PHONY: deploy dist test-dist test-build test-integration test-upgrades test-packages test-cluster test-memory msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
 
 help: ## Show this list
@@ -44,6 +44,9 @@ e2e: .SHELLFLAGS := $(STRICT)
 endif
 e2e: deps ## Run the scenarios on a real Kubernetes (E2E_FLAGS="story roll" for some; KEEP=1 leaves it up)
 	@bash tests/e2e.sh $(E2E_FLAGS)
+
+soak: deps ## Run random edits and faults on Kubernetes while Patroni writes rows (SEED=n, MINUTES=10; STEPS='...' replays a failure)
+	@bash tests/e2e.sh soak $${SEED:+"--seed=$$SEED"} $${MINUTES:+"--minutes=$$MINUTES"} $${STEPS:+"--steps=$$STEPS"}
 
 BUILDER_FLAG :=
 ifeq ($(call explicit,DOCKER),1)
@@ -133,7 +136,7 @@ ci-upgrade: deps
 ci-e2e:
 	@$(MAKE) e2e E2E_FLAGS="story replace backup roll secure rest"
 
-STAGES ?= build test-dist test-upgrades test-packages test-cluster test-memory e2e scale compat mutants msrv
+STAGES ?= build test-dist test-upgrades test-packages test-cluster test-memory e2e soak scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages $(STAGES)
 

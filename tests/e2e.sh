@@ -99,7 +99,7 @@ else
     nats=$(bash tests/e2e/nats-image.sh)
     tests/cluster/load-image "$nats" >/dev/null
   fi
-  if runs postgres; then
+  if runs 'postgres[a-z-]*' || runs soak; then
     patroni=$(bash tests/e2e/postgres-image.sh)
     tests/cluster/load-image "$patroni" >/dev/null
   fi

@@ -15,10 +15,10 @@ data:
       dcs: # read once; change it later with patronictl edit-config
         ttl: 30
         loop_wait: 5
-        retry_timeout: 10
+        retry_timeout: 12 # how long the primary keeps running without its sidecar
         synchronous_mode: true
         synchronous_mode_strict: true # never acknowledge a commit that only the primary has
-        failsafe_mode: true # a primary without its sidecar stays primary while it reaches all standbys
+        failsafe_mode: false # true would keep a primary that the Service no longer selects
         postgresql:
           use_pg_rewind: true
     postgresql:
@@ -33,6 +33,95 @@ data:
         - local replication all scram-sha-256
         - host all all all scram-sha-256
         - host replication replicator all scram-sha-256
+  learner.yaml: |
+    tags: {nofailover: true, nosync: true} # pods of spec.learners are read replicas
+  start.py: |
+    """Starts Patroni. After a restore, only the pod with the most WAL may become the primary.
+
+    Patroni promotes only a pod that its sync key names. A restore leaves that key out, and without it the first pod to start would win.
+    """
+
+    import base64
+    import json
+    import os
+    import signal
+    import socket
+    import sys
+    import time
+    import urllib.request
+    from typing import Any
+
+    SYNC, LEADER = "/service/pg/sync", "/service/pg/leader"
+    UNDECIDED = '{"leader":"undecided"}'
+    VOTERS = "pg-peers"  # the headless Service, which also lists unready pods
+
+
+    def encode(text: str) -> str:
+        return base64.b64encode(text.encode()).decode()
+
+
+    def http(url: str, body: Any = None) -> Any:
+        with urllib.request.urlopen(url, json.dumps(body).encode() if body else None, timeout=5) as response:
+            return json.load(response)
+
+
+    def set_sync(value: str, *conditions: dict[str, Any]) -> None:
+        put = {"request_put": {"key": encode(SYNC), "value": encode(value)}}
+        http("http://127.0.0.1:2379/v3/kv/txn", {"compare": conditions, "success": [put]})
+
+
+    def is_undecided() -> bool:
+        found = http("http://127.0.0.1:2379/v3/kv/range", {"key": encode(SYNC)})
+        return any(kv["value"] == encode(UNDECIDED) for kv in found.get("kvs", []))
+
+
+    def block_promotion() -> bool:
+        """Fills a missing sync key with a name that no pod has. Returns whether the primary is still to be chosen."""
+        while True:
+            try:
+                set_sync(UNDECIDED, *({"key": encode(key), "target": "CREATE", "create_revision": 0} for key in (SYNC, LEADER)))
+                return is_undecided()
+            except Exception as error:
+                print(f"waiting for the sidecar: {error!r}", flush=True)
+                time.sleep(1)
+
+
+    def wal_positions() -> list[tuple[int, int, str]]:
+        """The timeline, WAL position and name of each voter that has a database. Raises unless they all respond."""
+        positions = []
+        for address in socket.gethostbyname_ex(VOTERS)[2]:
+            pod = http(f"http://{address}:8008/patroni")
+            if pod["role"] != "uninitialized":
+                if pod["state"] != "running":
+                    raise RuntimeError(f"PostgreSQL in {pod['patroni']['name']} is {pod['state']}")
+                positions.append((int(pod["timeline"]), pod["xlog"]["replayed_location"], pod["patroni"]["name"]))
+        return sorted(positions)
+
+
+    def choose_primary() -> None:
+        previous = None
+        while True:
+            time.sleep(3)
+            try:
+                if not is_undecided():
+                    return
+                positions = wal_positions()
+                if positions == previous:  # every pod has replayed its WAL
+                    print(f"choosing the last of {positions}", flush=True)
+                    unchanged = {"key": encode(SYNC), "target": "VALUE", "value": encode(UNDECIDED)}
+                    set_sync(json.dumps({"leader": positions[-1][2]}), unchanged)
+                previous = positions
+            except Exception as error:
+                print(f"waiting for all pods before choosing the primary: {error!r}", flush=True)
+                previous = None
+
+
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 has no default handler
+    if os.path.exists("/var/lib/postgresql/data/PG_VERSION") and block_promotion() and os.fork() == 0:
+        choose_primary()
+    else:
+        is_learner = os.environ["PATRONI_NAME"].startswith("pg-learners-")
+        os.execvp("patroni", ["patroni", "/etc/patroni" if is_learner else "/etc/patroni/patroni.yaml"])
 ---
 apiVersion: outrigger.dev/v1alpha1
 kind: RaftCluster
@@ -50,6 +139,9 @@ spec:
     key: /service/pg/leader # Patroni stores the primary's name here
     ports:
       - {name: postgres, port: 5432}
+  onRestore: # a backup's keys name the primary of its time; start.py chooses the new one
+    excludeLeasedKeys: true
+    excludePrefixes: [/service/pg/sync, /service/pg/failover]
   volumeClaimTemplates:
     - metadata:
         name: pgdata
@@ -66,6 +158,7 @@ spec:
       containers:
         - name: postgres
           image: patroni:17
+          command: [python3, /etc/patroni/start.py]
           env:
             - name: PATRONI_NAME # must be the pod's name, for leaderService
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -81,8 +174,8 @@ spec:
           ports:
             - {name: postgres, containerPort: 5432}
             - {name: patroni, containerPort: 8008}
-          readinessProbe:
-            httpGet: {path: /readiness, port: patroni}
+          readinessProbe: # passes on the primary and on standbys that have caught up; updates wait for it
+            httpGet: {path: "/read-only?lag=32MB", port: patroni}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -26,12 +26,12 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 
 use crate::kubectl::{Kubectl, tell};
-use crate::scenarios::Scenario;
+use crate::scenarios::{Scenario, SoakOptions};
 
 /// Runs the scenarios on the cluster that tests/e2e.sh has prepared.
 #[derive(Parser, Debug)]
 struct Args {
-    /// The scenarios to run; all when none is named.
+    /// The scenarios to run; all but `soak` when none is named.
     scenarios: Vec<String>,
     /// List the scenarios that would run, and exit.
     #[arg(long)]
@@ -54,6 +54,8 @@ struct Args {
     /// A release for the scenario `from-release`, whose images have the tag `released-COMMIT`. Repeat it for each release.
     #[arg(long, value_name = "COMMIT=CHART_DIRECTORY", value_parser = Released::parse)]
     released: Vec<Released>,
+    #[command(flatten)]
+    soak: SoakOptions,
 }
 
 /// An earlier release, whose images have the tag `released-COMMIT`.
@@ -82,6 +84,7 @@ struct World {
     plugin: PathBuf,
     chart: PathBuf,
     released: Vec<Released>,
+    soak: SoakOptions,
 }
 
 impl World {
@@ -133,12 +136,13 @@ async fn main() -> ExitCode {
 /// Runs the chosen scenarios up to the first that fails; returns whether all went well.
 async fn run() -> Result<bool> {
     let args = Args::parse();
-    let all = scenarios::ALL;
+    let on_request = if args.scenarios.is_empty() { &[] } else { scenarios::ON_REQUEST };
+    let all: Vec<&Scenario> = scenarios::ALL.iter().chain(on_request).collect();
     if let Some(unknown) = args.scenarios.iter().find(|name| all.iter().all(|found| found.name != **name)) {
         bail!("there is no scenario {unknown}: --list names them");
     }
-    let Args { audit_log, operator, many, plugin, chart, released, .. } = args;
-    let world = World { audit_log, operator, many, plugin, chart, released };
+    let Args { audit_log, operator, many, plugin, chart, released, soak, .. } = args;
+    let world = World { audit_log, operator, many, plugin, chart, released, soak };
     let chosen = all
         .iter()
         .filter(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));

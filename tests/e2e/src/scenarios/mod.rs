@@ -19,18 +19,23 @@ mod monitoring;
 mod nats;
 mod pinned_volume;
 mod postgres;
+mod postgres_edits;
+mod postgres_rollback;
 mod quorum_lost;
 mod recover;
 mod recover_lost_node;
+mod recover_status_lost;
 mod recreate;
 mod replace;
 mod report;
 mod rest;
+mod restore;
 mod roll;
 mod rollback;
 mod scale;
 mod secure;
 mod service_name;
+mod soak;
 mod stay_ready;
 mod storage_class;
 mod story;
@@ -44,6 +49,7 @@ use std::pin::Pin;
 use anyhow::{Result, ensure};
 use outrigger_tests::wait;
 
+pub(crate) use self::soak::SoakOptions;
 use crate::kubectl::Kubectl;
 use crate::subject::CHANGE;
 use crate::{Outcome, World};
@@ -64,6 +70,10 @@ macro_rules! scenario {
         Scenario { name: $name, about: $about, run: |world, kubectl| Box::pin($module::run(world, kubectl)) }
     };
 }
+
+/// The scenarios that run only if they are named.
+pub(crate) const ON_REQUEST: &[Scenario] =
+    &[scenario!(soak, "soak", "random edits and faults, while Patroni writes rows")];
 
 pub(crate) const ALL: &[Scenario] = &[
     scenario!(
@@ -128,6 +138,11 @@ pub(crate) const ALL: &[Scenario] = &[
         "backups go to an S3 server, by hand and by a schedule, whoever is killed; a new cluster begins with one"
     ),
     scenario!(
+        restore,
+        "restore",
+        "revisions rise across a rollback and a restore; keys are excluded; a drill does not become the latest backup"
+    ),
+    scenario!(
         recreate,
         "recreate",
         "one manifest starts empty and later restores; recreated RaftBackups do not run; Jobs have their own settings"
@@ -138,7 +153,16 @@ pub(crate) const ALL: &[Scenario] = &[
         "two of three volumes are lost for good: export and upload move the data to another RaftCluster"
     ),
     scenario!(recover, "recover", "two of three volumes are lost: recover survives every interruption"),
-    scenario!(rollback, "rollback", "recover --from-backup is canceled once, and then rolls back"),
+    scenario!(
+        rollback,
+        "rollback",
+        "recover --from-backup refuses unusable files before any pod stops, and then rolls back without the excluded keys"
+    ),
+    scenario!(
+        recover_status_lost,
+        "recover-status-lost",
+        "the RaftCluster is recreated in mid-recovery and without a quorum: the advised commands work"
+    ),
     scenario!(
         monitoring,
         "monitoring",
@@ -151,7 +175,13 @@ pub(crate) const ALL: &[Scenario] = &[
     ),
     scenario!(roll, "roll", "a changed template rolls leader last; a node is drained"),
     scenario!(in_place, "in-place", "a new sidecar image restarts no application"),
-    scenario!(postgres, "postgres", "the Patroni example loses no row in four faults"),
+    scenario!(postgres, "postgres", "the Patroni example loses no row in six faults, and its status tells"),
+    scenario!(postgres_edits, "postgres-edits", "a bad image, a rollout and a scale-down spare the primary"),
+    scenario!(
+        postgres_rollback,
+        "postgres-rollback",
+        "a rollback of Patroni's keys promotes no lagging standby"
+    ),
     scenario!(
         bad_rollout,
         "bad-rollout",

@@ -1,198 +1,143 @@
-//! examples/postgres, deployed with the commands of its guide, under four faults.
+//! examples/postgres under faults. Its modules also serve the other PostgreSQL scenarios and the soak.
 
-mod rows;
+pub(super) mod database;
+mod phases;
+pub(super) mod rows;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use outrigger_operator::crd::Phase;
 use outrigger_tests::wait;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use self::rows::Commit;
+use self::database::{FAILOVER, Postgres, RESTART, SCENARIO, SIDECAR, sql};
+use self::rows::{commit_after, now};
 use super::in_place::OTHER_IMAGE;
 use super::lost_node::link;
 use super::replace::{lose, renewed};
 use super::story::kill_the_process;
 use crate::containers::Containers;
-use crate::kubectl::{Kubectl, tell};
-use crate::subject::{CHANGE, Subject};
-use crate::{Outcome, World, seen};
+use crate::kubectl::Kubectl;
+use crate::{Outcome, World};
 
-const GUIDE: &str = include_str!("../../../../docs/guides/postgres.md");
-const PODS: [&str; 3] = ["pg-0", "pg-1", "pg-2"];
-/// The pause between two polls, each of which starts a process in a pod or reads a log.
-const POLL: Duration = Duration::from_millis(500);
+/// How long a leader Service may be without an endpoint before the cluster is `Degraded`.
+const NO_ENDPOINT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    // Only the test cluster has an audit log, and links that can be cut.
-    world.audit_log()?;
-    let restricted = "pod-security.kubernetes.io/enforce=restricted";
-    kubectl.run(&["label", "--overwrite", "namespace", kubectl.namespace(), restricted]).await?;
-    follow_guide(kubectl, "Deploy").await?;
-    follow_guide(kubectl, "Connect").await?;
-    let mut pg = Postgres::observe(kubectl).await?;
-    let (primary, before) = (pg.primary.clone(), Containers::of(kubectl, "pg").await?);
-    let node = &before.pod(&primary.pod)?.node;
-    let elsewhere = before.0.values().filter(|pod| pod.node != *node).collect::<Vec<_>>();
-    let [other, _] = elsewhere[..] else { anyhow::bail!("the primary shares its node: {before:?}") };
-    rows::start_writer(kubectl, &other.node).await?;
-    pg.commits = rows::more_commits(kubectl).await?;
-    let started = pg.start_times().await?;
-    seen(&format!("the guide's commands work, and {} is the primary", primary.pod));
+    let mut pg = Postgres::deploy(world, kubectl, SCENARIO).await?;
+    let result = async {
+        sidecars_restart(&mut pg).await?;
+        node_is_cut_off(&mut pg).await?;
+        sidecar_stays_down(&mut pg).await?;
+        nobody_is_primary(&mut pg).await
+    }
+    .await;
+    pg.finish(result).await
+}
 
+/// Three faults of sidecars, none of which interrupts the writer's connection.
+async fn sidecars_restart(pg: &mut Postgres) -> Result<()> {
+    let kubectl = &pg.kubectl().clone();
+    let (first, before) = (pg.topology.clone(), Containers::of(kubectl, "pg").await?);
+    let started = start_times(pg).await?;
     kill_the_process(kubectl, &pg.cluster.leader().await?).await?;
-    pg.recovered("the Raft leader is killed").await?;
+    pg.check_within("the Raft leader is killed", FAILOVER).await?;
     let killed = Containers::of(kubectl, "pg").await?;
     pg.cluster.patch(&json!({"sidecar": {"image": OTHER_IMAGE}})).await?;
-    pg.recovered("the sidecar is upgraded").await?;
+    pg.check_within("the sidecar is upgraded", FAILOVER).await?;
     let upgraded = Containers::of(kubectl, "pg").await?;
     upgraded.ensure_updated_in_place(&killed, OTHER_IMAGE)?;
     upgraded.ensure_same_apps(&before)?;
-    ensure!(pg.start_times().await? == started, "a PostgreSQL server was restarted after {started:?}");
+    ensure!(start_times(pg).await? == started, "a PostgreSQL server was restarted after {started:?}");
 
-    pg.wipe_the_synchronous_standbys_sidecar().await?;
-    pg.recovered("the synchronous standby's sidecar volume is wiped").await?;
-    ensure!(pg.primary == primary, "the primary was {primary:?} and is {:?}", pg.primary);
+    let pod = &pg.topology.synchronous;
+    let pvc = format!("pvc/pgdata-{pod}");
+    let volume = async || kubectl.run(&["get", &pvc, "-o", "jsonpath={.spec.volumeName}"]).await;
+    let (status, old_volume) = (pg.cluster.status().await?, volume().await?);
+    lose(kubectl, pod).await?;
+    renewed(&pg.cluster, &status, pod).await?;
+    ensure!(volume().await? == old_volume, "{pvc} was replaced");
+    pg.check_within("the synchronous standby's sidecar volume is wiped", FAILOVER).await?;
+    ensure!(pg.topology.timeline == first.timeline, "{first:?} became {:?}", pg.topology);
     ensure!(pg.commits.iter().all(|commit| commit.connection == 1), "the writer had to reconnect");
-
-    link("cut", node).await?;
-    let failed_over = pg.writes_elsewhere().await;
-    link("heal", node).await?;
-    failed_over?;
-    pg.recovered("the primary's node is cut off").await?;
-    ensure!(pg.primary.pod != primary.pod, "{primary:?} is still the primary");
-    for pod in PODS {
-        pg.has_every_row(pod).await?;
-    }
-    seen(&format!("{} is the primary, and all three pods have every acknowledged row", pg.primary.pod));
-    follow_guide(kubectl, "Delete").await?;
-    let outage = Some(rows::longest_gap(&pg.commits, 0));
-    Outcome { outage, acknowledged: pg.commits.len(), notes: pg.notes }.within(Duration::from_secs(90))
-}
-
-/// Runs the commands in a section of the guide, in the scenario's namespace.
-async fn follow_guide(kubectl: &Kubectl, section: &str) -> Result<()> {
-    let (_, text) = GUIDE.split_once(&format!("\n## {section}\n")).context("no such section")?;
-    let commands = text.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
-    let commands = commands.context("no commands")?;
-    let script = format!("kubectl() {{ command kubectl --namespace \"$0\" \"$@\"; }}\n{commands}");
-    let said = tell("bash", &["-ec", &script, kubectl.namespace()], None).await?;
-    ensure!(said.ok, "the guide's section {section}: {}{}", said.out, said.err);
     Ok(())
 }
 
-/// The primary as Patroni reports it. Every promotion starts a new timeline, even that of the same pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Primary {
-    pod: String,
-    timeline: u64,
+async fn start_times(pg: &Postgres) -> Result<BTreeMap<String, String>> {
+    let mut times = BTreeMap::new();
+    for pod in pg.topology.pods() {
+        times.insert(pod.clone(), sql(pg.kubectl(), pod, "SELECT pg_postmaster_start_time()").await?);
+    }
+    Ok(times)
 }
 
-struct Postgres {
-    cluster: Subject,
-    primary: Primary,
-    synchronous_standby: String,
-    commits: Vec<Commit>,
-    notes: Vec<String>,
+async fn node_is_cut_off(pg: &mut Postgres) -> Result<()> {
+    let (old, pods) = (pg.topology.primary.clone(), Containers::of(pg.kubectl(), "pg").await?);
+    let node = &pods.pod(&old)?.node;
+    ensure!(
+        pods.0.values().filter(|pod| pod.node == *node).count() == 1,
+        "the primary shares its node: {pods:?}"
+    );
+    link("cut", node).await?;
+    let failed_over = commit_after(pg.kubectl(), now() + Duration::from_secs(1)).await;
+    link("heal", node).await?;
+    failed_over?;
+    pg.check_within("the primary's node is cut off", Duration::from_secs(90)).await?;
+    ensure!(pg.topology.primary != old, "{old} is still the primary");
+    Ok(())
 }
 
-impl Postgres {
-    async fn observe(kubectl: &Kubectl) -> Result<Self> {
-        let mut pg = Self {
-            cluster: Subject { kubectl: kubectl.clone(), name: "pg".to_owned() },
-            primary: Primary::default(),
-            synchronous_standby: String::new(),
-            commits: Vec::new(),
-            notes: Vec::new(),
-        };
-        pg.replicating().await?;
-        Ok(pg)
-    }
-
-    /// Waits for a primary with two streaming standbys, one of them synchronous.
-    async fn replicating(&mut self) -> Result<()> {
-        (self.primary, self.synchronous_standby) = wait::until_ok("two standbys", CHANGE, async || {
-            tokio::time::sleep(POLL).await;
-            let url =
-                format!("/api/v1/namespaces/{}/pods/pg-0:8008/proxy/cluster", self.kubectl().namespace());
-            let cluster: Value = serde_json::from_str(&self.kubectl().run(&["get", "--raw", &url]).await?)?;
-            let members = cluster.get("members").and_then(Value::as_array).context("no members")?;
-            let with_role = |role: &str| {
-                let member = members.iter().find(|member| member.get("role") == Some(&json!(role)))?;
-                Some((member.get("name")?.as_str()?.to_owned(), member.get("timeline")?.as_u64()?))
-            };
-            let found = with_role("leader").zip(with_role("sync_standby"));
-            let ((pod, timeline), (standby, _)) = found.with_context(|| cluster.to_string())?;
-            let streaming = "SELECT sync_state FROM pg_stat_replication WHERE state = 'streaming' ORDER BY 1";
-            let states = self.sql(&pod, streaming).await?;
-            ensure!(states == "async\nsync\n", "{pod} has the standbys {states:?}");
-            Ok((Primary { pod, timeline }, standby))
-        })
-        .await?;
-        Ok(())
-    }
-
-    /// Waits until everything works again after a fault, and notes how long commits paused.
-    async fn recovered(&mut self, fault: &str) -> Result<()> {
-        self.cluster.ready().await?;
-        self.replicating().await?;
-        let commits = rows::more_commits(self.kubectl()).await?;
-        let gap = rows::longest_gap(&commits, self.commits.len()).as_secs_f64();
-        let note = format!("{fault}: at most {gap:.1} s between two commits");
-        seen(&note);
-        self.notes.push(note);
-        self.commits = commits;
-        Ok(())
-    }
-
-    async fn wipe_the_synchronous_standbys_sidecar(&self) -> Result<()> {
-        let pod = &self.synchronous_standby;
-        let claim = format!("pvc/pgdata-{pod}");
-        let volume = async || self.kubectl().run(&["get", &claim, "-o", "jsonpath={.spec.volumeName}"]).await;
-        let (status, before) = (self.cluster.status().await?, volume().await?);
-        lose(self.kubectl(), pod).await?;
-        renewed(&self.cluster, &status, pod).await?;
-        ensure!(volume().await? == before, "{claim} was replaced");
-        Ok(())
-    }
-
-    /// Waits until the writer commits on a new connection.
-    async fn writes_elsewhere(&self) -> Result<()> {
+/// The primary's sidecar is killed whenever it starts, until a new connection through the Service commits.
+async fn sidecar_stays_down(pg: &mut Postgres) -> Result<()> {
+    let (kubectl, old) = (pg.kubectl(), pg.topology.primary.clone());
+    let connection = commit_after(kubectl, now()).await?.connection;
+    let crash_loop = async {
         loop {
-            // This fails if commits stop, and the writer itself ends after a while.
-            let commits = rows::more_commits(self.kubectl()).await?;
-            if commits.last().is_some_and(|commit| commit.connection > 1) {
-                return Ok(());
+            if let Err(error) = pg.signal(&old, SIDECAR, "KILL").await {
+                return error;
             }
         }
+    };
+    let reconnected = wait::until_ok("a commit on a new connection", FAILOVER, async || {
+        let commit = commit_after(kubectl, now()).await?;
+        ensure!(
+            commit.connection > connection,
+            "{old} is still the primary, and the Service cannot reach it"
+        );
+        Ok(())
+    });
+    tokio::select! {
+        error = crash_loop => return Err(error),
+        result = reconnected => result?,
     }
+    pg.check_within("the primary's sidecar stays down", FAILOVER).await?;
+    ensure!(pg.topology.primary != old, "{old} is still the primary");
+    Ok(())
+}
 
-    async fn has_every_row(&self, pod: &str) -> Result<()> {
-        wait::until_ok(&format!("every acknowledged row in {pod}"), Duration::from_secs(30), async || {
-            tokio::time::sleep(POLL).await;
-            let rows = self.sql(pod, "SELECT id FROM orders").await?;
-            let rows = rows.lines().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
-            let lost: Vec<_> = self.commits.iter().filter(|commit| !rows.contains(&commit.row)).collect();
-            ensure!(lost.is_empty(), "{} rows are missing, first {:?}", lost.len(), lost.first());
+/// A paused Patroni does not replace a primary that stops. All sidecars stay healthy, so only the leader Service shows the outage.
+async fn nobody_is_primary(pg: &mut Postgres) -> Result<()> {
+    pg.patronictl(&["pause", "--wait"]).await?;
+    let stopped = now();
+    let stop = ["pg_ctl", "stop", "--pgdata=/var/lib/postgresql/data", "--mode=fast"];
+    pg.kubectl()
+        .run(&[["exec", &pg.topology.primary, "-c", "postgres", "--"].as_slice(), &stop].concat())
+        .await?;
+    pg.cluster
+        .until("Degraded for lack of an endpoint", |status| {
+            let degraded = status.conditions.iter().find(|condition| condition.type_ == "Degraded");
+            let has_reason =
+                degraded.is_some_and(|found| found.status == "True" && found.reason == "NoLeaderEndpoint");
+            ensure!(has_reason && status.phase == Some(Phase::Degraded), "{:?}: {degraded:?}", status.phase);
             Ok(())
         })
-        .await
-    }
-
-    async fn start_times(&self) -> Result<BTreeMap<&'static str, String>> {
-        let mut times = BTreeMap::new();
-        for pod in PODS {
-            times.insert(pod, self.sql(pod, "SELECT pg_postmaster_start_time()").await?);
-        }
-        Ok(times)
-    }
-
-    async fn sql(&self, pod: &str, query: &str) -> Result<String> {
-        self.kubectl().run(&["exec", pod, "-c", "postgres", "--", "psql", "-XAtc", query]).await
-    }
-
-    fn kubectl(&self) -> &Kubectl {
-        &self.cluster.kubectl
-    }
+        .await?;
+    let delay = now().saturating_sub(stopped);
+    // Kubernetes' timestamps are rounded down to seconds.
+    let expected = NO_ENDPOINT - Duration::from_secs(1)..NO_ENDPOINT * 2;
+    ensure!(expected.contains(&delay), "the cluster was Degraded after {delay:.1?}");
+    pg.patronictl(&["resume"]).await?;
+    pg.check_within(&format!("no primary, and Degraded after {delay:.0?}"), RESTART).await
 }

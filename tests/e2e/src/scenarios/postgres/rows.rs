@@ -1,6 +1,6 @@
 //! A pod that inserts rows through the primary's Service, and the commits that it logged.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
@@ -11,16 +11,21 @@ use crate::subject::CHANGE;
 
 /// An acknowledged commit.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Commit {
-    pub(super) row: u64,
-    /// The time since the writer started.
-    at: Duration,
+pub(crate) struct Commit {
+    pub(crate) row: u64,
+    /// On the clock of [`now`].
+    pub(crate) at: Duration,
     /// Counts the writer's connections from 1.
-    pub(super) connection: u32,
+    pub(crate) connection: u32,
 }
 
-/// Starts the writer on a node.
-pub(super) async fn start_writer(kubectl: &Kubectl, node: &str) -> Result<()> {
+/// The Unix time. The test cluster's pods share this machine's clock.
+pub(crate) fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Starts the writer on a node. It ends by itself after `lifetime`, in case a failed scenario leaves it behind.
+pub(super) async fn start_writer(kubectl: &Kubectl, node: &str, lifetime: Duration) -> Result<()> {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer"}, "spec": {
         "nodeName": node,
         "restartPolicy": "Never",
@@ -28,7 +33,7 @@ pub(super) async fn start_writer(kubectl: &Kubectl, node: &str) -> Result<()> {
         "securityContext": {"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [{
             "name": "writer", "image": "patroni:17", "imagePullPolicy": "Never",
-            "command": ["python3", "-c", include_str!("writer.py")],
+            "command": ["python3", "-c", include_str!("writer.py"), lifetime.as_secs().to_string()],
             "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
             "envFrom": [{"secretRef": {"name": "pg-passwords"}}],
         }],
@@ -37,19 +42,23 @@ pub(super) async fn start_writer(kubectl: &Kubectl, node: &str) -> Result<()> {
     kubectl.run(&["wait", "--for=condition=Ready", "pod/writer", "--timeout=120s"]).await.map(drop)
 }
 
-/// Waits for 20 more commits, and returns all so far.
-pub(super) async fn more_commits(kubectl: &Kubectl) -> Result<Vec<Commit>> {
-    let mut wanted = None;
-    wait::until_ok("more commits", CHANGE, async || {
-        tokio::time::sleep(super::POLL).await;
-        let log = kubectl.run(&["logs", "writer"]).await?;
-        let lines = log.lines().filter(|line| !line.starts_with("error:"));
-        let commits = lines.map(|line| parse(line).context(line.to_owned())).collect::<Result<Vec<_>>>()?;
-        let wanted = *wanted.get_or_insert(commits.len() + 20);
-        ensure!(commits.len() >= wanted, "the writer's last line is {:?}", log.lines().last());
-        Ok(commits)
+/// Waits for a commit after a point in time, which may be in the future.
+pub(crate) async fn commit_after(kubectl: &Kubectl, time: Duration) -> Result<Commit> {
+    wait::until_ok("a commit", CHANGE + time.saturating_sub(now()), async || {
+        let line = kubectl.run(&["logs", "writer", "--tail=1"]).await?;
+        let commit = parse(line.trim()).filter(|commit| commit.at > time);
+        commit.with_context(|| format!("the writer's last line is {line:?}"))
     })
     .await
+}
+
+/// All commits so far.
+pub(super) async fn commits(kubectl: &Kubectl) -> Result<Vec<Commit>> {
+    let log = kubectl.run(&["logs", "writer"]).await?;
+    let lines = log.lines().filter(|line| !line.starts_with("error:"));
+    let commits = lines.map(|line| parse(line).context(line.to_owned())).collect::<Result<Vec<_>>>()?;
+    ensure!(!commits.is_empty(), "the writer has committed nothing: {log}");
+    Ok(commits)
 }
 
 fn parse(line: &str) -> Option<Commit> {
@@ -59,8 +68,25 @@ fn parse(line: &str) -> Option<Commit> {
     Some(Commit { row, at, connection: words.next()?.parse().ok()? })
 }
 
-/// The longest time between two commits, from the last of the first `earlier` ones on.
-pub(super) fn longest_gap(commits: &[Commit], earlier: usize) -> Duration {
-    let pairs = commits.iter().zip(commits.iter().skip(1)).skip(earlier.saturating_sub(1));
-    pairs.map(|(one, next)| next.at.saturating_sub(one.at)).max().unwrap_or_default()
+/// The longest time without a commit. Time before `since` does not count.
+pub(crate) fn longest_pause(commits: &[Commit], since: Duration) -> Duration {
+    let pairs = commits.iter().zip(commits.iter().skip(1));
+    pairs.map(|(one, next)| next.at.saturating_sub(one.at.max(since))).max().unwrap_or_default()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(crate) fn commits_at(seconds: &[u64]) -> Vec<Commit> {
+        seconds.iter().map(|at| Commit { row: *at, at: Duration::from_secs(*at), connection: 1 }).collect()
+    }
+
+    #[test]
+    fn a_pause_counts_only_from_the_given_time() {
+        let commits = commits_at(&[1, 2, 50, 55]);
+        let pauses =
+            [0, 40, 50, 60].map(|since| longest_pause(&commits, Duration::from_secs(since)).as_secs());
+        assert_eq!(pauses, [48, 10, 5, 0]);
+    }
 }

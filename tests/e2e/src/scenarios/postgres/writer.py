@@ -1,4 +1,4 @@
-"""Inserts rows through the Service pg-primary. Prints "ID SECONDS CONNECTION" for each acknowledged commit."""
+"""Inserts rows through the Service pg-primary. Prints "ID UNIX_TIME CONNECTION" for each acknowledged commit."""
 
 import itertools
 import os
@@ -11,7 +11,7 @@ SERVER = "host=pg-primary user=postgres target_session_attrs=read-write connect_
 # Without keepalives, a client that waits for a commit never notices that the server's node is gone.
 KEEPALIVES = "keepalives_idle=2 keepalives_interval=1"
 PAUSE_SECONDS = 0.05
-LIFETIME_SECONDS = 1200
+LIFETIME_SECONDS = int(sys.argv[1])
 
 
 def main() -> None:
@@ -25,7 +25,7 @@ def main() -> None:
             while time.monotonic() - began < LIFETIME_SECONDS:
                 row = next(rows)
                 connection.cursor().execute("INSERT INTO orders VALUES (%s)", [row])
-                print(row, f"{time.monotonic() - began:.3f}", number, flush=True)
+                print(row, f"{time.time():.3f}", number, flush=True)
                 time.sleep(PAUSE_SECONDS)
         except psycopg2.Error as error:
             print("error:", " ".join(str(error).split()), file=sys.stderr, flush=True)

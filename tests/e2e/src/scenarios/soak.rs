@@ -1,0 +1,100 @@
+//! `make soak`: random edits and faults on examples/postgres, while a client writes rows.
+//!
+//! After each round the cluster must become healthy, every pod must have every acknowledged row, commits must have resumed in time,
+//! and the phase must have told the truth.
+
+mod actions;
+mod plan;
+mod text;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+use self::actions::{Choices, Runner, STORAGE_CLASSES};
+use self::plan::{Generator, Round};
+use self::text::Script;
+use super::postgres::database::{FAILOVER, Postgres, RESTART, SCENARIO};
+use super::postgres::rows::{longest_pause, now};
+use super::storage_class::create_class;
+use crate::kubectl::Kubectl;
+use crate::{Outcome, World, seen};
+
+/// The options of the scenario `soak`.
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct SoakOptions {
+    /// The seed of the soak's steps; random if absent.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// For how many minutes the soak starts new rounds.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=120))]
+    minutes: u64,
+    /// The steps that a failed soak printed, to run instead of random ones.
+    #[arg(long, conflicts_with_all = ["seed", "minutes"])]
+    steps: Option<Script>,
+}
+
+pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
+    let SoakOptions { seed, minutes, steps } = world.soak.clone();
+    let (origin, duration, rounds): (_, _, Box<dyn Iterator<Item = Round>>) = match steps {
+        Some(script) => {
+            ("the given steps".to_owned(), Duration::from_secs(120 * 60), Box::new(script.0.into_iter()))
+        }
+        None => {
+            let seed = seed.unwrap_or_else(|| rand::random::<u32>().into());
+            (
+                format!("SEED={seed} MINUTES={minutes}"),
+                Duration::from_secs(minutes * 60),
+                Box::new(Generator::new(seed)),
+            )
+        }
+    };
+    seen(&format!("running {origin}"));
+    let mut pg = Postgres::deploy(world, kubectl, duration + SCENARIO).await?;
+    let mut started = Script::default();
+    let result = async {
+        let choices = prepare(world, &pg).await?;
+        let began = Instant::now();
+        for round in rounds.take_while(|_| began.elapsed() < duration) {
+            seen(&format!("{:>4} s: {round}", began.elapsed().as_secs()));
+            started.0.push(round.clone());
+            Runner { world, pg: &pg, choices: &choices }.run(&round).await?;
+            check(&mut pg, &round).await?;
+        }
+        kubectl.run(&[["delete", "storageclass"].as_slice(), &STORAGE_CLASSES].concat()).await.map(drop)
+    }
+    .await;
+    let replay = || format!("with {origin}; to replay it: make soak STEPS='{started}'\nthe cause");
+    pg.finish(result).await.with_context(replay)
+}
+
+/// Creates the StorageClasses, and a first backup to roll back to.
+async fn prepare(world: &World, pg: &Postgres) -> Result<Mutex<Choices>> {
+    let kubectl = pg.kubectl();
+    let default = kubectl.run(&["get", "pvc/pgdata-pg-0", "-o", "jsonpath={.spec.storageClassName}"]).await?;
+    let default = kubectl.get(&["storageclass", &default]).await?;
+    for name in STORAGE_CLASSES {
+        create_class(kubectl, name, default.get("provisioner").unwrap_or(&Value::Null)).await?;
+    }
+    pg.enable_backups().await?;
+    let choices = Mutex::default();
+    Runner { world, pg, choices: &choices }.back_up().await?;
+    Ok(choices)
+}
+
+/// Checks a round whose last step has just ended.
+async fn check(pg: &mut Postgres, round: &Round) -> Result<()> {
+    if !round.may_stop_the_database() {
+        return pg.check_within(&round.to_string(), FAILOVER).await;
+    }
+    let ended = now();
+    pg.check(&round.to_string()).await?;
+    let pause = longest_pause(&pg.commits, ended);
+    ensure!(
+        pause <= RESTART,
+        "commits paused for {pause:.1?} after the last step, and the limit is {RESTART:?}"
+    );
+    Ok(())
+}
