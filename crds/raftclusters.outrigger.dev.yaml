@@ -222,6 +222,9 @@ spec:
                         maximum: 10000.0
                         minimum: 1.0
                         type: integer
+                      pruneReplacedClusters:
+                        description: Count and delete the scheduled backups of the cluster IDs that a restore or a recovery has replaced, too. By default they stay.
+                        type: boolean
                     type: object
                   schedule:
                     description: When backups run, in the syntax of a CronJob, such as `0 */6 * * *` or `@daily`. If absent, only a RaftBackup starts one.
@@ -465,8 +468,8 @@ spec:
                           rule: '!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)'
                       revisionBump:
                         description: |-
-                          How many revisions to add to the snapshot's revision. Absent: more than can have been written since it was taken, so that no
-                          client sees a revision twice.
+                          How many revisions to add to the snapshot's revision. Absent: the cluster starts at the current Unix time in microseconds,
+                          which is above the revisions of earlier clusters.
                         format: int64
                         maximum: 1099511627776.0
                         minimum: 1.0
@@ -495,7 +498,7 @@ spec:
                     nullable: true
                     type: integer
                   maxConnections:
-                    description: The most client connections to one member. Defaults to 16384, or to as few as 1024 if the sidecar's memory limit has no room for more.
+                    description: The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -517,7 +520,7 @@ spec:
                     nullable: true
                     type: integer
                   maxWatchStreams:
-                    description: The most watch streams on one member. Defaults to 40000, or to as few as 3072 if the sidecar's memory limit has no room for more.
+                    description: The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more.
                     format: int32
                     maximum: 10000000.0
                     minimum: 1.0
@@ -836,6 +839,29 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              onRestore:
+                description: Which keys every restore and every `kubectl outrigger recover` excludes, such as the application's locks.
+                nullable: true
+                properties:
+                  excludeLeasedKeys:
+                    description: Exclude every key that is attached to a lease, and all leases. Locks and elections use such keys.
+                    type: boolean
+                  excludePrefixes:
+                    description: Exclude every key that starts with one of these prefixes.
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                  keepAllKeys:
+                    description: Keep all keys, as by default, but without the warning about stale locks.
+                    type: boolean
+                type: object
+                x-kubernetes-validations:
+                - message: 'keepAllKeys contradicts excludeLeasedKeys and excludePrefixes: remove one or the other'
+                  reason: FieldValueInvalid
+                  rule: '!has(self.keepAllKeys) || !self.keepAllKeys || ((!has(self.excludeLeasedKeys) || !self.excludeLeasedKeys) && (!has(self.excludePrefixes) || size(self.excludePrefixes) == 0))'
               paused:
                 default: false
                 description: Stops changes to members, pods and volumes. Status updates, backups and certificate renewal continue.
@@ -1660,12 +1686,20 @@ spec:
                     description: The election that it follows.
                     nullable: true
                     type: string
+                  hadLeader:
+                    description: Whether it has ever selected a pod.
+                    type: boolean
                   key:
                     description: The key that it follows.
                     nullable: true
                     type: string
                   name:
                     description: The Service's name.
+                    type: string
+                  noEndpointSince:
+                    description: Since when a Service that had a leader has had no endpoint. Hibernation does not count.
+                    format: date-time
+                    nullable: true
                     type: string
                   pod:
                     description: The pod that it selects.
@@ -1851,7 +1885,7 @@ spec:
                     format: int32
                     type: integer
                   backup:
-                    description: The RaftBackup that the new cluster starts from. Absent if it starts from the most up-to-date member.
+                    description: The RaftBackup that the new cluster starts from, or with a slash, the key of a file in `spec.backup.to`. Absent if it starts from the most up-to-date member.
                     nullable: true
                     type: string
                   clusterID:
@@ -1907,6 +1941,29 @@ spec:
                   message:
                     description: What the new cluster starts from, or why there is none.
                     type: string
+                  onRestore:
+                    description: The keys that the new cluster does not get. Absent if nobody has chosen, which keeps all.
+                    nullable: true
+                    properties:
+                      excludeLeasedKeys:
+                        description: Exclude every key that is attached to a lease, and all leases. Locks and elections use such keys.
+                        type: boolean
+                      excludePrefixes:
+                        description: Exclude every key that starts with one of these prefixes.
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                      keepAllKeys:
+                        description: Keep all keys, as by default, but without the warning about stale locks.
+                        type: boolean
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'keepAllKeys contradicts excludeLeasedKeys and excludePrefixes: remove one or the other'
+                      reason: FieldValueInvalid
+                      rule: '!has(self.keepAllKeys) || !self.keepAllKeys || ((!has(self.excludeLeasedKeys) || !self.excludeLeasedKeys) && (!has(self.excludePrefixes) || size(self.excludePrefixes) == 0))'
                   pods:
                     description: How many pods have their volumes checked.
                     format: int32
@@ -1963,6 +2020,11 @@ spec:
                     description: The file and its contents.
                     nullable: true
                     properties:
+                      excludedKeys:
+                        description: How many of its keys `spec.onRestore` excluded.
+                        format: int64
+                        nullable: true
+                        type: integer
                       file:
                         description: The file's name in the store, or a description of its source.
                         type: string
@@ -1992,6 +2054,11 @@ spec:
                 description: The snapshot that is being restored, until the bootstrap completes.
                 nullable: true
                 properties:
+                  excludedKeys:
+                    description: How many of its keys `spec.onRestore` excluded.
+                    format: int64
+                    nullable: true
+                    type: integer
                   file:
                     description: The file's name in the store, or a description of its source.
                     type: string

@@ -84,6 +84,39 @@ tests:
         eval_time: 7m
         exp_samples: [{labels: '{name="firing"}', value: 1}]
 
+  - name: OutriggerNoLeaderEndpoint
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition{name="firing", condition="Degraded"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="firing", condition="Degraded", reason="NoLeaderEndpoint"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="healthy", condition="Degraded", reason="Settled"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="Degraded", reason="NoLeaderEndpoint"}', values: 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x12}
+    promql_expr_test:
+      - expr: count by (name, alertname) (ALERTS{alertname="OutriggerNoLeaderEndpoint", alertstate="firing"} or ALERTS{alertname="OutriggerDegraded"})
+        eval_time: 12m
+        exp_samples: [{labels: '{name="firing", alertname="OutriggerNoLeaderEndpoint"}', value: 1}]
+
+  # The operator `a` is down from the fourth minute to the fortieth, and the cluster `deleted` was deleted before.
+  - name: OutriggerLeaderServiceNotFollowing
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_leading{job="a"}', values: 1+0x3 stale _x35 1+0x3}
+      - {series: 'outrigger_operator_leading{job="b"}', values: 1+0x43}
+      - {series: 'outrigger_operator_condition{job="a", name="firing", condition="LeaderServiceReady"}', values: 1+0x3 stale _x35 1+0x3}
+      - {series: 'outrigger_operator_condition{job="b", name="healthy", condition="LeaderServiceReady"}', values: 1+0x43}
+      - {series: 'outrigger_operator_condition{job="a", name="deleted", condition="LeaderServiceReady"}', values: 1+0x1 stale}
+      - {series: 'outrigger_operator_condition{job="a", name="without", condition="Ready"}', values: 1+0x3 stale}
+      - {series: 'outrigger_operator_condition{job="a", name="hibernated", condition="LeaderServiceReady"}', values: 0+0x3 stale}
+      - {series: 'outrigger_operator_condition_reason{job="a", name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3 stale}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerLeaderServiceNotFollowing", alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+      - expr: count by (name) (ALERTS{alertname="OutriggerLeaderServiceNotFollowing"})
+        eval_time: 42m
+        exp_samples: []
+
   - name: OutriggerNoOperator
     interval: 1m
     input_series:

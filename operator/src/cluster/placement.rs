@@ -1,4 +1,4 @@
-//! Whether one node runs a majority of the voters, and which other nodes could take one of them.
+//! Whether one node or zone runs a majority of the voters, and which other nodes could take one of them.
 
 use std::collections::BTreeMap;
 
@@ -9,33 +9,62 @@ use kube::ResourceExt as _;
 
 use super::ids::quorum;
 
-/// A placement in which the loss of one node loses the quorum.
+/// The label with a node's zone.
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
+/// What can fail as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topology {
+    /// One node.
+    Node,
+    /// The nodes with the same [`ZONE_LABEL`].
+    Zone,
+}
+
+/// A placement in which the loss of one node or zone loses the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Majority {
-    /// The node that runs the majority.
-    pub node: String,
-    voters_by_node: BTreeMap<String, usize>,
+    /// Whether a node or a zone runs the majority.
+    pub topology: Topology,
+    /// Its name.
+    pub domain: String,
+    voters_by_domain: BTreeMap<String, usize>,
     quorum: usize,
 }
 
 impl Majority {
-    /// Finds it from the node of each scheduled voter. A single voter cannot be spread, so it is never a majority.
+    /// Finds it from the node or zone of each scheduled voter. A single voter cannot be spread, so it is never a majority.
     #[must_use]
-    pub fn of<'a>(nodes: impl IntoIterator<Item = &'a str>, replicas: u8) -> Option<Self> {
-        let mut voters_by_node = BTreeMap::<String, usize>::new();
-        for node in nodes {
-            *voters_by_node.entry(node.to_owned()).or_default() += 1;
+    pub fn of<'a>(
+        topology: Topology,
+        domains: impl IntoIterator<Item = &'a str>,
+        replicas: u8,
+    ) -> Option<Self> {
+        let mut voters_by_domain = BTreeMap::<String, usize>::new();
+        for domain in domains {
+            *voters_by_domain.entry(domain.to_owned()).or_default() += 1;
         }
         let quorum = quorum(usize::from(replicas));
-        let node = voters_by_node.iter().find(|(_, voters)| replicas > 1 && **voters >= quorum)?.0.clone();
-        Some(Self { node, voters_by_node, quorum })
+        let domain =
+            voters_by_domain.iter().find(|(_, voters)| replicas > 1 && **voters >= quorum)?.0.clone();
+        Some(Self { topology, domain, voters_by_domain, quorum })
+    }
+
+    /// The nodes or zones that would have a majority with one more voter.
+    pub fn full_domains(&self) -> impl Iterator<Item = &str> {
+        let full = self.voters_by_domain.iter().filter(|(_, voters)| **voters + 1 >= self.quorum);
+        full.map(|(domain, _)| domain.as_str())
     }
 
     /// Whether the scheduler may put `pod` on `node` without moving the majority there. Free capacity is not considered.
     #[must_use]
     pub fn can_move_to(&self, pod: &PodSpec, node: &Node) -> bool {
-        let voters = self.voters_by_node.get(&node.name_any()).copied().unwrap_or(0);
-        voters + 1 < self.quorum && is_ready(node) && is_tolerated(pod, node) && is_selected(pod, node)
+        let domain = match self.topology {
+            Topology::Node => node.metadata.name.as_ref(),
+            Topology::Zone => node.labels().get(ZONE_LABEL),
+        };
+        let has_room = domain.is_some_and(|domain| self.full_domains().all(|full| full != domain));
+        has_room && is_ready(node) && is_tolerated(pod, node) && is_selected(pod, node)
     }
 }
 
@@ -105,7 +134,8 @@ mod tests {
             "status": {"conditions": [{"type": "Ready", "status": "True"}]},
         });
         let (pod, node) = (serde_json::from_value(pod).unwrap(), serde_json::from_value(node).unwrap());
-        let majority = Majority::of(voters.iter().copied(), u8::try_from(voters.len()).unwrap());
+        let majority =
+            Majority::of(Topology::Node, voters.iter().copied(), u8::try_from(voters.len()).unwrap());
         majority.is_some_and(|majority| majority.can_move_to(&pod, &node))
     }
 

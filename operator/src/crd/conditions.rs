@@ -43,7 +43,7 @@ pub const APP_NOT_READY: &str = "AppNotReady";
 pub const APPLICATION_UNAVAILABLE: &str = "ApplicationUnavailable";
 /// A rolling update has made no progress for too long.
 pub const ROLLOUT_STUCK: &str = "RolloutStuck";
-/// One node runs a majority of the voters, although another node could take one.
+/// One node or zone runs a majority of the voters, although another could take one.
 pub const QUORUM_ON_ONE_NODE: &str = "QuorumOnOneNode";
 /// The user's Service of `spec.serviceName` does not give the members DNS records.
 pub const HEADLESS_SERVICE_INVALID: &str = "HeadlessServiceInvalid";

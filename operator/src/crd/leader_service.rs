@@ -4,11 +4,13 @@
     reason = "KubeSchema repeats each struct inside a function, where `pub` reaches nobody"
 )]
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
+use super::meta_schema::TimeSchema;
 use super::services::{Metadata, ServiceType};
 
 /// A Service that routes to the leader. Without `key` and `election`, that is the raft leader.
@@ -82,6 +84,7 @@ pub struct LeaderServicePort {
 
 /// The leader Service that is in effect.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
 pub struct LeaderServiceStatus {
     /// The Service's name.
     pub name: String,
@@ -94,6 +97,13 @@ pub struct LeaderServiceStatus {
     /// The pod that it selects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,
+    /// Whether it has ever selected a pod.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_leader: bool,
+    /// Since when a Service that had a leader has had no endpoint. Hibernation does not count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub no_endpoint_since: Option<Time>,
 }
 
 impl LeaderServiceStatus {

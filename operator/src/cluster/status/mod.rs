@@ -5,6 +5,7 @@
 
 mod counts;
 mod divergence;
+mod findings;
 mod learners;
 mod members;
 mod operation;
@@ -17,9 +18,10 @@ mod verdicts;
 
 use std::time::Duration;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use self::counts::Counts;
+pub use self::findings::{Findings, Severity};
 use self::outage::Outage;
 use self::quorum::Quorum;
 pub use self::verdicts::set as set_condition;
@@ -27,7 +29,7 @@ use super::facts::Facts;
 use super::founding::Founding;
 use super::plan::{Decision, Step, plan};
 use super::{readiness, register};
-use crate::crd::{Phase, RaftClusterStatus, conditions};
+use crate::crd::{RaftClusterStatus, conditions};
 
 /// What the status is made of, beside the facts.
 #[derive(Clone, Copy, Debug)]
@@ -48,9 +50,20 @@ pub fn decide(facts: &Facts, context: Context<'_>) -> (Decision, RaftClusterStat
     (decision, status)
 }
 
-/// Makes the status.
+/// Makes the status from the facts alone.
 #[must_use]
 pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftClusterStatus {
+    status_with(facts, decision, Findings::default(), context)
+}
+
+/// Makes the status from the facts and from what only the caller can find.
+#[must_use]
+pub fn status_with(
+    facts: &Facts,
+    decision: &Decision,
+    mut findings: Findings,
+    context: Context<'_>,
+) -> RaftClusterStatus {
     let previous = context.previous;
     let leader =
         facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster)).map(|(_, report)| report);
@@ -102,20 +115,20 @@ pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftC
         disruptions: previous.disruptions,
         conditions: previous.conditions.clone(),
     };
-    let would_settle = facts.paused && plan(&Facts { paused: false, ..facts.clone() }) == Decision::Settled;
-    verdicts::write(&mut status, decision, (&counts, would_settle), quorum, context);
-    let is_stalled = |found: &Condition| found.type_ == conditions::STALLED && found.status == "True";
-    if status.phase == Some(Phase::Founding) && status.conditions.iter().any(is_stalled) {
-        status.phase = Some(Phase::Stalled);
-    }
-    verdicts::diverged(&mut status, facts, context);
-    verdicts::volumes_terminating(&mut status, facts, context);
-    verdicts::space_low(&mut status, (facts, &counts), context);
-    verdicts::state_machines(&mut status, facts, context);
-    verdicts::set(&mut status, conditions::STATE_MACHINE_DIVERGED, divergence::verdict(facts), context);
-    verdicts::outage(&mut status, Outage::of(facts), context);
-    let stuck = progress::stuck(facts, decision, status.rollout.as_ref(), context);
-    verdicts::set(&mut status, conditions::ROLLOUT_STUCK, stuck, context);
+    verdicts::of_plan(&mut findings, facts, decision, &counts, context);
+    findings.set(conditions::DIVERGED, verdicts::diverged(facts));
+    findings.set(conditions::VOLUMES_TERMINATING, verdicts::volumes_terminating(facts));
+    verdicts::space_low(&mut findings, facts, &counts, previous);
+    findings.set(conditions::STATE_MACHINE_NOT_READY, verdicts::state_machines(facts));
+    findings.set(conditions::STATE_MACHINE_DIVERGED, divergence::verdict(facts));
+    let outage = Outage::of(facts);
+    findings.set(conditions::APPLICATION_UNAVAILABLE, outage.map(Outage::verdict));
+    // Only crashes turn `Ready` off. A readiness probe may fail during a failover, or wait for data that is loaded once the cluster is `Ready`.
+    findings
+        .raise(Severity::Crashing, outage.filter(|outage| *outage == Outage::Crashing).map(Outage::verdict));
+    findings
+        .set(conditions::ROLLOUT_STUCK, progress::stuck(facts, decision, status.rollout.as_ref(), context));
+    findings.write(&mut status, context);
     status
 }
 

@@ -7,6 +7,7 @@ pub(super) fn text(step: &RecoveryStep) -> String {
     match step {
         RecoveryStep::ForceDelete { pod } => format!("pod {pod} is force-deleted, because its node is lost"),
         RecoveryStep::StagePrevious { source, .. } => format!("exporting {source}"),
+        RecoveryStep::Verify { backup, .. } => format!("verifying the backup {backup} before any pod stops"),
         RecoveryStep::Record(record) => stage(record),
     }
 }

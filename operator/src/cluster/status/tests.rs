@@ -53,7 +53,7 @@ fn a_snapshot_that_cannot_be_had_needs_a_person_also_while_it_is_asked_for_again
     let mut facts = facts(3, Founding::Staging, empty);
     let mut staging = |staging| {
         let source = "backup monday".to_owned();
-        facts.restore = Some(Restore { source, sha256: None, revision_bump: 0, staging });
+        facts.restore = Some(Restore { source, staging, ..Restore::default() });
         facts.clone()
     };
     let failed = of(&staging(Staging::Failed("no such key".to_owned())), &RaftClusterStatus::default(), 1);

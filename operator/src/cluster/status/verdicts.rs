@@ -1,15 +1,16 @@
 //! The conditions: what machines wait on.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use outrigger_plan::outage::{NO_LEADER_AFTER, has_lost_leader};
 
 use super::counts::Counts;
-use super::outage::Outage;
 use super::quorum::Quorum;
-use super::{Context, text};
+use super::{Context, Findings, Severity, text};
 use crate::cluster::facts::{Application, Facts};
-use crate::cluster::plan::{Decision, Step, Wait};
+use crate::cluster::founding::Founding;
+use crate::cluster::plan::{Decision, Step, Wait, plan};
+use crate::crd::RaftClusterStatus;
 use crate::crd::conditions::{self, Verdict};
-use crate::crd::{Phase, RaftClusterStatus};
 
 /// Sets a condition, or removes it if there is no verdict.
 pub fn set(status: &mut RaftClusterStatus, kind: &str, verdict: Option<Verdict>, context: Context<'_>) {
@@ -21,47 +22,21 @@ pub fn set(status: &mut RaftClusterStatus, kind: &str, verdict: Option<Verdict>,
     }
 }
 
-/// Sets the condition `ApplicationUnavailable`.
-///
-/// Only crashes turn `Ready` off. A readiness probe may fail during a failover, or wait for data that is loaded once the cluster is `Ready`.
-pub(super) fn outage(status: &mut RaftClusterStatus, outage: Option<Outage>, context: Context<'_>) {
-    set(status, conditions::APPLICATION_UNAVAILABLE, outage.map(Outage::verdict), context);
-    let is_ready = |found: &Condition| found.type_ == conditions::READY && found.status == "True";
-    if outage == Some(Outage::Crashing) && status.conditions.iter().any(is_ready) {
-        set(status, conditions::READY, Some(Verdict { holds: false, ..Outage::Crashing.verdict() }), context);
-        conditions::keep_times(&mut status.conditions, &context.previous.conditions);
-    }
-}
-
-/// Sets the condition `Diverged`, whatever else is decided or waited for, because it must not be overlooked.
-pub(super) fn diverged(status: &mut RaftClusterStatus, facts: &Facts, context: Context<'_>) {
-    let Some((set, (pod, report))) = facts.sets().find_map(|set| Some((set, set.diverged()?))) else {
-        return conditions::remove(&mut status.conditions, conditions::DIVERGED);
-    };
+/// The condition `Diverged`, whatever else is decided or waited for, because it must not be overlooked.
+pub(super) fn diverged(facts: &Facts) -> Option<Verdict> {
+    let (set, (pod, report)) = facts.sets().find_map(|set| Some((set, set.diverged()?)))?;
     let said = format!(
         "{} may have the only copy of acknowledged writes; save it before anything is deleted: {}",
         set.name.pod(pod),
         report.fault
     );
-    let verdict = Verdict::yes("Diverged", said);
-    conditions::upsert(
-        &mut status.conditions,
-        conditions::DIVERGED,
-        verdict,
-        context.generation,
-        context.now,
-    );
+    Some(Verdict::yes("Diverged", said))
 }
 
-/// Sets the condition `VolumesTerminating`: nothing shows otherwise that a healthy cluster loses its data with its pods.
-pub(super) fn volumes_terminating(status: &mut RaftClusterStatus, facts: &Facts, context: Context<'_>) {
-    let kind = conditions::VOLUMES_TERMINATING;
-    if facts.terminating.is_empty() {
-        return conditions::remove(&mut status.conditions, kind);
-    }
-    let pods = facts.terminating.iter().map(|pod| facts.name.pod(*pod)).collect();
-    let verdict = Verdict::yes("ClaimsDeleted", Wait::VolumesTerminating { pods }.to_string());
-    conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
+/// The condition `VolumesTerminating`: nothing shows otherwise that a healthy cluster loses its data with its pods.
+pub(super) fn volumes_terminating(facts: &Facts) -> Option<Verdict> {
+    let pods = Vec::from_iter(facts.terminating.iter().map(|pod| facts.name.pod(*pod)));
+    (!pods.is_empty()).then(|| Verdict::yes("ClaimsDeleted", Wait::VolumesTerminating { pods }.to_string()))
 }
 
 /// Percentage of the quota from which space is low.
@@ -71,9 +46,10 @@ const ENOUGH: u64 = 75;
 
 /// Sets the condition `SpaceLow` before writes are refused: for full disks, or else for the quota.
 pub(super) fn space_low(
-    status: &mut RaftClusterStatus,
-    (facts, counts): (&Facts, &Counts<'_>),
-    context: Context<'_>,
+    findings: &mut Findings,
+    facts: &Facts,
+    counts: &Counts<'_>,
+    previous: &RaftClusterStatus,
 ) {
     let full: Vec<_> = facts.all_reports().filter(|(_, report)| report.disk_full).collect();
     let verdict = if full.is_empty() {
@@ -81,7 +57,7 @@ pub(super) fn space_low(
         let Some(space) = counts.leader.map(|leader| leader.space).filter(|(_, quota)| *quota > 0) else {
             return;
         };
-        let found = status.conditions.iter().find(|condition| condition.type_ == conditions::SPACE_LOW);
+        let found = previous.conditions.iter().find(|condition| condition.type_ == conditions::SPACE_LOW);
         quota_low(space, found.is_some_and(|condition| condition.reason == "QuotaNearlyUsed"))
     } else {
         let pods: Vec<_> = full.into_iter().map(|(pod, _)| pod).collect();
@@ -91,16 +67,7 @@ pub(super) fn space_low(
         );
         Some(Verdict::yes("DiskFull", said))
     };
-    match verdict {
-        None => conditions::remove(&mut status.conditions, conditions::SPACE_LOW),
-        Some(verdict) => conditions::upsert(
-            &mut status.conditions,
-            conditions::SPACE_LOW,
-            verdict,
-            context.generation,
-            context.now,
-        ),
-    }
+    findings.set(conditions::SPACE_LOW, verdict);
 }
 
 fn quota_low((used, quota): (u64, u64), was_low: bool) -> Option<Verdict> {
@@ -118,17 +85,14 @@ fn quota_low((used, quota): (u64, u64), was_low: bool) -> Option<Verdict> {
     Some(Verdict::yes("QuotaNearlyUsed", said))
 }
 
-/// Sets the condition `StateMachineNotReady`, which names the pods whose applications are not up to date.
-pub(super) fn state_machines(status: &mut RaftClusterStatus, facts: &Facts, context: Context<'_>) {
-    let kind = conditions::STATE_MACHINE_NOT_READY;
+/// The condition `StateMachineNotReady`, which names the pods whose applications are not up to date.
+pub(super) fn state_machines(facts: &Facts) -> Option<Verdict> {
     let unready = || {
         let all = facts.all_reports().filter(|(_, report)| report.formed);
         all.filter_map(|(pod, report)| Some((pod, report.application?)))
             .filter(|(_, found)| *found != Application::Well)
     };
-    let Some(worst) = unready().map(|(_, found)| found).max() else {
-        return conditions::remove(&mut status.conditions, kind);
-    };
+    let worst = unready().map(|(_, found)| found).max()?;
     let reason = match worst {
         Application::Well => "",
         Application::Behind => "Behind",
@@ -147,8 +111,7 @@ pub(super) fn state_machines(status: &mut RaftClusterStatus, facts: &Facts, cont
              `kubectl outrigger app skip {name} {number}`"
         ));
     }
-    let verdict = Verdict::yes(reason, parts.join("; "));
-    conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
+    Some(Verdict::yes(reason, parts.join("; ")))
 }
 
 /// The first few distinct errors of the applications, each with the first pod that reports it.
@@ -161,7 +124,7 @@ fn application_failures(facts: &Facts) -> impl Iterator<Item = String> {
 }
 
 /// Whether a snapshot that could not be had is only asked for once more, by the same spec: until it is there, a person is still needed.
-fn is_retried(status: &RaftClusterStatus, decision: &Decision, context: Context<'_>) -> bool {
+fn is_retried(decision: &Decision, context: Context<'_>) -> bool {
     let is_staging =
         matches!(decision, Decision::Act(Step::Stage { .. }) | Decision::Wait(Wait::Staging { .. }));
     let failed = Wait::RestoreFailed { snapshot: String::new(), problem: String::new() }.reason();
@@ -171,16 +134,29 @@ fn is_retried(status: &RaftClusterStatus, decision: &Decision, context: Context<
             && condition.reason == failed
             && condition.observed_generation == context.generation
     };
-    is_staging && status.conditions.iter().any(is_same)
+    is_staging && context.previous.conditions.iter().any(is_same)
 }
 
-pub(super) fn write(
-    status: &mut RaftClusterStatus,
+/// The condition `Degraded`, if clients of the leader Service cannot reach the application.
+fn no_leader_endpoint(facts: &Facts, tolerance: &str) -> Option<Verdict> {
+    (facts.pods_wanted > 0 && has_lost_leader(facts)).then(|| {
+        let seconds = NO_LEADER_AFTER.as_secs();
+        let message = format!(
+            "the leader Service has had no endpoint for over {seconds} s, see the condition LeaderServiceReady; {tolerance}"
+        );
+        Verdict::yes("NoLeaderEndpoint", message)
+    })
+}
+
+/// The conditions that every status has, as the plan sees them.
+pub(super) fn of_plan(
+    findings: &mut Findings,
+    facts: &Facts,
     decision: &Decision,
-    (counts, would_settle): (&Counts<'_>, bool),
-    quorum: Quorum,
+    counts: &Counts<'_>,
     context: Context<'_>,
 ) {
+    let quorum = Quorum::of(facts, decision, counts, context);
     let said = text(decision);
     let reason = match decision {
         Decision::Settled => "Settled",
@@ -193,14 +169,18 @@ pub(super) fn write(
         Some(waking) if quorum == Quorum::WakingUp => (waking.reason, waking.message.clone()),
         Some(_) | None => (reason, said),
     };
-    let paused = status.phase == Some(Phase::Paused);
-    let latched = status.cluster_id.is_some();
+    let paused = facts.paused;
+    let would_settle = paused && plan(&Facts { paused: false, ..facts.clone() }) == Decision::Settled;
+    let latched = matches!(facts.founding, Founding::Latched(_));
     let all_well = latched && counts.well > 0 && counts.well == counts.voters;
     let available = latched && counts.leader.is_some() && counts.well >= counts.quorum && counts.quorum > 0;
     let stalled = matches!(decision, Decision::Wait(wait) if wait.needs_a_person());
     let settled = matches!(decision, Decision::Settled | Decision::Wait(Wait::Hibernated));
     let verdict = |holds: bool, message: &str| Verdict { holds, reason, message: message.to_owned() };
     let degraded = latched && !all_well && counts.voters > 0;
+    // Without a status, only the PVCs show that there is a cluster, and none of its members responds.
+    let is_lost =
+        quorum == Quorum::Lost || matches!(decision, Decision::Wait(Wait::VolumesCarryCluster { .. }));
     let tolerance = counts.in_words();
     let rows = [
         (conditions::READY, verdict(settled || would_settle, &said)),
@@ -213,14 +193,18 @@ pub(super) fn write(
         ),
         (conditions::RECONCILING, verdict(!settled && !stalled && !paused, &said)),
         (conditions::STALLED, verdict(stalled, &said)),
-        (conditions::DEGRADED, verdict(degraded, &tolerance)),
-        (conditions::QUORUM_LOST, of_quorum.unwrap_or_else(|| verdict(quorum == Quorum::Lost, &said))),
+        (
+            conditions::DEGRADED,
+            no_leader_endpoint(facts, &tolerance).unwrap_or_else(|| verdict(degraded, &tolerance)),
+        ),
+        (conditions::QUORUM_LOST, of_quorum.unwrap_or_else(|| verdict(is_lost, &said))),
     ];
-    let is_retried = is_retried(status, decision, context);
+    let is_retried = is_retried(decision, context);
     for (kind, verdict) in rows {
-        if is_retried && matches!(kind, conditions::STALLED | conditions::RECONCILING) {
-            continue;
+        if !(is_retried && matches!(kind, conditions::STALLED | conditions::RECONCILING)) {
+            findings.set(kind, Some(verdict));
         }
-        conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
     }
+    let severity = if stalled || is_retried { Severity::PlanStalled } else { Severity::Planned };
+    findings.raise(severity, (!settled && !would_settle).then(|| verdict(false, &said)));
 }

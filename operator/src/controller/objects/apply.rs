@@ -55,8 +55,6 @@ pub(crate) enum Obstacle {
 /// What may be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reach {
-    /// Whether objects that differ from the wanted state are written; if not, they are only reported.
-    pub(crate) writes: bool,
     /// Whether the StatefulSet is included.
     pub(crate) with_set: bool,
     /// Whether the wanted pod template is invalid, so that only the StatefulSet's replica count is written.
@@ -75,41 +73,6 @@ pub(crate) struct Applied {
     pub(crate) differed: bool,
     /// Whether the wanted StatefulSet is invalid or was rejected. The live one could then not be created again.
     pub(crate) is_set_stale: bool,
-}
-
-/// Writes the children that differ.
-pub(crate) async fn apply(
-    client: &Client,
-    (namespace, name): (&str, &ClusterName),
-    uid: &str,
-    children: &Children,
-    (reach, written): (Reach, &mut Written),
-) -> Result<Applied, PassError> {
-    let applied = Applied::default();
-    let mut applier =
-        Applier { client, namespace, cluster: name, uid, written, writes: reach.writes, applied };
-    applier.headless(children).await?;
-    applier.one::<Service>(&serde_json::to_value(&children.client)?).await?;
-    applier.one::<ConfigMap>(&serde_json::to_value(&children.config)?).await?;
-    if let Some(client_ca) = &children.client_ca {
-        applier.one::<ConfigMap>(&serde_json::to_value(client_ca)?).await?;
-    }
-    let before_policy = applier.applied.obstacles.len();
-    match &children.policy {
-        Some(_) if reach.keeps_policy => {}
-        Some(policy) => applier.one::<NetworkPolicy>(&serde_json::to_value(policy)?).await?,
-        None => applier.gone::<NetworkPolicy>(&build::policy_name(name)).await?,
-    }
-    let is_unprotected = reach.needs_policy && applier.applied.obstacles.len() > before_policy;
-    match &children.budget {
-        Budget::Wanted(budget) => applier.one::<PodDisruptionBudget>(&serde_json::to_value(budget)?).await?,
-        Budget::Unwanted => applier.gone::<PodDisruptionBudget>(&build::budget_name(name)).await?,
-        Budget::AsItIs => {}
-    }
-    if reach.with_set && !is_unprotected {
-        applier.stateful_set(&children.stateful_set, reach).await?;
-    }
-    Ok(applier.applied)
 }
 
 /// Applies and deletes the objects of one cluster.
@@ -140,6 +103,44 @@ impl<'a> Applier<'a> {
         self.applied
     }
 
+    pub(crate) fn add_obstacles(&mut self, obstacles: impl IntoIterator<Item = Obstacle>) {
+        self.applied.obstacles.extend(obstacles);
+    }
+
+    /// Writes the voters' objects that differ.
+    pub(crate) async fn voters(&mut self, children: &Children, reach: Reach) -> Result<(), PassError> {
+        self.headless(children).await?;
+        self.one::<Service>(&children.client).await?;
+        self.one::<ConfigMap>(&children.config).await?;
+        if let Some(client_ca) = &children.client_ca {
+            self.one::<ConfigMap>(client_ca).await?;
+        }
+        let reach = self.policy(children.policy.as_ref(), &build::policy_name(self.cluster), reach).await?;
+        match &children.budget {
+            Budget::Wanted(budget) => self.one::<PodDisruptionBudget>(budget).await?,
+            Budget::Unwanted => self.gone::<PodDisruptionBudget>(&build::budget_name(self.cluster)).await?,
+            Budget::AsItIs => {}
+        }
+        self.stateful_set(&children.stateful_set, reach).await
+    }
+
+    /// Applies or deletes a NetworkPolicy. Returns `reach`, without the StatefulSet if its pods would start unprotected.
+    async fn policy(
+        &mut self,
+        policy: Option<&impl Serialize>,
+        name: &str,
+        reach: Reach,
+    ) -> Result<Reach, PassError> {
+        let obstacles = self.applied.obstacles.len();
+        match policy {
+            Some(_) if reach.keeps_policy => {}
+            Some(policy) => self.one::<NetworkPolicy>(policy).await?,
+            None => self.gone::<NetworkPolicy>(name).await?,
+        }
+        let is_unprotected = reach.needs_policy && self.applied.obstacles.len() > obstacles;
+        Ok(Reach { with_set: reach.with_set && !is_unprotected, ..reach })
+    }
+
     fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
@@ -153,12 +154,15 @@ impl<'a> Applier<'a> {
 
     /// Applies a StatefulSet, or only its replica count if the template is invalid or rejected.
     async fn stateful_set(&mut self, wanted: &Value, reach: Reach) -> Result<(), PassError> {
+        if !reach.with_set {
+            return Ok(());
+        }
         let obstacles = self.applied.obstacles.len();
         if !reach.keeps_template {
             self.one::<StatefulSet>(wanted).await?;
         }
         self.applied.is_set_stale = reach.keeps_template || self.applied.obstacles.len() > obstacles;
-        if self.applied.is_set_stale && reach.writes {
+        if self.applied.is_set_stale && self.writes {
             self.scale(wanted).await?;
         }
         Ok(())
@@ -172,7 +176,7 @@ impl<'a> Applier<'a> {
             self.check_headless(&own, &children.stateful_set, "spec.serviceName");
             return Ok(());
         }
-        self.one::<Service>(&serde_json::to_value(&children.headless)?).await
+        self.one::<Service>(&children.headless).await
     }
 
     /// The Service with this name, if the user manages it.
@@ -198,7 +202,7 @@ impl<'a> Applier<'a> {
         }
     }
 
-    pub(crate) async fn one<K>(&mut self, wanted: &Value) -> Result<(), PassError>
+    pub(crate) async fn one<K>(&mut self, wanted: &impl Serialize) -> Result<(), PassError>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
             + Clone
@@ -206,7 +210,8 @@ impl<'a> Applier<'a> {
             + Serialize
             + DeserializeOwned,
     {
-        let (kind, api) = (K::kind(&()).into_owned(), self.api::<K>());
+        let (kind, api, wanted) =
+            (K::kind(&()).into_owned(), self.api::<K>(), &serde_json::to_value(wanted)?);
         let name = wanted.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default().to_owned();
         let named = || format!("{kind} {}/{name}", self.namespace);
         let live = api.get_opt(&name).await.doing(|| format!("reading {}", named()))?;

@@ -13,11 +13,13 @@ use kube::api::PostParams;
 use kube::{Api, Client, Resource, ResourceExt as _};
 
 use super::apply::MANAGER;
+use crate::backup::stale_lock_risk;
 use crate::cluster::plan::{Decision, RecoveryStep, Step};
 use crate::cluster::recovery::Stage;
 use crate::cluster::status::text;
 use crate::crd::conditions;
-use crate::crd::{FoundingState, OperationStatus, OperationType, RaftClusterStatus};
+use crate::crd::recovery::{RecoveryStage, RecoveryStatus};
+use crate::crd::{FoundingState, OperationStatus, OperationType, RaftClusterSpec, RaftClusterStatus};
 
 /// The content of an Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +84,30 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     notes
 }
 
+/// The warning about stale locks, when a restore or a recovery starts or ends and nobody has chosen which keys it excludes.
+pub(crate) fn risks(
+    spec: &RaftClusterSpec,
+    before: &RaftClusterStatus,
+    now: &RaftClusterStatus,
+) -> Option<Note> {
+    let is_staging = |status: &RaftClusterStatus| status.founding.state == FoundingState::Staging;
+    // With `startEmptyIfNone`, it is not known yet whether there is anything to restore.
+    let is_certain = spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.is_optional());
+    let restores = (is_certain && is_staging(now) && !is_staging(before))
+        || (now.restored.is_some() && before.restored.is_none());
+    let is_new = |recovery: &&RecoveryStatus| {
+        let is_known = before.recovery.as_ref().is_some_and(|before| before.attempt == recovery.attempt);
+        recovery.stage == RecoveryStage::Stopping && !is_known
+    };
+    let choice = match now.recovery.as_ref().filter(is_new) {
+        Some(recovery) => &recovery.on_restore,
+        None if restores => &spec.on_restore,
+        None => return None,
+    };
+    let risk = stale_lock_risk(spec, &choice.clone().unwrap_or_default())?;
+    Some(Note::warning("StaleLocksRestored", risk))
+}
+
 /// The Event for a step that was taken.
 pub(crate) fn taken(step: &Step) -> Note {
     let said = text(&Decision::Act(step.clone()));
@@ -105,6 +131,7 @@ pub(crate) fn taken(step: &Step) -> Note {
 fn recovery(step: &RecoveryStep, said: String) -> Note {
     match step {
         RecoveryStep::ForceDelete { .. } => Note::warning("PodForceDeleted", said),
+        RecoveryStep::Verify { .. } => Note::normal("Recovering", said),
         RecoveryStep::StagePrevious { .. } => Note::normal("SnapshotStaged", said),
         RecoveryStep::Record(record) => match record.stage {
             Stage::Complete => Note::warning("Recovered", said),
@@ -340,6 +367,30 @@ mod tests {
 
     fn reasons(notes: &[Note]) -> Vec<&str> {
         notes.iter().map(|note| note.reason.as_str()).collect()
+    }
+
+    #[test]
+    fn stale_locks_are_reported_once_for_a_restore_or_recovery_without_a_choice() {
+        use serde_json::{Value, from_value, json};
+        let warns = |spec: &Value, before: &Value, now: &Value| {
+            let [before, now] = [before, now].map(|status| from_value(status.clone()).unwrap());
+            risks(&from_value(spec.clone()).unwrap(), &before, &now).is_some()
+        };
+        let at = "2026-12-01T00:00:00Z";
+        let recovery = |stage: &str, choice: Value| json!({"recovery": {"attempt": 1, "stage": stage, "lastTransitionTime": at, "clusterID": "a", "pods": 3, "onRestore": choice}});
+        let (risky, none) = (json!({"leaderService": {}}), json!({}));
+        for now in [recovery("Stopping", Value::Null), json!({"restored": {"sha256": "00", "at": at}})] {
+            assert!(
+                warns(&risky, &none, &now) && !warns(&risky, &now, &now) && !warns(&none, &none, &now),
+                "{now}"
+            );
+        }
+        let staging = json!({"founding": {"state": "Staging"}});
+        for now in
+            [recovery("Stopping", json!({"keepAllKeys": true})), recovery("Refused", Value::Null), staging]
+        {
+            assert!(!warns(&risky, &none, &now), "{now}");
+        }
     }
 
     #[test]

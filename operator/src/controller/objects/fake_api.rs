@@ -13,13 +13,14 @@ use serde_json::{Value, json};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FakeApi(Arc<Mutex<State>>);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct State {
     objects: BTreeMap<String, Value>,
     /// Paths that are answered with this code, whatever is there.
     refused: BTreeMap<String, u16>,
     /// Paths at which a server-side apply is rejected as invalid.
     invalid: Vec<String>,
+    creates_on_apply: bool,
     version: u64,
     writes: usize,
 }
@@ -59,6 +60,16 @@ impl FakeApi {
     /// Rejects every server-side apply of this path from now on, and still accepts merge patches.
     pub(crate) fn reject_applies(&self, path: &str) {
         self.0.lock().unwrap().invalid.push(path.to_owned());
+    }
+
+    /// Lets a server-side apply create a missing object from now on.
+    pub(crate) fn create_on_apply(&self) {
+        self.0.lock().unwrap().creates_on_apply = true;
+    }
+
+    /// Another API server with the same objects.
+    pub(crate) fn copy(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.0.lock().unwrap().clone())))
     }
 
     pub(crate) fn get(&self, path: &str) -> Option<Value> {
@@ -111,7 +122,8 @@ impl State {
         }
         // The status is part of the object.
         let path = path.trim_end_matches("/status");
-        let Some(found) = self.objects.get(path).cloned() else { return error(404) };
+        let created = (self.creates_on_apply && body.get("kind").is_some()).then(|| json!({}));
+        let Some(found) = self.objects.get(path).cloned().or(created) else { return error(404) };
         if *method == Method::GET {
             return (200, found);
         }

@@ -35,7 +35,7 @@ struct Trouble {
 /// `keyspace_bytes` is the most memory that a member reports for its keyspace.
 pub(crate) fn tell(
     status: &mut RaftClusterStatus,
-    observed: &Observed,
+    observed: &[&Observed],
     keyspace_bytes: u64,
     context: Context<'_>,
 ) {
@@ -45,7 +45,7 @@ pub(crate) fn tell(
     // Below level 2, all values are in memory, and a member may run an older sidecar without a memory budget.
     let keyspace_bytes = (status.feature_level >= Some(2)).then_some(keyspace_bytes);
     for (observed, (ordinal, pod)) in
-        observed.sets().flat_map(|set| set.pods.iter().map(move |pod| (set, pod)))
+        observed.iter().flat_map(|set| set.pods.iter().map(move |pod| (set, pod)))
     {
         let name = pod.name_any();
         small.extend(too_small(pod, keyspace_bytes).map(|said| format!("{name}: {said}")));

@@ -19,9 +19,29 @@ use crate::cluster::in_place::{REVISION_LABEL, Restart};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::volumes::is_kept;
 use crate::controller::objects::errors::{Doing as _, PassError};
+#[cfg(test)]
+use crate::controller::reconcile::pass::tests::statuses::scripted_answer;
 use crate::members::{Unwell, ask, now};
 
-/// The live objects.
+/// The live objects of both StatefulSets.
+#[derive(Debug)]
+pub(crate) struct Objects {
+    pub(crate) voters: Observed,
+    /// `None` once no learner is wanted or left.
+    pub(crate) learners: Option<Observed>,
+}
+
+impl Objects {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Observed> {
+        std::iter::once(&self.voters).chain(&self.learners)
+    }
+
+    pub(crate) fn pods(&self) -> impl Iterator<Item = &KubePod> {
+        self.iter().flat_map(|set| set.pods.values())
+    }
+}
+
+/// The live objects of one StatefulSet.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     /// The set, if it exists.
@@ -32,8 +52,6 @@ pub(crate) struct Observed {
     pub(crate) storage: Storage,
     /// The kubelet's message for each pod with a container that was killed by a probe or cannot be restarted.
     pub(crate) kubelet_messages: BTreeMap<Ordinal, String>,
-    /// The same for the learners' StatefulSet. No other field includes a learner's objects.
-    pub(crate) learners: Option<Box<Observed>>,
 }
 
 /// What is known about volumes, beside the sidecars' PVCs. `storage::complete` fills in what a list by label does not find.
@@ -112,7 +130,6 @@ pub(crate) async fn selected(
             name.ordinal_of(claim.strip_prefix(&build::claim_name(""))?)
         }),
         set,
-        learners: None,
     })
 }
 
@@ -124,16 +141,6 @@ fn by_ordinal<K: kube::Resource>(
 }
 
 impl Observed {
-    /// The voters' objects, and then the learners'.
-    pub(crate) fn sets(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(self.learners.as_deref())
-    }
-
-    /// The pods of voters and learners.
-    pub(crate) fn all_pods(&self) -> impl Iterator<Item = &KubePod> {
-        self.sets().flat_map(|set| set.pods.values())
-    }
-
     /// Whether there is no StatefulSet, pod or PVC.
     pub(crate) fn is_empty(&self) -> bool {
         self.set.is_none()
@@ -237,6 +244,10 @@ impl Observed {
                     Answer::Silent(why),
                     restart == Some(Restart::Stopped) && self.is_outdated(pod),
                 );
+            }
+            #[cfg(test)]
+            if let Some(answer) = scripted_answer(pod, ordinal.0) {
+                return (*ordinal, answer, self.is_outdated(pod));
             }
             let answer = match self.address(*ordinal).zip(clients) {
                 Some((address, clients)) => {

@@ -5,10 +5,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
-use super::observe::Observed;
+use super::observe::{Objects, Observed};
 use super::pod_status::{is_starting, unready_app};
 use crate::controller::objects::apply::Obstacle;
 use crate::controller::objects::errors::{Doing as _, PassError};
+use crate::crd::conditions::Verdict;
 
 /// Older Events do not count: a refusal that lasts is reported again at least every 17 minutes, the longest back-off of the StatefulSet's
 /// controller.
@@ -60,15 +61,25 @@ fn newest(events: &[Event], made: Option<Timestamp>, now: Timestamp) -> Option<S
     fresh.max_by_key(|event| at(event)).and_then(|event| event.message.clone())
 }
 
-/// The pods whose sidecar is ready and whose own containers are not, which the operator cannot repair.
-pub(crate) fn unready_apps(observed: &Observed) -> Vec<String> {
-    observed.all_pods().filter_map(|pod| Some(format!("{}/{}", pod.name_any(), unready_app(pod)?))).collect()
+/// The condition `AppNotReady`, for pods whose own containers are not ready beside a ready sidecar. Such a pod blocks drains.
+pub(crate) fn unready_apps(objects: &Objects) -> Option<Verdict> {
+    let unready = objects.pods().filter_map(|pod| Some(format!("{}/{}", pod.name_any(), unready_app(pod)?)));
+    let unready = Some(Vec::from_iter(unready).join(", ")).filter(|names| !names.is_empty())?;
+    let message = format!(
+        "the sidecar is ready and the container beside it is not: {unready}; see its logs and its readiness probe"
+    );
+    Some(Verdict::yes("ContainersNotReady", message))
 }
 
-/// The names of the pods that are still starting.
-pub(crate) fn starting_pods(observed: &Observed) -> Vec<String> {
-    let staying = observed.all_pods().filter(|pod| pod.metadata.deletion_timestamp.is_none());
-    staying.filter(|pod| is_starting(pod)).map(|pod| pod.name_any()).collect()
+/// Members are in sync seconds before the client Service has them and the application runs.
+pub(crate) fn starting_pods(objects: &Objects) -> Option<Verdict> {
+    let starting = objects.pods().filter(|pod| pod.metadata.deletion_timestamp.is_none() && is_starting(pod));
+    let pods = Some(Vec::from_iter(starting.map(|pod| pod.name_any())).join(", "))
+        .filter(|names| !names.is_empty())?;
+    let message = format!(
+        "all members are in sync; waiting for containers to start, or for the sidecar's readiness probe, in {pods}"
+    );
+    Some(Verdict::yes("PodsStarting", message))
 }
 
 #[cfg(test)]

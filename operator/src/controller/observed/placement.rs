@@ -1,14 +1,15 @@
-//! The condition `QuorumOnOneNode`. Nodes are listed only while one of them runs a majority, and at most once a minute.
+//! The condition `QuorumOnOneNode`. Nodes are listed only while one node or zone runs a majority, and at most once a minute.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, PodSpec};
 use kube::api::ListParams;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use tokio::time::Instant;
 
 use super::observe::Observed;
-use crate::cluster::placement::Majority;
+use crate::cluster::placement::{Majority, Topology, ZONE_LABEL};
 use crate::crd::conditions::Verdict;
 
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
@@ -18,8 +19,12 @@ const NODES_PER_PAGE: u32 = 100;
 /// The latest check of a cluster's placement.
 #[derive(Debug, Default)]
 pub(crate) struct Placement {
-    checked: Option<(Majority, Instant)>,
-    has_other_node: bool,
+    /// The nodes of the voters, the number of voters that are wanted, and the time of the check.
+    checked: Option<(Vec<String>, u8, Instant)>,
+    /// The zone of each of those nodes. It is read once, because a node does not move.
+    zones: BTreeMap<String, Option<String>>,
+    /// A majority that could be spread.
+    avoidable: Option<Majority>,
 }
 
 impl Placement {
@@ -27,39 +32,84 @@ impl Placement {
     pub(crate) async fn refresh(&mut self, client: &Client, observed: &Observed, replicas: u8) {
         let voters = observed.pods.iter().filter(|(pod, _)| pod.0 < replicas);
         let specs: Vec<&PodSpec> = voters.filter_map(|(_, pod)| pod.spec.as_ref()).collect();
-        let majority = Majority::of(specs.iter().filter_map(|spec| spec.node_name.as_deref()), replicas);
-        let Some((majority, pod)) = majority.zip(specs.first()) else {
+        let nodes: Vec<String> = specs.iter().filter_map(|spec| spec.node_name.clone()).collect();
+        let Some(pod) = specs.first().filter(|_| replicas > 1) else {
             *self = Self::default();
             return;
         };
-        if self.checked.as_ref().is_some_and(|(known, at)| *known == majority && at.elapsed() < RECHECK_AFTER)
+        let is_recent = |at: &Instant| at.elapsed() < RECHECK_AFTER;
+        if self
+            .checked
+            .as_ref()
+            .is_some_and(|(known, size, at)| (known, *size) == (&nodes, replicas) && is_recent(at))
         {
             return;
         }
-        match has_other_node(client, &majority, pod).await {
-            Ok(found) => self.has_other_node = found,
-            Err(error) => tracing::warn!(%error, "cannot list nodes to check the placement of the voters"),
+        match self.check(&Api::all(client.clone()), &nodes, replicas, pod).await {
+            Ok(avoidable) => self.avoidable = avoidable,
+            Err(error) => tracing::warn!(%error, "cannot read nodes to check the placement of the voters"),
         }
-        self.checked = Some((majority, Instant::now()));
+        self.checked = Some((nodes, replicas, Instant::now()));
+    }
+
+    async fn check(
+        &mut self,
+        api: &Api<Node>,
+        nodes: &[String],
+        replicas: u8,
+        pod: &PodSpec,
+    ) -> Result<Option<Majority>, kube::Error> {
+        if let Some(majority) = Majority::of(Topology::Node, nodes.iter().map(String::as_str), replicas)
+            && has_other_node(api, ListParams::default(), &majority, pod).await?
+        {
+            return Ok(Some(majority));
+        }
+        self.zones.retain(|node, _| nodes.contains(node));
+        for name in nodes {
+            if !self.zones.contains_key(name) {
+                let node = api.get_metadata_opt(name).await?;
+                self.zones.insert(name.clone(), node.and_then(|node| node.labels().get(ZONE_LABEL).cloned()));
+            }
+        }
+        let zones = nodes.iter().filter_map(|node| self.zones.get(node)?.as_deref());
+        let Some(majority) = Majority::of(Topology::Zone, zones, replicas) else { return Ok(None) };
+        // With one or two zones there is always a majority in one. The selector then makes the list empty.
+        let full = Vec::from_iter(majority.full_domains()).join(",");
+        let others = ListParams::default().labels(&format!("{ZONE_LABEL},{ZONE_LABEL} notin ({full})"));
+        Ok(has_other_node(api, others, &majority, pod).await?.then_some(majority))
     }
 
     /// The condition, if it is true.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
-        let (majority, _) = self.checked.as_ref().filter(|_| self.has_other_node)?;
-        let message = format!(
-            "node {} runs a majority of the voters, so the quorum is lost with it; other nodes are available: cordon it and delete \
-             one of its pods at a time, and the sidecar's PVC too if that volume is local",
-            majority.node
-        );
-        Some(Verdict::yes("VotersNotSpread", message))
+        let Majority { topology, domain, .. } = self.avoidable.as_ref()?;
+        Some(match topology {
+            Topology::Node => Verdict::yes(
+                "VotersNotSpread",
+                format!(
+                    "node {domain} runs a majority of the voters, so the quorum is lost with it; other nodes are available: cordon it and \
+                     delete one of its pods at a time, and the sidecar's PVC too if that volume is local"
+                ),
+            ),
+            Topology::Zone => Verdict::yes(
+                "VotersInOneZone",
+                format!(
+                    "zone {domain} runs a majority of the voters, so the quorum is lost with it; other zones have nodes: cordon its nodes \
+                     and delete one of its pods at a time, and the sidecar's PVC too if that volume is tied to the zone"
+                ),
+            ),
+        })
     }
 }
 
-async fn has_other_node(client: &Client, majority: &Majority, pod: &PodSpec) -> Result<bool, kube::Error> {
-    let nodes: Api<Node> = Api::all(client.clone());
-    let mut params = ListParams::default().limit(NODES_PER_PAGE);
+async fn has_other_node(
+    api: &Api<Node>,
+    params: ListParams,
+    majority: &Majority,
+    pod: &PodSpec,
+) -> Result<bool, kube::Error> {
+    let mut params = params.limit(NODES_PER_PAGE);
     loop {
-        let page = nodes.list(&params).await?;
+        let page = api.list(&params).await?;
         if page.items.iter().any(|node| majority.can_move_to(pod, node)) {
             return Ok(true);
         }

@@ -29,16 +29,6 @@ pub(crate) struct Executor<'a> {
 }
 
 impl Executor<'_> {
-    /// The executor for the learners' StatefulSet.
-    pub(crate) fn learners(&self) -> Option<Self> {
-        Some(Self { observed: self.observed.learners.as_deref()?, ..*self })
-    }
-
-    /// This executor, and then the learners'.
-    pub(crate) fn sets(&self) -> impl Iterator<Item = Self> {
-        std::iter::once(*self).chain(self.learners())
-    }
-
     /// Deletes a pod; the StatefulSet recreates it from the present template.
     pub(crate) async fn restart(&self, pod: Ordinal) -> Result<(), PassError> {
         let Some(live) = self.observed.pods.get(&pod) else { return Ok(()) };

@@ -1,6 +1,5 @@
 //! The reconcilers.
 
-pub(crate) mod act;
 pub(crate) mod backups;
 pub(crate) mod execute;
 pub(crate) mod pass;

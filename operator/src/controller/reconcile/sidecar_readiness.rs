@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::cluster::build::{HTTP_PORT, SIDECAR_READY_LABEL};
 use crate::cluster::validate::Wanted;
 use crate::controller::objects::apply::MANAGER;
-use crate::controller::observed::observe::Observed;
+use crate::controller::observed::observe::Objects;
 use crate::controller::observed::pod_status::{is_sidecar_container_ready, is_sidecar_ready, is_ungated};
 use crate::crd::conditions::Verdict;
 
@@ -38,23 +38,24 @@ enum Probe {
 /// The number of ready sidecars, if the client Service and the budget must select pods by the label.
 ///
 /// They must during a rolling update in either direction, as long as one pod has no readiness probe.
-pub(crate) fn ready_voters(wanted: &Wanted, observed: &Observed) -> Option<u8> {
+pub(crate) fn ready_voters(wanted: &Wanted, objects: &Objects) -> Option<u8> {
     let is_ready = |pod: &&Pod| pod.metadata.deletion_timestamp.is_none() && is_sidecar_ready(pod);
-    let ready = observed.pods.values().filter(is_ready).count();
-    selects_by_label(wanted, observed).then(|| u8::try_from(ready).unwrap_or(u8::MAX))
+    let ready = objects.voters.pods.values().filter(is_ready).count();
+    selects_by_label(wanted, objects).then(|| u8::try_from(ready).unwrap_or(u8::MAX))
 }
 
-fn selects_by_label(wanted: &Wanted, observed: &Observed) -> bool {
-    !wanted.gates_readiness || observed.all_pods().any(is_ungated)
+fn selects_by_label(wanted: &Wanted, objects: &Objects) -> bool {
+    !wanted.gates_readiness || objects.pods().any(is_ungated)
 }
 
-/// Updates the labels, also in `observed`. Returns the condition `SidecarReadinessUnknown` if it is true.
-pub(crate) async fn label_pods(client: &Client, wanted: &Wanted, observed: &mut Observed) -> Option<Verdict> {
-    let labels_all = selects_by_label(wanted, observed);
+/// Updates the labels, also in `objects`. Returns the condition `SidecarReadinessUnknown` if it is true.
+pub(crate) async fn label_pods(client: &Client, wanted: &Wanted, objects: &mut Objects) -> Option<Verdict> {
+    let labels_all = selects_by_label(wanted, objects);
     // A label that is left over from an earlier setting stays correct until its pod is replaced.
     let has_label = |pod: &Pod| labels_all || pod.labels().contains_key(SIDECAR_READY_LABEL);
-    let learners = observed.learners.iter_mut().flat_map(|set| set.pods.values_mut());
-    let mut pods: Vec<&mut Pod> = observed
+    let learners = objects.learners.iter_mut().flat_map(|set| set.pods.values_mut());
+    let mut pods: Vec<&mut Pod> = objects
+        .voters
         .pods
         .values_mut()
         .chain(learners)

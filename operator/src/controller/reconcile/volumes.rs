@@ -35,26 +35,6 @@ pub(crate) struct Tended {
     pub(crate) differed: bool,
     /// What must be deleted once the status is written.
     pub(crate) due: Due,
-    /// The same for the learners.
-    pub(crate) due_of_learners: Due,
-}
-
-impl Tended {
-    /// Adds what was done for the learners' StatefulSet.
-    pub(crate) fn add_learners(&mut self, learners: Self) {
-        for obstacle in learners.obstacles {
-            if !self.obstacles.contains(&obstacle) {
-                self.obstacles.push(obstacle);
-            }
-        }
-        self.growing = self.growing.take().or(learners.growing);
-        self.differed |= learners.differed;
-        self.due_of_learners = learners.due;
-    }
-
-    pub(crate) fn has_deletions(&self) -> bool {
-        !self.due.is_empty() || !self.due_of_learners.is_empty()
-    }
 }
 
 /// Objects that are no longer wanted.

@@ -25,23 +25,14 @@ impl Applier<'_> {
             self.check_headless(&own, &children.stateful_set, "spec.serviceName, with spec.learners");
         }
         for service in &children.services {
-            self.one::<Service>(&serde_json::to_value(service)?).await?;
+            self.one::<Service>(service).await?;
         }
-        let before_policy = self.applied.obstacles.len();
-        match &children.policy {
-            Some(_) if reach.keeps_policy => {}
-            Some(policy) => self.one::<NetworkPolicy>(&serde_json::to_value(policy)?).await?,
-            None => self.gone::<NetworkPolicy>(&name).await?,
-        }
-        let is_unprotected = reach.needs_policy && self.applied.obstacles.len() > before_policy;
+        let reach = self.policy(children.policy.as_ref(), &name, reach).await?;
         match &children.budget {
-            Some(budget) => self.one::<PodDisruptionBudget>(&serde_json::to_value(budget)?).await?,
+            Some(budget) => self.one::<PodDisruptionBudget>(budget).await?,
             None => self.gone::<PodDisruptionBudget>(&name).await?,
         }
-        if reach.with_set && !is_unprotected {
-            self.stateful_set(&children.stateful_set, reach).await?;
-        }
-        Ok(())
+        self.stateful_set(&children.stateful_set, reach).await
     }
 
     /// Deletes the objects, once there are no pods.

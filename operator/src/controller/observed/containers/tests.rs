@@ -138,12 +138,12 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     let observed = |pod: KubePod| Observed { pods: [(Ordinal(0), pod)].into(), ..Observed::default() };
     let mut status = RaftClusterStatus { members: vec![row(Some("no answer"))], ..previous.clone() };
     let killed = pod("64Mi", &json!({"running": {}}), &end(137, "OOMKilled", JUST_NOW));
-    tell(&mut status, &observed(killed), 0, context);
+    tell(&mut status, &[&observed(killed)], 0, context);
     let message = status.members[0].message.clone().unwrap();
     assert!(message.starts_with("no answer; container outrigger-sidecar ran out"), "{message}");
     let told: Vec<(&str, &str)> =
         status.conditions.iter().map(|found| (found.type_.as_str(), found.reason.as_str())).collect();
     assert_eq!(told, [("ContainersFailing", "OutOfMemory"), ("Undersized", "MemoryLimit")]);
-    tell(&mut status, &observed(pod("2Gi", &json!({"running": {}}), &json!({}))), 0, context);
+    tell(&mut status, &[&observed(pod("2Gi", &json!({"running": {}}), &json!({})))], 0, context);
     assert!(status.conditions.is_empty(), "{:?}", status.conditions);
 }

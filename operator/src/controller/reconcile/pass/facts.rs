@@ -1,19 +1,20 @@
 //! Gathers the facts of the voters and the learners.
 
 use futures::future::OptionFuture;
-use k8s_openapi::jiff::Timestamp;
-use kube::Client;
 
-use super::{Turn, founding, mint};
+use super::{Memory, Request, founding};
 use crate::admin_client::AdminClients;
 use crate::cluster::facts::Facts;
-use crate::cluster::recovery::{self, Recovery};
+use crate::cluster::ids::ClusterId;
+use crate::cluster::leader_service::reports::Leader;
+use crate::cluster::recovery::Recovery;
 use crate::cluster::validate::Wanted;
 use crate::controller::backup::restores;
 use crate::controller::objects::errors::PassError;
-use crate::controller::observed::observe::Observed;
-use crate::controller::observed::{nodes, storage};
-use crate::crd::RaftCluster;
+use crate::controller::observed::observe::{Objects, Observed};
+use crate::controller::observed::{availability, nodes, storage};
+use crate::controller::reconcile::recovery;
+use crate::controller::roles::RoleLabeler;
 use crate::members::{self, LostNodes, Unwell};
 
 /// How long the pods of one StatefulSet have been unhealthy.
@@ -23,80 +24,83 @@ pub(super) struct Trackers {
     lost_nodes: LostNodes,
 }
 
-/// What the facts of both StatefulSets are read from.
-#[derive(Clone, Copy)]
-struct Source<'a> {
-    client: &'a Client,
-    clients: Option<&'a AdminClients>,
-    live: &'a RaftCluster,
-    now: Timestamp,
-}
-
-impl Turn<'_> {
-    pub(super) async fn facts(
-        &mut self,
-        live: &RaftCluster,
-        observed: &Observed,
-        clients: Option<&AdminClients>,
-    ) -> Result<Facts, PassError> {
-        let (client, wanted, of_learners) = (&self.tools.client, self.wanted, self.wanted.of_learners());
-        let rolls = wanted.restart_outdated && self.acts();
-        let source = Source { client, clients, live, now: self.now.0 };
-        let memory = &mut *self.memory;
-        let voters = source.gather(wanted, observed, &mut memory.voters);
-        let learners =
-            observed.learners.as_deref().map(|set| source.gather(&of_learners, set, &mut memory.learners));
-        // Both are asked at once, because a learner's position is compared with the leader's.
-        let (voters, learners) = tokio::join!(voters, OptionFuture::from(learners));
-        let mut facts = Facts { learners: learners.transpose()?.map(Box::new), ..voters? };
-        facts.recovery = recovery::read(live, self.now)?;
-        facts.restore = restores::wanted(client, (live, wanted), &facts.founding, &facts.pods).await?;
-        let outdated = facts.all_pods().filter(|pod| pod.outdated).count();
-        let turn = (wanted.namespace.as_str(), wanted.name.0.as_str());
-        facts.may_roll = rolls && self.tools.rolls.may_roll(turn, outdated, members::now());
-        if let Some(learners) = &mut facts.learners {
-            learners.may_roll = facts.may_roll;
-        }
-        memory.stuck.note(&mut facts, members::now());
-        memory.one_ready.note(&mut facts, members::now());
-        Ok(facts)
+/// `acts`: whether anything may be changed.
+pub(super) async fn gather(
+    request: &Request<'_>,
+    objects: &Objects,
+    clients: Option<&AdminClients>,
+    acts: bool,
+    memory: &mut Memory,
+) -> Result<Facts, PassError> {
+    let Request { tools, live, wanted, of_learners, now, .. } = request;
+    let voters = of_pool(request, wanted, &objects.voters, clients, &mut memory.voters);
+    let learners = objects
+        .learners
+        .as_ref()
+        .map(|set| of_pool(request, of_learners, set, clients, &mut memory.learners));
+    // Both are asked at once, because a learner's position is compared with the leader's.
+    let (voters, learners) = tokio::join!(voters, OptionFuture::from(learners));
+    let mut facts = Facts { learners: learners.transpose()?.map(Box::new), ..voters? };
+    facts.recovery = recovery::observe(&tools.client, live, &objects.voters, now).await?;
+    facts.restore = restores::wanted(&tools.client, (live, wanted), &facts.founding, &facts.pods).await?;
+    let outdated = facts.all_pods().filter(|pod| pod.outdated).count();
+    let cluster = (wanted.namespace.as_str(), wanted.name.0.as_str());
+    facts.may_roll =
+        acts && wanted.restart_outdated && tools.rolls.may_roll(cluster, outdated, members::now());
+    if let Some(learners) = &mut facts.learners {
+        learners.may_roll = facts.may_roll;
     }
+    let reported = memory.role_labeler.as_ref().map_or(Leader::Pending, RoleLabeler::leader);
+    availability::note_leader(&mut facts, live, &Vec::from_iter(objects.pods()), &reported, now.0);
+    memory.stuck.note(&mut facts, members::now());
+    memory.one_ready.note(&mut facts, members::now());
+    Ok(facts)
 }
 
-impl Source<'_> {
-    /// The facts of one StatefulSet, without those that concern the whole cluster.
-    async fn gather(
-        self,
-        wanted: &Wanted,
-        observed: &Observed,
-        trackers: &mut Trackers,
-    ) -> Result<Facts, PassError> {
-        let rollout = observed.rollout(self.live, self.now);
-        let mut pods = observed.ask(&wanted.name, self.clients, &rollout, &mut trackers.unwell).await;
-        nodes::note_lost(self.client, observed, &mut pods).await?;
-        let volumes = storage::facts(self.client, wanted, observed, &mut pods).await;
-        trackers.lost_nodes.note(&mut pods, members::now());
-        Ok(Facts {
-            may_roll: false,
-            name: wanted.name.clone(),
-            replicas: wanted.replicas,
-            paused: wanted.paused,
-            hibernated: wanted.hibernated,
-            hibernated_pods: wanted.hibernated_pods,
-            restore: None,
-            repair: wanted.repair,
-            restart_outdated: wanted.restart_outdated,
-            rollout,
-            founding: founding(self.live)?,
-            recovery: Recovery::default(),
-            pods_wanted: observed.pods_wanted(),
-            pods,
-            volume_clusters: observed.volume_clusters(),
-            kept: observed.kept(),
-            terminating: observed.terminating(),
-            volumes,
-            fresh_cluster: mint(),
-            learners: None,
-        })
+/// The facts of one StatefulSet, without those that concern the whole cluster.
+async fn of_pool(
+    request: &Request<'_>,
+    wanted: &Wanted,
+    observed: &Observed,
+    clients: Option<&AdminClients>,
+    trackers: &mut Trackers,
+) -> Result<Facts, PassError> {
+    let (client, live) = (&request.tools.client, request.live);
+    let rollout = observed.rollout(live, request.now.0);
+    let mut pods = observed.ask(&wanted.name, clients, &rollout, &mut trackers.unwell).await;
+    nodes::note_lost(client, observed, &mut pods).await?;
+    let volumes = storage::facts(client, wanted, observed, &mut pods).await;
+    trackers.lost_nodes.note(&mut pods, members::now());
+    Ok(Facts {
+        may_roll: false,
+        name: wanted.name.clone(),
+        replicas: wanted.replicas,
+        paused: wanted.paused,
+        hibernated: wanted.hibernated,
+        hibernated_pods: wanted.hibernated_pods,
+        restore: None,
+        repair: wanted.repair,
+        restart_outdated: wanted.restart_outdated,
+        rollout,
+        founding: founding(live)?,
+        recovery: Recovery::default(),
+        pods_wanted: observed.pods_wanted(),
+        pods,
+        volume_clusters: observed.volume_clusters(),
+        kept: observed.kept(),
+        terminating: observed.terminating(),
+        volumes,
+        fresh_cluster: mint(),
+        revision_floor: members::revision_floor(),
+        learners: None,
+    })
+}
+
+/// A random cluster id.
+fn mint() -> ClusterId {
+    loop {
+        if let Some(cluster) = ClusterId::from_wire(rand::random()) {
+            return cluster;
+        }
     }
 }

@@ -1,46 +1,54 @@
-//! The part of a reconcile that secures the client port: certificates, authentication and their conditions.
+//! The part of a reconcile that secures the ports: certificates, authentication and their conditions.
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::ListParams;
 use kube::{Api, Client};
 
-use super::{Tools, Turn};
+use super::Request;
+use super::observe::Snapshot;
 use crate::admin_client::Callee;
 use crate::certificates::provided::Problem;
 use crate::cluster::build::without_other_clusters;
-use crate::cluster::facts::Facts;
 use crate::cluster::security::{AuthGoal, AuthState, Inputs, Posture, Workload, is_auth_enabled};
-use crate::cluster::status::Context;
+use crate::cluster::status::{Findings, Severity};
 use crate::cluster::validate::Wanted;
-use crate::controller::objects::certificates::{CertificateRequest, Certified};
+use crate::controller::objects::certificates::{CertificateCache, CertificateRequest, Certified};
 use crate::controller::objects::client_tls::{self, ClientTls};
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::controller::objects::status::{note, note_under_way};
-use crate::controller::observed::observe::Observed;
-use crate::controller::users::{self, AuthRequest};
+use crate::controller::observed::observe::{Objects, Observed};
+use crate::controller::users::{self, AuthRequest, UsersMemory};
 use crate::crd::conditions::{self, Verdict};
-use crate::crd::{RaftCluster, RaftClusterStatus};
 
-/// What one reconcile knows about the client port.
-#[derive(Debug, Default)]
+/// What one reconcile knows about the peer and client ports.
+#[derive(Debug)]
 pub(super) struct Security {
+    /// The peer certificates. Its obstacles include those of the client port's.
+    pub(super) peer: Certified,
     pub(super) posture: Posture,
     pub(super) tls: ClientTls,
-    auth: AuthState,
 }
 
 impl Security {
-    /// Evaluates the live objects and renews the client port's certificates.
+    /// Evaluates the live objects and renews the certificates.
     pub(super) async fn read(
-        tools: &Tools,
-        request: CertificateRequest<'_>,
-        live: &RaftCluster,
-        observed: &Observed,
+        Request { tools, live, wanted, owner, .. }: &Request<'_>,
+        Objects { voters: observed, learners }: &Objects,
+        cache: &mut CertificateCache,
     ) -> Result<Self, PassError> {
-        let CertificateRequest { wanted, settings, .. } = request;
+        let settings = &tools.settings;
+        let request = CertificateRequest {
+            wanted,
+            owner,
+            settings,
+            lifetimes: tools.lifetimes,
+            // A new pod's certificate must exist before the pod does.
+            pods: observed.pods_wanted().max(wanted.replicas),
+            learners: learners.as_ref().map_or(0, Observed::pods_wanted).max(wanted.learners),
+        };
+        let mut peer = cache.keep(&tools.client, request).await?;
         let policies = list_policies(&tools.client, wanted).await?;
         let workload = Workload {
-            learners: observed.learners.iter().flat_map(|set| set.pods.values()).collect(),
+            learners: learners.iter().flat_map(|set| set.pods.values()).collect(),
             set: observed.set.as_ref(),
             pods: observed.pods.values().collect(),
             claims: observed.claims.values().collect(),
@@ -53,7 +61,8 @@ impl Security {
             policies: policies.as_deref(),
         });
         let tls = client_tls::keep(&tools.client, request, posture.serves_other_certificate()).await?;
-        Ok(Self { posture, tls, auth: AuthState::default() })
+        peer.obstacles.extend(tls.obstacles.iter().cloned());
+        Ok(Self { peer, posture, tls })
     }
 
     /// Whether a pod that starts with the wanted template could not serve TLS clients.
@@ -84,60 +93,51 @@ async fn list_policies(client: &Client, wanted: &Wanted) -> Result<Option<Vec<Ne
     Ok(Some(policies))
 }
 
-impl Turn<'_> {
-    /// Reconciles the RaftUsers, and enables or disables authentication.
-    pub(super) async fn authenticate(
-        &mut self,
-        live: &RaftCluster,
-        facts: &Facts,
-        kept: &Certified,
-        observed: &Observed,
-    ) {
-        let (tools, wanted, writes) = (self.tools, self.wanted, self.acts());
-        let leader = facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster));
-        let leader = leader.filter(|(_, report)| report.formed);
-        let callee = leader
-            .and_then(|(pod, _)| Some(Callee { pod: wanted.name.pod(pod), address: observed.address(pod)? }));
-        let Security { posture, tls, .. } = &self.security;
-        let request = AuthRequest {
-            client: &tools.client,
-            index: &tools.users,
-            teller: &tools.teller,
-            settings: &tools.settings,
-            lifetimes: tools.lifetimes,
-            cluster: live,
-            wanted,
-            goal: if writes { posture.auth_goal(wanted) } else { AuthGoal::Leave },
-            writes,
-            leader: kept.clients.as_deref().zip(callee),
-            feature_level: leader.map_or(0, |(_, report)| report.level),
-            issuer: tls.issuer.as_ref(),
-            server_ca: tls.server_ca.as_deref().filter(|bundle| !bundle.is_empty()),
-        };
-        self.security.auth = users::reconcile(request, &mut self.memory.users).await;
-    }
+/// Reconciles the RaftUsers, and enables or disables authentication.
+pub(super) async fn authenticate(snapshot: &Snapshot<'_>, memory: &mut UsersMemory) -> AuthState {
+    let Snapshot { request: Request { tools, live, wanted, .. }, objects, facts, security, .. } = snapshot;
+    let writes = snapshot.acts();
+    let leader = facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster));
+    let leader = leader.filter(|(_, report)| report.formed);
+    let callee = leader.and_then(|(pod, _)| {
+        Some(Callee { pod: wanted.name.pod(pod), address: objects.voters.address(pod)? })
+    });
+    let Security { peer, posture, tls } = security;
+    let request = AuthRequest {
+        client: &tools.client,
+        index: &tools.users,
+        teller: &tools.teller,
+        settings: &tools.settings,
+        lifetimes: tools.lifetimes,
+        cluster: live,
+        wanted,
+        goal: if writes { posture.auth_goal(wanted) } else { AuthGoal::Leave },
+        writes,
+        leader: peer.clients.as_deref().zip(callee),
+        feature_level: leader.map_or(0, |(_, report)| report.level),
+        issuer: tls.issuer.as_ref(),
+        server_ca: tls.server_ca.as_deref().filter(|bundle| !bundle.is_empty()),
+    };
+    users::reconcile(request, memory).await
+}
 
-    /// Sets the conditions. `Ready` is false until clients can connect as the spec says.
-    pub(super) fn note_security(&self, status: &mut RaftClusterStatus, facts: &Facts, context: Context<'_>) {
-        let (wanted, Security { posture, tls, auth }) = (self.wanted, &self.security);
-        let mut auth_enabled = posture.auth_enabled(wanted, auth, is_auth_enabled(context.previous));
-        let is_enabled = auth_enabled.as_ref().is_some_and(|verdict| verdict.holds);
-        let awaits_auth = wanted.auth.as_ref().is_some_and(|auth| auth.enabled != is_enabled);
-        if awaits_auth && wanted.paused {
-            let paused = Verdict::no("Paused", "spec.auth takes effect when spec.paused is false");
-            auth_enabled = Some(Verdict { holds: is_enabled, ..paused });
-        }
-        let tls_ready = wanted.tls.as_ref().map(|_| posture.tls_ready(tls.problem.as_ref(), facts));
-        let awaits_tls = self.security.lacks_certificate()
-            || facts.all_reports().any(|(_, report)| !report.tls_problem.is_empty());
-        let awaited =
-            tls_ready.as_ref().filter(|_| awaits_tls).or(auth_enabled.as_ref().filter(|_| awaits_auth));
-        if let Some(awaited) = awaited.filter(|_| !wanted.hibernated) {
-            note_under_way(status, Verdict { holds: true, ..awaited.clone() }, context);
-        }
-        note(status, conditions::TLS_READY, tls_ready, context);
-        note(status, conditions::AUTH_ENABLED, auth_enabled, context);
-        let open = posture.open_access(&self.tools.settings, is_enabled);
-        note(status, conditions::OPEN_ACCESS, Some(open), context);
+/// Finds the conditions. `Ready` is false until clients can connect as the spec says.
+pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>, auth: &AuthState) {
+    let Snapshot { request: Request { tools, wanted, previous, .. }, facts, security, .. } = snapshot;
+    let Security { posture, tls, .. } = security;
+    let mut auth_enabled = posture.auth_enabled(wanted, auth, is_auth_enabled(previous));
+    let is_enabled = auth_enabled.as_ref().is_some_and(|verdict| verdict.holds);
+    let awaits_auth = wanted.auth.as_ref().is_some_and(|auth| auth.enabled != is_enabled);
+    if awaits_auth && wanted.paused {
+        let paused = Verdict::no("Paused", "spec.auth takes effect when spec.paused is false");
+        auth_enabled = Some(Verdict { holds: is_enabled, ..paused });
     }
+    let tls_ready = wanted.tls.as_ref().map(|_| posture.tls_ready(tls.problem.as_ref(), facts));
+    let awaits_tls =
+        security.lacks_certificate() || facts.all_reports().any(|(_, report)| !report.tls_problem.is_empty());
+    let awaited = tls_ready.as_ref().filter(|_| awaits_tls).or(auth_enabled.as_ref().filter(|_| awaits_auth));
+    findings.raise(Severity::Changing, awaited.filter(|_| !wanted.hibernated).cloned());
+    findings.set(conditions::TLS_READY, tls_ready);
+    findings.set(conditions::AUTH_ENABLED, auth_enabled);
+    findings.set(conditions::OPEN_ACCESS, Some(posture.open_access(&tools.settings, is_enabled)));
 }

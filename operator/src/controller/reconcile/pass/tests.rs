@@ -1,12 +1,14 @@
 //! Whole reconciles against a fake API server. The pods have no addresses, so no member is called.
 
 mod renewal;
+pub(crate) mod statuses;
 
 use std::num::NonZeroU16;
 
 use serde_json::{Value, json};
 
 use super::*;
+use crate::cluster::build;
 use crate::controller::objects::fake_api::FakeApi;
 use crate::crd::AccessScope;
 
@@ -50,8 +52,13 @@ async fn reconcile(api: &FakeApi) -> RaftClusterStatus {
 }
 
 async fn reconcile_with(api: &FakeApi, network_policies: bool) -> RaftClusterStatus {
+    Box::pin(pass(&tools(api, network_policies), ("shop", "orders"), &mut Memory::default())).await.unwrap();
+    status_of(api)
+}
+
+fn tools(api: &FakeApi, network_policies: bool) -> Tools {
     let client = api.client();
-    let tools = Tools {
+    Tools {
         settings: Settings {
             sidecar_image: "example.test/outrigger:1".into(),
             cluster_domain: "cluster.local".into(),
@@ -66,8 +73,10 @@ async fn reconcile_with(api: &FakeApi, network_policies: bool) -> RaftClusterSta
         owners: Owners::new(client.clone(), None),
         users: UserIndex::default(),
         client,
-    };
-    pass(&tools, ("shop", "orders"), &mut Memory::default()).await.unwrap();
+    }
+}
+
+fn status_of(api: &FakeApi) -> RaftClusterStatus {
     serde_json::from_value(api.get(CLUSTER).unwrap()["status"].take()).unwrap()
 }
 
@@ -132,6 +141,31 @@ async fn a_majority_on_one_node_is_reported_if_another_node_is_ready() {
         let status = reconcile(&api).await;
         let is_reported = message(&status, "QuorumOnOneNode").is_some_and(|text| text.starts_with("node a "));
         assert_eq!(is_reported, expected, "{status:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_majority_in_one_zone_is_reported_if_another_zone_can_take_a_voter() {
+    // The zones of the voters' nodes, and that of a fourth node.
+    for (zones, expected) in [
+        (["x", "x", "x", "y"], "VotersInOneZone"),
+        (["x", "x", "y", "z"], "VotersInOneZone"),
+        (["x", "x", "y", "y"], ""),
+        (["x", "x", "x", "x"], ""),
+        (["x", "y", "z", "x"], ""),
+    ] {
+        let api = api(&json!({}));
+        let pod = |name| json!({"metadata": owned(name, "1"), "spec": {"containers": [], "nodeName": name}});
+        api.put(&format!("{CORE}/pods"), list(&["orders-0", "orders-1", "orders-2"].map(pod)));
+        let nodes = zones.iter().enumerate().map(|(number, zone)| {
+            let name = format!("orders-{number}");
+            let metadata = json!({"name": name, "labels": {"topology.kubernetes.io/zone": zone}});
+            let node = json!({"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+            api.put(&format!("/api/v1/nodes/{name}"), node.clone());
+            node
+        });
+        api.put("/api/v1/nodes", list(&Vec::from_iter(nodes)));
+        assert_eq!(reason(&reconcile(&api).await, "QuorumOnOneNode"), expected, "{zones:?}");
     }
 }
 

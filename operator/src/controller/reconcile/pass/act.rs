@@ -1,0 +1,77 @@
+//! The last stage of a reconcile: carries out the step that was decided.
+
+use super::observe::{Pool, Snapshot};
+use super::{Request, apply, report};
+use crate::cluster::ids::Ordinal;
+use crate::cluster::plan::{Decision, Step};
+use crate::cluster::status::text;
+use crate::controller::backup::restores;
+use crate::controller::objects::apply::{Obstacle, Written};
+use crate::controller::objects::errors::PassError;
+use crate::controller::objects::{events, fail_point, status};
+use crate::crd::RaftCluster;
+use crate::members::{self, Work};
+
+/// Carries out one step and emits its Event. Returns what prevented it. `live` has the status that names the step.
+pub(super) async fn act(
+    snapshot: &Snapshot<'_>,
+    step: Step,
+    live: &RaftCluster,
+    written: &mut Written,
+) -> Result<Vec<Obstacle>, PassError> {
+    let Request { tools, wanted, .. } = snapshot.request;
+    tracing::info!(namespace = wanted.namespace, name = %wanted.name, step = text(&Decision::Act(step.clone())), "acting");
+    let mut event = events::taken(&step);
+    let (is_learners, step) = if let Step::Learners(step) = step { (true, *step) } else { (false, step) };
+    let Some(pool) = snapshot.pools().find(|pool| pool.is_learners == is_learners) else {
+        return Ok(Vec::new());
+    };
+    let (Pool { facts, executor, .. }, clients) = (pool, snapshot.security.peer.clients.as_deref());
+    fail_point::reached("status-written");
+    // A pod without an address gets one at which nobody listens, so that the call fails.
+    let at = |pod: Ordinal| pool.observed.address(pod).unwrap_or_else(|| "0.0.0.0:0".to_owned());
+    let work = match clients {
+        Some(clients) => members::call(step, &facts.name, at, clients).await?,
+        // Without clients no member was asked, so the step is not a call.
+        None => Work::Ours(step),
+    };
+    let mut obstacles = Vec::new();
+    match work {
+        Work::Ours(Step::SetPods { to, .. }) => {
+            obstacles = apply::objects(snapshot, pool, to, written).await?.obstacles
+        }
+        Work::Ours(Step::WriteFounding { next, .. }) => {
+            let permitted = restores::permitted_snapshot(&tools.client, live, wanted, facts, &next).await?;
+            let after = status::write_founding(&tools.client, live.clone(), &next, permitted).await?;
+            report::emit_events(tools, &after, &live.status.clone().unwrap_or_default()).await;
+        }
+        Work::Ours(Step::Recover(step)) => {
+            obstacles = executor.take_recovery_step(step, live.clone(), tools, clients).await?
+        }
+        Work::Ours(Step::ReplaceVolume { pod, lost_node }) => executor.replace_volume(pod, lost_node).await?,
+        Work::Ours(Step::RestartPod { pod }) => {
+            event = executor.update(&facts.name, pod).await?.unwrap_or(event)
+        }
+        Work::Ours(Step::Stage { pod, member }) => {
+            let refused =
+                restores::stage((&tools.client, &tools.settings), (live, wanted), (pod, member)).await?;
+            obstacles.extend(refused.into_iter().map(Obstacle::Refused));
+        }
+        // `members::call` has made these calls already.
+        Work::Called
+        | Work::Ours(
+            Step::Found { .. }
+            | Step::Unstage { .. }
+            | Step::Form { .. }
+            | Step::Abandon { .. }
+            | Step::Admit { .. }
+            | Step::Transfer { .. }
+            | Step::Learners(_),
+        ) => {}
+    }
+    fail_point::reached("step-taken");
+    if obstacles.is_empty() {
+        tools.teller.tell(live, vec![event]).await;
+    }
+    Ok(obstacles)
+}

@@ -1,0 +1,153 @@
+//! The stage of a reconcile that maintains what the plan's steps do not cover: the objects and the PVCs of each pool.
+
+use super::leader_service::{self, LeaderService};
+use super::observe::{Pool, Snapshot};
+use super::{Memory, Request, learners};
+use crate::cluster::budget;
+use crate::cluster::build::{self, Blueprint};
+use crate::cluster::plan::{Decision, are_voters_settled};
+use crate::cluster::security::{AuthState, Posture};
+use crate::cluster::validate::{Part, disables};
+use crate::cluster::volumes::{kept_cluster, templates};
+use crate::controller::objects::apply::{Applied, Applier, Obstacle, Reach, Written};
+use crate::controller::objects::errors::PassError;
+use crate::controller::observed::obstacles;
+use crate::controller::reconcile::sidecar_readiness;
+use crate::controller::reconcile::volumes::{Due, Tended};
+
+/// What was changed, or could not be.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub(super) obstacles: Vec<Obstacle>,
+    /// Objects differed from what is wanted.
+    pub(super) differed: bool,
+    /// A message that PVCs are growing.
+    pub(super) growing: Option<String>,
+    /// For each pool, what must be deleted once the status is written.
+    pub(super) due: Vec<Due>,
+    pub(super) leader_service: LeaderService,
+    pub(super) auth: AuthState,
+}
+
+impl Changes {
+    pub(super) fn none(request: &Request<'_>) -> Self {
+        Self { leader_service: LeaderService::recorded(&request.previous), ..Self::default() }
+    }
+
+    /// Adds the obstacles that are new.
+    pub(super) fn add_obstacles(&mut self, mut obstacles: Vec<Obstacle>) {
+        obstacles.retain(|obstacle| !self.obstacles.contains(obstacle));
+        self.obstacles.extend(obstacles);
+    }
+
+    pub(super) fn has_deletions(&self) -> bool {
+        !self.due.iter().all(Due::is_empty)
+    }
+}
+
+pub(super) async fn apply(
+    snapshot: &Snapshot<'_>,
+    decision: &Decision,
+    memory: &mut Memory,
+) -> Result<Changes, PassError> {
+    let mut pools = Vec::new();
+    // The learners get a new template first. If the operator dies in between, no voter is restarted before them.
+    for pool in Vec::from_iter(snapshot.pools()).into_iter().rev() {
+        let settled = *decision == Decision::Settled || (!pool.is_learners && are_voters_settled(pool.facts));
+        let tended = apply_pool(snapshot, pool, settled, &mut memory.written).await?;
+        if pool.is_learners {
+            let is_gone = pool.wanted.replicas == 0 && !tended.differed && pool.observed.is_empty();
+            memory.has_no_learners = is_gone && !snapshot.is_stopped;
+        }
+        pools.push(tended);
+    }
+    let (leader_service, applied) = leader_service::apply(snapshot, &mut memory.written).await?;
+    let mut changes = Changes { leader_service, differed: applied.differed, ..Changes::default() };
+    for tended in pools.into_iter().rev() {
+        changes.add_obstacles(tended.obstacles);
+        changes.differed |= tended.differed;
+        changes.growing = changes.growing.or(tended.growing);
+        changes.due.push(tended.due);
+    }
+    changes.add_obstacles(applied.obstacles);
+    Ok(changes)
+}
+
+/// `settled`: nothing else is in progress.
+async fn apply_pool(
+    snapshot: &Snapshot<'_>,
+    pool: Pool<'_>,
+    settled: bool,
+    written: &mut Written,
+) -> Result<Tended, PassError> {
+    let (request, Pool { wanted, observed, executor, .. }) = (snapshot.request, pool);
+    executor.own_claims(wanted, &request.owner, snapshot.acts()).await?;
+    let applied = objects(snapshot, pool, observed.pods_wanted(), written).await?;
+    let mut tended =
+        if snapshot.acts() { executor.tend_claims(wanted, settled).await? } else { Tended::default() };
+    if applied.is_set_stale {
+        tended.due.keep_set();
+    }
+    let refused =
+        obstacles::refused_pods(executor.client, &wanted.namespace, observed, request.now.0).await?;
+    tended.obstacles.splice(0..0, applied.obstacles.into_iter().chain(refused));
+    Ok(Tended { differed: applied.differed, ..tended })
+}
+
+/// Writes a pool's objects for this number of pods, or only reports that some differ while nothing may be changed.
+///
+/// The StatefulSet is created by the first step that asks for pods, never before.
+pub(super) async fn objects(
+    snapshot: &Snapshot<'_>,
+    pool: Pool<'_>,
+    pods: u8,
+    written: &mut Written,
+) -> Result<Applied, PassError> {
+    if snapshot.is_stopped {
+        return Ok(Applied::default());
+    }
+    let Request { tools, wanted, owner, .. } = snapshot.request;
+    let (blueprint, reach) = (blueprint(snapshot, pool, pods), reach(snapshot, pool, pods));
+    let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
+    applier.add_obstacles(snapshot.security.peer.obstacles.iter().cloned());
+    if pool.is_learners {
+        learners::apply(&mut applier, snapshot.request, pool, blueprint, reach).await?;
+    } else {
+        applier.voters(&build::children(blueprint), reach).await?;
+    }
+    Ok(applier.finish())
+}
+
+fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: Pool<'a>, pods: u8) -> Blueprint<'a> {
+    let Snapshot { request, objects, facts, security, .. } = snapshot;
+    Blueprint {
+        wanted: &request.wanted,
+        spec: &request.live.spec,
+        owner: &request.owner,
+        pods,
+        claim_templates: pool.observed.set.as_ref().and_then(templates),
+        needed: budget::needed(facts),
+        ready_voters: sidecar_readiness::ready_voters(&request.wanted, objects),
+        defaults: objects.voters.defaults(),
+        kept_cluster: kept_cluster(objects.voters.claims.values(), facts.founding.cluster()),
+        exposure: security.posture.exposure,
+        server_ca: security.tls.server_ca.as_deref(),
+        settings: &request.tools.settings,
+    }
+}
+
+/// What may be written for a StatefulSet with this number of pods.
+fn reach(snapshot: &Snapshot<'_>, Pool { wanted, observed, .. }: Pool<'_>, pods: u8) -> Reach {
+    let security = &snapshot.security;
+    // Without both Secrets the StatefulSet is not written: new pods would mount a missing one, or somebody else's.
+    // Without pods there is none either, unless it made some that are to stop.
+    let with_set = (pods > 0 || observed.set.is_some())
+        && !observed.is_set_going()
+        && !observed.blocks_set(wanted)
+        && security.peer.obstacles.is_empty();
+    // The pods of a new cluster wait for their certificate, which cert-manager may still be issuing.
+    let keeps_template = disables(&snapshot.request.errors, Part::PodTemplate)
+        || (security.lacks_certificate() && observed.set.is_some());
+    let Posture { keeps_policy, needs_policy, .. } = security.posture;
+    Reach { with_set, keeps_template, keeps_policy, needs_policy }
+}

@@ -1,0 +1,127 @@
+//! The stage of a reconcile that collects every feature's findings into the status, and writes it.
+
+use super::apply::Changes;
+use super::observe::Snapshot;
+use super::{Memory, Request, Tools, leader_service, security, storage};
+use crate::cluster::build;
+use crate::cluster::founding::Founding;
+use crate::cluster::plan::Decision;
+use crate::cluster::status::{Findings, Severity, status_with};
+use crate::cluster::validate::{Wanted, describe};
+use crate::controller::backup::backup_schedule;
+use crate::controller::objects::apply::Obstacle;
+use crate::controller::objects::errors::PassError;
+use crate::controller::objects::{events, status};
+use crate::controller::observed::observe::Observed;
+use crate::controller::observed::{containers, obstacles};
+use crate::crd::conditions::{self, Verdict};
+use crate::crd::{Phase, RaftCluster, RaftClusterStatus};
+
+pub(super) fn status(
+    snapshot: &Snapshot<'_>,
+    decision: &Decision,
+    changes: &Changes,
+    memory: &Memory,
+) -> RaftClusterStatus {
+    let Snapshot { request, objects, facts, .. } = snapshot;
+    let (wanted, context) = (&request.wanted, request.context());
+    let mut findings = Findings::default();
+    storage::find(&mut findings, snapshot);
+    find_changes(&mut findings, snapshot, changes);
+    findings.raise(Severity::Changing, obstacles::starting_pods(objects));
+    security::find(&mut findings, snapshot, &changes.auth);
+    let leader_service = leader_service::find(&mut findings, snapshot, &changes.leader_service, memory);
+    find_obstacles(&mut findings, &changes.obstacles);
+    findings.set(conditions::RESTORE_SKIPPED, skipped_restore(snapshot));
+    findings.set(conditions::APP_NOT_READY, obstacles::unready_apps(objects));
+    findings.set(conditions::QUORUM_ON_ONE_NODE, memory.placement.verdict());
+    findings.set(conditions::EVICTIONS_BLOCKED, memory.budgets.verdict());
+    findings.set(conditions::SIDECAR_READINESS_UNKNOWN, snapshot.readiness_unknown.clone());
+    let errors = Some(&request.errors).filter(|errors| !errors.is_empty());
+    let invalid = errors.map(|errors| Verdict::yes("SpecInvalid", describe(errors, snapshot.is_stopped)));
+    let severity = if snapshot.is_stopped { Severity::Stopped } else { Severity::Blocked };
+    findings.set_and_raise(conditions::SPEC_INVALID, severity, invalid);
+
+    let mut status = status_with(facts, decision, findings, context);
+    status.selector = Some(build::selector(&wanted.name));
+    status.leader_service = leader_service;
+    storage::write_sizes(&mut status, wanted, &objects.voters);
+    let keyspace_bytes = facts.all_reports().map(|(_, report)| report.keyspace_memory_bytes).max();
+    containers::tell(&mut status, &Vec::from_iter(objects.iter()), keyspace_bytes.unwrap_or(0), context);
+    add_quorum_command(&mut status, wanted);
+    status
+}
+
+/// Follows the backup schedule, writes the status, and emits Events for what changed. Returns the object as it is stored then.
+pub(super) async fn write(
+    request: &Request<'_>,
+    mut status: RaftClusterStatus,
+    memory: &mut Memory,
+) -> Result<RaftCluster, PassError> {
+    let Request { tools, live, wanted, previous, .. } = request;
+    // Members keep running under an invalid spec, and so do their backups.
+    backup_schedule::follow(&tools.client, (live, wanted), &mut status, request.context()).await;
+    (memory.phase, memory.backup) = (status.phase, status.backup.clone());
+    memory.conditions.clone_from(&status.conditions);
+    let live = status::write(&tools.client, (*live).clone(), status).await?;
+    emit_events(tools, &live, previous).await;
+    Ok(live)
+}
+
+/// Emits the Events for what changed in the status since `before`.
+pub(super) async fn emit_events(tools: &Tools, live: &RaftCluster, before: &RaftClusterStatus) {
+    let Some(now) = &live.status else { return };
+    let mut notes = events::turned(before, now);
+    notes.extend(events::risks(&live.spec, before, now));
+    tools.teller.tell(live, notes).await;
+}
+
+fn find_changes(findings: &mut Findings, snapshot: &Snapshot<'_>, changes: &Changes) {
+    if changes.differed && !snapshot.acts() {
+        let message = "spec.paused is true, and objects differ from what the spec asks for";
+        findings.raise(Severity::Paused, Some(Verdict::no("Paused", message)));
+    } else if changes.differed || !snapshot.objects.iter().all(Observed::is_set_taken_up) {
+        let message = "waiting for Kubernetes to observe the updated resources";
+        findings.raise(Severity::Changing, Some(Verdict::yes("Changing", message)));
+    }
+    let growing = changes.growing.as_ref().map(|message| Verdict::yes("Growing", message));
+    findings.set_and_raise(conditions::STORAGE_RESIZING, Severity::Changing, growing);
+}
+
+fn find_obstacles(findings: &mut Findings, obstacles: &[Obstacle]) {
+    let (mut refusals, mut conflicts, mut headless) = (Vec::new(), Vec::new(), Vec::new());
+    for obstacle in obstacles {
+        match obstacle {
+            Obstacle::Refused(why) => refusals.push(why.as_str()),
+            Obstacle::NameConflict(object) => conflicts.push(object.as_str()),
+            Obstacle::Headless(why) => headless.push(why.as_str()),
+        }
+    }
+    let refused = (!refusals.is_empty()).then(|| Verdict::yes("Refused", refusals.join("; ")));
+    findings.set_and_raise(conditions::OBJECT_REFUSED, Severity::Refused, refused);
+    let remedy = "is not this RaftCluster's and is not touched: rename or delete it, or give the RaftCluster another name";
+    let conflict = (!conflicts.is_empty())
+        .then(|| Verdict::yes("NameTaken", format!("{} {remedy}", conflicts.join(", "))));
+    findings.set_and_raise(conditions::NAME_CONFLICT, Severity::Refused, conflict);
+    let headless = headless.first().map(|why| Verdict::yes("NoPeerRecords", *why));
+    findings.set_and_raise(conditions::HEADLESS_SERVICE_INVALID, Severity::Refused, headless);
+}
+
+/// The condition `RestoreSkipped`: the spec names a snapshot, and the cluster did not start from it.
+fn skipped_restore(Snapshot { request, facts, .. }: &Snapshot<'_>) -> Option<Verdict> {
+    let exists = matches!(facts.founding, Founding::Latched(_));
+    let message = "the existing volumes hold a cluster, which was adopted with its own data: spec.bootstrap.restoreFrom has no effect; \
+                   for the snapshot, create a RaftCluster of another name, or delete this one with its sidecars' PVCs first";
+    let is_skipped = request.wanted.restores && exists && request.previous.restored.is_none();
+    is_skipped.then(|| Verdict::yes("VolumesHadACluster", message))
+}
+
+/// Adds the command that diagnoses a lost quorum to the condition `QuorumLost`.
+fn add_quorum_command(status: &mut RaftClusterStatus, Wanted { name, namespace, .. }: &Wanted) {
+    let lost = status.conditions.iter_mut().find(|found| found.type_ == conditions::QUORUM_LOST);
+    if let Some(lost) = lost.filter(|lost| lost.status == "True" && status.phase != Some(Phase::Recovering)) {
+        lost.message += &format!(
+            "; do not delete any PVC: `kubectl outrigger quorum {name} -n {namespace}` tells whether the quorum can return or `recover` is needed"
+        );
+    }
+}
