@@ -4,6 +4,7 @@ pub mod api;
 pub mod cli;
 pub mod config;
 pub mod etcd_file;
+mod exclusions;
 pub mod handle;
 pub mod lifecycle;
 pub mod memory;

@@ -498,7 +498,7 @@ spec:
                     nullable: true
                     type: integer
                   maxConnections:
-                    description: The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more.
+                    description: The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more. A cluster from an earlier operator keeps that operator's minimum of 1024.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -520,7 +520,7 @@ spec:
                     nullable: true
                     type: integer
                   maxWatchStreams:
-                    description: The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more.
+                    description: The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more. A cluster from an earlier operator keeps that operator's minimum of 3072.
                     format: int32
                     maximum: 10000000.0
                     minimum: 1.0

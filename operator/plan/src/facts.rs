@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::previous::{Previous, Survivor, backup_founder};
-pub use self::restore::{Exclusions, Restore, Staged, Staging};
+pub use self::restore::{Restore, Staged, Staging};
 pub use crate::application::{Application, Divergence, Side};
+pub use crate::exclusions::Exclusions;
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
 use crate::recovery::Recovery;

@@ -9,6 +9,9 @@ use crate::facts::{Facts, FaultKind, MemberPhase, Report};
 use crate::ids::Ordinal;
 use crate::standing::Standing;
 
+/// On a claim whose volume may hold the only copy of data, so that only a person deletes it; the value is `KIND/MEMBER`.
+pub const KEEP_ANNOTATION: &str = "outrigger.dev/keep";
+
 /// The marks to change: `KIND/MEMBER` is set, `None` removes the mark.
 pub type Changes = BTreeMap<Ordinal, Option<String>>;
 

@@ -5,6 +5,7 @@
 
 mod application;
 pub mod decide;
+mod exclusions;
 pub mod facts;
 pub mod founding;
 pub mod ids;

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::facts::Exclusions;
+use crate::exclusions::Exclusions;
 use crate::founding::{Founding, Permit};
 use crate::ids::ClusterId;
 

@@ -7,10 +7,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use outrigger_plan::facts::Exclusions;
 pub use outrigger_plan::facts::{Previous, Survivor, backup_founder};
+use outrigger_plan::keep::KEEP_ANNOTATION;
 pub use outrigger_plan::recovery::{Record, Recovery, Request, Stage, Verification};
 use outrigger_settings::flags::{RESUMED_CLUSTER, RETIRED_CLUSTERS};
 
-use super::build::KEEP_ANNOTATION;
 use super::founding::Founding;
 use super::ids::ClusterId;
 use super::register::{self, RegisterError};

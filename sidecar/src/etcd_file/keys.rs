@@ -12,9 +12,9 @@ use outrigger_core::types::{Index, LeaseId};
 use outrigger_proto::{Message, mvccpb};
 
 use super::errors::Problem;
-use super::exclusions::Exclusions;
 use super::open::Buckets;
 use super::{KEYS, LEASES, StoredLease, parse_revision_key};
+use crate::exclusions::Exclusions;
 
 /// 96 bits of a randomly keyed hash of a key. Among a billion keys, two collide with a probability below 10^-11.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,7 +7,6 @@
 mod auth;
 mod draft;
 mod errors;
-mod exclusions;
 mod extras;
 mod keys;
 mod open;
@@ -26,8 +25,8 @@ use outrigger_proto::Message;
 use outrigger_storage::identity::Sha256;
 use ring::digest;
 
+pub use crate::exclusions::Exclusions;
 pub use errors::FileError;
-pub use exclusions::Exclusions;
 pub use read::{Found, Verified, empty_state, read, read_within, restore, restore_in};
 pub use write::{Origin, hand_out, save};
 

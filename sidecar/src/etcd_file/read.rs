@@ -10,11 +10,11 @@ use outrigger_core::values::ValueStore;
 use outrigger_proto::restore::revision_floor;
 
 use super::errors::{FileError, Problem};
-use super::exclusions::Exclusions;
 use super::extras::Extras;
 use super::keys::{self, LiveKeys};
 use super::open::{Buckets, Opened};
 use super::{COMPACTED, COMPACTION_BEGUN, KEYS, META, min_quota, parse_revision_key};
+use crate::exclusions::Exclusions;
 
 /// The highest revision that a restored cluster may begin at: so many writes that nobody reaches the end from there.
 const MAX_REVISION: i64 = 1 << 62;

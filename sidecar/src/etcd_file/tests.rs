@@ -122,8 +122,10 @@ fn what_is_no_snapshot_is_refused_with_what_it_lacks() {
     assert!(refused(&empty).to_string().contains("it has no keys"));
     let too_large = restore(with_checksum(&pages).path(), None, 1 << 10).unwrap_err().to_string();
     assert!(too_large.contains("raise --quota-bytes"), "{too_large}");
+    let now = || i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_micros()).unwrap();
+    let began = now();
     let later = restore(with_checksum(&pages).path(), None, QUOTA).unwrap().1.view.revision().0;
-    assert!((1_000_000_503..1_010_000_000).contains(&later), "{later}");
+    assert!((began..=now()).contains(&later), "{later}");
     assert!(
         matches!(refused(&pages[..pages.len() - 4]), FileError::Checksum { .. }),
         "a length that no file has"

@@ -10,7 +10,7 @@ use outrigger_storage::fs::File;
 use outrigger_storage::identity::{Sha256, Staged};
 use tokio::sync::{SemaphorePermit, mpsc, oneshot};
 
-use crate::etcd_file::Exclusions;
+use crate::exclusions::Exclusions;
 
 /// Commands that may queue; beyond that, callers are told that the member is busy.
 ///

@@ -806,6 +806,12 @@ spec:
             label_replace(
               max by (namespace, name) (outrigger_operator_condition_reason{condition="QuorumLost", reason="Hibernated"}),
               "raftcluster", "$1", "name", "(.+)")
+        # The clusters with a leader Service. It repeats its last value while their operator is down, whose series are gone then.
+        - record: outrigger:leader_service
+          expr: |
+            group by (job, namespace, name) (outrigger_operator_condition{condition="LeaderServiceReady"})
+              unless on (namespace, name) outrigger:hibernated
+            or group by (job, namespace, name) (outrigger:leader_service) unless on (job) outrigger_operator_leading == 1
   
         # These use the operator's metrics, scraped with honor_labels.
         - alert: OutriggerQuorumLost
@@ -873,6 +879,26 @@ spec:
             description: "Check the application's logs, and run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook: docs/reference/conditions.md#pods-and-rolling-updates
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#pods-and-rolling-updates
+        - alert: OutriggerNoLeaderEndpoint
+          # The condition turns true after 30 seconds without an endpoint.
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition_reason{condition="Degraded", reason="NoLeaderEndpoint"})
+            unless on (namespace, name) outrigger:hibernated
+          labels: {severity: critical}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its leader Service has no endpoint"
+            description: "Clients cannot reach the leader. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#leader-service
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#leader-service
+        - alert: OutriggerLeaderServiceNotFollowing
+          expr: outrigger:leader_service unless on (job) outrigger_operator_leading == 1
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its leader Service cannot follow a failover, because the operator is down"
+            description: "The Service keeps its pod, even if that becomes a standby. Look at the operators' pods and logs, and at their Lease."
+            runbook: docs/operating/troubleshooting.md#operator
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#operator
         - alert: OutriggerNoOperator
           expr: absent(outrigger_operator_leading == 1)
           for: 5m
@@ -905,6 +931,7 @@ spec:
         - alert: OutriggerDegraded
           expr: |
             max by (namespace, name) (outrigger_operator_condition{condition="Degraded"}) == 1
+            unless on (namespace, name) outrigger_operator_condition_reason{condition="Degraded", reason="NoLeaderEndpoint"}
             unless on (namespace, name) outrigger:hibernated
           for: 10m
           labels: {severity: warning}
@@ -931,8 +958,8 @@ spec:
           for: 30m
           labels: {severity: warning}
           annotations:
-            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node"
-            description: "Move a member to another node. For the node, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} runs a majority of its voters on one node or in one zone"
+            description: "Move a member. For the node or zone, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook: docs/operating/scaling.md#spread-members-across-nodes
             runbook_url: https://wiki.example/outrigger/operating/scaling.md#spread-members-across-nodes
         - alert: OutriggerNotBackedUp

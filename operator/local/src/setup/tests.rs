@@ -40,9 +40,9 @@ fn a_member_is_started_with_the_agreed_flags() {
         --listen-peer 127.0.201.1:2380 --listen-http 127.0.201.1:2381 \
         --advertise-peer orders-0.orders-peers.default.svc.cluster.local:2380 \
         --advertise-client http://127.0.201.1:2379 --peers-dns orders-peers.default.svc.cluster.local \
-        --dns-server 127.0.201.254:5353 --peer-tls-dir ROOT/certificates/current --peer-tls-name orders-0 --cluster-size 3 --heartbeat-interval 100ms \
-        --election-timeout 1000ms --quota-bytes 536870912 --auto-compaction-mode periodic \
-        --auto-compaction-retention 3600s --log-level info --exit-with-stdin";
+        --dns-server 127.0.201.254:5353 --peer-tls-dir ROOT/certificates/current --peer-tls-name orders-0 --cluster-size 3 --heartbeat-interval=100ms \
+        --election-timeout=1000ms --quota-bytes=536870912 --auto-compaction-mode=periodic \
+        --auto-compaction-retention=3600s --log-level=info --exit-with-stdin";
     assert_eq!(arguments(&ground, &manifest()), wanted);
 }
 

@@ -13,6 +13,7 @@ mod learners;
 mod live;
 mod protect;
 mod recover;
+mod recovery_step;
 mod repair;
 mod scale;
 mod scale_down;

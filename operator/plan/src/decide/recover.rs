@@ -6,17 +6,15 @@
 mod check;
 mod request;
 mod status_lost;
-mod step;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub use self::step::RecoveryStep;
 use super::by_hand::ByHand;
 use super::learners;
-use super::step::{Decision, Step};
+use super::step::{Decision, RecoveryStep, Step};
 use super::wait::Wait;
 use crate::facts::{Configuration, Facts, MemberPhase, Peer, Report, RosterRole};
 use crate::founding::Permit;

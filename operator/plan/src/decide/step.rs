@@ -1,6 +1,6 @@
 //! What a plan can say: one step, or one reason to wait.
 
-pub use super::recover::RecoveryStep;
+pub use super::recovery_step::RecoveryStep;
 use super::wait::Wait;
 use crate::facts::{Exclusions, Peer, Roster};
 use crate::founding::{Founding, Permit};

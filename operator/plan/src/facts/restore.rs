@@ -1,8 +1,6 @@
 //! The snapshot file that a cluster is restored from.
 
-use std::collections::BTreeSet;
-use std::fmt;
-
+use crate::exclusions::Exclusions;
 use crate::ids::{MemberId, Sha256};
 
 /// The snapshot file that the spec wants a new cluster to begin with.
@@ -18,36 +16,6 @@ pub struct Restore {
     pub exclude: Exclusions,
     /// How far the caller is with [`Step::Stage`](crate::decide::Step::Stage).
     pub staging: Staging,
-}
-
-/// The keys that a restore or a recovery leaves out. A key is left out if any rule matches it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Exclusions {
-    /// Every key that is attached to a lease, and all leases.
-    pub leased_keys: bool,
-    /// Every key that starts with one of these.
-    pub prefixes: BTreeSet<String>,
-}
-
-impl Exclusions {
-    /// Whether all keys are kept.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        !self.leased_keys && self.prefixes.is_empty()
-    }
-}
-
-impl fmt::Display for Exclusions {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let prefixes =
-            self.prefixes.iter().map(|prefix| format!("{prefix:?}")).collect::<Vec<_>>().join(", ");
-        match (self.leased_keys, self.prefixes.is_empty()) {
-            (false, true) => write!(out, "no keys"),
-            (true, true) => write!(out, "leased keys"),
-            (false, false) => write!(out, "keys under {prefixes}"),
-            (true, false) => write!(out, "leased keys and keys under {prefixes}"),
-        }
-    }
 }
 
 /// How far the caller is with bringing a snapshot file to a member.

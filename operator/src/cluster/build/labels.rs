@@ -28,8 +28,7 @@ pub const TEMPLATE_LABEL: &str = "outrigger.dev/claim-template";
 pub const CLAIM_SPEC_LABEL: &str = "outrigger.dev/claim-spec";
 /// On a claim: the cluster whose data is on the volume.
 pub const CLUSTER_ANNOTATION: &str = "outrigger.dev/cluster-id";
-/// On a claim whose volume may hold the only copy of data, so that only a person deletes it; the value is `KIND/MEMBER`.
-pub const KEEP_ANNOTATION: &str = "outrigger.dev/keep";
+pub use outrigger_plan::keep::KEEP_ANNOTATION;
 /// Argo CD prunes objects that carry this label with an Application's name and are in none of its manifests.
 pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "outrigger-operator");

@@ -3,6 +3,8 @@
 pub(crate) mod availability;
 pub(crate) mod budgets;
 pub(crate) mod containers;
+#[cfg(test)]
+mod fake_member;
 pub(crate) mod nodes;
 pub(crate) mod observe;
 pub(crate) mod obstacles;

@@ -10,6 +10,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
+#[cfg(test)]
+use super::fake_member::scripted_answer;
 use super::pod_status::{are_containers_ready, is_sidecar_ready, kubelet_messages, waiting, why_no_address};
 use crate::admin_client::{AdminClients, Callee};
 use crate::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
@@ -19,8 +21,6 @@ use crate::cluster::in_place::{REVISION_LABEL, Restart};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::volumes::is_kept;
 use crate::controller::objects::errors::{Doing as _, PassError};
-#[cfg(test)]
-use crate::controller::reconcile::pass::tests::statuses::scripted_answer;
 use crate::members::{Unwell, ask, now};
 
 /// The live objects of both StatefulSets.

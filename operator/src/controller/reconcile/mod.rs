@@ -7,5 +7,6 @@ pub(crate) mod recovery;
 pub(crate) mod requeue;
 pub(crate) mod rollout_slots;
 pub(crate) mod sidecar_readiness;
+mod tools;
 pub(crate) mod update;
 pub(crate) mod volumes;

@@ -10,22 +10,21 @@ mod report;
 mod security;
 mod storage;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, OwnerReference, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::{Api, Client, Resource as _};
+use kube::{Api, Resource as _};
 
 use self::apply::Changes;
 use self::facts::Trackers;
 use self::security::Security;
 use super::execute::Executor;
-use super::rollout_slots::RolloutSlots;
+pub(crate) use super::tools::Tools;
 use super::volumes::Due;
-use crate::certificates::Lifetimes;
-use crate::cluster::build::Settings;
+use crate::cluster::facts::Facts;
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Wait, plan};
 use crate::cluster::readiness::OneReady;
@@ -33,16 +32,15 @@ use crate::cluster::recovery;
 use crate::cluster::register::{self, RegisterError};
 use crate::cluster::status::{Context, Findings, Severity};
 use crate::cluster::validate::{self, Invalid, Wanted};
-use crate::controller::leader::owners::{Owners, Rivals};
+use crate::controller::leader::owners::Rivals;
 use crate::controller::objects::apply::{Obstacle, Written};
 use crate::controller::objects::certificates::CertificateCache;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::controller::objects::events::Teller;
 use crate::controller::observed::budgets::Budgets;
 use crate::controller::observed::observe::{Objects, Observed};
 use crate::controller::observed::placement::Placement;
 use crate::controller::roles::RoleLabeler;
-use crate::controller::users::{UserIndex, UsersMemory};
+use crate::controller::users::UsersMemory;
 use crate::crd::backup::BackupSummary;
 use crate::crd::conditions::Verdict;
 use crate::crd::{Phase, RaftCluster, RaftClusterStatus};
@@ -84,17 +82,6 @@ pub(crate) struct Memory {
     pub(crate) conditions: Vec<Condition>,
 }
 
-/// What every pass uses.
-pub(crate) struct Tools {
-    pub(crate) client: Client,
-    pub(crate) settings: Settings,
-    pub(crate) lifetimes: Lifetimes,
-    pub(crate) teller: Teller,
-    pub(crate) rolls: RolloutSlots,
-    pub(crate) owners: Owners,
-    pub(crate) users: UserIndex,
-}
-
 /// The input of one reconcile.
 struct Request<'a> {
     tools: &'a Tools,
@@ -112,6 +99,47 @@ struct Request<'a> {
 impl Request<'_> {
     fn context(&self) -> Context<'_> {
         Context { previous: &self.previous, generation: self.live.metadata.generation, now: &self.now }
+    }
+}
+
+/// What was observed. No later stage changes it.
+struct Snapshot<'a> {
+    request: &'a Request<'a>,
+    objects: Objects,
+    facts: Facts,
+    security: Security,
+    /// An error in the spec leaves nothing that can be changed.
+    is_stopped: bool,
+    /// The condition `SidecarReadinessUnknown`, if it is true.
+    readiness_unknown: Option<Verdict>,
+}
+
+/// One StatefulSet: the voters' or the learners'.
+#[derive(Clone, Copy)]
+struct Pool<'a> {
+    is_learners: bool,
+    wanted: &'a Wanted,
+    observed: &'a Observed,
+    facts: &'a Facts,
+    executor: Executor<'a>,
+}
+
+impl Snapshot<'_> {
+    /// Whether anything may be changed.
+    fn acts(&self) -> bool {
+        !self.is_stopped && !self.request.wanted.paused
+    }
+
+    /// The voters, and then the learners if any are wanted or left.
+    fn pools(&self) -> impl Iterator<Item = Pool<'_>> {
+        let Request { tools, wanted, of_learners, .. } = self.request;
+        let specs = [(false, wanted), (true, of_learners)].into_iter();
+        specs.zip(self.objects.iter()).zip(self.facts.sets()).map(
+            |(((is_learners, wanted), observed), facts)| {
+                let executor = Executor { client: &tools.client, namespace: &wanted.namespace, observed };
+                Pool { is_learners, wanted, observed, facts, executor }
+            },
+        )
     }
 }
 

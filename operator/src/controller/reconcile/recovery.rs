@@ -7,7 +7,7 @@ use kube::{Api, Client, ResourceExt as _};
 use outrigger_proto::v1::StagePreviousRequest;
 
 use super::execute::Executor;
-use super::pass::Tools;
+use super::tools::Tools;
 use crate::admin_client::{AdminClients, AdminError, Callee};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::plan::RecoveryStep;

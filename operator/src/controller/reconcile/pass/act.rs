@@ -1,7 +1,6 @@
 //! The last stage of a reconcile: carries out the step that was decided.
 
-use super::observe::{Pool, Snapshot};
-use super::{Request, apply, report};
+use super::{Pool, Request, Snapshot, apply, report};
 use crate::cluster::ids::Ordinal;
 use crate::cluster::plan::{Decision, Step};
 use crate::cluster::status::text;

@@ -1,8 +1,7 @@
 //! The stage of a reconcile that maintains what the plan's steps do not cover: the objects and the PVCs of each pool.
 
 use super::leader_service::{self, LeaderService};
-use super::observe::{Pool, Snapshot};
-use super::{Memory, Request, learners};
+use super::{Memory, Pool, Request, Snapshot, learners};
 use crate::cluster::budget;
 use crate::cluster::build::{self, Blueprint};
 use crate::cluster::plan::{Decision, are_voters_settled};

@@ -9,8 +9,7 @@ use kube::{Api, ResourceExt as _};
 use outrigger_proto::v1::WatchLeaderRequest;
 use outrigger_proto::v1::watch_leader_request::Source;
 
-use super::observe::Snapshot;
-use super::{Memory, Request, founding};
+use super::{Memory, Request, Snapshot, founding};
 use crate::admin_client::{AdminClients, Callee};
 use crate::cluster::build;
 use crate::cluster::founding::Founding;

@@ -3,8 +3,7 @@
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
 
-use super::Request;
-use super::observe::Pool;
+use super::{Pool, Request};
 use crate::cluster::build::{self, Blueprint};
 use crate::controller::objects::apply::{Applier, Obstacle, Reach};
 use crate::controller::objects::errors::PassError;

@@ -3,59 +3,16 @@
 use kube::ResourceExt as _;
 
 use super::security::Security;
-use super::{Memory, Request, facts, leader_service};
+use super::{Memory, Request, Snapshot, facts, leader_service};
 use crate::cluster::build;
-use crate::cluster::facts::Facts;
 use crate::cluster::keep;
-use crate::cluster::validate::{Part, Wanted, disables};
+use crate::cluster::validate::{Part, disables};
 use crate::controller::objects::apply::is_ours;
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::{self, Objects, Observed};
 use crate::controller::observed::storage;
-use crate::controller::reconcile::execute::{self, Executor};
+use crate::controller::reconcile::execute;
 use crate::controller::reconcile::sidecar_readiness;
-use crate::crd::conditions::Verdict;
-
-/// What was observed. No later stage changes it.
-pub(super) struct Snapshot<'a> {
-    pub(super) request: &'a Request<'a>,
-    pub(super) objects: Objects,
-    pub(super) facts: Facts,
-    pub(super) security: Security,
-    /// An error in the spec leaves nothing that can be changed.
-    pub(super) is_stopped: bool,
-    /// The condition `SidecarReadinessUnknown`, if it is true.
-    pub(super) readiness_unknown: Option<Verdict>,
-}
-
-/// One StatefulSet: the voters' or the learners'.
-#[derive(Clone, Copy)]
-pub(super) struct Pool<'a> {
-    pub(super) is_learners: bool,
-    pub(super) wanted: &'a Wanted,
-    pub(super) observed: &'a Observed,
-    pub(super) facts: &'a Facts,
-    pub(super) executor: Executor<'a>,
-}
-
-impl Snapshot<'_> {
-    /// Whether anything may be changed.
-    pub(super) fn acts(&self) -> bool {
-        !self.is_stopped && !self.request.wanted.paused
-    }
-
-    /// The voters, and then the learners if any are wanted or left.
-    pub(super) fn pools(&self) -> impl Iterator<Item = Pool<'_>> {
-        let Request { tools, wanted, of_learners, .. } = self.request;
-        let specs = [(false, wanted), (true, of_learners)].into_iter();
-        specs.zip(self.objects.iter()).zip(self.facts.sets()).map(
-            |(((is_learners, wanted), observed), facts)| {
-                let executor = Executor { client: &tools.client, namespace: &wanted.namespace, observed };
-                Pool { is_learners, wanted, observed, facts, executor }
-            },
-        )
-    }
-}
 
 pub(super) async fn observe<'a>(
     request: &'a Request<'a>,

@@ -1,8 +1,7 @@
 //! The stage of a reconcile that collects every feature's findings into the status, and writes it.
 
 use super::apply::Changes;
-use super::observe::Snapshot;
-use super::{Memory, Request, Tools, leader_service, security, storage};
+use super::{Memory, Request, Snapshot, Tools, leader_service, security, storage};
 use crate::cluster::build;
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::Decision;

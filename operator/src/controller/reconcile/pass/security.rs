@@ -4,8 +4,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::ListParams;
 use kube::{Api, Client};
 
-use super::Request;
-use super::observe::Snapshot;
+use super::{Request, Snapshot};
 use crate::admin_client::Callee;
 use crate::certificates::provided::Problem;
 use crate::cluster::build::without_other_clusters;

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 
-use super::observe::{Pool, Snapshot};
+use super::{Pool, Snapshot};
 use crate::cluster::claim_templates::Drift;
 use crate::cluster::ids::Ordinal;
 use crate::cluster::plan::is_available;

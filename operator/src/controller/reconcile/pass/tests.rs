@@ -1,15 +1,21 @@
 //! Whole reconciles against a fake API server. The pods have no addresses, so no member is called.
 
 mod renewal;
-pub(crate) mod statuses;
+mod statuses;
 
 use std::num::NonZeroU16;
 
 use serde_json::{Value, json};
 
 use super::*;
+use crate::certificates::Lifetimes;
 use crate::cluster::build;
+use crate::cluster::build::Settings;
+use crate::controller::leader::owners::Owners;
+use crate::controller::objects::events::Teller;
 use crate::controller::objects::fake_api::FakeApi;
+use crate::controller::reconcile::rollout_slots::RolloutSlots;
+use crate::controller::users::UserIndex;
 use crate::crd::AccessScope;
 
 const CLUSTER: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftclusters/orders";

@@ -2,25 +2,9 @@
 
 use std::fmt::Write as _;
 
-use kube::ResourceExt as _;
-use outrigger_plan::decide::fixture;
-
 use super::*;
-use crate::cluster::facts::{Answer, FaultKind, MemberPhase, Report};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/controller/reconcile/pass/tests/statuses.txt");
-
-/// The response of a member whose pod has this test's annotation.
-pub(crate) fn scripted_answer(pod: &k8s_openapi::api::core::v1::Pod, ordinal: u8) -> Option<Answer> {
-    let serving = fixture::serving(ordinal, 3);
-    let report = match pod.annotations().get("member")?.as_str() {
-        "serving" => serving,
-        "empty" => fixture::empty(ordinal),
-        "faulted" => Report { phase: MemberPhase::Faulted, fault_kind: FaultKind::Identity, ..serving },
-        _ => return None,
-    };
-    Some(Answer::Report(Box::new(report)))
-}
 
 type Change = fn(&FakeApi);
 

@@ -22,7 +22,7 @@ impl Exclusions {
     }
 
     /// `lease` is 0 for a key without one.
-    pub(super) fn matches(&self, key: &[u8], lease: i64) -> bool {
+    pub(crate) fn matches(&self, key: &[u8], lease: i64) -> bool {
         (self.leased_keys && lease != 0) || self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 }

@@ -1,0 +1,21 @@
+//! The clients and settings that all reconciles share.
+
+use kube::Client;
+
+use super::rollout_slots::RolloutSlots;
+use crate::certificates::Lifetimes;
+use crate::cluster::build::Settings;
+use crate::controller::leader::owners::Owners;
+use crate::controller::objects::events::Teller;
+use crate::controller::users::UserIndex;
+
+/// What every pass uses.
+pub(crate) struct Tools {
+    pub(crate) client: Client,
+    pub(crate) settings: Settings,
+    pub(crate) lifetimes: Lifetimes,
+    pub(crate) teller: Teller,
+    pub(crate) rolls: RolloutSlots,
+    pub(crate) owners: Owners,
+    pub(crate) users: UserIndex,
+}
