@@ -175,7 +175,7 @@ settings! {
     RESTORE_EXCLUDE_LEASED_KEYS: "restore-exclude-leased-keys", "", None, Field("spec.replicas and spec.bootstrap"),
         "With --restore-from: exclude all leases and their keys, such as locks";
     RESTORE_EXCLUDE_PREFIX: "restore-exclude-prefix", "PREFIX", None, Field("spec.replicas and spec.bootstrap"),
-        "With --restore-from: exclude the keys that start with PREFIX; repeatable, and a list in the file";
+        "With --restore-from: exclude the keys that start with PREFIX; repeatable, and a list in the file; the variable holds one prefix";
     RETIRED_CLUSTERS: "retired-clusters", "ID,...", None, Operator,
         "Set by the operator in a recovery: never run or join these clusters, and rename a data directory of one to DIR-ID";
     RESUMED_CLUSTER: "resumed-cluster", "ID", None, Operator,

@@ -74,6 +74,7 @@ impl LiveKeys {
         exclusions: &Exclusions,
     ) -> Result<usize, Problem> {
         let (mut position, mut excluded) = (0_usize, 0);
+        let mut unmatched = exclusions.prefixes.clone();
         buckets.each(KEYS, |_, value| {
             let bit = 1 << (position % 64);
             if let Some(word) = self.bits.get_mut(position / 64).filter(|word| **word & bit != 0) {
@@ -81,11 +82,18 @@ impl LiveKeys {
                 if exclusions.matches(&kv.key, kv.lease) {
                     *word &= !bit;
                     excluded += 1;
+                    unmatched.retain(|prefix| !kv.key.starts_with(prefix));
                 }
             }
             position += 1;
             Ok(())
         })?;
+        for prefix in unmatched {
+            tracing::warn!(
+                ?prefix,
+                "no key starts with this excluded prefix; a prefix is literal, without wildcards or lists"
+            );
+        }
         self.count -= excluded;
         Ok(excluded)
     }

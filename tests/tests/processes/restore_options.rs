@@ -58,6 +58,9 @@ async fn no_member_has_an_excluded_key_of_an_etcd_snapshot_or_its_lease() -> Res
         ["--restore-exclude-leased-keys", "--restore-exclude-prefix=/sync,1/", "--restore-exclude-prefix=/x"];
     let mut cluster = restored(folder.path(), 3, &file, &flags).await?;
     ensure!(cluster.status(0).await?.excluded_keys == Some(2));
+    let log = cluster.member_mut(0)?.process.as_ref().context("no process")?.log();
+    let unmatched = Vec::from_iter(log.lines().filter(|line| line.contains("no key starts with")));
+    ensure!(matches!(unmatched[..], [line] if line.contains("/x")), "{unmatched:?}");
     for member in &cluster.members {
         let ctl = Etcdctl { endpoints: vec![member.client()] };
         let keys = ctl.said(&["get", "", "--prefix", "--consistency=s"]).await?;

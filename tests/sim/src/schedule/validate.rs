@@ -151,13 +151,14 @@ impl Kind {
             }
             Self::Database(DatabaseFault::Switchover { to }) => check("to", u64::from(*to), &PODS),
             Self::Database(DatabaseFault::Crash { target: Target::Pod(at), ms, .. }) => {
-                pod(at).and_then(|()| duration(ms))
+                pod(at).and(duration(ms))
             }
             Self::Database(DatabaseFault::Crash { ms, .. } | DatabaseFault::Hibernate { ms }) => duration(ms),
-            Self::Database(
-                DatabaseFault::Edit { .. } | DatabaseFault::Revert | DatabaseFault::StorageClass,
-            ) => Ok(()),
-            Self::PowerCutAll | Self::OperatorCrash | Self::ForgetRegister | Self::Roll => Ok(()),
+            Self::Database(_)
+            | Self::PowerCutAll
+            | Self::OperatorCrash
+            | Self::ForgetRegister
+            | Self::Roll => Ok(()),
         }
     }
 }
