@@ -39,7 +39,9 @@ pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decisio
     });
     let patience = if may_be_deadly { COMES_BACK_WITHIN } else { DEAD_AFTER };
     // While the quorum holds, the sidecar of the application's leader gets time to come back before that pod is updated out of turn.
-    let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some();
+    // The raft leader may miss one request, so the readiness probes count too.
+    let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some()
+        || voting.pods.values().filter(|pod| pod.serves).count() * 2 > voting.pods.len();
     let leader_waits = has_quorum
         && !mutant!(ApplicationLeaderTakenForDead)
         && voting.all_pods().filter(|pod| pod.outdated).count() > 1;

@@ -141,6 +141,16 @@ fn the_leaders_dead_sidecar_gets_a_minute_unless_it_is_last_or_the_quorum_needs_
 }
 
 #[test]
+fn the_leaders_dead_sidecar_keeps_its_minute_if_the_raft_leader_misses_one_request() {
+    let mut facts = updating("orders-0", &[0, 1, 2]);
+    silence(&mut facts, 0);
+    facts.pods.get_mut(&Ordinal(0)).unwrap().unhealthy_for = Duration::from_secs(10);
+    silence(&mut facts, 1);
+    facts.pods.get_mut(&Ordinal(1)).unwrap().serves = true;
+    assert!(matches!(plan(&facts), Decision::Wait(_)), "{:?}", plan(&facts));
+}
+
+#[test]
 fn a_storage_move_waits_for_the_application_unless_it_repairs_a_member() {
     let replace = Step::ReplaceVolume { pod: Ordinal(2), lost_node: false };
     let mut facts = led_by(healthy(3), "orders-0");
