@@ -72,6 +72,11 @@ fn what_the_api_server_or_the_operator_would_refuse_is_refused_with_its_field() 
         ("{template: {spec: {hostNetwork: yes}}}", "spec.template.spec.hostNetwork"),
         ("{sidecar: {env: [{name: OUTRIGGER_NAME, value: a}]}}", "spec.sidecar.env[0].name"),
         (schedule, "spec.backup.schedule"),
+        (
+            "{template: {spec: {containers: [{name: app, env: [{name: A, value: 5}]}]}}}",
+            "spec.template.spec.containers[0].env[0].value: invalid type: integer `5`, expected a string; quote it",
+        ),
+        ("{template: {spec: {containers: {name: app}}}}", "spec.template.spec.containers: invalid type: map"),
         ("{replica: 3}", "spec.replica: unknown field"),
         ("{replicas: 2}", "spec.replicas"),
         ("{consensus: {quota: 8Gi}}", "spec.storage.size"),
@@ -81,6 +86,27 @@ fn what_the_api_server_or_the_operator_would_refuse_is_refused_with_its_field() 
         outcome.ensure_refused(&[&format!("standard input: RaftCluster db: {field}")])?;
         assert_eq!(outcome.valid(), ["standard input: RaftCluster other"]);
     }
+    Ok(())
+}
+
+#[test]
+fn an_unknown_field_of_a_kubernetes_type_gives_a_warning() -> Result<()> {
+    let spec = "{template: {spec: {containers: [{name: app, imgae: app}]}}}";
+    let outcome = piped(&cluster("db, namspace: shop", spec))?;
+    for field in ["metadata.namspace", "spec.template.spec.containers[0].imgae"] {
+        assert!(outcome.stderr.contains(&format!("warning: {field}: unknown field")), "{outcome:?}");
+    }
+    assert_eq!(outcome.code, Some(0));
+    piped(&cluster("db, labels: {version: 1}", "{}"))?.ensure_refused(&["metadata.labels.version: "])
+}
+
+#[test]
+fn a_template_may_have_the_scalars_that_kubectl_accepts() -> Result<()> {
+    let spec = "{template: {metadata: {creationTimestamp: null}, spec: {terminationGracePeriodSeconds: 30.0, \
+        volumes: [{name: a, secret: {secretName: a, defaultMode: 0400, optional: yes}}], \
+        containers: [{name: app, resources: {limits: {cpu: 0.5, memory: 1000000000}}, readinessProbe: {tcpSocket: {port: 80}}}]}}}";
+    let outcome = piped(&cluster("db", spec))?;
+    assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""));
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! `kubectl outrigger check`: validates manifests as the API server and the operator would, without either of them.
 
+mod builtin;
 mod input;
 mod neighbors;
 
@@ -17,15 +18,16 @@ use crate::output;
 
 /// The help after the flags.
 const SCOPE: &str = "\
-It checks the CRD's schema and rules, and everything that the operator reports as SpecInvalid. Other objects in the input are compared \
+It checks the CRD's schema and rules, the types in spec.template, and everything that the operator reports as SpecInvalid. An unknown \
+field in spec.template or metadata gives a warning. Other objects in the input are compared \
 with the RaftCluster: its headless Service must suit the members, and none may have the name of a generated object.
 
-It cannot check what needs a cluster: the API server's validation of spec.template and spec.access.from, admission policies, quotas, \
+It cannot check what needs a cluster: the API server's validation of the values in spec.template and spec.access.from, admission policies, quotas, \
 and changes to an existing RaftCluster. `kubectl apply --dry-run=server` checks the last; the operator reports the others as ObjectRefused.";
 
 /// Printed after a success, so that it is not taken for more than it is.
 const NOT_CHECKED: &str =
-    "Not checked: the API server's validation of spec.template, admission policies and quotas. See --help.";
+    "Not checked: the values in spec.template, admission policies and quotas. See --help.";
 
 /// `kubectl outrigger check`.
 #[derive(clap::Args, Debug)]
@@ -43,8 +45,10 @@ pub(super) struct Check {
 pub(super) fn check(how: &Check, namespace: Option<&str>) -> ExitCode {
     // A closed pipe must not change the exit code.
     let print = |text: &str| output::line(&mut io::stdout(), &printable(text)).ok();
+    let report =
+        |text: &str| output::line(&mut io::stderr(), &format!("kubectl outrigger: {}", printable(text))).ok();
     let fail = |text: &str| {
-        output::line(&mut io::stderr(), &format!("kubectl outrigger: {}", printable(text))).ok();
+        report(text);
         ExitCode::FAILURE
     };
     let objects = match input::read(&how.filename, how.recursive, namespace) {
@@ -54,7 +58,11 @@ pub(super) fn check(how: &Check, namespace: Option<&str>) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for (index, object) in objects.iter().enumerate().filter(|(_, object)| object.is_cluster()) {
         let subject = format!("{}: {KIND} {}", object.source, object.name().unwrap_or("without a name"));
-        let mut problems = problems(object, &objects);
+        let builtin::Findings { errors, warnings } = builtin::check(&object.value);
+        for warning in warnings {
+            report(&format!("{subject}: warning: {warning}"));
+        }
+        let mut problems = if errors.is_empty() { problems(object, &objects) } else { errors };
         if let Some(first) =
             objects.iter().take(index).find(|other| other.is_cluster() && other.is_named_like(object))
         {
