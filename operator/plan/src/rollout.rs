@@ -36,7 +36,7 @@ pub struct Rollout {
     pub down: BTreeMap<Ordinal, Down>,
     /// The pod template has containers beside the sidecar.
     pub has_application: bool,
-    /// The pods that have not been ready for [`STANDBY_READY_FOR`].
+    /// The pods that have not been ready for [`STANDBY_READY_FOR`], or not in the same [`Topology`](crate::trackers::Topology).
     pub just_ready: BTreeSet<Ordinal>,
     /// The pods whose application PVCs are deleted once they are removed and the plan is settled.
     pub scaled_down_claims: BTreeSet<Ordinal>,

@@ -1,10 +1,14 @@
-//! Trackers across snapshots: how long a pod has been unwell, and how long a log has not advanced.
+//! Trackers across snapshots: how long a pod has been unwell, how long a log has not advanced, and since when the
+//! application has had the same leader and pods.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outrigger_mutants::mutant;
+
 use crate::facts::{Answer, Facts, MemberPhase, Pod};
 use crate::ids::{Index, MemberId, Ordinal};
+use crate::rollout::{Leader, STANDBY_READY_FOR};
 
 /// Since when each pod has been unwell.
 ///
@@ -67,6 +71,33 @@ impl Stuck {
             if let Answer::Report(report) = &pod.answer {
                 let since = self.0.get(&report.member);
                 pod.stuck_for = since.map_or(Duration::ZERO, |(_, since)| now.saturating_sub(*since));
+            }
+        }
+    }
+}
+
+/// Since when the application has had the same leader and the same pods.
+///
+/// A standby can stay ready through a failover or the removal of another standby, but cannot take over until the leader has chosen it.
+#[derive(Debug, Default)]
+pub struct Topology {
+    leader: Leader,
+    pods: Vec<String>,
+    since: Duration,
+}
+
+impl Topology {
+    /// Counts all pods as only just ready for [`STANDBY_READY_FOR`] after a change. `now` is on a monotonic clock.
+    pub fn note(&mut self, facts: &mut Facts, now: Duration) {
+        let pods: Vec<String> =
+            facts.sets().flat_map(|set| set.pods.keys().map(|pod| set.name.pod(*pod))).collect();
+        if self.leader != facts.rollout.leader || self.pods != pods {
+            *self = Self { leader: facts.rollout.leader.clone(), pods, since: now };
+        }
+        if now.saturating_sub(self.since) < STANDBY_READY_FOR && !mutant!(ApplicationTopologyIgnored) {
+            facts.rollout.just_ready.extend(facts.pods.keys());
+            if let Some(learners) = &mut facts.learners {
+                learners.rollout.just_ready.extend(learners.pods.keys());
             }
         }
     }

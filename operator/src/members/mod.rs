@@ -6,7 +6,7 @@ pub use self::execute::{Work, call};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
-pub use outrigger_plan::trackers::{LostNodes, Stuck, Unwell};
+pub use outrigger_plan::trackers::{LostNodes, Stuck, Topology, Unwell};
 
 use crate::admin_client::{AdminClients, Callee};
 use crate::cluster::facts::Answer;

@@ -213,6 +213,8 @@ mutants! {
     ApplicationLeaderTakenForDead = "application-leader-taken-for-dead",
     /// the application's leader restarts although a standby has only just become ready
     ApplicationStandbyNotAwaited = "application-standby-not-awaited",
+    /// the application's leader restarts just after a failover or the removal of a standby
+    ApplicationTopologyIgnored = "application-topology-ignored",
     /// the application's leader restarts while a newer template is being applied
     ApplicationTemplateUntried = "application-template-untried",
     /// an update goes on during a failover

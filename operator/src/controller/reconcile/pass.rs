@@ -44,7 +44,7 @@ use crate::controller::users::UsersMemory;
 use crate::crd::backup::BackupSummary;
 use crate::crd::conditions::Verdict;
 use crate::crd::{Phase, RaftCluster, RaftClusterStatus};
-use crate::members::Stuck;
+use crate::members::{Stuck, Topology};
 
 /// The wait after a step, whose effect can soon be seen.
 pub(crate) const AFTER_A_STEP: Duration = Duration::from_millis(250);
@@ -64,6 +64,7 @@ pub(crate) struct Memory {
     has_no_learners: bool,
     stuck: Stuck,
     one_ready: OneReady,
+    topology: Topology,
     placement: Placement,
     budgets: Budgets,
     written: Written,

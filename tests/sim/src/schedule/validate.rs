@@ -149,16 +149,22 @@ impl Kind {
             Self::Roll if schedule.database => {
                 Err("the run has a database: edit its template instead".to_owned())
             }
-            Self::Database(DatabaseFault::Switchover { to }) => check("to", u64::from(*to), &PODS),
-            Self::Database(DatabaseFault::Crash { target: Target::Pod(at), ms, .. }) => {
-                pod(at).and(duration(ms))
+            Self::Database(fault) => fault.validate(),
+            Self::PowerCutAll | Self::OperatorCrash | Self::ForgetRegister | Self::Roll => Ok(()),
+        }
+    }
+}
+
+impl DatabaseFault {
+    fn validate(self) -> Result<(), String> {
+        let duration = |ms: u32| check("ms", u64::from(ms), &DURATION_MS);
+        match self {
+            Self::Switchover { to } => check("to", u64::from(to), &PODS),
+            Self::Crash { target: Target::Pod(pod), ms, .. } => {
+                check("pod", u64::from(pod), &PODS).and(duration(ms))
             }
-            Self::Database(DatabaseFault::Crash { ms, .. } | DatabaseFault::Hibernate { ms }) => duration(ms),
-            Self::Database(_)
-            | Self::PowerCutAll
-            | Self::OperatorCrash
-            | Self::ForgetRegister
-            | Self::Roll => Ok(()),
+            Self::Crash { ms, .. } | Self::Hibernate { ms } => duration(ms),
+            Self::Edit { .. } | Self::Revert | Self::StorageClass => Ok(()),
         }
     }
 }

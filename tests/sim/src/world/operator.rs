@@ -16,7 +16,7 @@ use outrigger_plan::facts::{
 use outrigger_plan::founding::Founding;
 use outrigger_plan::ids::{ClusterId, ClusterName, Ordinal};
 use outrigger_plan::keep;
-use outrigger_plan::trackers::{Stuck, Unwell};
+use outrigger_plan::trackers::{Stuck, Topology, Unwell};
 use outrigger_shell::founding::Founding as FoundingRequest;
 
 use super::claims::by_hand;
@@ -68,6 +68,7 @@ struct Operator {
     pass: Option<Pass>,
     unwell: Unwell,
     stuck: Stuck,
+    topology: Topology,
     has_decided: bool,
 }
 
@@ -283,6 +284,9 @@ impl World {
         let is_first = !std::mem::replace(&mut this.has_decided, true);
         if self.schedule.database {
             self.add_database(&mut pass.facts, is_first);
+        }
+        if let Some(this) = self.operator.operators.get_mut(operator) {
+            this.topology.note(&mut pass.facts, now);
         }
         let (of_voters, of_learners) = (keep::changes(&pass.facts), keep::learner_changes(&pass.facts));
         self.keep_claims(0, of_voters, &mut pass.facts);

@@ -6,6 +6,7 @@ use crate::decide::tests::{act, wait};
 use crate::decide::{Decision, Step, plan};
 use crate::ids::Index;
 use crate::rollout::Down;
+use crate::trackers::Topology;
 
 /// Three voters, of which pod 1 leads raft, with these pods outdated.
 fn updating(leader: &str, left: &[u8]) -> Facts {
@@ -76,6 +77,24 @@ fn a_leader_whose_member_lags_does_not_go_first() {
     assert_eq!(wait(&facts), Wait::MembersUnwell { pods: vec!["orders-2".to_owned()] });
     facts.rollout.disruption_allowed = [Ordinal(2)].into();
     assert_eq!(act(&facts), restart(2));
+}
+
+#[test]
+fn the_leader_waits_after_a_failover_or_a_removal_although_its_standbys_stayed_ready() {
+    let after = updating("orders-2", &[2]);
+    for before in [updating("orders-0", &[2]), with_learners(after.clone(), 1)] {
+        let mut topology = Topology::default();
+        let mut decide = |facts: &Facts, seconds| {
+            let mut facts = facts.clone();
+            topology.note(&mut facts, Duration::from_secs(seconds));
+            plan(&facts)
+        };
+        decide(&before, 0);
+        for seconds in [100, 114] {
+            assert!(matches!(decide(&after, seconds), Decision::Wait(Wait::ApplicationLeaderLast { .. })));
+        }
+        assert_eq!(decide(&after, 115), Decision::Act(restart(2)));
+    }
 }
 
 #[test]

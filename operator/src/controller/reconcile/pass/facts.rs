@@ -54,6 +54,7 @@ pub(super) async fn gather(
     availability::note_leader(&mut facts, live, &Vec::from_iter(objects.pods()), &reported, now.0);
     memory.stuck.note(&mut facts, members::now());
     memory.one_ready.note(&mut facts, members::now());
+    memory.topology.note(&mut facts, members::now());
     Ok(facts)
 }
 

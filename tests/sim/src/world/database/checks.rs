@@ -229,7 +229,8 @@ impl World {
     }
 
     fn can_lead(&self) -> bool {
-        (0..PODS).any(|pod| self.database.patroni.can_lead(pod))
+        // Patroni retries through an election of raft.
+        (0..PODS).any(|pod| self.database.patroni.can_lead(pod, self.now.saturating_sub(NOTICED_WITHIN)))
     }
 
     fn is_accountable(&self) -> bool {

@@ -99,11 +99,11 @@ impl Patroni {
         self.sync?.1
     }
 
-    /// Whether a pod leads, or would as soon as the leader key is free.
-    pub(super) fn can_lead(&self, pod: u8) -> bool {
+    /// Whether a pod leads, or would as soon as the leader key is free. It must have reached its sidecar at `since` or later.
+    pub(super) fn can_lead(&self, pod: u8, since: Time) -> bool {
         let node = self.node(pod);
         let is_listed = |(leader, standby)| node.writes.is_some() && (leader == pod || standby == Some(pod));
-        node.role != Role::Stopped && node.has_store && self.sync.is_none_or(is_listed)
+        node.role != Role::Stopped && node.reached_store_at >= since && self.sync.is_none_or(is_listed)
     }
 
     pub(super) fn is_streaming(&self, pod: u8, now: Time) -> bool {
@@ -193,7 +193,7 @@ impl Patroni {
             Lock::Free { race_at } => race_at <= now,
             Lock::Held { pod: holder, .. } => holder == pod,
         };
-        if may_take_lock && self.can_lead(pod) {
+        if may_take_lock && self.can_lead(pod, now) {
             self.lock = Lock::Held { pod, expires_at: now + TTL };
             self.sync = Some((pod, None));
             self.change(pod, |node| (node.role, node.writes) = (Role::Primary, node.writes.or(Some(0))));
