@@ -66,8 +66,10 @@ async fn create(kubectl: &Kubectl) -> Result<Subject> {
     });
     kubectl.apply(&claim.to_string()).await?;
     let backup = json!({"to": {"persistentVolumeClaim": {"claimName": "backups"}}});
-    Subject::create(kubectl, NAME, &json!({"learners": 1, "tls": {"mode": "Permissive"}, "backup": backup}))
-        .await
+    let spec = json!({
+        "learners": 1, "tls": {"mode": "Permissive"}, "backup": backup, "leaderService": {"ports": [{"port": 2379}]},
+    });
+    Subject::create(kubectl, NAME, &spec).await
 }
 
 /// Runs the queries of all variables and panels, and returns their number.
