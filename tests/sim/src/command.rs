@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 
 use crate::coverage::{BOUNDARIES, DATABASE, LASTING, LEARNERS, STEPS, VALUES, VERSIONS};
-use crate::generate::Shape;
+use crate::generate::{SEEDS_PER_DATABASE, Shape};
 use crate::input::{BadInput, Many, One, What, asked, make_room};
 use crate::input::{SHRINKING_RUNS, ShapeArgs, chosen};
 use crate::runs::{Plan, Total, note_panics, run, run_seeds};
@@ -114,8 +114,9 @@ fn mutants(only: &[String], seeds: u64, threads: usize, shape: ShapeArgs) -> any
     let tried = chosen.len();
     for mutant in chosen {
         let only_databases = mutant.name().starts_with("application-");
+        let last = if only_databases { seeds.saturating_mul(SEEDS_PER_DATABASE) } else { seeds };
         let mut hunt =
-            Hunt { name: mutant.name(), next: 1, last: seeds, threads, shape: shape.into(), only_databases };
+            Hunt { name: mutant.name(), next: 1, last, threads, shape: shape.into(), only_databases };
         let mut total = hunt.next_failure();
         all_runs.merge(&total);
         if total.failures.is_empty() {

@@ -6,7 +6,7 @@
 mod database;
 mod learners;
 
-pub use database::has_database;
+pub use database::{SEEDS_PER_DATABASE, has_database};
 
 use crate::random::Random;
 use crate::schedule::{Fault, Kind, Schedule, ValueCall};

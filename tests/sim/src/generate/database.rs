@@ -8,10 +8,13 @@ use crate::schedule::{Container, DatabaseFault, FIRST_LEARNER, Fault, Kind, Sche
 
 const PURPOSE: u64 = 0x5c4e_da7a;
 
-/// Whether a seed describes a run with a database: one in six does.
+/// One seed in this many describes a run with a database.
+pub const SEEDS_PER_DATABASE: u64 = 6;
+
+/// Whether a seed describes a run with a database.
 #[must_use]
 pub fn has_database(seed: u64) -> bool {
-    seed % 6 == 5
+    seed % SEEDS_PER_DATABASE == SEEDS_PER_DATABASE - 1
 }
 
 pub(super) fn schedule(seed: u64, shape: Shape) -> Schedule {
@@ -83,6 +86,9 @@ fn sequels(fault: &Fault, random: &mut Random) -> Vec<Fault> {
     if let Kind::Database(DatabaseFault::Edit { broken: true, .. }) = fault.kind {
         let at_ms = fault.at_ms + random.within(5_000, 150_000);
         faults.push(Fault { at_ms, kind: Kind::Database(DatabaseFault::Revert) });
+        // After a hibernation every pod has the broken template, so the revert starts without a primary.
+        let hibernate = Kind::Database(DatabaseFault::Hibernate { ms: 15_000 });
+        faults.extend(random.chance(200).then_some(Fault { at_ms: fault.at_ms + 1_000, kind: hibernate }));
     }
     if let Kind::Database(DatabaseFault::Crash { target: Target::Primary, .. }) = fault.kind {
         faults.extend(
