@@ -83,18 +83,21 @@ impl Stuck {
 pub struct Topology {
     leader: Leader,
     pods: Vec<String>,
-    since: Duration,
+    settled_at: Duration,
 }
 
 impl Topology {
-    /// Counts all pods as only just ready for [`STANDBY_READY_FOR`] after a change. `now` is on a monotonic clock.
+    /// Counts all pods as only just ready for [`STANDBY_READY_FOR`] after a change of the pods. A new leader doubles that,
+    /// because the standbys have to follow it first. `now` is on a monotonic clock.
     pub fn note(&mut self, facts: &mut Facts, now: Duration) {
         let pods: Vec<String> =
             facts.sets().flat_map(|set| set.pods.keys().map(|pod| set.name.pod(*pod))).collect();
         if self.leader != facts.rollout.leader || self.pods != pods {
-            *self = Self { leader: facts.rollout.leader.clone(), pods, since: now };
+            let wait = STANDBY_READY_FOR * if self.leader == facts.rollout.leader { 1 } else { 2 };
+            let settled_at = self.settled_at.max(now + wait);
+            *self = Self { leader: facts.rollout.leader.clone(), pods, settled_at };
         }
-        if now.saturating_sub(self.since) < STANDBY_READY_FOR && !mutant!(ApplicationTopologyIgnored) {
+        if now < self.settled_at && !mutant!(ApplicationTopologyIgnored) {
             facts.rollout.just_ready.extend(facts.pods.keys());
             if let Some(learners) = &mut facts.learners {
                 learners.rollout.just_ready.extend(learners.pods.keys());

@@ -121,11 +121,17 @@ func (c cluster) runtime(n node) component {
 		c.built("containerd", "containerd"), "--config", config}}}
 }
 
+// privateDevicePlugins runs a kubelet with its own /var/lib/kubelet. The device plugin socket is there whatever
+// --root-dir says, and kubelets that start together race for it. All other mounts stay shared with containerd.
+const privateDevicePlugins = `mount --make-slave /var/lib && mkdir -p /var/lib/kubelet && ` +
+	`mount -t tmpfs -o mode=755 tmpfs /var/lib/kubelet && exec "$@"`
+
 // agents are a node's parts that need the API server.
 func (c cluster) agents(n node) []component {
 	kubelet, proxy := c.path(n.name, "kubelet.yaml"), c.path(n.name, "kube-proxy.yaml")
 	return []component{
 		{health: "http://127.0.0.1:10248/healthz", process: process{name: "kubelet." + n.name, within: n.name, files: []string{kubelet}, args: []string{
+			"unshare", "--mount", "--propagation", "unchanged", "sh", "-c", privateDevicePlugins, "kubelet",
 			c.built("kubernetes", "kubelet"),
 			"--config=" + kubelet,
 			"--kubeconfig=" + c.kubeconfig("kubelet."+n.name),

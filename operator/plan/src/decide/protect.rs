@@ -51,13 +51,14 @@ pub(super) fn may_bring_back_leader(live: &Live<'_>, pod: Ordinal) -> bool {
 
 /// The reason not to restart a pod for a new template.
 pub(super) fn before_update(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
-    if leads(live.voting, live.facts, pod) {
-        return leader_last(live, pod, is_outdated);
-    }
-    // Any running pod may be the one that is being promoted.
-    let may_take_over = !live.facts.rollout.down.contains_key(&pod) && !is_allowed(live.facts, pod);
-    (may_take_over && is_failing_over(live.voting) && !mutant!(ApplicationFailoverNotAwaited))
-        .then_some(Wait::AwaitingFailover)
+    let is_leader = leads(live.voting, live.facts, pod);
+    // Any running pod may be the one that is being promoted, and a crashed leader resumes while it holds its key.
+    let may_take_over =
+        is_leader || (!live.facts.rollout.down.contains_key(&pod) && !is_allowed(live.facts, pod));
+    let awaits_failover =
+        may_take_over && is_failing_over(live.voting) && !mutant!(ApplicationFailoverNotAwaited);
+    let as_leader = is_leader.then(|| leader_last(live, pod, is_outdated)).flatten();
+    as_leader.or(awaits_failover.then_some(Wait::AwaitingFailover))
 }
 
 /// The reason not to restart a pod with a sidecar volume of another storage class.

@@ -13,6 +13,7 @@ use super::wait::Wait;
 use crate::facts::{Facts, FaultKind, Pod, Report};
 use crate::ids::Ordinal;
 use crate::readiness;
+use crate::rollout::Down;
 
 /// After this time a silent pod counts as dead; one late answer proves nothing.
 pub(super) const DEAD_AFTER: Duration = Duration::from_secs(5);
@@ -32,16 +33,25 @@ pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decisio
     }
     let silent = |pod: &Ordinal| facts.report(*pod).is_none();
     let dead = |fact: &Pod, after: Duration| !fact.serves && fact.unhealthy_for >= after;
-    let may_be_deadly = facts.pods.iter().any(|(pod, fact)| {
-        let killed_sidecar = silent(pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none();
-        let broke_application = fact.serves && !readiness::works(facts, *pod);
-        !fact.outdated && (killed_sidecar || broke_application)
-    });
-    let patience = if may_be_deadly { COMES_BACK_WITHIN } else { DEAD_AFTER };
-    // While the quorum holds, the sidecar of the application's leader gets time to come back before that pod is updated out of turn.
     // The raft leader may miss one request, so the readiness probes count too.
     let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some()
         || voting.pods.values().filter(|pod| pod.serves).count() * 2 > voting.pods.len();
+    let doubt = |(pod, fact): (&Ordinal, &Pod)| {
+        let killed_sidecar = silent(pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none();
+        let is_unready = fact.serves && !readiness::works(facts, *pod);
+        let crashes = facts.rollout.down.get(pod) == Some(&Down::Crashing);
+        if killed_sidecar || (is_unready && (has_quorum || crashes)) {
+            COMES_BACK_WITHIN
+        } else if is_unready {
+            // The application may only lack the quorum that this restart brings back.
+            protect::FAILOVER_WITHIN
+        } else {
+            DEAD_AFTER
+        }
+    };
+    let patience =
+        facts.pods.iter().filter(|(_, fact)| !fact.outdated).map(doubt).max().unwrap_or(DEAD_AFTER);
+    // While the quorum holds, the sidecar of the application's leader gets time to come back before that pod is updated out of turn.
     let leader_waits = has_quorum
         && !mutant!(ApplicationLeaderTakenForDead)
         && voting.all_pods().filter(|pod| pod.outdated).count() > 1;

@@ -82,7 +82,7 @@ fn a_leader_whose_member_lags_does_not_go_first() {
 #[test]
 fn the_leader_waits_after_a_failover_or_a_removal_although_its_standbys_stayed_ready() {
     let after = updating("orders-2", &[2]);
-    for before in [updating("orders-0", &[2]), with_learners(after.clone(), 1)] {
+    for (before, until) in [(updating("orders-0", &[2]), 130), (with_learners(after.clone(), 1), 115)] {
         let mut topology = Topology::default();
         let mut decide = |facts: &Facts, seconds| {
             let mut facts = facts.clone();
@@ -90,10 +90,10 @@ fn the_leader_waits_after_a_failover_or_a_removal_although_its_standbys_stayed_r
             plan(&facts)
         };
         decide(&before, 0);
-        for seconds in [100, 114] {
+        for seconds in [100, until - 1] {
             assert!(matches!(decide(&after, seconds), Decision::Wait(Wait::ApplicationLeaderLast { .. })));
         }
-        assert_eq!(decide(&after, 115), Decision::Act(restart(2)));
+        assert_eq!(decide(&after, until), Decision::Act(restart(2)));
     }
 }
 
@@ -131,6 +131,36 @@ fn an_update_waits_a_minute_for_a_failover_and_not_for_a_leader_that_never_was()
     only_ready(&mut facts, &[0, 1]);
     facts.rollout.down = [(Ordinal(2), Down::Crashing)].into();
     assert_eq!(act(&facts), restart(2), "a crashing pod is not being promoted");
+}
+
+#[test]
+fn a_crashed_leader_is_not_restarted_while_it_may_resume() {
+    let mut facts = updating("orders-2", &[2]);
+    lose_leader(&mut facts, Some(20));
+    facts.rollout.leader = Leader::Pod { name: "orders-2".to_owned(), is_ready: false };
+    only_ready(&mut facts, &[0, 1]);
+    facts.rollout.down = [(Ordinal(2), Down::Crashing)].into();
+    assert_eq!(wait(&facts), Wait::AwaitingFailover);
+    facts.rollout.no_endpoint_for = Some(FAILOVER_WITHIN);
+    assert_eq!(act(&facts), restart(2));
+}
+
+#[test]
+fn a_revert_restores_the_quorum_although_the_application_is_not_ready_without_one() {
+    let dead_for = |seconds, down: &[(Ordinal, Down)]| {
+        let mut facts = updating("", &[0, 1]);
+        lose_leader(&mut facts, None);
+        only_ready(&mut facts, &[]);
+        facts.rollout.down = down.iter().copied().collect();
+        for pod in [0, 1] {
+            silence(&mut facts, pod);
+            facts.pods.get_mut(&Ordinal(pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
+        }
+        plan(&facts)
+    };
+    assert!(matches!(dead_for(59, &[]), Decision::Wait(_)));
+    assert_eq!(dead_for(60, &[]), Decision::Act(restart(0)));
+    assert!(matches!(dead_for(299, &[(Ordinal(2), Down::Crashing)]), Decision::Wait(_)));
 }
 
 #[test]

@@ -27,6 +27,8 @@ pub(super) struct Patroni {
     sync: Option<(u8, Option<u8>)>,
     /// The primary's `synchronous_standby_names`, and when it writes that to the `/sync` key.
     named: Option<(u8, Time)>,
+    /// The `/failover` key: the pod that a switchover is to promote.
+    candidate: Option<u8>,
     /// The number of acknowledged writes.
     pub(super) acknowledged: u64,
 }
@@ -70,6 +72,7 @@ impl Patroni {
             lock: Lock::Free { race_at: 0 },
             sync: None,
             named: None,
+            candidate: None,
             acknowledged: 0,
         }
     }
@@ -134,7 +137,7 @@ impl Patroni {
         self.kill(pod);
     }
 
-    /// Makes a streaming standby the only one that can be promoted next, and demotes the primary. Returns false if that is refused.
+    /// Makes a streaming standby the synchronous one and the candidate, and demotes the primary. Returns false if that is refused.
     pub(super) fn switch_over(&mut self, to: u8, now: Time) -> bool {
         let is_possible =
             |from: &u8| self.node(*from).has_store && self.node(to).has_store && self.is_streaming(to, now);
@@ -142,7 +145,7 @@ impl Patroni {
         let writes = self.node(from).writes;
         self.change(to, |node| node.writes = writes);
         self.demote(from);
-        self.sync = Some((to, None));
+        (self.sync, self.candidate) = (Some((from, Some(to))), Some(to));
         self.release(now);
         true
     }
@@ -193,7 +196,10 @@ impl Patroni {
             Lock::Free { race_at } => race_at <= now,
             Lock::Held { pod: holder, .. } => holder == pod,
         };
-        if may_take_lock && self.can_lead(pod, now) {
+        // The former primary resumes if the candidate is gone.
+        let defers = self.candidate.is_some_and(|other| other != pod && self.can_lead(other, now));
+        if may_take_lock && !defers && self.can_lead(pod, now) {
+            self.candidate = None;
             self.lock = Lock::Held { pod, expires_at: now + TTL };
             self.sync = Some((pod, None));
             self.change(pod, |node| (node.role, node.writes) = (Role::Primary, node.writes.or(Some(0))));
