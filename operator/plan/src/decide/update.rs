@@ -33,14 +33,12 @@ pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decisio
     }
     let silent = |pod: &Ordinal| facts.report(*pod).is_none();
     let dead = |fact: &Pod, after: Duration| !fact.serves && fact.unhealthy_for >= after;
-    // The raft leader may miss one request, so the readiness probes count too.
-    let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some()
-        || voting.pods.values().filter(|pod| pod.serves).count() * 2 > voting.pods.len();
+    let knows_leader = voting.reports().any(|(_, report)| report.leader.is_some());
     let doubt = |(pod, fact): (&Ordinal, &Pod)| {
         let killed_sidecar = silent(pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none();
         let is_unready = fact.serves && !readiness::works(facts, *pod);
         let crashes = facts.rollout.down.get(pod) == Some(&Down::Crashing);
-        if killed_sidecar || (is_unready && (has_quorum || crashes)) {
+        if killed_sidecar || (is_unready && (knows_leader || crashes)) {
             COMES_BACK_WITHIN
         } else if is_unready {
             // The application may only lack the quorum that this restart brings back.
@@ -52,6 +50,9 @@ pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decisio
     let patience =
         facts.pods.iter().filter(|(_, fact)| !fact.outdated).map(doubt).max().unwrap_or(DEAD_AFTER);
     // While the quorum holds, the sidecar of the application's leader gets time to come back before that pod is updated out of turn.
+    // The raft leader may miss one request, so the readiness probes count too.
+    let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some()
+        || voting.pods.values().filter(|pod| pod.serves).count() * 2 > voting.pods.len();
     let leader_waits = has_quorum
         && !mutant!(ApplicationLeaderTakenForDead)
         && voting.all_pods().filter(|pod| pod.outdated).count() > 1;

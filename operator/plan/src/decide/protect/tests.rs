@@ -152,6 +152,7 @@ fn a_revert_restores_the_quorum_although_the_application_is_not_ready_without_on
         lose_leader(&mut facts, None);
         only_ready(&mut facts, &[]);
         facts.rollout.down = down.iter().copied().collect();
+        edit(&mut facts, 2, |report| report.leader = None);
         for pod in [0, 1] {
             silence(&mut facts, pod);
             facts.pods.get_mut(&Ordinal(pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);

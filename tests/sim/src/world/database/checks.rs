@@ -76,9 +76,8 @@ impl History {
 impl World {
     pub(super) fn follow_history(&mut self, has_quorum: bool) {
         let (now, is_stopped) = (self.now, self.database.pods.is_empty());
+        let is_served = self.has_ready_primary();
         let (patroni, history) = (&self.database.patroni, &mut self.database.history);
-        let is_served =
-            patroni.primary().and_then(|pod| self.database.pods.get(&pod)).is_some_and(|pod| pod.is_ready);
         if !has_quorum {
             history.disturbed_at = now;
         }
@@ -229,8 +228,14 @@ impl World {
     }
 
     fn can_lead(&self) -> bool {
-        // Patroni retries through an election of raft.
-        (0..PODS).any(|pod| self.database.patroni.can_lead(pod, self.now.saturating_sub(NOTICED_WITHIN)))
+        // Patroni retries through an election of raft, and a primary through the restart of its sidecar.
+        let since = self.now.saturating_sub(NOTICED_WITHIN);
+        self.has_ready_primary() || (0..PODS).any(|pod| self.database.patroni.can_lead(pod, since))
+    }
+
+    fn has_ready_primary(&self) -> bool {
+        let primary = self.database.patroni.primary().and_then(|pod| self.database.pods.get(&pod));
+        primary.is_some_and(|pod| pod.is_ready)
     }
 
     fn is_accountable(&self) -> bool {
