@@ -82,7 +82,8 @@ impl Stuck {
 #[derive(Debug, Default)]
 pub struct Topology {
     leader: Leader,
-    pods: Vec<String>,
+    /// Each pod, and whether its StatefulSet still asks for it.
+    pods: Vec<(String, bool)>,
     settled_at: Duration,
 }
 
@@ -90,8 +91,10 @@ impl Topology {
     /// Counts all pods as only just ready for [`STANDBY_READY_FOR`] after a change of the pods. A new leader doubles that,
     /// because the standbys have to follow it first. `now` is on a monotonic clock.
     pub fn note(&mut self, facts: &mut Facts, now: Duration) {
-        let pods: Vec<String> =
-            facts.sets().flat_map(|set| set.pods.keys().map(|pod| set.name.pod(*pod))).collect();
+        let pods: Vec<(String, bool)> = facts
+            .sets()
+            .flat_map(|set| set.pods.keys().map(|pod| (set.name.pod(*pod), pod.0 < set.pods_wanted)))
+            .collect();
         if self.leader != facts.rollout.leader || self.pods != pods {
             let wait = STANDBY_READY_FOR * if self.leader == facts.rollout.leader { 1 } else { 2 };
             let settled_at = self.settled_at.max(now + wait);

@@ -98,6 +98,15 @@ fn the_leader_waits_after_a_failover_or_a_removal_although_its_standbys_stayed_r
 }
 
 #[test]
+fn the_leader_waits_from_the_moment_that_a_standby_starts_to_terminate() {
+    let (mut topology, mut facts) = (Topology::default(), with_learners(updating("orders-2", &[2]), 2));
+    topology.note(&mut facts.clone(), Duration::ZERO);
+    learners(&mut facts).pods_wanted = 1;
+    topology.note(&mut facts, Duration::from_secs(100));
+    assert_eq!(facts.rollout.just_ready.len(), 3);
+}
+
+#[test]
 fn the_leader_waits_until_a_standby_can_take_over_with_a_template_that_was_tried() {
     type Change = fn(&mut Facts);
     let rows: [(&str, Change); 5] = [
