@@ -28,6 +28,60 @@ impl Extent {
     }
 }
 
+/// Identifies the value of one version of a key on every member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ValueId {
+    /// The key.
+    pub key: Bytes,
+    /// The revision that wrote the value.
+    pub revision: i64,
+    /// Its length.
+    pub len: u32,
+    /// Its CRC-32C.
+    pub crc: u32,
+}
+
+impl ValueId {
+    /// Whether these bytes have the value's length and checksum.
+    #[must_use]
+    pub fn matches(&self, value: &[u8]) -> bool {
+        value.len() == self.len as usize && crc32c::crc32c(value) == self.crc
+    }
+}
+
+/// The version of a key that a stored value belongs to.
+pub trait Owner: Debug {
+    /// What another member needs to find its copy.
+    fn id(&self) -> ValueId;
+
+    /// Points every view to a copy of the value.
+    fn move_to(&self, place: Place);
+}
+
+/// A value in a file, with what its repair needs.
+#[derive(Clone, Copy, Debug)]
+pub struct ValueRef<'a> {
+    /// Its bytes in the file.
+    pub extent: Extent,
+    /// Its version.
+    pub owner: &'a dyn Owner,
+}
+
+/// A state of the keyspace, as a source of values for repairs.
+pub trait Copies: Send + Sync + Debug {
+    /// The revision of its last write.
+    fn last_revision(&self) -> i64;
+
+    /// Its copy of a value, unless that is damaged or gone. A copy may outlive its compaction for a moment. May block.
+    fn copy_of(&self, id: &ValueId) -> Option<Bytes>;
+
+    /// Whether a compaction has dropped this version.
+    fn has_compacted(&self, id: &ValueId) -> bool;
+
+    /// The same state for another thread.
+    fn share(&self) -> Arc<dyn Copies>;
+}
+
 /// Whether a read may wait for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -52,22 +106,35 @@ pub struct CacheSlot(pub u32);
 
 /// Reads the values of one file, and verifies each checksum.
 ///
-/// A member that cannot read a value can neither apply nor serve, so a failed read does not return.
+/// A blocking read repairs a damaged value. If it cannot, it does not return: the member can neither apply nor serve without the value.
 pub trait ValueSource: Send + Sync + Debug {
     /// Reads a value through the cache, and updates its slot. May block.
-    fn read(&self, extent: Extent, slot: &mut CacheSlot) -> Bytes;
+    ///
+    /// The applier passes its `view`, from which the member serves the repairs of its peers while the applier waits for its own.
+    fn read(&self, value: ValueRef<'_>, slot: &mut CacheSlot, view: Option<&dyn Copies>) -> Bytes;
 
     /// Reads a value for a pass over the whole keyspace, without caching it. May block.
-    fn read_once(&self, extent: Extent) -> Bytes;
+    fn read_once(&self, value: ValueRef<'_>) -> Bytes;
 
-    /// As [`ValueSource::read`], but returns `None` instead of waiting for the disk.
+    /// As [`ValueSource::read`], but returns `None` instead of waiting for the disk or a repair.
     fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes>;
 
-    /// Reads the `len` bytes after `progress`, and advances it. The last part is returned only if the whole value was intact.
-    fn read_part(&self, extent: Extent, progress: &mut Progress, len: u32, access: Access) -> Option<Bytes> {
+    /// As [`ValueSource::read_once`], but returns `None` instead of repairing the value.
+    fn read_if_intact(&self, extent: Extent) -> Option<Bytes> {
+        self.try_read(extent, &mut CacheSlot::default())
+    }
+
+    /// Reads the `len` bytes after `progress`, and advances it. The last part is returned only if all parts were intact.
+    fn read_part(
+        &self,
+        value: ValueRef<'_>,
+        progress: &mut Progress,
+        len: u32,
+        access: Access,
+    ) -> Option<Bytes> {
         let value = match access {
-            Access::Blocking => self.read_once(extent),
-            Access::NonBlocking => self.try_read(extent, &mut CacheSlot::default())?,
+            Access::Blocking => self.read_once(value),
+            Access::NonBlocking => self.try_read(value.extent, &mut CacheSlot::default())?,
         };
         let start = progress.bytes as usize;
         progress.bytes += len;

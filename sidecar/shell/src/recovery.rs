@@ -6,7 +6,7 @@ use std::sync::Arc;
 use outrigger_core::applier::{Applier, ApplyTask};
 use outrigger_core::error::Fatal;
 use outrigger_core::level::Level;
-use outrigger_core::log::{Recovered as RecoveredLog, Seed};
+use outrigger_core::log::{ConfState, Recovered as RecoveredLog, Seed};
 use outrigger_core::mvcc::KeySpace;
 use outrigger_core::node::{Buffers, Node, NodeConfig};
 use outrigger_core::rebuild::{Rebuild, forms};
@@ -105,6 +105,13 @@ pub fn recover(
     store.discard_unmarked(opened.recovered.snapshot.as_ref()).map_err(SnapshotError::from)?;
     let log = opened.recovered.clone();
     let seeds = log.seeds.clone();
+    if let Some(mark) = &log.snapshot {
+        let ConfState { voters, learners, .. } =
+            Snapshots::new(store.clone()).header(mark.into())?.conf_state;
+        if voters.len() + learners.len() > 1 {
+            store.values().open_damaged_files();
+        }
+    }
     let restored = restore(&opened, &store, config.cluster)?;
     let (rebuild, applier) = replay(&mut opened, restored, config)?;
     let wanted = rebuild.tail_wanted();

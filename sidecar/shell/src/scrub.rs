@@ -33,7 +33,7 @@ impl Scrub {
         now >= self.next_step
     }
 
-    /// Reads the next values; a damaged one ends the member. Blocks.
+    /// Reads the next values, which repairs a damaged one. Blocks.
     pub fn step(&mut self, now: Duration, view: &View) {
         let (mut rows, mut bytes) = (0, 0);
         while rows < STEP_ROWS && bytes < STEP_BYTES && !self.scan.is_over() {

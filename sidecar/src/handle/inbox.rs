@@ -137,6 +137,12 @@ impl NodeHandle {
         self.published.view().await
     }
 
+    /// As [`NodeHandle::view`], but `None` instead of waiting for the applier.
+    #[must_use]
+    pub fn try_view(&self) -> Option<Arc<Published>> {
+        self.published.try_view()
+    }
+
     /// Whether this member has a state of its cluster: one that has just joined waits for it.
     #[must_use]
     pub fn has_state(&self) -> bool {

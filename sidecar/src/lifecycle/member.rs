@@ -37,6 +37,7 @@ use crate::runtime::log_thread::LogThread;
 use crate::runtime::snapshots::Snapshots;
 use crate::runtime::space::Space;
 use crate::runtime::transport::receiver::Acceptor;
+use crate::runtime::transport::repair::{Fetcher, Sources};
 use crate::runtime::transport::snapshot::{SnapshotReceiver, SnapshotSender};
 use crate::runtime::transport::{Local, Pokes, Transport};
 use crate::runtime::volume::VolumeWatch;
@@ -61,6 +62,8 @@ struct Running {
     applier: ApplyThread,
     watches: WatchThread,
     volume: VolumeWatch,
+    /// The value files refer to this weakly.
+    _fetcher: Arc<Fetcher>,
 }
 
 /// Why a running node is stopped.
@@ -233,12 +236,15 @@ impl Lifecycle {
             boot: Boot { count: self.identity().boot, nonce: self.boot_nonce },
             node: handle.clone(),
             pokes: Pokes::default(),
+            sources: Sources::default(),
             outgoing_bytes: self.config.memory.peers.outgoing_bytes,
             metrics: Arc::clone(&self.metrics),
         };
         let transport =
             Transport::new(local.clone(), self.dialer.clone(), SnapshotSender::new(snapshots.clone()));
         let stop = CancellationToken::new();
+        let fetcher = Arc::new(Fetcher::new(local.clone(), stop.clone()));
+        snapshots.store().repair_values_from(Arc::<Fetcher>::downgrade(&fetcher));
         let driver = Driver {
             node: NodeLoop::new(node, waiting),
             inputs: inbox,
@@ -266,6 +272,7 @@ impl Lifecycle {
             applier: apply_thread,
             watches: watch_thread,
             volume: self.watch_volume()?,
+            _fetcher: fetcher,
         })
     }
 

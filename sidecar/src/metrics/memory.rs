@@ -20,6 +20,8 @@ pub(super) struct MemoryMetrics {
     value_files: Gauge,
     value_files_size: Gauge,
     value_file_reads: Counter,
+    value_files_damaged: Gauge,
+    value_repairs: Counter,
 }
 
 impl MemoryMetrics {
@@ -56,6 +58,16 @@ impl MemoryMetrics {
             "Reads from value files, including those served by the page cache",
             self.value_file_reads.clone(),
         );
+        to.register(
+            "value_files_damaged",
+            "Damaged value files that the next snapshot replaces",
+            self.value_files_damaged.clone(),
+        );
+        to.register(
+            "value_repairs",
+            "Unreadable values that were replaced by an intact copy",
+            self.value_repairs.clone(),
+        );
     }
 }
 
@@ -66,6 +78,8 @@ impl Metrics {
         self.memory.value_files.set(clamp(stats.files as u64));
         self.memory.value_files_size.set(clamp(stats.file_bytes));
         store(&self.memory.value_file_reads, stats.file_reads);
+        self.memory.value_files_damaged.set(clamp(stats.damaged_files as u64));
+        store(&self.memory.value_repairs, stats.repairs);
     }
 
     /// Records the budget, which is fixed at startup.

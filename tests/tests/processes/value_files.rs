@@ -1,10 +1,6 @@
-//! Values in files: they survive crashes and reach new members, their space is freed, and damage is never served.
-
-use std::fs;
-use std::os::unix::fs::FileExt;
+//! Values in files: they survive crashes and reach new members, and their space is freed.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_proto::v1::{FaultKind, Phase};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::etcd_wire::DeleteRangeRequest;
@@ -16,7 +12,7 @@ use tempfile::TempDir;
 const FILE_BYTES: u64 = 2 << 20;
 
 /// Starts a cluster at the feature level that stores values in files.
-async fn start(folder: &TempDir, size: u8, flags: &[&str]) -> Result<Cluster> {
+pub(crate) async fn start(folder: &TempDir, size: u8, flags: &[&str]) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
     let flags = flags.iter().chain(&["--raise-level-after=0s", "--quota-bytes=128MiB"]);
     cluster.extra_flags = flags.map(|flag| (*flag).to_owned()).collect();
@@ -88,37 +84,6 @@ async fn a_compaction_frees_the_disk_without_further_writes() -> Result<()> {
     cluster.spawn(0)?;
     for number in kept {
         Values { numbers: number..number + 1, ..all }.check(&cluster, 0).await?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_damaged_value_faults_its_member_while_the_others_serve() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = start(&folder, 3, &SMALL_WAL_FLAGS).await?;
-    let values = Values { numbers: 0..1, value_bytes: 20_000 };
-    values.write(&cluster, 0).await?;
-    writes::force_snapshot(&cluster).await?;
-    let victim = (cluster.leader().await? + 1) % 3;
-    // This write follows the snapshot's mark in the WAL. Without the mark, a restart would rebuild the file.
-    cluster.put(victim, "before", "the fault").await?;
-    let path = stored_values::files(&cluster.member(victim)?.data)?.pop().context("no value file")?;
-    fs::OpenOptions::new().write(true).open(&path)?.write_all_at(b"!", values.bytes() / 2)?;
-
-    // The member has not read the value before, so it is not cached.
-    let read = cluster.member(victim)?.etcd()?.get(&Values::key(0).into(), true, STEP).await;
-    ensure!(read.is_err(), "the damaged value was served");
-    ensure!(cluster.member_mut(victim)?.process()?.ended(STEP).await?.code() == Some(70));
-
-    cluster.spawn(victim)?;
-    let status = cluster.until(victim, "a fault", |status| status.phase() == Phase::Faulted).await?;
-    assert_eq!(status.fault_kind(), FaultKind::Damaged, "{}", status.fault);
-    for part in [&*path.to_string_lossy(), "a value failed its checksum"] {
-        assert!(status.fault.contains(part), "{part} in {}", status.fault);
-    }
-    for other in [(victim + 1) % 3, (victim + 2) % 3] {
-        cluster.put(other, "after", "the fault").await?;
-        values.check(&cluster, other).await?;
     }
     Ok(())
 }

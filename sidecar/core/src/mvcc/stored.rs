@@ -1,9 +1,13 @@
-//! The stored values of a view, for the code that syncs, verifies and rewrites value files.
+//! The stored values of a view, for the code that syncs, verifies, repairs and rewrites value files.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::snapshot::{rows_before, rows_since};
-use super::state::row::Row;
+use super::state::row::{Mark, Row};
 use super::state::view::View;
-use crate::values::{Extent, Place};
+use crate::values::{Copies, Extent, Owner, ValueId, ValueRef};
 
 /// A value that is stored in a file.
 #[derive(Clone, Copy, Debug)]
@@ -15,10 +19,17 @@ pub struct StoredValue<'a> {
     pub extent: Extent,
 }
 
-impl StoredValue<'_> {
-    /// Points every view to a copy of the value.
-    pub fn move_to(self, place: Place) {
-        self.row.move_to(place);
+impl<'a> StoredValue<'a> {
+    /// What another member needs to find its copy.
+    #[must_use]
+    pub fn id(self) -> ValueId {
+        self.row.id()
+    }
+
+    /// What reads and moves it.
+    #[must_use]
+    pub const fn reference(self) -> ValueRef<'a> {
+        ValueRef { extent: self.extent, owner: self.row }
     }
 }
 
@@ -29,5 +40,33 @@ impl View {
             let (file, extent) = row.location()?;
             Some(StoredValue { row, file, extent })
         })
+    }
+}
+
+impl Copies for View {
+    fn last_revision(&self) -> i64 {
+        self.revision
+    }
+
+    fn copy_of(&self, id: &ValueId) -> Option<Bytes> {
+        // A value that its own revision replaced is only in the log.
+        let logged =
+            self.log_from(Mark::start_of(id.revision)).take_while(|row| row.mark().revision == id.revision);
+        let rows = self.row_at(&id.key, id.revision.min(self.revision)).into_iter().chain(logged);
+        rows.filter(|row| row.mark().revision == id.revision && row.key() == id.key).find_map(|row| {
+            let value = match row.file() {
+                Some((file, stored)) => file.source.read_if_intact(stored.extent)?,
+                None => Bytes::copy_from_slice(&row.value()),
+            };
+            id.matches(&value).then_some(value)
+        })
+    }
+
+    fn has_compacted(&self, id: &ValueId) -> bool {
+        id.revision < self.compacted && self.row_at(&id.key, self.compacted).is_none_or(|row| row.id() != *id)
+    }
+
+    fn share(&self) -> Arc<dyn Copies> {
+        Arc::new(self.clone())
     }
 }

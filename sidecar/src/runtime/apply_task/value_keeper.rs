@@ -1,11 +1,11 @@
-//! The thread that syncs value files early, verifies them, deletes unused ones, and requests a snapshot when they waste space.
+//! The thread that syncs value files early, verifies them, deletes unused ones, and requests a snapshot when they waste space or are damaged.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use outrigger_shell::scrub::Scrub;
-use outrigger_shell::value_garbage::{Copies, Garbage, ValueSpace};
+use outrigger_shell::value_garbage::{Copies, Damage, Garbage, ValueSpace};
 
 use super::ApplyWiring;
 
@@ -27,6 +27,7 @@ impl ValueKeeper {
                 started: Instant::now(),
                 garbage,
                 copies: Copies::default(),
+                damage: Damage::default(),
                 scrub: Scrub::default(),
             };
             while woken.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
@@ -53,6 +54,7 @@ struct Rounds {
     started: Instant,
     garbage: Garbage,
     copies: Copies,
+    damage: Damage,
     scrub: Scrub,
 }
 
@@ -80,6 +82,9 @@ impl Rounds {
             space.snapshot_is_due();
         }
         let now = self.started.elapsed();
+        if self.damage.is_snapshot_due(stats.damaged_files, now) {
+            space.snapshot_is_due();
+        }
         if self.scrub.is_due(now)
             && let Some(published) = self.wiring.published.try_view()
         {

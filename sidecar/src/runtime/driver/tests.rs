@@ -61,6 +61,7 @@ fn transport(own: Route, node: NodeHandle, snapshots: Snapshots) -> Transport {
         boot: Boot { count: 1, nonce: 1 },
         node,
         pokes: Pokes::default(),
+        sources: crate::runtime::transport::repair::Sources::default(),
         outgoing_bytes: 1 << 20,
         metrics: Arc::default(),
     };

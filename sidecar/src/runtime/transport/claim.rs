@@ -1,7 +1,7 @@
 //! Checks that a peer's call is meant for this member, and that its sender is who it claims to be.
 
 use outrigger_core::types::{ClusterId, MemberId};
-use outrigger_proto::v1::{CompareRequest, Hello, SnapshotTarget};
+use outrigger_proto::v1::{CompareRequest, FetchValueRequest, Hello, SnapshotTarget};
 use outrigger_shell::admission::{self, Called, Refused};
 use tonic::Status;
 
@@ -28,6 +28,12 @@ impl<'a> Claim<'a> {
     /// The claim of a comparison of replicas.
     #[must_use]
     pub fn of_comparison(request: &'a CompareRequest) -> Self {
+        Self { cluster: request.cluster_id, from: request.from, to: request.to, name: Some(&request.name) }
+    }
+
+    /// The claim of a request for a value.
+    #[must_use]
+    pub fn of_fetch(request: &'a FetchValueRequest) -> Self {
         Self { cluster: request.cluster_id, from: request.from, to: request.to, name: Some(&request.name) }
     }
 

@@ -7,6 +7,7 @@ mod compare;
 pub mod dial;
 pub mod outbox;
 pub mod receiver;
+pub mod repair;
 pub mod routes;
 pub mod sender;
 pub mod snapshot;
@@ -28,6 +29,7 @@ use crate::handle::inbox::NodeHandle;
 use crate::metrics::Metrics;
 use dial::Dialer;
 use outbox::{Outbox, Pushed};
+use repair::Sources;
 
 /// The running node as its transport sees it: what its handshakes contain, and where received messages go.
 #[derive(Clone, Debug)]
@@ -42,6 +44,8 @@ pub struct Local {
     pub node: NodeHandle,
     /// Ends the wait before the next dial to a peer that has just dialled this member.
     pub pokes: Pokes,
+    /// Where copies of damaged values are found.
+    pub sources: Sources,
     /// The capacity of the queue to each peer.
     pub outgoing_bytes: usize,
     /// Where send failures are counted, with the last one's text.
@@ -143,6 +147,7 @@ impl Transport {
         for id in plan.hang_up {
             self.peers.remove(&id);
             self.local.pokes.drop_peer(id);
+            self.local.sources.connect(id, None);
         }
         for route in plan.dial {
             let outbox = Arc::new(Outbox::new(self.local.outgoing_bytes));

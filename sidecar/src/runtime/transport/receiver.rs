@@ -10,16 +10,16 @@ use outrigger_core::event::Event;
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1::peer_server::Peer;
 use outrigger_proto::v1::{
-    CompareRequest, CompareResponse, ExchangeRequest, ExchangeResponse, Hello, PingRequest, PingResponse,
-    SendSnapshotResponse, SnapshotChunk, SnapshotOffsetRequest, SnapshotOffsetResponse, exchange_request,
-    exchange_response,
+    CompareRequest, CompareResponse, ExchangeRequest, ExchangeResponse, FetchValueRequest,
+    FetchValueResponse, Hello, PingRequest, PingResponse, SendSnapshotResponse, SnapshotChunk,
+    SnapshotOffsetRequest, SnapshotOffsetResponse, exchange_request, exchange_response,
 };
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::claim::{Claim, stopped, verify, vouch};
 use super::snapshot::SnapshotReceiver;
-use super::{Local, compare, handshake_of};
+use super::{Local, compare, handshake_of, repair};
 use crate::metrics::wall_clock_millis;
 use crate::net::tls::Caller;
 
@@ -116,6 +116,14 @@ impl Peer for PeerService {
 
     async fn compare(&self, request: Request<CompareRequest>) -> Result<Response<CompareResponse>, Status> {
         compare::respond(&self.acceptor()?.local, &Caller::of(&request), request.get_ref()).map(Response::new)
+    }
+
+    async fn fetch_value(
+        &self,
+        request: Request<FetchValueRequest>,
+    ) -> Result<Response<FetchValueResponse>, Status> {
+        let (acceptor, caller) = (self.acceptor()?, Caller::of(&request));
+        repair::respond(&acceptor.local, &caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn ping(&self, _request: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {

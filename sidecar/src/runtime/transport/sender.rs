@@ -154,6 +154,7 @@ impl Sender {
         }
         self.local.metrics.peer_reached(self.route.id);
         tracing::debug!(peer = %self.route.id, at = %session.at, "stream stands");
+        self.local.sources.connect(self.route.id, Some(session.client.clone()));
         let mut polls =
             std::pin::pin!(compare::poll_forever(&self.local, &self.route, session.client.clone()));
         let mut pings = std::pin::pin!(self.measure_round_trips(session.client));
@@ -171,6 +172,7 @@ impl Sender {
                 Err(status) => break outrigger_text::error_chain(&status),
             }
         };
+        self.local.sources.connect(self.route.id, None);
         let dropped = self.close().await;
         self.local.metrics.send_failed(self.route.id, &reason);
         tracing::info!(peer = %self.route.id, name = %self.route.name, reason, dropped, "stream broke");

@@ -60,6 +60,7 @@ impl Member {
             boot: Boot { count: boot_nonce, nonce: boot_nonce },
             node,
             pokes: Pokes::default(),
+            sources: Sources::default(),
             outgoing_bytes: crate::memory::PeerBuffers::FULL.outgoing_bytes,
             metrics: Arc::default(),
         };

@@ -17,7 +17,7 @@ mod tests;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use outrigger_core::log::SnapshotMark;
 use outrigger_core::mvcc::View;
@@ -31,7 +31,7 @@ pub use incoming::{Incoming, Transfer};
 pub use outgoing::Outgoing;
 pub use reader::{Chunks, SnapshotReader};
 pub(crate) use reserve::{give_back, release_reserve};
-pub use values::{MAX_INLINE_BYTES, ValueList, ValueLog, ValueOptions, ValueStats};
+pub use values::{MAX_INLINE_BYTES, NoCopy, Peers, ValueList, ValueLog, ValueOptions, ValueStats};
 pub use writer::SnapshotWriter;
 
 const PREFIX: &str = "snap-";
@@ -253,6 +253,11 @@ impl SnapshotStore {
     #[must_use]
     pub fn values(&self) -> &ValueLog {
         &self.values
+    }
+
+    /// From now on, a value that cannot be read is fetched from these peers.
+    pub fn repair_values_from(&self, peers: Weak<dyn Peers>) {
+        self.values.repair_from(peers);
     }
 
     /// The value files for restoring a snapshot.

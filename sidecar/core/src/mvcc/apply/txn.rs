@@ -41,9 +41,9 @@ enum Reading {
 }
 
 impl Reading {
-    fn value<'a>(&mut self, row: &'a Row) -> Option<Value<'a>> {
+    fn value<'a>(&mut self, view: &View, row: &'a Row) -> Option<Value<'a>> {
         let value = match self {
-            Self::Blocking => Some(row.value()),
+            Self::Blocking => Some(row.value_in(Some(view))),
             Self::NonBlocking { bytes_left } if row.stored_len() <= *bytes_left => {
                 *bytes_left -= row.stored_len();
                 row.try_value()
@@ -132,7 +132,7 @@ fn holds(
             CompareTarget::Value(given) => match row {
                 // Values of different lengths differ, which takes no read.
                 Some(row) if is_equality && row.value_len() != given.len() => Ordering::Less,
-                Some(row) => match reading.value(row) {
+                Some(row) => match reading.value(view, row) {
                     Some(value) => (*value).cmp(given),
                     None => return false,
                 },
@@ -238,7 +238,7 @@ fn check_revision(view: &View, revision: i64) -> Result<(), KvRefusal> {
 /// Does a put that was checked.
 pub(in crate::mvcc) fn do_put(writer: &mut Writer<'_>, put: &Put) -> OpAnswer {
     let kept = (put.ignore_value || put.ignore_lease).then(|| writer.view().row(&put.key).cloned()).flatten();
-    let kept_value = kept.as_ref().filter(|_| put.ignore_value).map(Row::value);
+    let kept_value = kept.as_ref().filter(|_| put.ignore_value).map(|row| row.value_in(Some(writer.view())));
     let value = if put.ignore_value { kept_value.as_deref().unwrap_or_default() } else { &put.value };
     let lease = if put.ignore_lease { kept.as_ref().map_or(0, |row| row.meta().lease) } else { put.lease };
     let before = writer.put(&put.key, value, lease);

@@ -14,11 +14,14 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use triomphe::ThinArc;
 
-use crate::values::{Access, CacheSlot, Extent, Place, Value, ValueFile, ValueFiles, ValueSource};
+use crate::values::{
+    Access, CacheSlot, Copies, Extent, Owner, Place, Value, ValueFile, ValueFiles, ValueId, ValueRef,
+    ValueSource,
+};
 
 const FIXED_BYTES: usize = 13;
 const TOMBSTONE: u8 = 1;
@@ -237,16 +240,20 @@ impl Row {
         self.with_place(|place| place.file.id)
     }
 
-    /// The file and the extent of a stored value.
-    pub(crate) fn file(&self) -> Option<(Arc<ValueFile>, Extent)> {
-        self.with_place(|place| Arc::clone(&place.file))
+    /// A stored value and its file.
+    pub(crate) fn file(&self) -> Option<(Arc<ValueFile>, ValueRef<'_>)> {
+        let (file, extent) = self.with_place(|place| Arc::clone(&place.file))?;
+        Some((file, ValueRef { extent, owner: self }))
     }
 
     /// Calls `read` for a stored value, and remembers the cache slot that it leaves.
-    fn read_cached<T>(&self, read: impl FnOnce(&dyn ValueSource, Extent, &mut CacheSlot) -> T) -> Option<T> {
+    fn read_cached<T>(
+        &self,
+        read: impl FnOnce(&dyn ValueSource, ValueRef<'_>, &mut CacheSlot) -> T,
+    ) -> Option<T> {
         let (before, extent) = self.with_place(Place::clone)?;
         let mut slot = before.slot;
-        let value = read(&*before.file.source, extent, &mut slot);
+        let value = read(&*before.file.source, ValueRef { extent, owner: self }, &mut slot);
         if slot != before.slot
             && let Some(place) = self.place().as_mut()
         {
@@ -255,14 +262,14 @@ impl Row {
         Some(value)
     }
 
-    /// Points a stored row to a copy of its value.
-    pub(crate) fn move_to(&self, place: Place) {
-        *self.place() = Some(place);
-    }
-
     /// The value; empty in a tombstone. May block.
     pub(crate) fn value(&self) -> Value<'_> {
-        match self.read_cached(|source, extent, slot| source.read(extent, slot)) {
+        self.value_in(None)
+    }
+
+    /// As [`Row::value`]. The applier must pass its view: see [`ValueSource::read`].
+    pub(crate) fn value_in(&self, view: Option<&dyn Copies>) -> Value<'_> {
+        match self.read_cached(|source, value, slot| source.read(value, slot, view)) {
             Some(value) => Value::Read(value),
             None => Value::Inline(self.unpack().2),
         }
@@ -270,7 +277,7 @@ impl Row {
 
     /// The value, unless that would block.
     pub(crate) fn try_value(&self) -> Option<Value<'_>> {
-        match self.read_cached(|source, extent, slot| source.try_read(extent, slot)) {
+        match self.read_cached(|source, value, slot| source.try_read(value.extent, slot)) {
             Some(value) => value.map(Value::Read),
             None => Some(Value::Inline(self.unpack().2)),
         }
@@ -287,7 +294,7 @@ impl Row {
     /// The value, for a pass over all rows. May block.
     pub(crate) fn value_once(&self) -> Cow<'_, [u8]> {
         match self.file() {
-            Some((file, extent)) => Cow::Owned(file.source.read_once(extent).into()),
+            Some((file, value)) => Cow::Owned(file.source.read_once(value).into()),
             None => Cow::Borrowed(self.unpack().2),
         }
     }
@@ -325,6 +332,17 @@ impl Row {
     /// How the row's key compares with another key.
     pub(crate) fn order_key(&self, key: &[u8]) -> Ordering {
         self.key().cmp(key)
+    }
+}
+
+impl Owner for Row {
+    fn id(&self) -> ValueId {
+        let (len, crc) = self.descriptor().unwrap_or_default();
+        ValueId { key: Bytes::copy_from_slice(self.key()), revision: self.mark().revision, len, crc }
+    }
+
+    fn move_to(&self, place: Place) {
+        *self.place() = Some(place);
     }
 }
 

@@ -10,9 +10,15 @@ use super::build::{get, put};
 use super::model::Model;
 use super::properties::{apply, check, command};
 use crate::level::Level;
-use crate::mvcc::{Command, ExpandedChunk, KeySpace, KvOp, OpAnswer, View};
+use crate::mvcc::{
+    Command, DeleteRange, ExpandedChunk, KeyRange, KeySpace, KvOp, OpAnswer, StoredValue, Txn, TxnOp,
+    TxnOperation, View,
+};
 use crate::state_machine::StateMachine;
-use crate::values::{CacheSlot, Extent, Place, ValueFile, ValueFiles, ValueSource, ValueStore, Values};
+use crate::values::{
+    CacheSlot, Copies, Extent, Place, ValueFile, ValueFiles, ValueId, ValueRef, ValueSource, ValueStore,
+    Values,
+};
 
 #[derive(Debug, Default)]
 struct Contents {
@@ -21,19 +27,25 @@ struct Contents {
     is_cold: AtomicBool,
 }
 
-impl ValueSource for Contents {
-    fn read_once(&self, extent: Extent) -> Bytes {
+impl Contents {
+    fn get(&self, extent: Extent) -> Bytes {
         let value = self.bytes.lock().unwrap()[extent.offset as usize..extent.end() as usize].to_vec();
         assert_eq!(crc32c::crc32c(&value), extent.crc);
         value.into()
     }
+}
 
-    fn read(&self, extent: Extent, _: &mut CacheSlot) -> Bytes {
-        self.read_once(extent)
+impl ValueSource for Contents {
+    fn read_once(&self, value: ValueRef<'_>) -> Bytes {
+        self.get(value.extent)
+    }
+
+    fn read(&self, value: ValueRef<'_>, _: &mut CacheSlot, _: Option<&dyn Copies>) -> Bytes {
+        self.get(value.extent)
     }
 
     fn try_read(&self, extent: Extent, _: &mut CacheSlot) -> Option<Bytes> {
-        (!self.is_cold.load(Ordering::Relaxed)).then(|| self.read_once(extent))
+        (!self.is_cold.load(Ordering::Relaxed)).then(|| self.get(extent))
     }
 }
 
@@ -114,6 +126,29 @@ proptest! {
     }
 
     #[test]
+    fn a_peer_finds_every_version_that_is_not_compacted(commands in prop::collection::vec(command(), 1..60)) {
+        let (_, values) = disk();
+        let (mut stored, mut plain) = (empty(Level::SECOND, &values), KeySpace::default());
+        let mut written: Vec<ValueId> = Vec::new();
+        for command in &commands {
+            apply(&mut stored, command);
+            apply(&mut plain, command);
+            written.extend(stored.view().stored_values().map(StoredValue::id));
+        }
+        let view = stored.view();
+        let needed: Vec<ValueId> = view.stored_values().map(StoredValue::id).collect();
+        for id in written {
+            prop_assert_eq!(view.has_compacted(&id), !needed.contains(&id));
+        }
+        for (id, peer) in needed.iter().flat_map(|id| [(id, view.clone()), (id, plain.view())]) {
+            prop_assert!(peer.copy_of(id).is_some_and(|value| id.matches(&value)), "{:?}", id);
+            for other in [ValueId { crc: !id.crc, ..id.clone() }, ValueId { revision: i64::MAX, ..id.clone() }] {
+                prop_assert_eq!(peer.copy_of(&other), None);
+            }
+        }
+    }
+
+    #[test]
     fn all_values_move_to_the_file_once_the_level_rises(commands in prop::collection::vec(command(), 1..60)) {
         let (_, values) = disk();
         let mut space = empty(Level::FIRST, &values);
@@ -128,6 +163,18 @@ proptest! {
         prop_assert_eq!(space.view().size_bytes(), before.size_bytes());
         prop_assert_eq!(before.stored_values().count(), 0, "a view never changes");
     }
+}
+
+#[test]
+fn a_peer_finds_a_value_that_its_own_transaction_deleted() {
+    let (_, values) = disk();
+    let mut space = empty(Level::SECOND, &values);
+    let delete = DeleteRange { range: KeyRange { key: "a".into(), end: "\0".into() }, prev_kv: false };
+    let success =
+        [TxnOp::Put(put("b", "value")), TxnOp::DeleteRange(delete)].map(|op| TxnOperation { op: Some(op) });
+    apply(&mut space, &Command::new(KvOp::Txn(Txn { success: success.into(), ..Txn::default() })));
+    let view = space.view();
+    assert_eq!(view.copy_of(&view.stored_values().next().unwrap().id()).unwrap(), "value");
 }
 
 #[test]

@@ -44,7 +44,7 @@ impl ValueReader {
     pub fn next_part(&mut self, max_bytes: usize, access: Access) -> Option<Bytes> {
         let len = u32::try_from(self.remaining().min(max_bytes)).unwrap_or(u32::MAX);
         // Looked up for each part, because the value may have moved to another file.
-        let Some((file, extent)) = self.row.file() else { return Some(Bytes::new()) };
-        file.source.read_part(extent, &mut self.progress, len, access)
+        let Some((file, value)) = self.row.file() else { return Some(Bytes::new()) };
+        file.source.read_part(value, &mut self.progress, len, access)
     }
 }

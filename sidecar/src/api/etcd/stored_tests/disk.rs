@@ -9,7 +9,7 @@ use outrigger_core::level::Level;
 use outrigger_core::mvcc::{KeySpace, View};
 use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::values::{
-    Access, CacheSlot, Extent, Place, Progress, ValueFile, ValueSource, ValueStore, Values,
+    Access, CacheSlot, Copies, Extent, Place, Progress, ValueFile, ValueRef, ValueSource, ValueStore, Values,
 };
 
 #[derive(Debug, Default)]
@@ -69,21 +69,27 @@ impl Disk {
 }
 
 impl ValueSource for Disk {
-    fn read(&self, extent: Extent, _: &mut CacheSlot) -> Bytes {
+    fn read(&self, value: ValueRef<'_>, _: &mut CacheSlot, _: Option<&dyn Copies>) -> Bytes {
         self.cached_reads.fetch_add(1, SeqCst);
-        self.read_once(extent)
+        self.read_once(value)
     }
 
-    fn read_once(&self, extent: Extent) -> Bytes {
-        self.get(extent.offset, extent.len, Access::Blocking).unwrap()
+    fn read_once(&self, value: ValueRef<'_>) -> Bytes {
+        self.get(value.extent.offset, value.extent.len, Access::Blocking).unwrap()
     }
 
     fn try_read(&self, extent: Extent, _: &mut CacheSlot) -> Option<Bytes> {
         self.get(extent.offset, extent.len, Access::NonBlocking)
     }
 
-    fn read_part(&self, extent: Extent, progress: &mut Progress, len: u32, access: Access) -> Option<Bytes> {
-        let part = self.get(extent.offset + progress.bytes, len, access)?;
+    fn read_part(
+        &self,
+        value: ValueRef<'_>,
+        progress: &mut Progress,
+        len: u32,
+        access: Access,
+    ) -> Option<Bytes> {
+        let part = self.get(value.extent.offset + progress.bytes, len, access)?;
         progress.bytes += len;
         Some(part)
     }

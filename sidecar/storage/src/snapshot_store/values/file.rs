@@ -4,22 +4,22 @@
 //! value has its length and checksum. Bytes that no row refers to have no meaning.
 
 use std::io;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use bytes::Bytes;
-use outrigger_core::values::{Access, CacheSlot, Extent, Progress, ValueSource};
+use outrigger_core::values::Extent;
 use outrigger_mutants::mutant;
 
 use super::super::StoreError;
 use super::cache::ValueCache;
 use super::options::ValueOptions;
+use super::repair::Repairs;
 use crate::codec::Fields;
 use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode};
 
 const PREFIX: &str = "values-";
-/// The extension of a file in which a checksum has failed.
+/// The extension of a file with a value that no member could supply.
 const DAMAGED: &str = "damaged";
 const MAGIC: &[u8; 8] = b"ORVALUES";
 const VERSION: u32 = 1;
@@ -41,6 +41,9 @@ pub(super) struct Shared {
     pub(super) cache: ValueCache,
     pub(super) unsynced_bytes: AtomicU64,
     pub(super) file_reads: AtomicU64,
+    pub(super) repairs: Repairs,
+    /// Whether a missing or truncated file opens, because other members can supply its values.
+    pub(super) opens_damaged: AtomicBool,
 }
 
 /// The ID in the name of a value file, damaged or not.
@@ -57,6 +60,25 @@ fn header(version: u32, id: u64) -> Vec<u8> {
     [&MAGIC[..], &crc32c::crc32c(&fields).to_le_bytes(), &fields].concat()
 }
 
+/// Checks a file's length and header, and returns the length.
+fn check(file: &dyn File, path: &Path, id: u64, needed_bytes: u64) -> Result<u64, StoreError> {
+    let damaged = |offset, reason| StoreError::DamagedValues { path: path.to_owned(), offset, reason };
+    let len = file.len().naming("measure", path)?;
+    if len < needed_bytes {
+        return Err(damaged(len, "the file is truncated"));
+    }
+    let mut found = [0; HEADER_BYTES];
+    file.read_at(&mut found, 0).naming("read", path)?;
+    let version = Fields::new(&found[VERSION_OFFSET..]).u32().unwrap_or_default();
+    if header(version, id) != found {
+        return Err(damaged(0, "its header is invalid"));
+    }
+    if version != VERSION {
+        return Err(StoreError::Version { path: path.to_owned(), version });
+    }
+    Ok(len)
+}
+
 /// The end of a file, which is only in memory. No value is partly in it.
 #[derive(Debug, Default)]
 struct Tail {
@@ -69,13 +91,15 @@ struct Tail {
 pub(super) struct OpenFile {
     pub(super) id: u64,
     path: PathBuf,
-    file: Arc<dyn File>,
-    shared: Arc<Shared>,
+    /// `None` if the file is missing.
+    file: Option<Arc<dyn File>>,
+    pub(super) shared: Arc<Shared>,
     tail: RwLock<Tail>,
     /// Held during a sync: the kernel reports a failure to only one of two callers.
     synced: Mutex<u64>,
     /// No snapshot may need more. An earlier process may have left bytes after this that can be read, but were never synced.
     usable_bytes: u64,
+    is_damaged: AtomicBool,
 }
 
 impl OpenFile {
@@ -86,54 +110,60 @@ impl OpenFile {
         Ok(Self {
             id,
             path,
-            file,
+            file: Some(file),
             shared: Arc::clone(shared),
             tail,
             synced: Mutex::new(0),
             usable_bytes: u64::MAX,
+            is_damaged: AtomicBool::new(false),
         })
     }
 
     /// Opens a file of which a snapshot needs the first `needed_bytes`.
     pub(super) fn open(shared: &Arc<Shared>, id: u64, needed_bytes: u64) -> Result<Self, StoreError> {
         let path = path_of(shared, id);
-        let damaged = |offset, reason| StoreError::DamagedValues { path: path.clone(), offset, reason };
         let file = match shared.fs.open(&path, OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let was_renamed =
-                    shared.fs.exists(&path.with_extension(DAMAGED)).naming("look for", &path)?;
-                let reason = if was_renamed {
-                    "a value failed its checksum, and the file was renamed to end in .damaged"
-                } else {
-                    "it is missing"
-                };
-                return Err(StoreError::MissingValues { path, reason });
-            }
-            opened => opened.naming("open", &path)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(opened.naming("open", &path)?),
         };
-        let len = file.len().naming("measure", &path)?;
-        if len < needed_bytes {
-            return Err(damaged(len, "the file is truncated"));
+        if file.is_none() && shared.fs.exists(&path.with_extension(DAMAGED)).naming("look for", &path)? {
+            let reason =
+                "a value failed its checksum or was missing, and the file was renamed to end in .damaged";
+            return Err(StoreError::MissingValues { path, reason });
         }
-        let mut found = [0; HEADER_BYTES];
-        file.read_at(&mut found, 0).naming("read", &path)?;
-        let version = Fields::new(&found[VERSION_OFFSET..]).u32().unwrap_or_default();
-        if header(version, id) != found {
-            return Err(damaged(0, "its header is invalid"));
-        }
-        if version != VERSION {
-            return Err(StoreError::Version { path, version });
-        }
-        let tail = RwLock::new(Tail { start: len, bytes: Vec::new() });
+        let checked = match &file {
+            Some(file) => check(&**file, &path, id, needed_bytes),
+            None => Err(StoreError::MissingValues { path: path.clone(), reason: "it is missing" }),
+        };
+        let (len, is_damaged) = match checked {
+            Ok(len) => (len, false),
+            Err(error @ StoreError::Version { .. }) => return Err(error),
+            Err(_) if shared.opens_damaged.load(Ordering::Relaxed) => (needed_bytes, true),
+            Err(error) => return Err(error),
+        };
         Ok(Self {
             id,
             path,
             file,
             shared: Arc::clone(shared),
-            tail,
+            tail: RwLock::new(Tail { start: len, bytes: Vec::new() }),
             synced: Mutex::new(len),
             usable_bytes: needed_bytes,
+            is_damaged: AtomicBool::new(is_damaged),
         })
+    }
+
+    /// Whether a read has failed since the file's values were last moved out.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_damaged(&self, is_damaged: bool) {
+        self.is_damaged.store(is_damaged, Ordering::Relaxed);
+    }
+
+    fn file(&self) -> io::Result<&dyn File> {
+        self.file.as_deref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// The length, including what is not written yet.
@@ -172,7 +202,7 @@ impl OpenFile {
         if count == 0 {
             return Ok(());
         }
-        self.file.write_at(&tail.bytes, tail.start).naming("write", &self.path)?;
+        self.file().and_then(|file| file.write_at(&tail.bytes, tail.start)).naming("write", &self.path)?;
         drop(tail);
         let mut tail = self.tail.write().unwrap_or_else(PoisonError::into_inner);
         tail.start += count;
@@ -196,7 +226,7 @@ impl OpenFile {
         let written = self.tail.read().unwrap_or_else(PoisonError::into_inner).start;
         if written > *synced && !mutant!(ValuesNotSynced) {
             // Even for a lack of space: the kernel may have dropped the pages, and with them the only copy.
-            if let Err(failure) = self.file.sync_data().naming("sync", &self.path) {
+            if let Err(failure) = self.file().and_then(File::sync_data).naming("sync", &self.path) {
                 (self.shared.options.fail)(&failure.into());
             }
             *synced = written;
@@ -218,22 +248,23 @@ impl OpenFile {
     }
 
     /// Reads bytes without verifying them. They are fewer if the file ends early.
-    fn read_unchecked(&self, extent: Extent) -> Result<Vec<u8>, StoreError> {
+    pub(super) fn read_unchecked(&self, extent: Extent) -> Result<Vec<u8>, StoreError> {
         if let Some(bytes) = self.read_tail(extent) {
             return Ok(bytes);
         }
+        let Some(file) = &self.file else { return Ok(Vec::new()) };
         self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
         let mut bytes = vec![0; extent.len as usize];
-        let count = self.file.read_at(&mut bytes, extent.offset.into()).naming("read", &self.path)?;
+        let count = file.read_at(&mut bytes, extent.offset.into()).naming("read", &self.path)?;
         bytes.truncate(count);
         Ok(bytes)
     }
 
     /// As [`OpenFile::read_unchecked`], unless that would block or fail.
-    fn try_read_unchecked(&self, extent: Extent) -> Option<Vec<u8>> {
+    pub(super) fn try_read_unchecked(&self, extent: Extent) -> Option<Vec<u8>> {
         self.read_tail(extent).or_else(|| {
             let mut bytes = vec![0; extent.len as usize];
-            self.file.try_read_at(&mut bytes, extent.offset.into()).then(|| {
+            self.file.as_ref()?.try_read_at(&mut bytes, extent.offset.into()).then(|| {
                 self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
                 bytes
             })
@@ -246,64 +277,28 @@ impl OpenFile {
         if is_intact(&value, extent) { Ok(value) } else { Err(self.damaged(extent)) }
     }
 
-    fn damaged(&self, extent: Extent) -> StoreError {
-        let (path, offset) = (self.path.clone(), extent.offset.into());
-        StoreError::DamagedValues { path, offset, reason: "a value failed its checksum" }
+    pub(super) fn damaged(&self, extent: Extent) -> StoreError {
+        let reason = if self.file.is_some() { "a value failed its checksum" } else { "the file is missing" };
+        StoreError::DamagedValues { path: self.path.clone(), offset: extent.offset.into(), reason }
     }
 
-    fn read_or_fail(&self, extent: Extent) -> Vec<u8> {
-        self.read_checked(extent).unwrap_or_else(|error| self.fail(&error))
-    }
-
-    /// After a failed checksum, the file is renamed. The next start then faults the member if its snapshot needs the file, and otherwise
-    /// rebuilds the values from the WAL.
-    fn fail(&self, error: &StoreError) -> ! {
+    /// Ends the member for a value that no member can supply. After a failed checksum, the file is renamed. The next start then faults the
+    /// member if its snapshot needs the file, and otherwise rebuilds the values from the WAL.
+    pub(super) fn fail(&self, error: &StoreError) -> ! {
         if self.shared.is_writable && matches!(error, StoreError::DamagedValues { .. }) {
+            let (fs, renamed) = (&self.shared.fs, self.path.with_extension(DAMAGED));
             // If this fails too, the next read of the value finds the damage again.
-            drop(self.shared.fs.rename(&self.path, &self.path.with_extension(DAMAGED)));
+            drop(if self.file.is_some() {
+                fs.rename(&self.path, &renamed)
+            } else {
+                fs.create(&renamed).map(drop)
+            });
         }
         (self.shared.options.fail)(error)
     }
 }
 
-fn is_intact(value: &[u8], extent: Extent) -> bool {
+pub(super) fn is_intact(value: &[u8], extent: Extent) -> bool {
     mutant!(ValueChecksumIgnored)
         || (value.len() == extent.len as usize && crc32c::crc32c(value) == extent.crc)
-}
-
-impl ValueSource for OpenFile {
-    fn read(&self, extent: Extent, slot: &mut CacheSlot) -> Bytes {
-        let (cache, key) = (&self.shared.cache, (self.id, extent.offset));
-        cache.get(key, *slot).unwrap_or_else(|| cache.offer(key, self.read_or_fail(extent), slot))
-    }
-
-    fn read_once(&self, extent: Extent) -> Bytes {
-        self.read_or_fail(extent).into()
-    }
-
-    fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes> {
-        let (cache, key) = (&self.shared.cache, (self.id, extent.offset));
-        cache.get(key, *slot).or_else(|| {
-            let value = self.try_read_unchecked(extent)?;
-            is_intact(&value, extent).then(|| cache.offer(key, value, slot))
-        })
-    }
-
-    fn read_part(&self, extent: Extent, progress: &mut Progress, len: u32, access: Access) -> Option<Bytes> {
-        let part = Extent { offset: extent.offset + progress.bytes, len, ..extent };
-        let bytes = match access {
-            Access::Blocking => self.read_unchecked(part).unwrap_or_else(|error| self.fail(&error)),
-            Access::NonBlocking => self.try_read_unchecked(part)?,
-        };
-        let next = Progress { bytes: progress.bytes + len, crc: crc32c::crc32c_append(progress.crc, &bytes) };
-        let is_sound = next.bytes < extent.len || next.crc == extent.crc || mutant!(ValueChecksumIgnored);
-        if is_sound && bytes.len() == len as usize {
-            *progress = next;
-            return Some(bytes.into());
-        }
-        match access {
-            Access::Blocking => self.fail(&self.damaged(extent)),
-            Access::NonBlocking => None,
-        }
-    }
 }

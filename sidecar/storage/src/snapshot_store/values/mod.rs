@@ -9,15 +9,17 @@ mod appender;
 mod cache;
 mod file;
 mod options;
+mod repair;
 mod scratch;
+mod source;
 #[cfg(test)]
 mod tests;
 mod victims;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use outrigger_core::mvcc::View;
 use outrigger_core::values::{Extent, Place, ValueFiles, ValueStore};
@@ -30,6 +32,8 @@ use cache::ValueCache;
 pub(super) use file::parse_id;
 use file::{OpenFile, Shared};
 pub use options::{MAX_INLINE_BYTES, ValueOptions};
+use repair::Repairs;
+pub use repair::{NoCopy, Peers};
 pub(super) use scratch::Scratch;
 use victims::Usage;
 
@@ -59,6 +63,10 @@ pub struct ValueStats {
     pub cache_bytes: u64,
     /// Values that were read from a file, through the page cache or not.
     pub file_reads: u64,
+    /// Values that could not be read, and were replaced by an intact copy.
+    pub repairs: u64,
+    /// The files with damage whose values the next snapshot moves out.
+    pub damaged_files: usize,
 }
 
 /// The value files of one data directory. All methods may block.
@@ -94,6 +102,8 @@ impl ValueLog {
             cache: ValueCache::new(options.cache_bytes),
             unsynced_bytes: AtomicU64::new(0),
             file_reads: AtomicU64::new(0),
+            repairs: Repairs::default(),
+            opens_damaged: AtomicBool::new(false),
         });
         Self {
             table,
@@ -107,6 +117,21 @@ impl ValueLog {
     #[must_use]
     pub fn options(&self) -> &ValueOptions {
         &self.table.shared.options
+    }
+
+    /// Lets a snapshot be restored although a file is missing, truncated or has an invalid header. Reads of its values then need a repair.
+    pub fn open_damaged_files(&self) {
+        self.table.shared.opens_damaged.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn repair_from(self: &Arc<Self>, peers: Weak<dyn Peers>) {
+        self.table.shared.repairs.enable(peers, Arc::downgrade(self));
+    }
+
+    /// Appends no more to this file.
+    fn close(&self, file: u64) {
+        self.new_values.close(&self.table, file);
+        self.moved_values.close(&self.table, file);
     }
 
     fn pinned(&self) -> MutexGuard<'_, BTreeMap<SnapshotId, ValueFiles>> {
@@ -192,6 +217,8 @@ impl ValueLog {
             file_bytes: entries.values().map(|entry| entry.file.len()).sum(),
             cache_bytes: shared.cache.bytes(),
             file_reads: shared.file_reads.load(Ordering::Relaxed),
+            repairs: shared.repairs.count(),
+            damaged_files: entries.values().filter(|entry| entry.file.is_damaged()).count(),
         }
     }
 
@@ -205,7 +232,7 @@ impl ValueLog {
         stored.into_iter().try_for_each(|(entry, extent)| entry.file.read_checked(extent).map(drop))
     }
 
-    /// Moves the view's values out of sparse files, syncs its values, and lists the files that its snapshot refers to.
+    /// Moves the view's values out of sparse and damaged files, syncs its values, and lists the files that its snapshot refers to.
     ///
     /// On a full disk, `make_room` is called until it returns false. Values then stay where they are, and those that could not be written are
     /// not covered by the list. `go_on` is called after each moved value. Only one call may run at a time.
@@ -223,10 +250,7 @@ impl ValueLog {
         }
         let mut usage = self.usage(view);
         let victims = victims::choose(usage.values().copied().collect(), self.options().file_bytes);
-        for id in &victims {
-            self.new_values.close(&self.table, *id);
-            self.moved_values.close(&self.table, *id);
-        }
+        victims.iter().for_each(|id| self.close(*id));
         if victims.iter().any(|id| usage.get(id).is_some_and(|file| file.live_values > 0)) {
             self.empty(view, &victims, &mut make_room, go_on)?;
             usage = self.usage(view);
@@ -235,6 +259,9 @@ impl ValueLog {
             while !appender.finish_page(&self.table) && make_room() {}
         }
         let is_live = |file: &Arc<OpenFile>| usage.get(&file.id).is_some_and(|usage| usage.live_values > 0);
+        for file in self.table.files().iter().filter(|file| victims.contains(&file.id) && !is_live(file)) {
+            file.set_damaged(false);
+        }
         let synced = self.table.files().into_iter().filter(is_live).map(|file| (file.id, file.sync()));
         let list = ValueList(synced.filter(|(_, len)| *len > 0).collect());
         let Shared { fs, dir, .. } = &*self.table.shared;
@@ -246,7 +273,7 @@ impl ValueLog {
         let open = [self.new_values.file_id(), self.moved_values.file_id()];
         let unused = |file: &Arc<OpenFile>| {
             let (id, is_open) = (file.id, open.contains(&Some(file.id)));
-            (id, Usage { id, len: file.len(), is_open, ..Usage::default() })
+            (id, Usage { id, len: file.len(), is_open, is_damaged: file.is_damaged(), ..Usage::default() })
         };
         let mut usage: BTreeMap<_, _> = self.table.files().iter().map(unused).collect();
         for value in view.stored_values() {
@@ -277,10 +304,15 @@ impl ValueLog {
             let mut of_file = values.remove(id).unwrap_or_default();
             of_file.sort_unstable_by_key(|value| value.extent.offset);
             for value in of_file {
-                let bytes = entry.handle.source.read_once(value.extent);
+                // The snapshot can still refer to the damaged file, and a later one tries again.
+                let bytes = match entry.file.read_or_fetch(value.reference()) {
+                    Ok(bytes) => bytes,
+                    Err(NoCopy::Lost) => continue,
+                    Err(NoCopy::NotNow) => break,
+                };
                 loop {
                     match self.moved_values.append(&self.table, &bytes) {
-                        Some(place) => break value.move_to(place),
+                        Some(place) => break value.reference().owner.move_to(place),
                         None if make_room() => {}
                         None => return Ok(()),
                     }

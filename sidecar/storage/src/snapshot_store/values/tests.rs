@@ -1,3 +1,5 @@
+mod repair;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
@@ -43,7 +45,10 @@ impl Member {
     }
 
     fn start(fs: SimFs, index: u64) -> Result<Self, StoreError> {
-        let store = store(&fs);
+        Self::start_on(store(&fs), fs, index)
+    }
+
+    fn start_on(store: SnapshotStore, fs: SimFs, index: u64) -> Result<Self, StoreError> {
         store.discard_unmarked(Some(&mark(index)))?;
         let file = store.open(id(index))?;
         let mut chunks = file.chunks().map(|chunk| Ok(chunk?));
@@ -290,28 +295,6 @@ fn the_cache_is_bounded_and_saves_reads() {
 }
 
 #[test]
-fn a_value_that_is_read_in_parts_is_verified_before_its_last_part() {
-    use outrigger_core::values::{Access, Progress};
-
-    let member = Member::new();
-    let (log, value) = (member.store.values(), (0..=u8::MAX).cycle().take(1000).collect::<Vec<_>>());
-    let place = log.append(&value).unwrap();
-    assert!(log.new_values.finish_page(&log.table));
-    let extent = Extent { offset: place.offset, len: 1000, crc: crc32c::crc32c(&value) };
-    let part = |extent, progress: &mut _, len| {
-        place.file.source.read_part(extent, progress, len, Access::Blocking).unwrap()
-    };
-    let mut progress = Progress::default();
-    assert_eq!([600, 300, 100].map(|len| part(extent, &mut progress, len)).concat(), value);
-
-    let (damaged, mut progress) = (Extent { crc: !extent.crc, ..extent }, Progress::default());
-    part(damaged, &mut progress, 600);
-    assert_eq!(place.file.source.read_part(damaged, &mut progress, 400, Access::NonBlocking), None);
-    let failure = catch_unwind(AssertUnwindSafe(|| part(damaged, &mut progress, 400))).unwrap_err();
-    assert!(failure.downcast_ref::<String>().unwrap().contains("failed its checksum"));
-}
-
-#[test]
 fn scratch_files_take_what_exceeds_their_share_of_memory_and_have_no_name() {
     let member = Member::new();
     let dir = snapshot_dir(&data_dir());
@@ -321,6 +304,6 @@ fn scratch_files_take_what_exceeds_their_share_of_memory_and_have_no_name() {
     let value = vec![2; 300 << 10];
     let [first, _] = [(); 2].map(|()| scratch.append(&value).unwrap());
     let extent = Extent { offset: first.offset, len: value.len() as u32, crc: crc32c::crc32c(&value) };
-    assert!(first.file.source.read_once(extent) == value);
+    assert!(first.file.source.read_if_intact(extent).unwrap() == value);
     assert_eq!(names(), before);
 }

@@ -12,6 +12,8 @@ pub(super) struct Usage {
     pub(super) len: u64,
     /// Values are still appended to it.
     pub(super) is_open: bool,
+    /// A read of it has failed.
+    pub(super) is_damaged: bool,
     pub(super) live_values: u64,
     pub(super) live_bytes: u64,
 }
@@ -19,13 +21,14 @@ pub(super) struct Usage {
 /// The files to empty, cheapest first.
 ///
 /// These are the files that are less than two thirds live, so the files take at most 1.5 × their live bytes, and freeing a byte rewrites at most two.
+/// Damaged files are emptied too, which finds and repairs their other damage.
 pub(super) fn choose(mut files: Vec<Usage>, file_bytes: u64) -> Vec<u64> {
     let is_small = |file: &Usage| !file.is_open && file.live_bytes > 0 && file.len < file_bytes / 8;
     let merges = files.iter().filter(|file| is_small(file)).count() > MAX_SMALL_FILES;
     files.retain(|file| {
         // An open file also has values that are newer than the snapshot.
         let is_worthwhile = !file.is_open || file.len.saturating_sub(file.live_bytes) > file_bytes / 4;
-        (is_worthwhile && file.live_bytes * 3 < file.len * 2) || (merges && is_small(file))
+        file.is_damaged || (is_worthwhile && file.live_bytes * 3 < file.len * 2) || (merges && is_small(file))
     });
     files.sort_by_key(|file| file.live_bytes);
     let mut values = 0;
@@ -42,7 +45,7 @@ mod tests {
     use super::*;
 
     fn closed(id: u64, len: u64, live_bytes: u64) -> Usage {
-        Usage { id, len, is_open: false, live_values: 1, live_bytes }
+        Usage { id, len, live_values: 1, live_bytes, ..Usage::default() }
     }
 
     #[test]
