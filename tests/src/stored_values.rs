@@ -1,9 +1,11 @@
 //! Values that are large enough to be stored in files, and those files in a data directory.
 
+use std::fs;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use outrigger_storage::snapshot_store::snapshot_dir;
 
 use crate::cluster::Cluster;
@@ -58,6 +60,21 @@ impl Values {
         }
         Ok(())
     }
+
+    /// Flips a byte of one value on one member, and returns its file.
+    ///
+    /// # Errors
+    /// When no value file has it.
+    pub fn damage(&self, cluster: &Cluster, place: usize, number: usize) -> Result<PathBuf> {
+        let value = self.value(number).into_bytes();
+        for path in files(&cluster.member(place)?.data)? {
+            if let Some(offset) = fs::read(&path)?.windows(8).position(|bytes| value.starts_with(bytes)) {
+                fs::OpenOptions::new().write(true).open(&path)?.write_all_at(b"!", offset as u64)?;
+                return Ok(path);
+            }
+        }
+        bail!("member {place} has value {number} in no file")
+    }
 }
 
 /// The value files of a data directory, oldest first.
@@ -66,7 +83,7 @@ impl Values {
 /// When the directory cannot be listed.
 pub fn files(data: &Path) -> Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
-    for entry in std::fs::read_dir(snapshot_dir(data))? {
+    for entry in fs::read_dir(snapshot_dir(data))? {
         let entry = entry?;
         paths.extend(entry.file_name().to_string_lossy().starts_with("values-").then(|| entry.path()));
     }

@@ -139,6 +139,39 @@ async fn values_of_696bd0b_move_to_files_only_at_level_2() -> Result<()> {
     all.check(&cluster, 0).await
 }
 
+#[tokio::test]
+async fn a_repair_passes_over_a_member_of_c27cb4c8_and_faults_if_only_that_has_the_value() -> Result<()> {
+    let (old, folder) = (Version::of(THIRD)?, tempfile::tempdir()?);
+    let mut cluster = Cluster::prepare(&old.program, folder.path(), 3).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    old.select(&mut cluster);
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
+    cluster.until(0, "feature level 2", |status| status.level == 2).await?;
+    let values = Values { numbers: 0..2, value_bytes: 20_000 };
+    values.write(&cluster, 0).await?;
+    writes::force_snapshot(&cluster).await?;
+    Version::current()?.select(&mut cluster);
+    for place in [1, 2] {
+        // This write follows the snapshot's mark in the WAL. Without the mark, a restart would rebuild the file.
+        cluster.put(place, "after", "the snapshot").await?;
+        cluster.kill(place)?;
+        cluster.spawn(place)?;
+        cluster.put(place, "after", "the upgrade").await?;
+    }
+    for (place, number) in [(2, 0), (1, 1), (2, 1)] {
+        values.damage(&cluster, place, number)?;
+    }
+    Values { numbers: 0..1, ..values }.check(&cluster, 2).await?;
+    ensure!(cluster.member(2)?.etcd()?.get(&Values::key(1).into(), true, STEP).await.is_err());
+    ensure!(cluster.member_mut(2)?.process()?.ended(STEP).await?.code() == Some(70));
+    cluster.spawn(2)?;
+    let status = cluster.until(2, "a fault", |status| status.phase() == Phase::Faulted).await?;
+    assert_eq!(status.fault_kind(), FaultKind::Damaged, "{}", status.fault);
+    cluster.put(1, "after", "the fault").await?;
+    values.check(&cluster, 0).await
+}
+
 /// The operator may be newer than the sidecars, so a released one must accept learners in its roster.
 #[tokio::test]
 async fn learners_work_with_696bd0b_and_during_an_upgrade_from_it() -> Result<()> {

@@ -15,6 +15,7 @@ use outrigger_core::app_log::AppLog;
 use outrigger_core::auth::Auth;
 use outrigger_core::mvcc::View;
 use outrigger_core::types::{Index, Revision};
+use outrigger_core::watch::Unsent;
 use tokio::sync::{Notify, watch};
 
 use crate::memory::WatchBuffers;
@@ -79,6 +80,7 @@ pub struct Publication {
     has_state: AtomicBool,
     published: Notify,
     feed: Feed,
+    unsent: Unsent,
     watch_buffers: WatchBuffers,
     /// The application's commands. Apart from the view, so that an application that reads them does not keep it published.
     app_log: watch::Sender<AppLog>,
@@ -107,8 +109,15 @@ impl Publication {
             auth: <_>::default(),
             auth_changes: <_>::default(),
             feed: Feed::new(watch_buffers.feed_bytes),
+            unsent: Unsent::default(),
             watch_buffers,
         }
+    }
+
+    /// The events that wait for the clients of watches.
+    #[must_use]
+    pub const fn unsent(&self) -> &Unsent {
+        &self.unsent
     }
 
     /// The sizes of the watches' buffers.

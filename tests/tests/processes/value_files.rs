@@ -1,9 +1,12 @@
 //! Values in files: they survive crashes and reach new members, and their space is freed.
 
 use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, stream};
+use outrigger_proto::etcdserverpb::watch_request::RequestUnion;
+use outrigger_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, STEP};
-use outrigger_tests::etcd_wire::DeleteRangeRequest;
+use outrigger_tests::etcd_wire::{Client, DeleteRangeRequest};
 use outrigger_tests::releases::{SMALL_WAL_FLAGS, contents, writes};
 use outrigger_tests::stored_values::{self, Values};
 use tempfile::TempDir;
@@ -85,5 +88,45 @@ async fn a_compaction_frees_the_disk_without_further_writes() -> Result<()> {
     for number in kept {
         Values { numbers: number..number + 1, ..all }.check(&cluster, 0).await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watcher_that_does_not_read_keeps_no_compacted_file_and_loses_no_event() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = start(&folder, 1, &["--wal-segment-bytes=2MiB", "--max-request-bytes=256KiB"]).await?;
+    let member = cluster.member(0)?;
+    let create = WatchCreateRequest { key: "watched".into(), ..WatchCreateRequest::default() };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let mut client = Client::with_window((member.address, 2379).into(), 16 << 10)?;
+    let mut responses = client.watch(stream::iter([request]).chain(stream::pending())).await?;
+    ensure!(responses.message().await?.is_some_and(|response| response.created), "no watcher");
+
+    // The first values fill the stream's window, and each later one is in a file of its own.
+    let (watched, other) = (Values { numbers: 0..14, value_bytes: 20_000 }, "x".repeat(200_000));
+    for number in watched.numbers.clone() {
+        cluster.put(0, "watched", &watched.value(number)).await?;
+        for _ in 0..if number < 6 { 0 } else { 11 } {
+            cluster.put(0, "other", &other).await?;
+        }
+    }
+    writes::compact(member.address, contents::current_revision(member.address).await?).await?;
+    let is_freed = async || {
+        let bytes = stored_values::file_bytes(&member.data)?;
+        ensure!(bytes < 2 * FILE_BYTES, "the value files take {bytes} bytes");
+        Ok(())
+    };
+    cluster.seen("a freed disk", is_freed).await?;
+
+    let mut received = Vec::new();
+    while received.len() < watched.numbers.len() {
+        let response = tokio::time::timeout(STEP, responses.message()).await??.context("the stream ended")?;
+        ensure!(!response.canceled, "the watcher was canceled");
+        received.extend(response.events.into_iter().filter_map(|event| Some(event.kv?.value)));
+    }
+    ensure!(
+        received.into_iter().eq(watched.numbers.clone().map(|number| watched.value(number))),
+        "the events differ"
+    );
     Ok(())
 }

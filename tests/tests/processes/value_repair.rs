@@ -1,7 +1,6 @@
 //! Members repair damaged values from each other, and fault only if no copy is left.
 
 use std::fs;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
@@ -33,18 +32,6 @@ async fn snapshot(cluster: &Cluster) -> Result<()> {
         cluster.put(place, "after", "the snapshot").await?;
     }
     Ok(())
-}
-
-/// Flips a byte of a value on one member, and returns its file.
-fn damage(cluster: &Cluster, place: usize, number: usize) -> Result<PathBuf> {
-    let start = VALUES.value(number).into_bytes();
-    for path in stored_values::files(&cluster.member(place)?.data)? {
-        if let Some(offset) = fs::read(&path)?.windows(8).position(|bytes| start.starts_with(bytes)) {
-            fs::OpenOptions::new().write(true).open(&path)?.write_all_at(b"!", offset as u64 + 100)?;
-            return Ok(path);
-        }
-    }
-    anyhow::bail!("member {place} has value {number} in no file")
 }
 
 async fn has_repaired(cluster: &Cluster, place: usize, count: u64) -> Result<()> {
@@ -87,8 +74,8 @@ async fn every_member_serves_every_value_while_each_has_one_intact_copy() -> Res
     let mut cluster = filled(&folder, 3).await?;
     let mut files = Vec::new();
     for place in 0..3 {
-        damage(&cluster, place, place)?;
-        files.push(damage(&cluster, place, (place + 1) % 3)?);
+        VALUES.damage(&cluster, place, place)?;
+        files.push(VALUES.damage(&cluster, place, (place + 1) % 3)?);
     }
     for place in 0..3 {
         VALUES.check(&cluster, place).await?;
@@ -103,7 +90,7 @@ async fn all_appliers_finish_a_transaction_for_which_each_lacks_another_value() 
     let cluster = filled(&folder, 3).await?;
     let mut compare = Vec::new();
     for place in 0..3 {
-        damage(&cluster, place, place)?;
+        VALUES.damage(&cluster, place, place)?;
         compare.push(Compare {
             key: Values::key(place).into(),
             result: CompareResult::Equal.into(),
@@ -152,7 +139,7 @@ async fn a_new_member_gets_a_snapshot_from_members_with_unread_damage() -> Resul
     cluster.kill(2)?;
     cluster.wipe(2)?;
     for place in 0..2 {
-        damage(&cluster, place, place)?;
+        VALUES.damage(&cluster, place, place)?;
     }
     cluster.spawn(2)?;
     cluster.back_as_a_new_voter(2, old_id).await?;
@@ -167,7 +154,8 @@ async fn a_value_without_an_intact_copy_is_never_served_and_faults_the_member_th
     for size in [1, 3] {
         let folder = tempfile::tempdir()?;
         let mut cluster = filled(&folder, size).await?;
-        let files = (0..size.into()).map(|place| damage(&cluster, place, 0)).collect::<Result<Vec<_>>>()?;
+        let files =
+            (0..size.into()).map(|place| VALUES.damage(&cluster, place, 0)).collect::<Result<Vec<_>>>()?;
         let read = cluster.member(0)?.etcd()?.get(&Values::key(0).into(), true, STEP).await;
         ensure!(read.is_err(), "the damaged value was served");
         ensure!(cluster.member_mut(0)?.process()?.ended(STEP).await?.code() == Some(70));

@@ -20,6 +20,11 @@ pub struct StoredValue<'a> {
 }
 
 impl<'a> StoredValue<'a> {
+    pub(super) fn of(row: &'a Row) -> Option<Self> {
+        let (file, extent) = row.location()?;
+        Some(Self { row, file, extent })
+    }
+
     /// What another member needs to find its copy.
     #[must_use]
     pub fn id(self) -> ValueId {
@@ -36,10 +41,7 @@ impl<'a> StoredValue<'a> {
 impl View {
     /// The stored values that a snapshot of this view needs.
     pub fn stored_values(&self) -> impl Iterator<Item = StoredValue<'_>> + Send {
-        rows_before(self).chain(rows_since(self)).filter_map(|row| {
-            let (file, extent) = row.location()?;
-            Some(StoredValue { row, file, extent })
-        })
+        rows_before(self).chain(rows_since(self)).filter_map(StoredValue::of)
     }
 }
 

@@ -61,12 +61,15 @@ impl Hub {
         if let [event] = events {
             let list = List::from_iter([event.clone()]);
             let found: Vec<_> = self.index(place).find(event.key()).into_iter().flatten().copied().collect();
+            if !found.is_empty() {
+                self.unsent.note(&list.events);
+            }
             for number in found {
                 self.give(number, &list, place, upto);
             }
             return;
         }
-        for (number, list) in lists::of(events, self.index(place), &self.watchers) {
+        for (number, list) in lists::of(events, self.index(place), &self.watchers, &self.unsent) {
             self.give(number, &list, place, upto);
         }
     }

@@ -12,7 +12,7 @@ use outrigger_mutants::mutant;
 use super::index::Index;
 use super::queue::Queue;
 use super::sweep::Sweep;
-use super::{Counts, Create, Event, EventKind, Limits, Refusal, Response, StreamId, WatcherNumber};
+use super::{Counts, Create, Event, EventKind, Limits, Refusal, Response, StreamId, Unsent, WatcherNumber};
 use crate::mvcc::{KeyRange, Span};
 use crate::types::Revision;
 
@@ -100,6 +100,7 @@ pub struct Hub {
     pub(super) queued_bytes: usize,
     /// What cannot be read from the other fields.
     pub(super) counts: Counts,
+    pub(super) unsent: Unsent,
     ranges_bytes: usize,
     last_number: u64,
     ready: Vec<StreamId>,
@@ -110,6 +111,11 @@ impl Hub {
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self { limits, ..Self::default() }
+    }
+
+    /// Records in `unsent` the events that it gives to streams from now on.
+    pub fn track(&mut self, unsent: Unsent) {
+        self.unsent = unsent;
     }
 
     /// Begins a stream.

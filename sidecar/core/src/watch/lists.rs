@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::hub::Watcher;
 use super::index::Index;
-use super::{Event, WatcherNumber};
+use super::{Event, Unsent, WatcherNumber};
 
 /// Events for watchers, shared by all that are given the same ones.
 #[derive(Clone, Debug)]
@@ -69,6 +69,7 @@ pub(super) fn of(
     events: &[Event],
     index: &Index,
     watchers: &BTreeMap<WatcherNumber, Watcher>,
+    unsent: &Unsent,
 ) -> BTreeMap<WatcherNumber, List> {
     let Some(first) = events.first() else { return BTreeMap::new() };
     let mut names = Names::new();
@@ -90,6 +91,7 @@ pub(super) fn of(
         let list = made.entry(alike.name).or_insert_with(|| names.list(alike.name, events));
         given.extend(alike.all.into_iter().map(|number| (number, list.clone())));
     }
+    made.values().for_each(|list| unsent.note(&list.events));
     given
 }
 

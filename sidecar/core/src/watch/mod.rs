@@ -6,7 +6,7 @@
 //! The modules: `index` (which watchers a key concerns), `queue` (what waits for a
 //! stream's client), `hub` (streams, watchers and where each one reads), `deliver` (new writes, and what happens to a full queue),
 //! `lists` (which watcher is given which events),
-//! `sweep` and `catch_up` (older writes), `progress`, `counts`.
+//! `sweep` and `catch_up` (older writes), `progress`, `counts`, `unsent` (events that keep value files).
 
 mod catch_up;
 mod counts;
@@ -17,11 +17,13 @@ mod lists;
 mod progress;
 mod queue;
 mod sweep;
+mod unsent;
 
 use std::sync::Arc;
 
 pub use counts::Counts;
 pub use hub::Hub;
+pub use unsent::Unsent;
 
 use crate::mvcc::KeyRange;
 pub use crate::mvcc::{Event, EventKind};

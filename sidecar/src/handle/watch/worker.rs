@@ -38,8 +38,11 @@ impl Worker {
         signals: mpsc::UnboundedReceiver<Signal>,
     ) -> Self {
         let WatchBuffers { watchers, ranges_bytes, queues_bytes, .. } = published.watch_buffers();
+        let mut watches =
+            WatchLoop::new(Limits { watchers, ranges_bytes, queues_bytes, ..Limits::default() });
+        watches.hub().track(published.unsent().clone());
         Self {
-            watches: WatchLoop::new(Limits { watchers, ranges_bytes, queues_bytes, ..Limits::default() }),
+            watches,
             published,
             metrics,
             recorded: Counts::default(),

@@ -4,6 +4,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use outrigger_core::watch::Event;
 use outrigger_shell::scrub::Scrub;
 use outrigger_shell::value_garbage::{Copies, Damage, Garbage, ValueSpace};
 
@@ -59,6 +60,26 @@ struct Rounds {
 }
 
 impl Rounds {
+    /// Keeps a watcher that does not read from holding whole files for the few values in its events.
+    fn move_unsent_values(&self) {
+        let (values, unsent) = (self.wiring.snapshots.store().values(), self.wiring.published.unsent());
+        unsent.prune();
+        let files = values.kept_by_readers();
+        if files.is_empty() {
+            return;
+        }
+        for list in unsent.lists() {
+            for value in
+                list.iter().flat_map(Event::stored_values).filter(|value| files.contains(&value.file))
+            {
+                values.move_value(value);
+                if values.is_sync_due() {
+                    values.sync();
+                }
+            }
+        }
+    }
+
     fn next(&mut self) {
         let (values, space) = (self.wiring.snapshots.store().values(), &self.wiring.space);
         if values.is_sync_due() {
@@ -70,6 +91,7 @@ impl Rounds {
                 "an unused value file cannot be deleted"
             );
         }
+        self.move_unsent_values();
         let stats = values.stats();
         self.wiring.metrics.set_value_stats(stats);
         let (disk_bytes, is_disk_full) = (stats.file_bytes, space.shortage().disk);

@@ -6,6 +6,7 @@ use super::pair::{Fields, Pair};
 use crate::mvcc::response::KeyValue;
 use crate::mvcc::state::row::Row;
 use crate::mvcc::state::view::View;
+use crate::mvcc::stored::StoredValue;
 use crate::types::Revision;
 
 /// The memory of an event besides its rows.
@@ -120,6 +121,16 @@ impl Event {
     pub fn pairs(&self) -> (Pair<'_>, Option<Pair<'_>>) {
         let pair = |row| Pair::of(row, Fields::All);
         (pair(&self.row), self.before.as_ref().map(pair))
+    }
+
+    /// Whether a file has the value of the write, or of the pair before it.
+    pub(crate) fn has_stored_value(&self) -> bool {
+        self.row.is_stored() || self.before.as_ref().is_some_and(Row::is_stored)
+    }
+
+    /// Those values.
+    pub fn stored_values(&self) -> impl Iterator<Item = StoredValue<'_>> {
+        std::iter::once(&self.row).chain(&self.before).filter_map(StoredValue::of)
     }
 
     /// The encoding that a reader of this event has shared, if one has.

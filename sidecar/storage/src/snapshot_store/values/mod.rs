@@ -16,12 +16,12 @@ mod source;
 mod tests;
 mod victims;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use outrigger_core::mvcc::View;
+use outrigger_core::mvcc::{StoredValue, View};
 use outrigger_core::values::{Extent, Place, ValueFiles, ValueStore};
 use outrigger_mutants::mutant;
 
@@ -78,6 +78,8 @@ pub struct ValueLog {
     moved_values: Appender,
     /// The files of each snapshot that may be on the disk.
     pinned: Mutex<BTreeMap<SnapshotId, ValueFiles>>,
+    /// The closed files of which the last snapshot needed no value.
+    emptied: Mutex<BTreeSet<u64>>,
 }
 
 impl ValueStore for ValueLog {
@@ -110,6 +112,7 @@ impl ValueLog {
             new_values: Appender::default(),
             moved_values: Appender::default(),
             pinned: Mutex::default(),
+            emptied: Mutex::default(),
         }
     }
 
@@ -176,6 +179,25 @@ impl ValueLog {
         let failures: Vec<_> = unused.iter().filter_map(|file| file.delete().err()).collect();
         failures.into_iter().try_for_each(Err)?;
         Ok(unused.len())
+    }
+
+    /// The files that only readers keep: a snapshot has emptied them, and none on the disk lists them.
+    #[must_use]
+    pub fn kept_by_readers(&self) -> BTreeSet<u64> {
+        let mut files = self.emptied.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        files.retain(|id| self.table.entries().contains_key(id));
+        let pinned = self.pinned();
+        files.retain(|id| !pinned.values().any(|listed| listed.contains_key(id)));
+        files
+    }
+
+    /// Moves a reader's value to another file, unless it is damaged or the disk is full.
+    pub fn move_value(&self, value: StoredValue<'_>) {
+        let entry = self.table.entries().get(&value.file).cloned();
+        let bytes = entry.and_then(|entry| entry.file.read_checked(value.extent).ok());
+        if let Some(place) = bytes.and_then(|bytes| self.moved_values.append(&self.table, &bytes)) {
+            value.reference().owner.move_to(place);
+        }
     }
 
     /// The size of the files that no snapshot lists. The WAL or a self-contained snapshot has their values too.
@@ -259,9 +281,11 @@ impl ValueLog {
             while !appender.finish_page(&self.table) && make_room() {}
         }
         let is_live = |file: &Arc<OpenFile>| usage.get(&file.id).is_some_and(|usage| usage.live_values > 0);
-        for file in self.table.files().iter().filter(|file| victims.contains(&file.id) && !is_live(file)) {
-            file.set_damaged(false);
-        }
+        let mut emptied = self.table.files();
+        emptied.retain(|file| victims.contains(&file.id) && !is_live(file));
+        emptied.iter().for_each(|file| file.set_damaged(false));
+        *self.emptied.lock().unwrap_or_else(PoisonError::into_inner) =
+            emptied.iter().map(|file| file.id).collect();
         let synced = self.table.files().into_iter().filter(is_live).map(|file| (file.id, file.sync()));
         let list = ValueList(synced.filter(|(_, len)| *len > 0).collect());
         let Shared { fs, dir, .. } = &*self.table.shared;
