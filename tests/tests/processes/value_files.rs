@@ -2,14 +2,16 @@
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
+use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::etcdserverpb::watch_request::RequestUnion;
 use outrigger_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, STEP};
-use outrigger_tests::etcd_wire::{Client, DeleteRangeRequest};
+use outrigger_tests::etcd_wire::DeleteRangeRequest;
 use outrigger_tests::releases::{SMALL_WAL_FLAGS, contents, writes};
 use outrigger_tests::stored_values::{self, Values};
 use tempfile::TempDir;
+use tonic::transport::Channel;
 
 /// The size of a value file under [`SMALL_WAL_FLAGS`] and a small quota.
 const FILE_BYTES: u64 = 2 << 20;
@@ -98,8 +100,9 @@ async fn a_watcher_that_does_not_read_keeps_no_compacted_file_and_loses_no_event
     let member = cluster.member(0)?;
     let create = WatchCreateRequest { key: "watched".into(), ..WatchCreateRequest::default() };
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let mut client = Client::with_window((member.address, 2379).into(), 16 << 10)?;
-    let mut responses = client.watch(stream::iter([request]).chain(stream::pending())).await?;
+    let endpoint = Channel::from_shared(format!("http://{}", member.client()))?;
+    let mut client = WatchClient::new(endpoint.initial_stream_window_size(16 << 10).connect().await?);
+    let mut responses = client.watch(stream::iter([request]).chain(stream::pending())).await?.into_inner();
     ensure!(responses.message().await?.is_some_and(|response| response.created), "no watcher");
 
     // The first values fill the stream's window, and each later one is in a file of its own.

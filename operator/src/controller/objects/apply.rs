@@ -31,6 +31,11 @@ use crate::cluster::validate::Wanted;
 /// On a child: the hash of what was last applied, which alone shows that a field is no longer wanted.
 const ASKED_ANNOTATION: &str = "outrigger.dev/asked-for";
 
+/// On a StatefulSet: the terminating pods of another owner that have the names of its pods.
+///
+/// Its controller gets no event when they are gone, and by then may have backed off for minutes. A change of this annotation wakes it.
+const WAITS_FOR_ANNOTATION: &str = "outrigger.dev/waits-for-pods";
+
 /// The operator's name in `managedFields`.
 pub(crate) const MANAGER: &str = "outrigger-operator";
 
@@ -83,6 +88,7 @@ pub(crate) struct Applier<'a> {
     uid: &'a str,
     written: &'a mut Written,
     writes: bool,
+    foreign_pods: Vec<String>,
     applied: Applied,
 }
 
@@ -96,7 +102,16 @@ impl<'a> Applier<'a> {
         writes: bool,
     ) -> Self {
         let (namespace, cluster) = (wanted.namespace.as_str(), &wanted.name);
-        Self { client, namespace, cluster, uid, written, writes, applied: Applied::default() }
+        Self {
+            client,
+            namespace,
+            cluster,
+            uid,
+            written,
+            writes,
+            foreign_pods: Vec::new(),
+            applied: Applied::default(),
+        }
     }
 
     pub(crate) fn finish(self) -> Applied {
@@ -105,6 +120,11 @@ impl<'a> Applier<'a> {
 
     pub(crate) fn add_obstacles(&mut self, obstacles: impl IntoIterator<Item = Obstacle>) {
         self.applied.obstacles.extend(obstacles);
+    }
+
+    /// Names the pods that keep the StatefulSet from creating its own.
+    pub(crate) fn wait_for_pods(&mut self, names: Vec<String>) {
+        self.foreign_pods = names;
     }
 
     /// Writes the voters' objects that differ.
@@ -159,7 +179,11 @@ impl<'a> Applier<'a> {
         }
         let obstacles = self.applied.obstacles.len();
         if !reach.keeps_template {
-            self.one::<StatefulSet>(wanted).await?;
+            let mut wanted = wanted.clone();
+            if !self.foreign_pods.is_empty() {
+                annotate(&mut wanted, WAITS_FOR_ANNOTATION, self.foreign_pods.join(","));
+            }
+            self.one::<StatefulSet>(&wanted).await?;
         }
         self.applied.is_set_stale = reach.keeps_template || self.applied.obstacles.len() > obstacles;
         if self.applied.is_set_stale && self.writes {
@@ -223,7 +247,8 @@ impl<'a> Applier<'a> {
         }
         let key = (kind.clone(), name.clone());
         let asked = hash(wanted);
-        let mut wanted = marked(wanted, asked);
+        let mut wanted = wanted.clone();
+        annotate(&mut wanted, ASKED_ANNOTATION, format!("{asked:016x}"));
         if let Some(live) = &live {
             let known = self
                 .written
@@ -341,14 +366,10 @@ pub(crate) fn is_ours<K: Resource>(live: &K, uid: &str, cluster: &ClusterName) -
     owners.iter().any(|owner| owner.uid == uid) || orphan()
 }
 
-/// Adds the hash of the wanted object as an annotation.
-fn marked(wanted: &Value, asked: u64) -> Value {
-    let mut wanted = wanted.clone();
-    if let Some(Value::Object(metadata)) = wanted.get_mut("metadata") {
-        let annotations = metadata.entry("annotations").or_insert_with(|| json!({}));
-        set(annotations, ASKED_ANNOTATION, format!("{asked:016x}").into());
+fn annotate(object: &mut Value, key: &str, value: String) {
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        set(metadata.entry("annotations").or_insert_with(|| json!({})), key, value.into());
     }
-    wanted
 }
 
 fn set(of: &mut Value, key: &str, value: Value) {

@@ -47,6 +47,8 @@ pub(crate) struct Observed {
     /// The set, if it exists.
     pub(crate) set: Option<StatefulSet>,
     pub(crate) pods: BTreeMap<Ordinal, KubePod>,
+    /// The names of the terminating pods that the set does not control, such as those of its predecessor.
+    pub(crate) foreign_pods: Vec<String>,
     /// The sidecars' PVCs.
     pub(crate) claims: BTreeMap<Ordinal, PersistentVolumeClaim>,
     pub(crate) storage: Storage,
@@ -117,14 +119,19 @@ pub(crate) async fn selected(
     let in_between = set.as_ref().is_none_or(is_adopting);
     // The label alone does not make a pod ours. While the StatefulSet is being recreated, and until its controller has seen the new one, its
     // pods have no owner.
+    let is_owned =
+        |pod: &KubePod| pod.owner_references().iter().any(|owner| Some(&owner.uid) == uid.as_ref());
     let is_ours = |pod: &KubePod| match pod.owner_references() {
         [] => in_between && pod.labels().contains_key(REVISION_LABEL),
-        owners => owners.iter().any(|owner| Some(&owner.uid) == uid.as_ref()),
+        _ => is_owned(pod),
     };
+    let foreign = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_some() && !is_owned(pod));
+    let foreign_pods = foreign.map(KubePod::name_any).collect();
     let pods = by_ordinal(pods.items.into_iter().filter(is_ours), |pod| name.ordinal_of(pod));
     Ok(Observed {
         kubelet_messages: kubelet_messages(client, namespace, &pods).await,
         pods,
+        foreign_pods,
         storage: Storage::listed(name, &claims.items),
         claims: by_ordinal(claims.items, |claim| {
             name.ordinal_of(claim.strip_prefix(&build::claim_name(""))?)

@@ -109,6 +109,7 @@ pub(super) async fn objects(
     let (blueprint, reach) = (blueprint(snapshot, pool, pods), reach(snapshot, pool, pods));
     let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
     applier.add_obstacles(snapshot.security.peer.obstacles.iter().cloned());
+    applier.wait_for_pods(pool.observed.foreign_pods.clone());
     if pool.is_learners {
         learners::apply(&mut applier, snapshot.request, pool, blueprint, reach).await?;
     } else {

@@ -130,6 +130,25 @@ async fn nothing_begins_without_a_valid_size_or_without_any_valid_template() {
 }
 
 #[tokio::test]
+async fn the_stateful_set_changes_whenever_a_pod_of_its_predecessor_is_gone() {
+    let api = api(&json!({}));
+    let terminating = |(name, owner): &(&str, &str)| {
+        let mut metadata = owned(name, owner);
+        metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        json!({"metadata": metadata})
+    };
+    let pods = [("orders-0", "1"), ("orders-1", "old"), ("orders-2", "old")];
+    for (count, expected) in [(3, "orders-1,orders-2"), (2, "orders-1")] {
+        api.put(&format!("{CORE}/pods"), list(&Vec::from_iter(pods[..count].iter().map(terminating))));
+        reconcile(&api).await;
+        assert_eq!(
+            api.get(SET).unwrap()["metadata"]["annotations"]["outrigger.dev/waits-for-pods"],
+            expected
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_lost_quorum_names_the_command_that_diagnoses_it() {
     let status = reconcile(&api(&json!({}))).await;
     let lost = message(&status, "QuorumLost").unwrap();
