@@ -230,16 +230,7 @@ impl Lifecycle {
         let before_first =
             ProposalId { member: own.id, boot: self.identity().boot, nonce: self.boot_nonce, sequence: 0 };
         let waiting = Waiting::new(before_first, Deadlines::new(self.config.request_ticks()));
-        let local = Local {
-            cluster,
-            own,
-            boot: Boot { count: self.identity().boot, nonce: self.boot_nonce },
-            node: handle.clone(),
-            pokes: Pokes::default(),
-            sources: Sources::default(),
-            outgoing_bytes: self.config.memory.peers.outgoing_bytes,
-            metrics: Arc::clone(&self.metrics),
-        };
+        let local = self.local(cluster, own, handle.clone());
         let transport =
             Transport::new(local.clone(), self.dialer.clone(), SnapshotSender::new(snapshots.clone()));
         let stop = CancellationToken::new();
@@ -274,6 +265,19 @@ impl Lifecycle {
             volume: self.watch_volume()?,
             _fetcher: fetcher,
         })
+    }
+
+    fn local(&self, cluster: ClusterId, own: Route, node: NodeHandle) -> Local {
+        Local {
+            cluster,
+            own,
+            boot: Boot { count: self.identity().boot, nonce: self.boot_nonce },
+            node,
+            pokes: Pokes::default(),
+            sources: Sources::default(),
+            outgoing_bytes: self.config.memory.peers.outgoing_bytes,
+            metrics: Arc::clone(&self.metrics),
+        }
     }
 
     /// After a long time without a leader, asks DNS for the members.
