@@ -116,6 +116,16 @@ pub trait ValueSource: Send + Sync + Debug {
     /// Reads a value for a pass over the whole keyspace, without caching it. May block.
     fn read_once(&self, value: ValueRef<'_>) -> Bytes;
 
+    /// As [`ValueSource::read_once`], for a caller that can try again: returns `None` if no copy is reachable now.
+    fn read_unless_unreachable(&self, value: ValueRef<'_>) -> Option<Bytes> {
+        Some(self.read_once(value))
+    }
+
+    /// Looks for damage in a value that nobody has asked for. May block.
+    fn verify(&self, value: ValueRef<'_>) {
+        self.read_once(value);
+    }
+
     /// As [`ValueSource::read`], but returns `None` instead of waiting for the disk or a repair.
     fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes>;
 

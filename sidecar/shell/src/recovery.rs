@@ -108,11 +108,10 @@ pub fn recover(
     if let Some(mark) = &log.snapshot {
         let ConfState { voters, learners, .. } =
             Snapshots::new(store.clone()).header(mark.into())?.conf_state;
-        if voters.len() + learners.len() > 1 {
-            store.values().open_damaged_files();
-        }
+        store.values().open_damaged_files(voters.len() + learners.len() > 1);
     }
     let restored = restore(&opened, &store, config.cluster)?;
+    store.values().open_damaged_files(false);
     let (rebuild, applier) = replay(&mut opened, restored, config)?;
     let wanted = rebuild.tail_wanted();
     let (mut tail, mut next) = (Vec::new(), wanted.start);

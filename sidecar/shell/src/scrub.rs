@@ -33,7 +33,7 @@ impl Scrub {
         now >= self.next_step
     }
 
-    /// Reads the next values, which repairs a damaged one. Blocks.
+    /// Reads the next values. Damage is noted for the next snapshot to repair. Blocks.
     pub fn step(&mut self, now: Duration, view: &View) {
         let (mut rows, mut bytes) = (0, 0);
         while rows < STEP_ROWS && bytes < STEP_BYTES && !self.scan.is_over() {

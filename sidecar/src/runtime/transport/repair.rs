@@ -81,6 +81,10 @@ pub(super) async fn respond(
     request: FetchValueRequest,
 ) -> Result<FetchValueResponse, Status> {
     verify(local, caller, &Claim::of_fetch(&request))?;
+    if !local.node.has_state() {
+        // It may be waiting for the very snapshot that needs the value.
+        return Err(Status::not_found("this member has no data yet"));
+    }
     let FetchValueRequest { key, revision, length: len, crc, .. } = request;
     let view = newest_view(local).filter(|view| view.last_revision() >= revision);
     let view =
@@ -102,7 +106,7 @@ pub struct Fetcher {
 }
 
 impl Fetcher {
-    /// Must be called on the runtime. `stop` ends all waits.
+    /// Must be called on the runtime. After `stop`, a repair gets the time of one request.
     #[must_use]
     pub fn new(local: Local, stop: CancellationToken) -> Self {
         let requests = Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS));
@@ -128,11 +132,12 @@ impl Fetcher {
                     Err(NoCopy::NotNow) => {}
                 }
             }
-            if newest_view(&self.local).is_some_and(|view| view.has_compacted(id)) {
-                return Err(NoCopy::NotNow);
-            }
-            if self.local.node.status().members.iter().all(|member| lacking.contains(&member.route.id)) {
-                return Err(NoCopy::Lost);
+            let is_lost =
+                || self.local.node.status().members.iter().all(|member| lacking.contains(&member.route.id));
+            match newest_view(&self.local) {
+                Some(view) if view.has_compacted(id) => return Err(NoCopy::NotNow),
+                Some(_) if is_lost() => return Err(NoCopy::Lost),
+                Some(_) | None => {}
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -168,9 +173,14 @@ impl Fetcher {
         let (sender, receiver) = mpsc::sync_channel(1);
         let (this, id) = (self.clone(), id.clone());
         let task = self.runtime.spawn(async move {
-            if let Some(result) = this.stop.run_until_cancelled(this.ask_all(&id)).await {
+            let stopped = async {
+                this.stop.cancelled().await;
+                tokio::time::sleep(REQUEST_TIMEOUT).await;
+            };
+            tokio::select! {
                 // The reader may have given up.
-                drop(sender.send(result));
+                result = this.ask_all(&id) => drop(sender.send(result)),
+                () = stopped => {}
             }
         });
         let result = receiver.recv_timeout(REPAIR_TIMEOUT).unwrap_or(Err(NoCopy::NotNow));

@@ -73,7 +73,14 @@ impl Expansion {
         while offset >= self.offset + self.part.len() as u64 {
             let mut part = Vec::new();
             if let Some(chunk) = self.expanded.next()? {
-                format::put_chunk(&mut part, self.chunks, &chunk.read());
+                let Some(bytes) = chunk.read() else {
+                    self.expanded.queue.push_front(chunk);
+                    return Err(self
+                        .expanded
+                        .reader
+                        .damaged(offset, "no copy of a damaged value is reachable"));
+                };
+                format::put_chunk(&mut part, self.chunks, &bytes);
                 self.chunks += 1;
                 self.payload_bytes += chunk.bytes() as u64;
             } else {

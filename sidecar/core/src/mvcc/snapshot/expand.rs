@@ -49,12 +49,14 @@ impl ExpandedChunk {
         self.bytes
     }
 
-    /// Reads the values, and returns the chunk. May block.
+    /// Reads the values, and returns the chunk; `None` if one is damaged and no copy is reachable now. May block.
     #[must_use]
-    pub fn read(&self) -> Vec<u8> {
+    pub fn read(&self) -> Option<Vec<u8>> {
         let mut chunk = Vec::with_capacity(self.bytes);
         chunk.put_slice(&self.head);
-        self.rows.iter().for_each(|row| put_bytes(&mut chunk, &row.self_contained()));
-        chunk
+        for row in &self.rows {
+            put_bytes(&mut chunk, &row.self_contained_unless_unreachable()?);
+        }
+        Some(chunk)
     }
 }

@@ -311,16 +311,28 @@ impl Row {
 
     /// The packed row with its value in it. May block.
     pub(crate) fn self_contained(&self) -> Cow<'_, [u8]> {
-        let packed = self.as_ref();
-        let Some((head, _)) = packed.split_last_chunk::<DESCRIPTOR_BYTES>().filter(|_| self.is_stored())
-        else {
-            return Cow::Borrowed(packed);
-        };
-        let mut packed = [head, &self.value_once()].concat();
+        match self.file() {
+            Some((file, value)) => Cow::Owned(self.packed_with(&file.source.read_once(value))),
+            None => Cow::Borrowed(self.as_ref()),
+        }
+    }
+
+    /// As [`Row::self_contained`], but `None` if the value is damaged and no copy is reachable now.
+    pub(crate) fn self_contained_unless_unreachable(&self) -> Option<Cow<'_, [u8]>> {
+        Some(match self.file() {
+            Some((file, value)) => Cow::Owned(self.packed_with(&file.source.read_unless_unreachable(value)?)),
+            None => Cow::Borrowed(self.as_ref()),
+        })
+    }
+
+    /// A stored row with this value in place of its descriptor.
+    fn packed_with(&self, value: &[u8]) -> Vec<u8> {
+        let head = self.as_ref().split_last_chunk::<DESCRIPTOR_BYTES>().map_or(&[][..], |(head, _)| head);
+        let mut packed = [head, value].concat();
         if let Some(flags) = packed.get_mut(FIXED_BYTES - 1) {
             *flags &= !STORED;
         }
-        Cow::Owned(packed)
+        packed
     }
 
     /// The length of [`Row::self_contained`].

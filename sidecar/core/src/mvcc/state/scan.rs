@@ -60,6 +60,8 @@ impl Scan {
 
     /// Takes one step, and reads the value that it finds, which verifies its checksum. Returns the bytes read from a file. May block.
     pub fn verify_next(&mut self, view: &View) -> usize {
-        self.step(view).filter(|row| row.is_stored()).map_or(0, |row| row.value_once().len())
+        let Some((file, value)) = self.step(view).and_then(Row::file) else { return 0 };
+        file.source.verify(value);
+        value.extent.len as usize
     }
 }

@@ -115,7 +115,7 @@ proptest! {
 
         let referring: Vec<Bytes> = view.chunks_referring(|_, extent| extent.offset % 3 > 0).collect();
         let expanded = referring.iter().flat_map(|chunk| ExpandedChunk::of(chunk, &values.files).unwrap());
-        let expanded: Vec<_> = expanded.map(|chunk| (chunk.bytes(), Bytes::from(chunk.read()))).collect();
+        let expanded: Vec<_> = expanded.map(|chunk| (chunk.bytes(), Bytes::from(chunk.read().unwrap()))).collect();
         let expected: Vec<_> = KeySpace::snapshot_chunks(&plain.view()).map(|chunk| (chunk.len(), chunk)).collect();
         prop_assert_eq!(expanded, expected);
 

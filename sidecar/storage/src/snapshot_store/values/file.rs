@@ -100,6 +100,8 @@ pub(super) struct OpenFile {
     /// No snapshot may need more. An earlier process may have left bytes after this that can be read, but were never synced.
     usable_bytes: u64,
     is_damaged: AtomicBool,
+    /// The length that snapshots refer to. Later values are also in the WAL, or in a self-contained snapshot.
+    listed_bytes: AtomicU64,
 }
 
 impl OpenFile {
@@ -116,6 +118,7 @@ impl OpenFile {
             synced: Mutex::new(0),
             usable_bytes: u64::MAX,
             is_damaged: AtomicBool::new(false),
+            listed_bytes: AtomicU64::new(0),
         })
     }
 
@@ -150,6 +153,7 @@ impl OpenFile {
             synced: Mutex::new(len),
             usable_bytes: needed_bytes,
             is_damaged: AtomicBool::new(is_damaged),
+            listed_bytes: AtomicU64::new(0),
         })
     }
 
@@ -160,6 +164,15 @@ impl OpenFile {
 
     pub(super) fn set_damaged(&self, is_damaged: bool) {
         self.is_damaged.store(is_damaged, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_listed(&self, len: u64) {
+        self.listed_bytes.fetch_max(len, Ordering::Relaxed);
+    }
+
+    /// Whether a snapshot refers to this value, so that a restart cannot rebuild it.
+    pub(super) fn is_listed(&self, extent: Extent) -> bool {
+        extent.end() <= self.listed_bytes.load(Ordering::Relaxed)
     }
 
     fn file(&self) -> io::Result<&dyn File> {

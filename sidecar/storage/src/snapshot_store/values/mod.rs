@@ -9,6 +9,7 @@ mod appender;
 mod cache;
 mod file;
 mod options;
+mod prepare;
 mod repair;
 mod scratch;
 mod source;
@@ -22,11 +23,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use outrigger_core::mvcc::{StoredValue, View};
-use outrigger_core::values::{Extent, Place, ValueFiles, ValueStore};
+use outrigger_core::values::{Extent, Place, ValueFile, ValueFiles, ValueStore};
 use outrigger_mutants::mutant;
 
 use super::{SnapshotId, StoreError};
-use crate::fs::{FileSystem, Naming};
+use crate::fs::FileSystem;
 use appender::{Appender, Table};
 use cache::ValueCache;
 pub(super) use file::parse_id;
@@ -35,7 +36,6 @@ pub use options::{MAX_INLINE_BYTES, ValueOptions};
 use repair::Repairs;
 pub use repair::{NoCopy, Peers};
 pub(super) use scratch::Scratch;
-use victims::Usage;
 
 /// How much is written before a sync is due. A WAL sync waits for what is queued on the same disk.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
@@ -80,6 +80,8 @@ pub struct ValueLog {
     pinned: Mutex<BTreeMap<SnapshotId, ValueFiles>>,
     /// The closed files of which the last snapshot needed no value.
     emptied: Mutex<BTreeSet<u64>>,
+    /// Keeps the files of the snapshot that is being written until it pins them: a repair may move their last value meanwhile.
+    prepared: Mutex<Option<(ValueList, Vec<Arc<ValueFile>>)>>,
 }
 
 impl ValueStore for ValueLog {
@@ -113,6 +115,7 @@ impl ValueLog {
             moved_values: Appender::default(),
             pinned: Mutex::default(),
             emptied: Mutex::default(),
+            prepared: Mutex::default(),
         }
     }
 
@@ -122,9 +125,9 @@ impl ValueLog {
         &self.table.shared.options
     }
 
-    /// Lets a snapshot be restored although a file is missing, truncated or has an invalid header. Reads of its values then need a repair.
-    pub fn open_damaged_files(&self) {
-        self.table.shared.opens_damaged.store(true, Ordering::Relaxed);
+    /// Sets whether a snapshot is restored although a file is missing, truncated or has an invalid header. Reads of its values then need a repair.
+    pub fn open_damaged_files(&self, is_allowed: bool) {
+        self.table.shared.opens_damaged.store(is_allowed, Ordering::Relaxed);
     }
 
     pub(super) fn repair_from(self: &Arc<Self>, peers: Weak<dyn Peers>) {
@@ -152,11 +155,16 @@ impl ValueLog {
                 Some(entry) => entry,
                 None => self.table.add(OpenFile::open(&self.table.shared, *id, *len)?),
             };
+            entry.file.set_listed(*len);
             files.insert(*id, entry.handle);
         }
         if !files.is_empty() && !mutant!(ValueFilesNotPinned) {
             self.pinned().entry(snapshot).or_default().extend(files.clone());
         }
+        self.prepared
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take_if(|(prepared, _)| prepared == list);
         Ok(files)
     }
 
@@ -252,98 +260,5 @@ impl ValueLog {
         let entries = self.table.entries().clone();
         let stored = view.stored_values().filter_map(|value| Some((entries.get(&value.file)?, value.extent)));
         stored.into_iter().try_for_each(|(entry, extent)| entry.file.read_checked(extent).map(drop))
-    }
-
-    /// Moves the view's values out of sparse and damaged files, syncs its values, and lists the files that its snapshot refers to.
-    ///
-    /// On a full disk, `make_room` is called until it returns false. Values then stay where they are, and those that could not be written are
-    /// not covered by the list. `go_on` is called after each moved value. Only one call may run at a time.
-    ///
-    /// # Errors
-    /// Those of `go_on`, and when the disk fails.
-    pub(super) fn prepare<E: From<StoreError>>(
-        &self,
-        view: &View,
-        mut make_room: impl FnMut() -> bool,
-        go_on: impl FnMut() -> Result<(), E>,
-    ) -> Result<ValueList, E> {
-        if self.table.entries().is_empty() {
-            return Ok(ValueList::default());
-        }
-        let mut usage = self.usage(view);
-        let victims = victims::choose(usage.values().copied().collect(), self.options().file_bytes);
-        victims.iter().for_each(|id| self.close(*id));
-        if victims.iter().any(|id| usage.get(id).is_some_and(|file| file.live_values > 0)) {
-            self.empty(view, &victims, &mut make_room, go_on)?;
-            usage = self.usage(view);
-        }
-        for appender in [&self.new_values, &self.moved_values] {
-            while !appender.finish_page(&self.table) && make_room() {}
-        }
-        let is_live = |file: &Arc<OpenFile>| usage.get(&file.id).is_some_and(|usage| usage.live_values > 0);
-        let mut emptied = self.table.files();
-        emptied.retain(|file| victims.contains(&file.id) && !is_live(file));
-        emptied.iter().for_each(|file| file.set_damaged(false));
-        *self.emptied.lock().unwrap_or_else(PoisonError::into_inner) =
-            emptied.iter().map(|file| file.id).collect();
-        let synced = self.table.files().into_iter().filter(is_live).map(|file| (file.id, file.sync()));
-        let list = ValueList(synced.filter(|(_, len)| *len > 0).collect());
-        let Shared { fs, dir, .. } = &*self.table.shared;
-        fs.sync_dir(dir).naming("sync the directory", dir).map_err(StoreError::from)?;
-        Ok(list)
-    }
-
-    fn usage(&self, view: &View) -> BTreeMap<u64, Usage> {
-        let open = [self.new_values.file_id(), self.moved_values.file_id()];
-        let unused = |file: &Arc<OpenFile>| {
-            let (id, is_open) = (file.id, open.contains(&Some(file.id)));
-            (id, Usage { id, len: file.len(), is_open, is_damaged: file.is_damaged(), ..Usage::default() })
-        };
-        let mut usage: BTreeMap<_, _> = self.table.files().iter().map(unused).collect();
-        for value in view.stored_values() {
-            if let Some(file) = usage.get_mut(&value.file) {
-                file.live_values += 1;
-                file.live_bytes += u64::from(value.extent.len);
-            }
-        }
-        usage
-    }
-
-    /// Moves the values one file after the other, so that a disk that fills up meanwhile still gains whole files.
-    fn empty<E>(
-        &self,
-        view: &View,
-        victims: &[u64],
-        mut make_room: impl FnMut() -> bool,
-        mut go_on: impl FnMut() -> Result<(), E>,
-    ) -> Result<(), E> {
-        let mut values: BTreeMap<u64, Vec<_>> = victims.iter().map(|id| (*id, Vec::new())).collect();
-        for value in view.stored_values() {
-            if let Some(of_file) = values.get_mut(&value.file) {
-                of_file.push(value);
-            }
-        }
-        for id in victims {
-            let Some(entry) = self.table.entries().get(id).cloned() else { continue };
-            let mut of_file = values.remove(id).unwrap_or_default();
-            of_file.sort_unstable_by_key(|value| value.extent.offset);
-            for value in of_file {
-                // The snapshot can still refer to the damaged file, and a later one tries again.
-                let bytes = match entry.file.read_or_fetch(value.reference()) {
-                    Ok(bytes) => bytes,
-                    Err(NoCopy::Lost) => continue,
-                    Err(NoCopy::NotNow) => break,
-                };
-                loop {
-                    match self.moved_values.append(&self.table, &bytes) {
-                        Some(place) => break value.reference().owner.move_to(place),
-                        None if make_room() => {}
-                        None => return Ok(()),
-                    }
-                }
-                go_on()?;
-            }
-        }
-        Ok(())
     }
 }

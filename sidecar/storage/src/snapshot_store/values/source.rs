@@ -12,26 +12,42 @@ use super::repair::NoCopy;
 const PIECE_BYTES: u32 = 64 << 10;
 
 impl OpenFile {
-    /// Reads a value that is to be moved, or else fetches it. A member need not end for a value that nobody has asked for.
-    pub(super) fn read_or_fetch(&self, value: ValueRef<'_>) -> Result<Bytes, NoCopy> {
+    /// Reads a value that a snapshot moves. If that fails, the value is fetched if `may_fetch`, or else stays where it is.
+    pub(super) fn read_to_move(&self, value: ValueRef<'_>, may_fetch: bool) -> Result<Bytes, NoCopy> {
         self.read_checked(value.extent).map(Bytes::from).or_else(|cause| {
-            if !self.shared.repairs.is_enabled() {
+            let repairs = &self.shared.repairs;
+            if !repairs.is_enabled() {
                 self.fail(&cause);
             }
             self.set_damaged(true);
-            self.shared.repairs.fetch(value, None, &cause)
+            let fetched = if may_fetch { repairs.fetch(value, None, &cause) } else { Err(NoCopy::NotNow) };
+            if fetched.is_err() && !self.is_listed(value.extent) {
+                // This snapshot would release the WAL, which has the only intact copy. A restart rebuilds the value from it.
+                (self.shared.options.fail)(&cause);
+            }
+            fetched
         })
     }
 
-    fn repair(&self, value: ValueRef<'_>, view: Option<&dyn Copies>, cause: &StoreError) -> Bytes {
+    /// Returns `None` if no copy is reachable now.
+    fn try_repair(
+        &self,
+        value: ValueRef<'_>,
+        view: Option<&dyn Copies>,
+        cause: &StoreError,
+    ) -> Option<Bytes> {
         self.set_damaged(true);
         let bytes = match self.shared.repairs.fetch(value, view, cause) {
             Ok(bytes) => bytes,
-            Err(NoCopy::NotNow) => (self.shared.options.fail)(cause),
+            Err(NoCopy::NotNow) => return None,
             Err(NoCopy::Lost) => self.fail(cause),
         };
         self.shared.repairs.store(self.id, value, &bytes);
-        bytes
+        Some(bytes)
+    }
+
+    fn repair(&self, value: ValueRef<'_>, view: Option<&dyn Copies>, cause: &StoreError) -> Bytes {
+        self.try_repair(value, view, cause).unwrap_or_else(|| (self.shared.options.fail)(cause))
     }
 
     /// The `len` bytes after `progress`, and the progress after them. The error is `None` if the read would block.
@@ -84,6 +100,20 @@ impl ValueSource for OpenFile {
 
     fn read_once(&self, value: ValueRef<'_>) -> Bytes {
         self.read_checked(value.extent).map_or_else(|error| self.repair(value, None, &error), Bytes::from)
+    }
+
+    fn read_unless_unreachable(&self, value: ValueRef<'_>) -> Option<Bytes> {
+        self.read_checked(value.extent)
+            .map_or_else(|error| self.try_repair(value, None, &error), |bytes| Some(bytes.into()))
+    }
+
+    fn verify(&self, value: ValueRef<'_>) {
+        // The next snapshot repairs a listed value. Any other is repaired now, or rebuilt from the WAL while that still has it.
+        if self.shared.repairs.is_enabled() && self.is_listed(value.extent) {
+            self.read_if_intact(value.extent);
+        } else {
+            self.read_once(value);
+        }
     }
 
     fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes> {

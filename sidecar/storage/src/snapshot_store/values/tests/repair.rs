@@ -1,6 +1,6 @@
 //! A member whose values cannot be read gets them from a peer.
 
-use outrigger_core::mvcc::{Compare, CompareTarget, KeyRange, Txn};
+use outrigger_core::mvcc::{Compare, CompareTarget, KeyRange, Scan, Txn};
 use outrigger_core::values::{Access, Copies, Progress, ValueId};
 
 use super::*;
@@ -11,10 +11,12 @@ struct Peer {
     view: View,
     response: Mutex<Option<Result<Bytes, NoCopy>>>,
     lent_views: AtomicU64,
+    requests: AtomicU64,
 }
 
 impl Peers for Peer {
     fn fetch(&self, id: &ValueId, view: Option<&dyn Copies>, _: &StoreError) -> Result<Bytes, NoCopy> {
+        self.requests.fetch_add(1, Ordering::Relaxed);
         self.lent_views.fetch_add(view.is_some().into(), Ordering::Relaxed);
         self.response.lock().unwrap().clone().unwrap_or_else(|| self.view.copy_of(id).ok_or(NoCopy::Lost))
     }
@@ -42,7 +44,7 @@ const DAMAGE: [(Damage, u64); 5] = [
 
 fn restart(fs: SimFs, index: u64) -> Result<Member, StoreError> {
     let store = store(&fs);
-    store.values().open_damaged_files();
+    store.values().open_damaged_files(true);
     Member::start_on(store, fs, index)
 }
 
@@ -54,8 +56,12 @@ fn damaged(damage: Damage) -> (Member, Arc<Peer>) {
     let fs = healthy.fs.copy();
     damage(&fs, &healthy.files());
     let member = restart(fs, 2).unwrap();
-    let peer =
-        Arc::new(Peer { view: healthy.space.view(), response: Mutex::default(), lent_views: 0.into() });
+    let peer = Arc::new(Peer {
+        view: healthy.space.view(),
+        response: Mutex::default(),
+        lent_views: 0.into(),
+        requests: 0.into(),
+    });
     member.store.repair_values_from(Arc::<Peer>::downgrade(&peer));
     (member, peer)
 }
@@ -173,4 +179,61 @@ fn a_value_is_never_completed_after_a_damaged_part() {
     flip(&member.fs, &member.files());
     part(890).unwrap();
     assert!(catch_unwind(AssertUnwindSafe(|| part(10))).is_err());
+}
+
+#[test]
+fn a_snapshot_never_releases_the_wal_that_has_the_only_intact_copy() {
+    for reason in [NoCopy::NotNow, NoCopy::Lost] {
+        let (mut member, peer) = damaged(|_, _| ());
+        *peer.response.lock().unwrap() = Some(Err(reason));
+        member.put(100..140);
+        let view = member.space.view();
+        let newest = view.stored_values().find(|value| value.id().key == "100").unwrap();
+        let file = member.fs.open(&member.files()[newest.file as usize - 1], OpenMode::ReadWrite).unwrap();
+        file.write_at(b"rot", newest.extent.offset.into()).unwrap();
+        assert_eq!(view.copy_of(&newest.id()), None);
+        assert!(catch_unwind(AssertUnwindSafe(|| member.snapshot(3))).is_err());
+        assert_eq!(Member::start(member.fs.kill(), 2).unwrap().digest(), KeySpace::digest(&peer.view));
+    }
+}
+
+#[test]
+fn the_scrub_notes_a_lost_value_without_ending_the_member() {
+    let (member, peer) = damaged(flip);
+    *peer.response.lock().unwrap() = Some(Err(NoCopy::Lost));
+    let (mut scan, view) = (Scan::default(), member.space.view());
+    while !scan.is_over() {
+        scan.verify_next(&view);
+    }
+    assert_eq!(member.store.values().stats().damaged_files, 1);
+}
+
+#[test]
+fn a_transfer_fails_while_no_copy_is_reachable_and_resumes_whole() {
+    let (member, peer) = damaged(flip);
+    let mut outgoing = member.store.outgoing(id(2)).unwrap();
+    *peer.response.lock().unwrap() = Some(Err(NoCopy::NotNow));
+    assert!(outgoing.read_range(0, usize::MAX).is_err());
+    *peer.response.lock().unwrap() = None;
+    let whole = member.store.outgoing(id(2)).unwrap().read_range(0, usize::MAX).unwrap();
+    assert!(outgoing.read_range(500, usize::MAX).unwrap() == whole[500..]);
+}
+
+#[test]
+fn a_snapshot_waits_for_unreachable_members_once() {
+    let (member, peer) = damaged(|fs, files| files.iter().for_each(|file| fs.remove_file(file).unwrap()));
+    *peer.response.lock().unwrap() = Some(Err(NoCopy::NotNow));
+    member.snapshot(3).unwrap();
+    assert_eq!(peer.requests.load(Ordering::Relaxed), 1);
+}
+
+#[test]
+fn a_file_that_a_snapshot_is_about_to_list_outlives_its_last_value() {
+    let mut member = Member::new();
+    member.put(0..40);
+    let (view, log) = (member.space.view(), member.store.values());
+    let list = member.store.prepare_values(&view, 0, || Ok::<_, StoreError>(())).unwrap();
+    view.stored_values().for_each(|value| log.move_value(value));
+    assert_eq!(log.reclaim().unwrap(), 0);
+    member.store.begin_with(id(2), b"header", &list).unwrap().finish().unwrap();
 }
