@@ -23,6 +23,14 @@ pub trait File: Send + Sync + fmt::Debug {
     /// When the disk fails.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// As [`File::read_at`], but from the disk itself: the page cache hides damage until a page is evicted.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    fn read_uncached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read_at(buffer, offset)
+    }
+
     /// Fills all of `buffer` from the page cache. Returns false instead of waiting for the disk, and on any error.
     fn try_read_at(&self, _buffer: &mut [u8], _offset: u64) -> bool {
         false
