@@ -1,17 +1,19 @@
 //! Decides which revision to compact without being asked: what is older than a time, or more than a number of revisions back.
 //!
-//! Once four fifths of the quota are used it compacts earlier, because history must not be what refuses writes.
+//! Once four fifths of the quota or of a member's usable memory are used, it compacts earlier, because history must not be what refuses writes.
 
 use std::collections::VecDeque;
 use std::time::Duration;
+
+use crate::memory_pressure::Pressure;
 
 /// Samples in the time that history is kept: what is read may be at most a tenth older than that.
 const SAMPLES: usize = 10;
 /// Between two samples where a number of revisions is kept.
 const EVERY: Duration = Duration::from_secs(10);
-/// Percentage of the quota from which history goes early.
+/// Percentage of the quota or the memory from which history goes early.
 const NEARLY_FULL: u64 = 80;
-/// By how much of the quota, in percent, the state must have grown since history went early, before it does again.
+/// By how much of it, in percent, the state must have grown since history went early, before it does again.
 const GROWN: u64 = 5;
 /// From here on it goes each time, because otherwise writes are refused next.
 const FULL: u64 = 95;
@@ -47,6 +49,8 @@ pub struct State {
     pub size_bytes: u64,
     /// What they may grow to.
     pub quota_bytes: u64,
+    /// The highest memory pressure of any member.
+    pub memory: Pressure,
 }
 
 /// What a member remembers. All take samples, so that a new leader knows the past; only the leader compacts.
@@ -56,15 +60,38 @@ pub struct AutoCompaction {
     samples: VecDeque<i64>,
     /// The newest revision at the last look.
     last: Option<i64>,
-    /// The size after history went early; `None` while there was enough room.
+    quota: Trigger,
+    memory: Trigger,
+}
+
+/// Decides when the use of one resource calls for an early compaction.
+#[derive(Debug)]
+struct Trigger {
+    /// The use after history went early; `None` while there was enough room.
     pressed_at: Option<u64>,
+}
+
+impl Trigger {
+    const NEW: Self = Self { pressed_at: None };
+
+    fn is_due(&mut self, used: u64, capacity: u64) -> bool {
+        let percent = |percent: u64| capacity / 100 * percent;
+        if used < percent(NEARLY_FULL - GROWN) {
+            self.pressed_at = None;
+        }
+        // Compaction frees memory in steps: the smallest use since then is what it left.
+        self.pressed_at = self.pressed_at.map(|left| left.min(used));
+        let due_from =
+            self.pressed_at.map_or(percent(NEARLY_FULL), |left| left.saturating_add(percent(GROWN)));
+        used >= due_from.min(percent(FULL))
+    }
 }
 
 impl AutoCompaction {
     /// A member that has seen nothing yet.
     #[must_use]
     pub const fn new(retention: Retention) -> Self {
-        Self { retention, samples: VecDeque::new(), last: None, pressed_at: None }
+        Self { retention, samples: VecDeque::new(), last: None, quota: Trigger::NEW, memory: Trigger::NEW }
     }
 
     /// The revision to compact now, if there is one; to be asked once each [`Retention::interval`].
@@ -79,31 +106,23 @@ impl AutoCompaction {
         due.filter(|revision| *revision > state.compacted)
     }
 
-    /// The revision to compact early, because the quota is nearly used; a leader asks several times a second.
+    /// The revision to compact early, because the quota or the memory is nearly used; a leader asks several times a second.
     ///
     /// It is the newest one of the call before, so that watchers who follow closely lose nothing. Where live keys alone take that much,
     /// little is gained, and history is left alone until the state has grown again, or is about to be full.
     pub fn press(&mut self, state: State) -> Option<i64> {
-        let percent = |percent: u64| state.quota_bytes / 100 * percent;
         let before = self.last.replace(state.revision);
-        if state.size_bytes < percent(NEARLY_FULL - GROWN) {
-            self.pressed_at = None;
-        }
-        // Compaction frees memory in steps: the smallest size since then is what it left.
-        self.pressed_at = self.pressed_at.map(|left| left.min(state.size_bytes));
-        let due_from =
-            self.pressed_at.map_or(percent(NEARLY_FULL), |left| left.saturating_add(percent(GROWN)));
-        if state.size_bytes < due_from.min(percent(FULL)) {
-            return None;
-        }
-        let due = before.filter(|revision| *revision > state.compacted)?;
-        self.pressed_at = Some(state.size_bytes);
+        let memory = state.memory.percent().into();
+        let is_quota_low = self.quota.is_due(state.size_bytes, state.quota_bytes);
+        let is_memory_low = self.memory.is_due(memory, Pressure::FULL.percent().into());
+        let due = before.filter(|revision| (is_quota_low || is_memory_low) && *revision > state.compacted)?;
+        (self.quota.pressed_at, self.memory.pressed_at) = (Some(state.size_bytes), Some(memory));
         Some(due)
     }
 
     /// The compaction that was due did not happen: it is due again.
     pub fn failed(&mut self) {
-        self.pressed_at = None;
+        (self.quota, self.memory) = (Trigger::NEW, Trigger::NEW);
     }
 }
 
@@ -112,7 +131,7 @@ mod tests {
     use super::*;
 
     fn state(revision: i64, compacted: i64, size_bytes: u64) -> State {
-        State { revision, compacted, size_bytes, quota_bytes: 1000 }
+        State { revision, compacted, size_bytes, quota_bytes: 1000, memory: Pressure::NONE }
     }
 
     #[test]
@@ -189,6 +208,15 @@ mod tests {
             }
         }
         assert!((8..=10).contains(&compactions), "{compactions} for 500 writes");
+    }
+
+    #[test]
+    fn memory_pressure_compacts_early_far_below_the_quota() {
+        let mut leader = AutoCompaction::new(Retention::Revisions(1_000_000));
+        let due = [(1, 0), (2, 79), (3, 80), (4, 84), (5, 85), (6, 0), (7, 80)].map(|(revision, percent)| {
+            leader.press(State { memory: Pressure::from_percent(percent), ..state(revision, 0, 10) })
+        });
+        assert_eq!(due, [None, None, Some(2), None, Some(4), None, Some(6)]);
     }
 
     #[test]

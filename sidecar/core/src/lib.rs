@@ -18,6 +18,7 @@ pub mod level;
 pub mod log;
 mod log_view;
 pub mod membership;
+pub mod memory_pressure;
 pub mod mvcc;
 pub mod node;
 mod raft_types;

@@ -2,6 +2,7 @@
 
 use crate::level::Level;
 use crate::log::ConfState;
+use crate::memory_pressure::Pressure;
 use crate::roster::{RosterEntry, Route};
 use crate::types::{ClusterId, Index, MemberId, Term};
 
@@ -81,6 +82,8 @@ pub struct Shortage {
     pub quota: bool,
     /// The reserve is used up, too: the log has room for terms and votes only, and accepts no entry.
     pub log: bool,
+    /// How close the state is to what the memory limit holds.
+    pub memory: Pressure,
 }
 
 /// Which components have recently made no progress for an election timeout, and at least a second.
@@ -161,6 +164,8 @@ pub struct NodeStatus {
     pub stall: Stall,
     /// Whether it leads, and no majority can write without a disk that is full: what grows the state is refused.
     pub needs_full_disk: bool,
+    /// The member with the highest memory pressure, if any has some. Only a leader knows of other members.
+    pub memory_pressure: Option<(MemberId, Pressure)>,
     /// Whether this member was removed.
     pub removed: bool,
 }

@@ -5,6 +5,8 @@ pub const MIN_LIMIT_BYTES: u64 = 128 << 20;
 /// What the full buffers of a member with two peers add up to.
 pub const FULL_BUFFERS_BYTES: u64 = 776 << 20;
 
+/// What the process and its minimum buffers add up to.
+const MIN_BUFFERS_BYTES: u64 = 120 << 20;
 const DEFAULT_CONNECTIONS: u64 = 16_384;
 /// One connection can open 10,000 streams while 10,000 others have one each.
 const DEFAULT_WATCH_STREAMS: u64 = 40_000;
@@ -30,7 +32,13 @@ pub fn needed_bytes(quota_bytes: u64, app_limit_bytes: Option<u64>) -> u64 {
 /// Such a member keeps its values on disk. The keyspace counts twice, because the buffers grow with the limit too.
 #[must_use]
 pub fn needed_for_keyspace(keyspace_bytes: u64) -> u64 {
-    keyspace_bytes.saturating_mul(2).saturating_add(120 << 20).max(MIN_LIMIT_BYTES)
+    keyspace_bytes.saturating_mul(2).saturating_add(MIN_BUFFERS_BYTES).max(MIN_LIMIT_BYTES)
+}
+
+/// The largest keyspace that a limit is sized for: the inverse of [`needed_for_keyspace`].
+#[must_use]
+pub const fn keyspace_for_limit(limit_bytes: u64) -> u64 {
+    limit_bytes.saturating_sub(MIN_BUFFERS_BYTES) / 2
 }
 
 /// The limits of the client port that a member's memory depends on.

@@ -360,7 +360,7 @@ mod tests {
     #[test]
     fn the_node_is_told_of_a_shortage_when_it_changes() {
         let mut alone = Alone::new();
-        let full = Shortage { disk: true, quota: false, log: false };
+        let full = Shortage { disk: true, ..Shortage::default() };
         for shortage in [full, full, Shortage::default()] {
             alone.node_loop.measured(shortage);
             alone.run();

@@ -161,8 +161,14 @@ fn replay(
         }
         let entries = opened.reader.read(wanted.clone(), CHUNK_BYTES)?;
         match rebuild.apply(entries)? {
-            // The callers are gone since the restart: drop the results.
-            ApplyTask::Entries { epoch, items } => drop(applier.apply(epoch, items)),
+            ApplyTask::Entries { epoch, items } => {
+                for item in items {
+                    // The callers are gone since the restart: drop the results.
+                    drop(applier.apply(epoch, vec![item]));
+                    // The next entries may have been accepted only because a compaction had freed its memory.
+                    while applier.tidy() {}
+                }
+            }
             ApplyTask::Install { .. } | ApplyTask::TakeSnapshot | ApplyTask::ReadLeases { .. } => {}
         }
         if rebuild.wanted().start == wanted.start {

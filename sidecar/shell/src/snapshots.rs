@@ -176,7 +176,20 @@ impl Snapshots {
     /// # Errors
     /// When it is not there or damaged.
     pub fn restore<S: StateMachine>(&self, header: &SnapshotHeader) -> Result<Applier<S>, SnapshotError> {
+        self.restore_after(header, || {})
+    }
+
+    /// As [`Snapshots::restore`], but calls `make_room` once the file is open. From then on, a purge does not affect it.
+    ///
+    /// # Errors
+    /// As [`Snapshots::restore`].
+    pub fn restore_after<S: StateMachine>(
+        &self,
+        header: &SnapshotHeader,
+        make_room: impl FnOnce(),
+    ) -> Result<Applier<S>, SnapshotError> {
         let file = self.0.open(id_of(header))?;
+        make_room();
         let mut chunks = file
             .chunks()
             .map(|chunk| chunk.map_err(|error| Box::new(error) as Box<dyn std::error::Error + Send + Sync>));

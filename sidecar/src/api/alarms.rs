@@ -18,6 +18,8 @@ pub(crate) enum Cause {
     Log,
     /// The key space has reached its quota.
     Quota,
+    /// The key space fills the member's memory limit.
+    Memory,
     /// A client raised it.
     Raised(AlarmKind),
 }
@@ -29,13 +31,14 @@ impl Cause {
             Self::Disk => "disk",
             Self::Log => "log",
             Self::Quota => "quota",
+            Self::Memory => "memory",
             Self::Raised(_) => "raised",
         }
     }
 
     pub(crate) const fn kind(self) -> AlarmKind {
         match self {
-            Self::Disk | Self::Log | Self::Quota => AlarmKind::NoSpace,
+            Self::Disk | Self::Log | Self::Quota | Self::Memory => AlarmKind::NoSpace,
             Self::Raised(kind) => kind,
         }
     }
@@ -60,6 +63,9 @@ impl Cause {
             }
             Self::Quota => {
                 "the key space has reached --quota-bytes: delete keys and compact, or raise it; reads go on"
+            }
+            Self::Memory => {
+                "a member is low on memory: delete keys and compact, or raise its memory limit; reads go on"
             }
             Self::Raised(AlarmKind::NoSpace) => {
                 "raised by a client: clear it with `outrigger alarm disarm`; reads, deletes and compactions go on"
@@ -101,7 +107,9 @@ pub(crate) fn shortages(status: &NodeStatus) -> Vec<Alarm> {
     let peers = status.members.iter().filter(|known| known.route.id != status.member);
     let full = peers.filter(|known| known.progress.is_some_and(|progress| progress.disk_full));
     let of_peers = full.map(|known| Alarm { member: known.route.id, cause: Cause::Disk });
-    causes.map(|cause| Alarm { member: status.member, cause }).chain(of_peers).collect()
+    let low = status.memory_pressure.filter(|(_, pressure)| pressure.is_full());
+    let of_memory = low.map(|(member, _)| Alarm { member, cause: Cause::Memory });
+    causes.map(|cause| Alarm { member: status.member, cause }).chain(of_peers).chain(of_memory).collect()
 }
 
 /// What clients raised.
@@ -126,10 +134,10 @@ pub(crate) async fn writes_refused(node: &NodeHandle) -> Option<&'static str> {
     refusing(&node.status(), &known(node).await)
 }
 
-/// An alarm that a client raised, an own one other than a full disk, or full disks without which no majority is left.
+/// An alarm that a client raised, a lack of memory, an own one other than a full disk, or full disks without which no majority is left.
 fn refusing(status: &NodeStatus, known: &[Alarm]) -> Option<&'static str> {
     let refuses = |alarm: &&Alarm| match alarm.cause {
-        Cause::Raised(_) => true,
+        Cause::Raised(_) | Cause::Memory => true,
         Cause::Log | Cause::Quota => alarm.member == status.member,
         Cause::Disk => false,
     };
@@ -155,14 +163,14 @@ mod tests {
     fn a_leader_knows_its_own_shortages_and_its_peers_disks() {
         let mut status = testing::leader_status();
         assert_eq!(shortages(&status), []);
-        status.shortage = Shortage { disk: true, quota: true, log: false };
+        status.shortage = Shortage { disk: true, quota: true, ..Shortage::default() };
         status.members[2].progress.as_mut().unwrap().disk_full = true;
         let alarm = |id, cause| Alarm { member: MemberId(id), cause };
         assert_eq!(
             shortages(&status),
             [alarm(1, Cause::Disk), alarm(1, Cause::Quota), alarm(3, Cause::Disk)]
         );
-        status.shortage = Shortage { disk: true, quota: false, log: true };
+        status.shortage = Shortage { disk: true, log: true, ..Shortage::default() };
         assert_eq!(shortages(&status)[0], alarm(1, Cause::Log));
         assert!(shortages(&status)[0].text().starts_with("memberID:1 alarm:NOSPACE"));
     }

@@ -11,7 +11,7 @@ pub(crate) fn reason(refusal: &Refusal) -> &'static str {
         Refusal::NoLeader => "no_leader",
         Refusal::LeaderChanged => "leader_changed",
         Refusal::TooManyRequests => "too_many_requests",
-        Refusal::NoSpace => "no_space",
+        Refusal::NoSpace | Refusal::NoMemory(_) => "no_space",
         Refusal::TooLarge { .. } => "too_large",
         Refusal::Timeout => "timeout",
         Refusal::OutcomeUnknown => "outcome_unknown",
@@ -32,7 +32,7 @@ pub(crate) fn admin_code(refusal: &Refusal) -> Code {
         | Refusal::OutcomeUnknown
         | Refusal::NotFormed
         | Refusal::Stopped => Code::Unavailable,
-        Refusal::TooManyRequests | Refusal::NoSpace => Code::ResourceExhausted,
+        Refusal::TooManyRequests | Refusal::NoSpace | Refusal::NoMemory(_) => Code::ResourceExhausted,
         Refusal::TooLarge { .. } => Code::InvalidArgument,
         Refusal::LevelTooLow { .. } => Code::FailedPrecondition,
         Refusal::Membership(refusal) => match refusal {
@@ -72,6 +72,17 @@ pub(crate) fn admin_status(refusal: &Refusal) -> Status {
     status
 }
 
+/// Metadata key of an etcd error: its cause and remedy. etcd's clients recognize an error by its exact message, so that cannot say more.
+const REMEDY: &str = "outrigger-remedy";
+
+/// Adds the refusal's own text to an etcd error.
+pub(crate) fn with_remedy(mut status: Status, refusal: &Refusal) -> Status {
+    if let Ok(text) = refusal.to_string().parse() {
+        status.metadata_mut().insert(REMEDY, text);
+    }
+    status
+}
+
 /// Whether a refusal says that `id` was removed for ever.
 pub(crate) fn is_tombstoned(status: &Status, id: MemberId) -> bool {
     let told = status.metadata().get(TOMBSTONED).and_then(|told| told.to_str().ok());
@@ -87,7 +98,7 @@ pub(crate) fn http_code(refusal: &Refusal) -> StatusCode {
         | Refusal::Stopped => StatusCode::SERVICE_UNAVAILABLE,
         Refusal::Timeout => StatusCode::GATEWAY_TIMEOUT,
         Refusal::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
-        Refusal::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
+        Refusal::NoSpace | Refusal::NoMemory(_) => StatusCode::INSUFFICIENT_STORAGE,
         Refusal::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
         Refusal::LevelTooLow { .. } => StatusCode::CONFLICT,
         Refusal::Membership(refusal) => match refusal {

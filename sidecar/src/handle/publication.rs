@@ -229,8 +229,13 @@ impl Publication {
     /// Readers that hold the view keep it. New readers wait until [`Publication::publish`], which must follow.
     pub fn take_back_unread(&self) {
         if !self.is_read.swap(false, Ordering::AcqRel) {
-            self.view.store(None);
+            self.take_back();
         }
+    }
+
+    /// As [`Publication::take_back_unread`], whether or not the view was read.
+    pub fn take_back(&self) {
+        self.view.store(None);
     }
 }
 

@@ -34,8 +34,8 @@ use crate::runtime::apply_task::{ApplyThread, ApplyWiring};
 use crate::runtime::disk::{SyncMetrics, WalLog};
 use crate::runtime::driver::{Driver, Exit};
 use crate::runtime::log_thread::LogThread;
+use crate::runtime::memory_meter;
 use crate::runtime::snapshots::Snapshots;
-use crate::runtime::space::Space;
 use crate::runtime::transport::receiver::Acceptor;
 use crate::runtime::transport::repair::{Fetcher, Sources};
 use crate::runtime::transport::snapshot::{SnapshotReceiver, SnapshotSender};
@@ -213,7 +213,7 @@ impl Lifecycle {
             .map_err(LifecycleError::Thread)?;
         let handle = NodeHandle::new(inputs, Arc::clone(&published), statuses).with_watches(watches);
         let snapshots = Snapshots::new(store.clone());
-        let space = Arc::new(Space::new(self.config.quota_bytes));
+        let space = memory_meter::measured_space(&self.config, &published).map_err(LifecycleError::Thread)?;
         let (metrics, segment_bytes) = (Arc::clone(&self.metrics), self.config.wal_segment_bytes);
         let log = WalLog::new(writer, store, segment_bytes, metrics, Arc::clone(&space));
         let (log_thread, log) =

@@ -50,12 +50,19 @@ impl Cgroup {
     /// The smallest limit of this cgroup and its visible ancestors; `None` if none has a limit.
     #[must_use]
     pub fn limit_bytes(&self) -> Option<u64> {
+        self.limits().map(|(bytes, _)| bytes).min()
+    }
+
+    /// The limits of this cgroup and its visible ancestors with their directories, innermost first.
+    pub(super) fn limits(&self) -> impl Iterator<Item = (u64, &Path)> {
         let visible = self.directory.ancestors().take_while(|path| path.starts_with(&self.mount_point));
         // Version 2 reports "no limit" as `max`, and its root has no such file.
         let limit = |path: &Path| {
             fs::read_to_string(path.join(self.version.limit_file())).ok()?.trim().parse::<u64>().ok()
         };
-        visible.filter_map(limit).filter(|bytes| *bytes < UNLIMITED_BYTES).min()
+        visible
+            .filter_map(move |path| Some((limit(path)?, path)))
+            .filter(|(bytes, _)| *bytes < UNLIMITED_BYTES)
     }
 
     fn find(cgroups: &str, mountinfo: &str) -> Option<Self> {

@@ -4,7 +4,9 @@
 
 mod budget;
 mod cgroup;
+mod usage;
 
 pub use budget::{Budget, ClientBuffers, Demand, PeerBuffers, WatchBuffers};
 pub use cgroup::{Cgroup, Version};
 pub use outrigger_settings::memory::{MIN_LIMIT_BYTES, needed_for_keyspace};
+pub use usage::UsageFile;

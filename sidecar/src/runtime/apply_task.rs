@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use outrigger_core::applier::{Applied, Applier, ApplyItem, ApplyTask, Output};
 use outrigger_core::event::Event;
 use outrigger_core::lease::Countdown;
+use outrigger_core::memory_pressure::Pressure;
 use outrigger_core::mvcc::{self, View};
 use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::state_machine::StateMachine;
@@ -97,7 +98,7 @@ impl ApplyThread {
     ///
     /// # Errors
     /// When the system cannot start a thread.
-    pub fn start<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>>(
+    pub fn start<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + Default>(
         applier: Applier<S>,
         wiring: ApplyWiring,
     ) -> std::io::Result<(Self, ApplyHandle)> {
@@ -140,9 +141,7 @@ impl Audience for ApplyWiring {
     }
 
     fn publish(&mut self, applied: Index, kv: View) {
-        self.space.state_measured(kv.size_bytes());
-        self.space.stored_measured(kv.stored_bytes());
-        self.space.app_log_measured(kv.app_log().total_bytes());
+        self.space.view_published(&kv);
         self.published.publish(Published { applied, kv });
     }
 
@@ -163,7 +162,7 @@ struct Worker<S: StateMachine> {
     newest_install: Arc<AtomicU64>,
 }
 
-impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>> Worker<S> {
+impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + Default> Worker<S> {
     fn run(mut self) {
         while let Some(request) = self.next() {
             let mut next = Some(request);
@@ -183,7 +182,7 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>> Wo
                         self.snapshot_at = Some(self.snapshot_at.map_or(at, |earlier| earlier.min(at)));
                     }
                     Request::Stop => {
-                        self.snapshots.stop();
+                        self.snapshots.cancel();
                         return self.values.stop();
                     }
                 }
@@ -243,12 +242,17 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>> Wo
         let (count, started) = (items.len() as u64, Instant::now());
         outrigger_storage::fail_point::before_apply();
         self.wiring.published.take_back_unread();
+        let memory_before = self.wiring.space.keyspace_bytes();
         let applied = publishing::apply(&mut self.applier, (epoch, items), &mut self.wiring);
         self.wiring.metrics.applied(count, started.elapsed());
         self.wiring.metrics.leases_changed(&applied.leases);
         self.answer(Event::Applied(applied));
         if self.wiring.snapshots.store().values().is_sync_due() {
             self.values.wake();
+        }
+        // Under load the queue is never empty, and large transactions add rows faster than they sweep compacted ones.
+        if self.wiring.space.shortage().memory > Pressure::NONE {
+            while self.applier.view().memory_bytes() > memory_before && self.applier.tidy() {}
         }
         next
     }
@@ -258,9 +262,20 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event>> Wo
     /// The file is durable and was checked when it arrived. If it cannot be restored now, either a later install has
     /// purged it, or the disk cannot be trusted and the process ends.
     fn install(&mut self, epoch: InstallEpoch, header: &SnapshotHeader) {
-        match self.wiring.snapshots.restore(header) {
+        // A snapshot of the old state is obsolete, and holds its memory and its value files.
+        self.snapshots.cancel();
+        let mut has_state = true;
+        let make_room = || {
+            // Without a state, serializable reads wait, so a small one is kept.
+            if self.wiring.space.is_state_large() {
+                has_state = false;
+                self.wiring.published.take_back();
+                self.applier = Applier::empty(header.cluster, S::default());
+            }
+        };
+        match self.wiring.snapshots.restore_after(header, make_room) {
             Ok(applier) => self.applier = applier,
-            Err(_) if epoch < self.newest_install() => return,
+            Err(_) if has_state && epoch < self.newest_install() => return,
             Err(error) => crate::process::fatal::exit("an installed snapshot cannot be restored", &error),
         }
         publishing::installed(&mut self.applier, &mut self.wiring);

@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::handle::inbox::NodeHandle;
 use crate::handle::process_state::ProcessHandle;
 
-/// How often the use of the quota is looked at: in this time a fast writer adds a megabyte or two.
+/// How often the use of the quota and of memory is looked at: in this time a fast writer adds a megabyte or two.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Runs for as long as the process does.
@@ -50,6 +50,7 @@ fn state(node: &NodeHandle, quota_bytes: u64) -> Option<State> {
         compacted: summary.compacted_revision.0,
         size_bytes: summary.size_bytes,
         quota_bytes,
+        memory: node.status().memory_pressure.map(|(_, pressure)| pressure).unwrap_or_default(),
     })
 }
 

@@ -9,6 +9,7 @@ pub mod driver;
 #[cfg(test)]
 pub(crate) mod faulty_fs;
 pub mod log_thread;
+pub mod memory_meter;
 pub mod snapshots;
 pub mod space;
 pub mod transport;

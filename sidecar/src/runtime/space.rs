@@ -1,13 +1,18 @@
-//! The shortage of space: measured by the log's thread and the applier, and passed to the node by the driver.
+//! The shortage of space: measured by the log's thread, the applier and the memory meter, and passed to the node by the driver.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use outrigger_core::memory_pressure::{Limit, Pressure};
+use outrigger_core::mvcc::View;
 use outrigger_core::status::Shortage;
 
 /// The latest measurements, shared between the threads without a lock.
 #[derive(Debug)]
 pub struct Space {
     quota_bytes: u64,
+    memory_limit: Option<Limit>,
+    memory_percent: AtomicU64,
+    keyspace_bytes: AtomicU64,
     state_bytes: AtomicU64,
     stored_bytes: AtomicU64,
     app_log_bytes: AtomicU64,
@@ -23,6 +28,9 @@ impl Space {
     pub const fn new(quota_bytes: u64) -> Self {
         Self {
             quota_bytes,
+            memory_limit: None,
+            memory_percent: AtomicU64::new(0),
+            keyspace_bytes: AtomicU64::new(0),
             state_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
             app_log_bytes: AtomicU64::new(0),
@@ -31,6 +39,37 @@ impl Space {
             snapshot_due: AtomicBool::new(false),
             reserve_lost: AtomicBool::new(false),
         }
+    }
+
+    /// For a member with this memory limit.
+    #[must_use]
+    pub const fn with_memory_limit(self, limit: Limit) -> Self {
+        Self { memory_limit: Some(limit), ..self }
+    }
+
+    /// Records the sizes of the state that the applier published.
+    pub fn view_published(&self, view: &View) {
+        self.state_measured(view.size_bytes());
+        self.stored_measured(view.stored_bytes());
+        self.app_log_measured(view.app_log().total_bytes());
+        self.keyspace_bytes.store(view.memory_bytes(), Ordering::Relaxed);
+    }
+
+    /// The estimated memory of the published keyspace.
+    #[must_use]
+    pub fn keyspace_bytes(&self) -> u64 {
+        self.keyspace_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the memory limit may be too low for a second state beside the published one.
+    #[must_use]
+    pub fn is_state_large(&self) -> bool {
+        self.memory_limit.is_some_and(|limit| limit.is_large(self.keyspace_bytes()))
+    }
+
+    /// Records the memory meter's result.
+    pub fn memory_measured(&self, pressure: Pressure) {
+        self.memory_percent.store(pressure.percent().into(), Ordering::Relaxed);
     }
 
     /// The applier published a state of this size.
@@ -96,6 +135,7 @@ impl Space {
             disk: self.disk_full.load(Ordering::Relaxed),
             quota: self.state_bytes.load(Ordering::Relaxed) >= self.quota_bytes,
             log: self.log_full.load(Ordering::Relaxed),
+            memory: Pressure::from_percent(self.memory_percent.load(Ordering::Relaxed)),
         }
     }
 }
@@ -107,7 +147,7 @@ mod tests {
     #[test]
     fn what_is_short_follows_what_was_measured_last() {
         let space = Space::new(100);
-        let short = |disk, quota, log| Shortage { disk, quota, log };
+        let short = |disk, quota, log| Shortage { disk, quota, log, memory: Pressure::NONE };
         space.state_measured(99);
         assert_eq!(space.shortage(), short(false, false, false));
         space.state_measured(100);

@@ -130,11 +130,12 @@ impl Node {
             disk_full: self.space.shortage().disk,
             draining: self.elections.is_draining(),
             slow: self.stalls.is_slow(),
+            memory: self.space.shortage().memory,
         }
     }
 
     /// Reports to the leader after each change of this member's state, and at intervals, because messages get lost.
-    fn report(&mut self) {
+    pub(super) fn report(&mut self) {
         let (leader, now) = (self.leader(), self.elections.now());
         let report = self.report_of(self.config.own.id);
         match self.peers.report_due(leader, report, now, u64::from(self.config.election_ticks)) {
@@ -147,9 +148,11 @@ impl Node {
     }
 
     pub(super) fn report_to(&mut self, to: MemberId) {
-        let Report { configuration, disk_full, draining, slow } = self.report_of(self.config.own.id);
+        let Report { configuration, disk_full, draining, slow, memory } = self.report_of(self.config.own.id);
         let durable_configuration_index = configuration.0;
-        self.send(to, PeerOp::Report(ReportWire { durable_configuration_index, disk_full, draining, slow }));
+        let memory_percent = memory.percent().into();
+        let report = ReportWire { durable_configuration_index, disk_full, draining, slow, memory_percent };
+        self.send(to, PeerOp::Report(report));
     }
 
     /// Announces this member's address until the log's address map has it.

@@ -261,9 +261,14 @@ impl Node {
     }
 
     fn shortage(&mut self, shortage: Shortage) {
+        let has_risen = shortage.memory > self.space.shortage().memory;
         if self.space.short_of(shortage) {
             // The log that was kept for late followers is released at once: the next snapshot may take long.
             self.release_log();
+        }
+        if has_risen && !self.is_leader() {
+            // Until the next tick, fast writers could use up the remaining memory.
+            self.report();
         }
     }
 
@@ -275,6 +280,10 @@ impl Node {
             is_behind: self.applying.is_behind(),
             is_log_full: shortage.log,
             is_short: shortage.quota || shortage.log || !has_room,
+            low_on_memory: self
+                .memory_pressure()
+                .filter(|(_, pressure)| pressure.is_full())
+                .map(|(id, _)| id),
         }
     }
 
@@ -373,8 +382,8 @@ impl Node {
             Err(Refusal::Stopped)
         } else if self.leader().is_none() {
             Err(Refusal::NoLeader)
-        } else if self.intake().refuses_request(&request) {
-            Err(Refusal::NoSpace)
+        } else if let Some(refusal) = self.intake().refuses_request(&request) {
+            Err(refusal)
         } else {
             self.admin.insert(origin, request, self.elections.deadline(deadline_ticks))
         };

@@ -58,6 +58,7 @@ pub(super) fn status(node: &Node) -> NodeStatus {
         shortage: node.space.shortage(),
         stall: node.stall(),
         needs_full_disk: node.is_leader() && !node.has_room(),
+        memory_pressure: node.memory_pressure(),
         removed: node.members.is_removed(),
     }
 }

@@ -308,6 +308,8 @@ pub(crate) struct ReportWire {
     pub(crate) draining: bool,
     #[prost(bool, tag = "4")]
     pub(crate) slow: bool,
+    #[prost(uint32, tag = "5")]
+    pub(crate) memory_percent: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -25,6 +25,8 @@ pub(crate) fn refusal_to_wire(refusal: &Refusal) -> RefusalWire {
         Refusal::NotFormed => plain(7),
         Refusal::Stopped => plain(8),
         Refusal::NoSpace => plain(9),
+        // Older releases ignore the number, and report a lack of space.
+        Refusal::NoMemory(member) => full(9, &[member.0], ""),
         Refusal::LevelTooLow { needed, level, older } => {
             full(10, &[u64::from(needed.0), u64::from(level.0)], older)
         }
@@ -68,7 +70,8 @@ pub(crate) fn refusal_from_wire(wire: &RefusalWire) -> Refusal {
         5 => return Refusal::Timeout,
         7 => return Refusal::NotFormed,
         8 => return Refusal::Stopped,
-        9 => return Refusal::NoSpace,
+        9 if wire.numbers.is_empty() => return Refusal::NoSpace,
+        9 => return Refusal::NoMemory(MemberId(number(0))),
         10 => return Refusal::LevelTooLow { needed: level(0), level: level(1), older: name() },
         20 => M::ConfChangeInProgress,
         21 => M::StaleConfiguration { expected: Index(number(0)), actual: Index(number(1)) },
@@ -138,6 +141,13 @@ mod tests {
             assert!(codes.insert(wire.code), "{refusal:?} shares its code");
             assert_eq!(refusal_from_wire(&wire), refusal);
         }
+    }
+
+    #[test]
+    fn a_lack_of_memory_has_the_code_that_older_releases_know() {
+        let wire = refusal_to_wire(&Refusal::NoMemory(MemberId(7)));
+        assert_eq!(wire.code, refusal_to_wire(&Refusal::NoSpace).code);
+        assert_eq!(refusal_from_wire(&wire), Refusal::NoMemory(MemberId(7)));
     }
 
     #[test]

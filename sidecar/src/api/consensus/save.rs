@@ -214,7 +214,12 @@ async fn step(context: &ConsensusContext, save: u64, step: SaveStep) -> Result<(
                     .map(drop)
                     .map_err(|refusal| refused(&refusal, &node.app_log().borrow()));
             }
-            Err(refusal @ (Refusal::NoSpace | Refusal::TooLarge { .. } | Refusal::LevelTooLow { .. })) => {
+            Err(
+                refusal @ (Refusal::NoSpace
+                | Refusal::NoMemory(_)
+                | Refusal::TooLarge { .. }
+                | Refusal::LevelTooLow { .. }),
+            ) => {
                 return Err(context.refused(&refusal));
             }
             Err(refusal) => last = refusal,

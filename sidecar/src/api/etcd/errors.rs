@@ -80,10 +80,14 @@ impl ClientError {
             Self::Kv(_)
                 | Self::TooLarge
                 | Self::Denied(Denial::Rules(_) | Denial::InvalidToken)
-                | Self::Refused(Refusal::NoSpace | Refusal::TooLarge { .. })
+                | Self::Refused(Refusal::NoSpace | Refusal::NoMemory(_) | Refusal::TooLarge { .. })
         );
         let status = Status::from(self);
-        if refuses_request { Status::unknown(status.message()) } else { status }
+        if refuses_request {
+            Status::with_metadata(Code::Unknown, status.message(), status.metadata().clone())
+        } else {
+            status
+        }
     }
 }
 
@@ -177,7 +181,7 @@ fn refused(refusal: &Refusal) -> (Code, &'static str) {
         Refusal::NoLeader => (Code::Unavailable, "no leader"),
         Refusal::LeaderChanged => (Code::Unavailable, "leader changed"),
         Refusal::TooManyRequests => (Code::ResourceExhausted, "too many requests"),
-        Refusal::NoSpace => kv(KvRefusal::NoSpace),
+        Refusal::NoSpace | Refusal::NoMemory(_) => kv(KvRefusal::NoSpace),
         Refusal::TooLarge { .. } => (Code::InvalidArgument, "request is too large"),
         Refusal::Timeout => (Code::Unavailable, "request timed out"),
         // The protocol's only text which says that the request may have been applied.
@@ -225,6 +229,12 @@ impl From<ClientError> for Status {
             ClientError::Kv(refusal) => kv(*refusal),
             ClientError::Refused(refusal @ Refusal::LevelTooLow { .. }) => {
                 return Status::failed_precondition(format!("etcdserver: {refusal}"));
+            }
+            ClientError::Refused(refusal @ Refusal::NoMemory(_)) => {
+                return crate::api::refusals::with_remedy(
+                    ClientError::Kv(KvRefusal::NoSpace).into(),
+                    refusal,
+                );
             }
             ClientError::Refused(refusal) => refused(refusal),
             ClientError::NotServing(reason) => {

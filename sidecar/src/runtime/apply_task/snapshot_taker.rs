@@ -111,8 +111,9 @@ impl SnapshotTaker {
     ///
     /// The caller may then move the files away. A snapshot that failed because they are missing would be taken for a
     /// failing disk.
-    pub(crate) fn stop(self) {
+    pub(crate) fn cancel(&mut self) {
         self.is_stopped.store(true, Ordering::Release);
-        drop(self.thread.map(JoinHandle::join));
+        drop(self.thread.take().map(JoinHandle::join));
+        self.is_stopped.store(false, Ordering::Release);
     }
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use outrigger_core::log::EntryKind;
+use outrigger_core::memory_pressure::Pressure;
 use outrigger_core::status::Shortage;
 use outrigger_core::types::{BatchNumber, ClusterId, MemberId, Term};
 use outrigger_storage::{Wal, WalOptions};
@@ -86,7 +87,7 @@ impl Bench {
     }
 }
 
-const FULL: Shortage = Shortage { disk: true, quota: false, log: false };
+const FULL: Shortage = Shortage { disk: true, quota: false, log: false, memory: Pressure::NONE };
 
 #[test]
 fn an_idle_log_keeps_two_segments_and_the_room_of_a_snapshot() {

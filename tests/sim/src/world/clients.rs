@@ -402,6 +402,7 @@ pub(super) fn refused(refusal: &Refusal) -> Outcome {
         | Refusal::LeaderChanged
         | Refusal::TooManyRequests
         | Refusal::NoSpace
+        | Refusal::NoMemory(_)
         | Refusal::TooLarge { .. }
         | Refusal::NotFormed
         | Refusal::Stopped

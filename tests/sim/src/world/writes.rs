@@ -187,7 +187,7 @@ impl World {
                 self.at(wakes_at.as_micros() as u64, Happening::Process(at, Input::AskDisk));
             }
         }
-        running.shortage = Shortage { disk: found.is_full, quota: false, log: found.is_log_full };
+        running.shortage = Shortage { disk: found.is_full, log: found.is_log_full, ..Shortage::default() };
         running.is_snapshot_due |= found.is_snapshot_due;
         Ok(())
     }

@@ -16,6 +16,7 @@ use outrigger_mutants::mutant;
 
 use crate::level::Level;
 use crate::log::ConfState;
+use crate::memory_pressure::Pressure;
 use crate::types::{Boot, Index, MemberId};
 
 /// Largest number of peers outside the membership that are remembered.
@@ -32,6 +33,8 @@ pub(in crate::node) struct Report {
     pub(in crate::node) draining: bool,
     /// The member's WAL or applier is slow or stalled.
     pub(in crate::node) slow: bool,
+    /// How close the state is to what the member's memory limit holds.
+    pub(in crate::node) memory: Pressure,
 }
 
 /// One other member.
@@ -205,6 +208,14 @@ impl Peers {
         self.known.get(&id).map(|peer| peer.report).unwrap_or_default()
     }
 
+    /// The peers that reported memory pressure and were heard since the tick.
+    pub(in crate::node) fn memory_pressures(&self, since: u64) -> impl Iterator<Item = (MemberId, Pressure)> {
+        self.known
+            .iter()
+            .filter(move |(_, peer)| peer.report.memory > Pressure::NONE && peer.heard_at >= Some(since))
+            .map(|(id, peer)| (*id, peer.report.memory))
+    }
+
     /// Takes note of whether a learner's log is close to the leader's end.
     pub(in crate::node) fn learner_is_close(&mut self, id: MemberId, is_close: bool, now: u64) {
         let peer = self.known.entry(id).or_default();
@@ -333,7 +344,7 @@ mod tests {
         peers.meets(PEER, boot(1, 1));
         peers.reported(
             PEER,
-            Report { configuration: Index(7), disk_full: true, draining: true, slow: false },
+            Report { configuration: Index(7), disk_full: true, draining: true, ..Report::default() },
             3,
         );
         peers.learner_is_close(PEER, true, 3);

@@ -4,5 +4,6 @@ pub(super) mod applying;
 pub(crate) mod committed;
 pub(super) mod durability;
 pub(super) mod health;
+mod memory;
 pub(super) mod space;
 pub(super) mod stalls;

@@ -122,8 +122,9 @@ impl Space {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::memory_pressure::Pressure;
 
-    const FULL: Shortage = Shortage { disk: true, quota: false, log: false };
+    const FULL: Shortage = Shortage { disk: true, quota: false, log: false, memory: Pressure::NONE };
 
     #[test]
     fn a_snapshot_is_taken_when_it_is_wanted_due_or_the_log_outgrows_the_last_one() {

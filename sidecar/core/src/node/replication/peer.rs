@@ -9,6 +9,7 @@ use raft::eraftpb::{Message, MessageType};
 use super::validate::Receiver;
 use crate::effects::MessageClass;
 use crate::error::Refusal;
+use crate::memory_pressure::Pressure;
 use crate::node::Node;
 use crate::node::election::divergence::Contradiction;
 use crate::node::membership::peers::{BootStanding, Report};
@@ -238,9 +239,17 @@ impl Node {
                 let answer = self.admin.leader_answered(wire.request, wire::admin_result_from_wire(wire));
                 self.answer_admin(answer);
             }
-            PeerOp::Report(wire::ReportWire { durable_configuration_index, disk_full, draining, slow }) => {
+            PeerOp::Report(report) => {
+                let wire::ReportWire {
+                    durable_configuration_index,
+                    disk_full,
+                    draining,
+                    slow,
+                    memory_percent,
+                } = report;
+                let memory = Pressure::from_percent(memory_percent.into());
                 let configuration = Index(durable_configuration_index);
-                self.reported(from, Report { configuration, disk_full, draining, slow });
+                self.reported(from, Report { configuration, disk_full, draining, slow, memory });
             }
             PeerOp::Removed(RemovedWire { id }) => {
                 if MemberId(id) == self.config.own.id {

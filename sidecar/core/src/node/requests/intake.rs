@@ -1,4 +1,4 @@
-//! Decides which commands are accepted while space is short or the applier is behind.
+//! Decides which commands are accepted while space or memory is short or the applier is behind.
 //!
 //! This is decided twice. The member that gets a proposal knows its own disk; the leader decides on forwarded proposals, and
 //! knows the disks of all voters.
@@ -14,6 +14,7 @@ use prost::Message as _;
 use crate::admin::AdminRequest;
 use crate::error::Refusal;
 use crate::mvcc;
+use crate::types::MemberId;
 use crate::wire::{self, Payload};
 
 /// The reasons to refuse new entries.
@@ -25,6 +26,8 @@ pub(in crate::node) struct Intake {
     pub(in crate::node) is_log_full: bool,
     /// There is no room to grow the state, here or on a quorum of the disks.
     pub(in crate::node) is_short: bool,
+    /// A member that has no memory for a larger state.
+    pub(in crate::node) low_on_memory: Option<MemberId>,
 }
 
 /// Entries that are refused for the same reason.
@@ -35,23 +38,27 @@ impl Intake {
     pub(in crate::node) fn refuses(self, command: &[u8]) -> Option<Refusal> {
         if self.is_behind {
             Some(Refusal::TooManyRequests)
-        } else if self.is_log_full || (self.is_short && grows(command)) {
+        } else if self.is_log_full {
             Some(Refusal::NoSpace)
         } else {
-            None
+            self.refuses_growth().filter(|_| grows(command))
         }
     }
 
+    fn refuses_growth(self) -> Option<Refusal> {
+        if self.is_short { Some(Refusal::NoSpace) } else { self.low_on_memory.map(Refusal::NoMemory) }
+    }
+
     /// Like [`Intake::refuses`], for a membership or metadata request: only setting metadata grows the state.
-    pub(in crate::node) fn refuses_request(self, request: &AdminRequest) -> bool {
-        self.is_short && matches!(request, AdminRequest::SetMetadata { value: Some(_), .. })
+    pub(in crate::node) fn refuses_request(self, request: &AdminRequest) -> Option<Refusal> {
+        self.refuses_growth().filter(|_| matches!(request, AdminRequest::SetMetadata { value: Some(_), .. }))
     }
 
     /// Divides encoded entries into the accepted ones and the refused ones, by reason.
     pub(in crate::node) fn divide(self, entries: Vec<Bytes>) -> (Vec<Bytes>, [Refused; 2]) {
         let (mut admitted, mut behind, mut short) =
             (Vec::with_capacity(entries.len()), Vec::new(), Vec::new());
-        if !self.is_behind && !self.is_short {
+        if !self.is_behind && self.refuses_growth().is_none() {
             admitted = entries;
         } else {
             for data in entries {
@@ -61,12 +68,15 @@ impl Intake {
                 };
                 match refusal {
                     None => admitted.push(data),
-                    Some(Refusal::NoSpace) => short.push(data),
+                    Some(Refusal::NoSpace | Refusal::NoMemory(_)) => short.push(data),
                     Some(_) => behind.push(data),
                 }
             }
         }
-        (admitted, [(Refusal::TooManyRequests, behind), (Refusal::NoSpace, short)])
+        (
+            admitted,
+            [(Refusal::TooManyRequests, behind), (self.refuses_growth().unwrap_or(Refusal::NoSpace), short)],
+        )
     }
 }
 
@@ -79,9 +89,10 @@ fn grows(command: &[u8]) -> bool {
 mod tests {
     use super::*;
     use crate::mvcc::{Command, Compact, KvOp, Put};
-    use crate::types::{MemberId, ProposalId};
+    use crate::types::ProposalId;
 
-    const OPEN: Intake = Intake { is_behind: false, is_log_full: false, is_short: false };
+    const OPEN: Intake =
+        Intake { is_behind: false, is_log_full: false, is_short: false, low_on_memory: None };
 
     fn command(op: KvOp) -> Bytes {
         Command::new(op).encode_to_bytes()

@@ -1,11 +1,12 @@
 //! What is refused while space is short, who decides it, and how far an applier may fall behind.
 
 use super::*;
+use crate::memory_pressure::Pressure;
 use crate::mvcc::{Command, Compact, DeleteRange, KeyRange, KvOp, Put, Txn, TxnOp, TxnOperation};
 use crate::node::progress::applying::MAX_BACKLOG_ENTRIES;
 use crate::status::Shortage;
 
-const NONE: Shortage = Shortage { disk: false, quota: false, log: false };
+const NONE: Shortage = Shortage { disk: false, quota: false, log: false, memory: Pressure::NONE };
 const QUOTA: Shortage = Shortage { quota: true, ..NONE };
 const DISK: Shortage = Shortage { disk: true, ..NONE };
 const LOG: Shortage = Shortage { disk: true, log: true, ..NONE };

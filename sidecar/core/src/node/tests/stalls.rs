@@ -204,7 +204,7 @@ fn released_versions_decode_the_report_of_a_slow_member() {
     let released = Released { durable_configuration_index: 9, disk_full: true, draining: false };
     let report = wire::ReportWire::decode(&*released.encode_to_vec()).unwrap();
     assert!(!report.slow);
-    let slow = wire::ReportWire { slow: true, ..report };
+    let slow = wire::ReportWire { slow: true, memory_percent: 100, ..report };
     assert_eq!(Released::decode(&*slow.encode_to_vec()).unwrap(), released);
 }
 

@@ -1,0 +1,140 @@
+//! Decides from a member's measured memory how much further its keyspace may grow.
+//!
+//! Pressure only compacts and refuses proposals. It never affects what is applied, so members may have different limits.
+
+/// The percentage of the limit that may be in use. The rest is for writes in flight, buffers and the page cache.
+const USABLE_PERCENT: u64 = 80;
+/// From this percentage of the limit a large keyspace must not grow, whatever uses the memory.
+const CRITICAL_PERCENT: u64 = 90;
+/// Refusals end below this pressure, so that noise in the measurement does not toggle them.
+const RELIEVED_PERCENT: u8 = 95;
+/// Nothing acts on a lower pressure, so it is not reported.
+const NOTABLE_PERCENT: u64 = 70;
+/// What a delete allocates for each key besides a copy of it: the tombstone, the key's history, tree entries and a watch event.
+const DELETE_OVERHEAD_BYTES: u64 = 320;
+
+/// The memory that a member needs, as a percentage of what it may use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pressure(u8);
+
+impl Pressure {
+    /// There is enough memory, or no limit.
+    pub const NONE: Self = Self(0);
+    /// The state must not grow.
+    pub const FULL: Self = Self(100);
+
+    /// Rounds a low percentage to [`Pressure::NONE`], and caps a high one at [`Pressure::FULL`].
+    #[must_use]
+    pub fn from_percent(percent: u64) -> Self {
+        if percent < NOTABLE_PERCENT {
+            Self::NONE
+        } else {
+            u8::try_from(percent).map_or(Self::FULL, Self).min(Self::FULL)
+        }
+    }
+
+    /// From 0 to 100.
+    #[must_use]
+    pub const fn percent(self) -> u8 {
+        self.0
+    }
+
+    /// Whether writes that grow the state are refused.
+    #[must_use]
+    pub fn is_full(self) -> bool {
+        self == Self::FULL
+    }
+}
+
+/// One measurement.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Usage {
+    /// The memory that counts against the limit and that the kernel cannot reclaim.
+    pub measured_bytes: u64,
+    /// The estimated memory of keys and history.
+    pub keyspace_bytes: u64,
+    /// The application's commands and saved state, which have their own limit.
+    pub application_bytes: u64,
+    /// The number of live keys.
+    pub keys: u64,
+    /// Their total length.
+    pub key_bytes: u64,
+}
+
+/// A member's memory limit.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    /// The limit itself.
+    pub bytes: u64,
+    /// What the process and its caches keep without any data or clients.
+    pub idle_bytes: u64,
+    /// The keyspace that the sizing guide promises for this limit. Up to this size, growth is refused only if memory is about to run out.
+    pub promised_bytes: u64,
+}
+
+impl Limit {
+    /// Whether a keyspace is large enough that compacting it or refusing writes can help.
+    #[must_use]
+    pub const fn is_large(self, keyspace_bytes: u64) -> bool {
+        keyspace_bytes >= self.bytes / 16
+    }
+
+    /// The pressure that follows `last`.
+    #[must_use]
+    pub fn pressure(self, usage: Usage, last: Pressure) -> Pressure {
+        let Usage { measured_bytes, keyspace_bytes, application_bytes, keys, key_bytes } = usage;
+        if !self.is_large(keyspace_bytes) {
+            return Pressure::NONE;
+        }
+        if percent(measured_bytes, self.bytes) >= CRITICAL_PERCENT {
+            return Pressure::FULL;
+        }
+        // More than the data can explain is in client buffers, which drain, or is free memory that the allocator will reuse.
+        let lasting_bytes =
+            measured_bytes.min(self.idle_bytes + (keyspace_bytes + application_bytes) / 2 * 3);
+        // Deleting is the remedy, and takes more memory until the next compaction.
+        let delete_bytes = key_bytes + keys * DELETE_OVERHEAD_BYTES;
+        let needed = percent(lasting_bytes + delete_bytes, self.bytes / 100 * USABLE_PERCENT);
+        let pressure = Pressure::from_percent(needed.min(percent(keyspace_bytes, self.promised_bytes)));
+        if last.is_full() && pressure.0 >= RELIEVED_PERCENT { last } else { pressure }
+    }
+}
+
+fn percent(part: u64, whole: u64) -> u64 {
+    part.saturating_mul(100) / whole.max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Limit = Limit { bytes: 100_000, idle_bytes: 10_000, promised_bytes: 20_000 };
+
+    #[test]
+    fn pressure_follows_the_measurement_as_far_as_the_data_can_explain_it() {
+        for (case, measured_bytes, keyspace_bytes, keys, expected) in [
+            ("the estimate alone", 50_000, 90_000, 0, 0),
+            ("history grows", 64_000, 50_000, 0, 80),
+            ("history at the bound", 80_000, 50_000, 0, 100),
+            ("room for deleting the live keys", 40_000, 30_000, 100, 100),
+            ("buffers or freed pages", 89_000, 25_000, 0, 0),
+            ("about to run out", 90_000, 7_000, 0, 100),
+            ("nothing to gain", 99_000, 6_000, 0, 0),
+            ("within the sizing guide", 30_000, 19_000, 150, 95),
+        ] {
+            let usage =
+                Usage { measured_bytes, keyspace_bytes, keys, key_bytes: 80 * keys, ..Usage::default() };
+            assert_eq!(LIMIT.pressure(usage, Pressure::NONE).percent(), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn refusals_end_only_well_below_the_bound() {
+        let mut last = Pressure::NONE;
+        let seen = [79_000, 80_000, 76_000, 75_000, 79_000].map(|measured_bytes| {
+            last = LIMIT.pressure(Usage { measured_bytes, keyspace_bytes: 60_000, ..Usage::default() }, last);
+            last.percent()
+        });
+        assert_eq!(seen, [98, 100, 100, 93, 98]);
+    }
+}
