@@ -18,8 +18,8 @@ pub mod segment;
 pub mod snapshot_store;
 mod spare;
 mod state;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod wal;
 pub mod writer;
 

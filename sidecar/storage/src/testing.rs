@@ -1,323 +1,144 @@
-//! A simulated disk for tests: it loses unsynced data, fails on demand, and counts calls.
+//! The simulated disk of the unit tests, the simulator and the fuzz targets.
 //!
-//! Files and directories are inodes with a current and a durable content. A crash makes a new disk out of the durable
-//! contents; the test chooses which unsynced 512-byte sectors survive.
+//! Files and directories have a current and a durable content. Syncing a file makes its bytes durable, and syncing a directory
+//! its names. The disk has no randomness: the caller chooses every fault, and what survives a power cut. Faults also affect
+//! files that are already open.
+#![allow(clippy::indexing_slicing, reason = "a test fails by panicking")]
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
-
-use crate::fs::{DirEntry, File, FileSystem, Lock, OpenMode};
-
+mod content;
+mod damage;
+mod faults;
 mod file;
+mod file_system;
+#[cfg(test)]
 mod fixtures;
+mod inodes;
+#[cfg(test)]
+mod tests;
 
-use file::SimFile;
+use std::collections::{BTreeSet, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::ThreadId;
+
+use crate::fs::FileSystem;
+pub use content::{Fate, SECTOR};
+pub use damage::Damage;
+pub use faults::{Counts, Faults, VALUE_FILE_PREFIX, ValueCall};
+#[cfg(test)]
 pub(crate) use fixtures::*;
+use inodes::Inodes;
 
-pub(crate) const SECTOR: usize = 512;
-
-#[derive(Clone, Debug)]
-enum Inode {
-    File { now: Vec<u8>, durable: Vec<u8> },
-    Dir { now: BTreeMap<String, usize>, durable: BTreeMap<String, usize> },
+/// A disk in memory, which its clones share.
+#[derive(Clone, Debug, Default)]
+pub struct SimFs {
+    state: Arc<Mutex<State>>,
+    /// Signals that the faults have changed or that a thread has blocked.
+    changed: Arc<Condvar>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
-    pub(crate) writes: u64,
-    pub(crate) sync_data: u64,
-    pub(crate) sync_all: u64,
-    pub(crate) sync_dir: u64,
-}
-
-/// The faults to inject; `None` means no fault.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Faults {
-    /// All changes fail from this one on, counted from 0.
-    pub(crate) stop_at: Option<u64>,
-    pub(crate) sync_data: Option<io::ErrorKind>,
-    pub(crate) allocate: Option<io::ErrorKind>,
-    /// The size of the disk: all files together take at most this many bytes.
-    pub(crate) capacity: Option<usize>,
-}
-
-#[derive(Clone, Debug)]
-struct Disk {
-    inodes: Vec<Inode>,
+#[derive(Debug, Default)]
+struct State {
+    inodes: Inodes,
     locks: BTreeSet<PathBuf>,
-    changes: u64,
-    counts: Counts,
     faults: Faults,
+    counts: Counts,
+    changes: u64,
+    writers: HashSet<ThreadId>,
+    blocked_threads: usize,
+    /// Whether all files or none are in the page cache. By default, every other file is.
+    is_cached: Option<bool>,
+    is_burnt: bool,
+    is_read_only: bool,
 }
-
-#[derive(Clone, Debug)]
-pub(crate) struct SimFs(Arc<Mutex<Disk>>);
 
 impl SimFs {
-    /// An empty disk on which the data directory's own name is durable, as `DataDir` makes it.
-    pub(crate) fn new() -> Self {
-        let root = Inode::Dir { now: BTreeMap::new(), durable: BTreeMap::new() };
-        let fs = Self::of(vec![root]);
-        fs.create_dir(&data_dir()).unwrap();
-        fs.copy()
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn of(inodes: Vec<Inode>) -> Self {
-        let faults = Faults::default();
-        let counts = Counts::default();
-        Self(Arc::new(Mutex::new(Disk { inodes, locks: BTreeSet::new(), changes: 0, counts, faults })))
-    }
-
-    fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap()
-    }
-
-    pub(crate) fn shared(&self) -> Arc<dyn FileSystem> {
+    /// The disk as a [`FileSystem`].
+    pub fn shared(&self) -> Arc<dyn FileSystem> {
         Arc::new(self.clone())
     }
 
-    pub(crate) fn counts(&self) -> Counts {
-        self.disk().counts
+    /// Puts all files in the page cache, or none. Non-blocking reads succeed only from there.
+    pub fn set_cached(&self, is_cached: bool) {
+        self.state().is_cached = Some(is_cached);
     }
 
-    pub(crate) fn set_faults(&self, faults: Faults) {
-        let mut disk = self.disk();
-        disk.faults = faults;
-        disk.changes = 0;
+    /// The disk's counters.
+    pub fn counts(&self) -> Counts {
+        self.state().counts
     }
 
-    pub(crate) fn changes(&self) -> u64 {
-        self.disk().changes
+    /// The number of changes since [`SimFs::set_faults`].
+    pub fn changes(&self) -> u64 {
+        self.state().changes
     }
 
-    /// The disk after a power cut: `keeps` decides for each unsynced sector, in order, whether it survives.
-    pub(crate) fn crash(&self, mut keeps: impl FnMut() -> bool) -> Self {
-        let mut inodes = self.disk().inodes.clone();
-        for inode in &mut inodes {
-            match inode {
-                Inode::Dir { now, durable } => *now = durable.clone(),
-                Inode::File { now, durable } => {
-                    let mut after = durable.clone();
-                    for start in (0..now.len()).step_by(SECTOR) {
-                        let end = now.len().min(start + SECTOR);
-                        if durable.get(start..end) != Some(&now[start..end]) && keeps() {
-                            after.resize(after.len().max(end), 0);
-                            after[start..end].copy_from_slice(&now[start..end]);
-                        }
-                    }
-                    *now = after.clone();
-                    *durable = after;
-                }
-            }
-        }
-        Self::of(inodes)
+    /// The threads that have written to a file.
+    pub fn writers(&self) -> HashSet<ThreadId> {
+        self.state().writers.clone()
     }
 
-    /// The disk after the process was killed: nothing is lost, nothing is synced.
-    pub(crate) fn kill(&self) -> Self {
-        Self::of(self.disk().inodes.clone())
+    /// The total size of the files that have a name.
+    pub fn used_bytes(&self) -> usize {
+        self.state().inodes.used_bytes()
     }
 
-    /// An independent copy, all of it durable.
-    pub(crate) fn copy(&self) -> Self {
-        let mut inodes = self.disk().inodes.clone();
-        for inode in &mut inodes {
-            match inode {
-                Inode::Dir { now, durable } => *durable = now.clone(),
-                Inode::File { now, durable } => *durable = now.clone(),
-            }
-        }
-        Self::of(inodes)
+    /// The names of the files in a directory.
+    pub fn files(&self, dir: &Path) -> Vec<String> {
+        let entries = self.state().inodes.list(dir);
+        entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect()
     }
 
-    pub(crate) fn bytes(&self, path: &Path) -> Vec<u8> {
-        let disk = self.disk();
-        match &disk.inodes[disk.find(path).unwrap()] {
-            Inode::File { now, .. } => now.clone(),
-            Inode::Dir { .. } => panic!("{} is a directory", path.display()),
-        }
+    /// A file's current content, whatever the faults.
+    pub fn content(&self, path: &Path) -> Option<Vec<u8>> {
+        self.with_file(path, |file| Some(file.now.clone()))
     }
 
-    /// Changes a file directly on the disk, as damage would.
-    pub(crate) fn patch(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-        let mut disk = self.disk();
-        let at = disk.find(path).unwrap();
-        match &mut disk.inodes[at] {
-            Inode::File { now, durable } => {
-                change(now);
-                *durable = now.clone();
-            }
-            Inode::Dir { .. } => panic!("{} is a directory", path.display()),
-        }
-    }
-}
-
-fn names(path: &Path) -> Vec<String> {
-    path.iter().map(|name| name.to_str().unwrap().to_owned()).filter(|name| name != "/").collect()
-}
-
-fn not_found() -> io::Error {
-    io::Error::from(io::ErrorKind::NotFound)
-}
-
-impl Disk {
-    fn find(&self, path: &Path) -> io::Result<usize> {
-        let mut at = 0;
-        for name in names(path) {
-            at = match &self.inodes[at] {
-                Inode::Dir { now, .. } => *now.get(&name).ok_or_else(not_found)?,
-                Inode::File { .. } => return Err(not_found()),
-            };
-        }
-        Ok(at)
+    /// Kills the process that uses the disk: its writes can be read, its locks are free, and nothing more is durable.
+    pub fn end_process(&self) {
+        let mut state = self.state();
+        state.locks.clear();
+        state.faults.stop_at = None;
+        state.faults.failing_sync = false;
+        state.is_burnt = false;
     }
 
-    fn entries(&mut self, dir: &Path) -> io::Result<&mut BTreeMap<String, usize>> {
-        let at = self.find(dir)?;
-        match &mut self.inodes[at] {
-            Inode::Dir { now, .. } => Ok(now),
-            Inode::File { .. } => Err(not_found()),
-        }
+    /// The number of operations on names that are not durable yet.
+    pub fn unsynced_names(&self) -> usize {
+        self.state().inodes.unsynced.len()
     }
 
-    fn parent(&mut self, path: &Path) -> io::Result<(&mut BTreeMap<String, usize>, String)> {
-        let name = names(path).pop().unwrap();
-        Ok((self.entries(path.parent().unwrap())?, name))
+    /// Cuts the power. The first `names` unsynced operations on names survive, and `fate` decides on each unsynced sector.
+    pub fn cut_power(&self, names: usize, fate: impl FnMut() -> Fate) {
+        self.end_process();
+        self.state().inodes.cut_power(names, fate);
     }
 
-    fn add(&mut self, path: &Path, inode: Inode) -> io::Result<usize> {
-        let at = self.inodes.len();
-        let (entries, name) = self.parent(path)?;
-        entries.insert(name, at);
-        self.inodes.push(inode);
-        Ok(at)
+    /// A copy of the disk as a killed process leaves it, without [`Faults`].
+    #[must_use]
+    pub fn kill(&self) -> Self {
+        let state = self.state();
+        let copy = State { inodes: state.inodes.clone(), is_cached: state.is_cached, ..State::default() };
+        Self { state: Arc::new(Mutex::new(copy)), changed: Arc::default() }
     }
 
-    /// Checks whether the disk has room for the file at this length.
-    fn grow(&self, at: usize, len: usize) -> io::Result<()> {
-        let len_of = |at: usize| match &self.inodes[at] {
-            Inode::File { now, .. } => now.len(),
-            Inode::Dir { .. } => 0,
-        };
-        let Some(capacity) = self.faults.capacity.filter(|_| len > len_of(at)) else { return Ok(()) };
-        let named = self.inodes.iter().flat_map(|inode| match inode {
-            Inode::Dir { now, .. } => now.values().copied().collect::<Vec<_>>(),
-            Inode::File { .. } => Vec::new(),
-        });
-        let used: usize = named.map(len_of).sum();
-        let fits = used - len_of(at) + len <= capacity;
-        if fits { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    /// A copy of the disk after a power cut. `keeps` decides for each unsynced sector, in order, whether it survives.
+    #[must_use]
+    pub fn crash(&self, mut keeps: impl FnMut() -> bool) -> Self {
+        let copy = self.kill();
+        copy.cut_power(0, || if keeps() { Fate::Written } else { Fate::Lost });
+        copy
     }
 
-    fn change(&mut self) -> io::Result<()> {
-        if self.faults.stop_at.is_some_and(|stop| self.changes >= stop) {
-            return Err(io::Error::other("the power is gone"));
-        }
-        self.changes += 1;
-        Ok(())
-    }
-}
-
-#[derive(Debug)]
-struct SimLock {
-    fs: SimFs,
-    path: PathBuf,
-}
-
-impl Lock for SimLock {}
-
-impl Drop for SimLock {
-    fn drop(&mut self) {
-        self.fs.disk().locks.remove(&self.path);
-    }
-}
-
-impl FileSystem for SimFs {
-    fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let mut disk = self.disk();
-        disk.change()?;
-        let at = match disk.find(path) {
-            Ok(at) => {
-                if let Inode::File { now, .. } = &mut disk.inodes[at] {
-                    now.clear();
-                }
-                at
-            }
-            Err(_) => disk.add(path, Inode::File { now: Vec::new(), durable: Vec::new() })?,
-        };
-        Ok(Arc::new(SimFile { fs: self.clone(), at }))
-    }
-
-    fn open(&self, path: &Path, _mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let at = self.disk().find(path)?;
-        Ok(Arc::new(SimFile { fs: self.clone(), at }))
-    }
-
-    fn exists(&self, path: &Path) -> io::Result<bool> {
-        Ok(self.disk().find(path).is_ok())
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        let mut disk = self.disk();
-        let Ok(entries) = disk.entries(dir).map(|entries| entries.clone()) else { return Ok(Vec::new()) };
-        let is_dir = |at: usize| matches!(disk.inodes[at], Inode::Dir { .. });
-        Ok(entries.into_iter().map(|(name, at)| DirEntry { name, is_dir: is_dir(at) }).collect())
-    }
-
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        let mut disk = self.disk();
-        disk.change()?;
-        let mut path = PathBuf::from("/");
-        for name in names(dir) {
-            path.push(name);
-            if disk.find(&path).is_err() {
-                disk.add(&path, Inode::Dir { now: BTreeMap::new(), durable: BTreeMap::new() })?;
-            }
-        }
-        Ok(())
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut disk = self.disk();
-        disk.change()?;
-        let (entries, name) = disk.parent(from)?;
-        let at = entries.remove(&name).ok_or_else(not_found)?;
-        let (entries, name) = disk.parent(to)?;
-        entries.insert(name, at);
-        Ok(())
-    }
-
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        let mut disk = self.disk();
-        disk.change()?;
-        let (entries, name) = disk.parent(path)?;
-        entries.remove(&name).map(|_| ()).ok_or_else(not_found)
-    }
-
-    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
-        let mut disk = self.disk();
-        disk.change()?;
-        assert!(disk.entries(dir)?.is_empty(), "{} is not empty", dir.display());
-        let (entries, name) = disk.parent(dir)?;
-        entries.remove(&name).map(|_| ()).ok_or_else(not_found)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        let mut disk = self.disk();
-        disk.change()?;
-        disk.counts.sync_dir += 1;
-        let at = disk.find(dir)?;
-        if let Inode::Dir { now, durable } = &mut disk.inodes[at] {
-            durable.clone_from(now);
-        }
-        Ok(())
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Lock>>> {
-        let is_free = self.disk().locks.insert(path.to_path_buf());
-        let lock = || Box::new(SimLock { fs: self.clone(), path: path.to_path_buf() }) as Box<dyn Lock>;
-        Ok(is_free.then(lock))
+    /// A copy of the disk on which everything is durable.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let copy = self.kill();
+        copy.state().inodes.sync_all();
+        copy
     }
 }

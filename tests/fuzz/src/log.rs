@@ -6,14 +6,14 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use outrigger_core::log::{Batch, Entry, EntryKind, HardState, Recovered};
 use outrigger_core::types::{BatchNumber, ClusterId, Index, MemberId, Term};
-use outrigger_sim::disk::{SECTOR_BYTES, SimDisk};
+use outrigger_sim::disk::{SECTOR, SimDisk};
 use outrigger_storage::fs::FileSystem as _;
 use outrigger_storage::segment::{file_name, wal_dir};
 use outrigger_storage::{Opened, Wal, WalOptions};
 
 /// The smallest allowed: a few frames fill a segment, so that there are several.
 const SEGMENT_BYTES: u64 = 16 << 10;
-const BLOCK_BYTES: usize = 8 * SECTOR_BYTES;
+const BLOCK_BYTES: usize = 8 * SECTOR;
 const MEMBER: MemberId = MemberId(0xa1);
 
 /// A file of the log.
@@ -64,7 +64,7 @@ fn damage(log: &mut Vec<Segment>, script: &[u8]) {
         let others: Vec<Vec<u8>> = log.iter().map(|(_, bytes)| bytes.clone()).collect();
         let Some((_, bytes)) = log.get_mut(which) else { return };
         let at = (usize::from(*high) * 31 + usize::from(*low) * 67) % bytes.len().max(1);
-        let unit = if what & 0x80 == 0 { SECTOR_BYTES } else { BLOCK_BYTES };
+        let unit = if what & 0x80 == 0 { SECTOR } else { BLOCK_BYTES };
         let begin = at / unit * unit;
         match what % 6 {
             0 | 1 => {
@@ -128,7 +128,7 @@ pub fn wal_recovery(script: &[u8]) {
     let more = batch(1, last_index.next(), hard_state.term.max(Term(1)));
     assert!(writer.append(&[more]).is_ok(), "a recovered log takes no entry");
     drop((writer, reader));
-    disk.kill();
+    disk.end_process();
     let again = Wal::open(disk.shared(), &dir(), options()).map(|again| again.recovered.last_index);
     let is_there = again.as_ref().is_ok_and(|last| *last == last_index.next());
     assert!(is_there, "entry {} was written behind a recovered log, which says {again:?}", last_index.next());

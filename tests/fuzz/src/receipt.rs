@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use outrigger_core::types::{ClusterId, Index, Term};
-use outrigger_sim::disk::SimDisk;
+use outrigger_sim::disk::{SimDisk, lose_power};
 use outrigger_sim::random::Random;
 use outrigger_storage::fs::FileSystem as _;
 use outrigger_storage::snapshot_store::{Incoming, SnapshotId, SnapshotStore, StoreError, Transfer};
@@ -126,7 +126,7 @@ impl Receipt {
             Ok(info) => {
                 assert_eq!(Transfer::from(info), self.transfer, "another file than was announced");
                 self.is_there();
-                self.disk.lose_power(&mut self.chance);
+                lose_power(&self.disk, &mut self.chance);
                 self.is_there();
                 true
             }
@@ -155,9 +155,9 @@ impl Receipt {
     fn end_process(&mut self, loses_power: bool) {
         self.incoming = None;
         if loses_power {
-            self.disk.lose_power(&mut self.chance);
+            lose_power(&self.disk, &mut self.chance);
         } else {
-            self.disk.kill();
+            self.disk.end_process();
         }
         self.begin_stream();
         assert!(self.offset() <= self.transfer.len, "more is there than was announced");
@@ -189,7 +189,7 @@ impl Receipt {
             12 => self.end_process(value & 1 == 0),
             13 => self.disk.with_faults(|faults| match value & 1 {
                 0 => faults.failing_sync = true,
-                _ => faults.fuse = Some(u64::from(low) % 16),
+                _ => faults.stop_at = Some(u64::from(low) % 16),
             }),
             14 => {
                 // Another sender begins to send a different file under the same name.
@@ -211,7 +211,7 @@ impl Receipt {
 
     /// Checks that an honest sender succeeds, whatever was sent before.
     fn end_honestly(&mut self) {
-        self.disk.kill();
+        self.disk.end_process();
         for _ in 0..HONEST_STREAMS {
             self.begin_stream();
             while self.offset() < self.transfer.len {
@@ -237,9 +237,13 @@ pub fn snapshot(script: &[u8]) {
     }
     if let [what @ 0x80..=0xff, after, ..] = script {
         // An earlier process ended before it received anything, maybe while it began to.
-        disk.with_faults(|faults| faults.fuse = Some(u64::from(*after % 8)));
+        disk.with_faults(|faults| faults.stop_at = Some(u64::from(*after % 8)));
         drop(store(&disk).incoming(transfer));
-        if what & 0x40 == 0 { disk.kill() } else { disk.lose_power(&mut Random::new(u64::from(*what), 1)) }
+        if what & 0x40 == 0 {
+            disk.end_process()
+        } else {
+            lose_power(&disk, &mut Random::new(u64::from(*what), 1))
+        }
     }
     let mut receipt = Receipt { disk, file, transfer, incoming: None, chance };
     receipt.begin_stream();

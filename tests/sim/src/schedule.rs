@@ -8,6 +8,7 @@ mod validate;
 use serde::{Deserialize, Serialize};
 
 pub use database::{Container, DatabaseFault, Target};
+pub use outrigger_storage::testing::ValueCall;
 pub use validate::{REPLICAS, SECONDS};
 
 /// In a run with learners, this pod is the first learner, and only the pods before it can be voters.
@@ -139,27 +140,25 @@ pub enum Kind {
     /// A bit of a stored value flips, and the process keeps running.
     ValueRot { pod: u8 },
     /// The next such call to a value file fails, in this process or a later one; with `power`, a power cut follows.
-    FailedValueCall { pod: u8, call: ValueCall, power: bool },
+    FailedValueCall {
+        pod: u8,
+        #[serde(with = "ValueCallName")]
+        call: ValueCall,
+        power: bool,
+    },
     /// An edit or a fault in a run with a database.
     Database(DatabaseFault),
 }
 
-/// A call to a value file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "a variant says what its name says")]
-#[serde(rename_all = "camelCase")]
-pub enum ValueCall {
+/// How a schedule's file spells a [`ValueCall`].
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "ValueCall", rename_all = "camelCase")]
+enum ValueCallName {
     Create,
     Write,
     Sync,
     Read,
-    /// A member survives a failed deletion, so here the process is ended.
     Delete,
-}
-
-impl ValueCall {
-    /// All of them.
-    pub const ALL: [Self; 5] = [Self::Create, Self::Write, Self::Sync, Self::Read, Self::Delete];
 }
 
 /// Stands in place of a pod for the whole cluster.

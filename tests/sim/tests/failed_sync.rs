@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use outrigger_core::types::{ClusterId, Index, Term};
-use outrigger_sim::disk::SimDisk;
+use outrigger_sim::disk::{SimDisk, lose_power};
 use outrigger_sim::random::Random;
 use outrigger_storage::snapshot_store::{
     SnapshotId, SnapshotInfo, SnapshotReader, SnapshotStore, StoreError,
@@ -54,7 +54,7 @@ fn is_there_after_a_power_cut(scenario: impl Fn(&SimDisk)) {
     for fate in 1..=16 {
         let disk = empty();
         scenario(&disk);
-        disk.lose_power(&mut Random::new(fate, 1));
+        lose_power(&disk, &mut Random::new(fate, 1));
         let received = store(&disk).open(ID).unwrap();
         assert_eq!(received.chunks().map(|chunk| chunk.unwrap().len()).sum::<usize>(), 15_000);
     }

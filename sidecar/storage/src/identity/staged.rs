@@ -167,8 +167,7 @@ mod tests {
             for lost in [true, false] {
                 let fs = begun.copy();
                 let mut dir = open(&fs);
-                let before = fs.changes();
-                fs.set_faults(Faults { stop_at: Some(before + stop), ..Faults::default() });
+                fs.set_faults(Faults { stop_at: Some(stop), ..Faults::default() });
                 let is_done = stage(&mut dir, 2).is_ok();
                 drop(dir);
                 let staged = check(&if lost { fs.crash(|| false) } else { fs.kill() });

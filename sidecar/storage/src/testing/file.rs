@@ -1,95 +1,93 @@
-//! A file of the simulated disk.
+//! An open file of the simulated disk.
 
 use std::io;
+use std::path::PathBuf;
 
-use super::{Inode, SimFs};
+use super::faults::is_value_file;
+use super::inodes::Number;
+use super::{SimFs, State, ValueCall};
 use crate::fs::File;
 
 #[derive(Debug)]
 pub(super) struct SimFile {
     pub(super) fs: SimFs,
-    pub(super) at: usize,
+    pub(super) inode: Number,
+    /// The path under which the file was opened.
+    pub(super) path: PathBuf,
 }
 
 impl SimFile {
-    fn with<T>(&self, act: impl FnOnce(&mut Vec<u8>, &mut Vec<u8>) -> T) -> T {
-        match &mut self.fs.disk().inodes[self.at] {
-            Inode::File { now, durable } => act(now, durable),
-            Inode::Dir { .. } => panic!("a directory is no file"),
-        }
+    fn sync(&self, state: &mut State) -> io::Result<()> {
+        let result = match state.faults.sync_data {
+            Some(kind) => Err(kind.into()),
+            None => state.check_sync().and_then(|()| state.check_value_call(&self.path, ValueCall::Sync)),
+        };
+        let file = state.inodes.file(self.inode)?;
+        // After a failed sync, Linux marks the pages as clean although they are not on the disk.
+        result.map(|()| file.sync()).inspect_err(|_| file.dirty.clear())
     }
 }
 
 impl File for SimFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.with(|now, _| {
-            let rest = now.get(offset as usize..).unwrap_or_default();
-            let count = rest.len().min(buffer.len());
-            buffer[..count].copy_from_slice(&rest[..count]);
-            Ok(count)
-        })
+        let mut state = self.fs.block_while(|state| state.is_hung(&self.path));
+        state.check_read(&self.path)?;
+        let read = state.inodes.file(self.inode)?.read(buffer, offset as usize);
+        read.inspect_err(|_| state.counts.unreadable += 1)
+    }
+
+    fn try_read_at(&self, buffer: &mut [u8], offset: u64) -> bool {
+        let mut state = self.fs.state();
+        if !state.is_cached.unwrap_or(self.inode.is_multiple_of(2)) || state.is_hung(&self.path) {
+            return false;
+        }
+        let read = state.inodes.file(self.inode).and_then(|file| file.read(buffer, offset as usize));
+        read.is_ok_and(|count| count == buffer.len())
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut disk = self.fs.disk();
-        disk.change()?;
-        disk.counts.writes += 1;
-        disk.grow(self.at, offset as usize + bytes.len())?;
-        drop(disk);
-        self.with(|now, _| {
-            let end = offset as usize + bytes.len();
-            now.resize(now.len().max(end), 0);
-            now[offset as usize..end].copy_from_slice(bytes);
-        });
-        Ok(())
+        let mut state = self.fs.change()?;
+        state.counts.writes += 1;
+        state.writers.insert(std::thread::current().id());
+        state.check_value_call(&self.path, ValueCall::Write)?;
+        let room = state.check_room(self.inode, offset as usize + bytes.len());
+        room.inspect_err(|_| state.counts.full_for_values += u64::from(is_value_file(&self.path)))?;
+        state.inodes.file(self.inode).map(|file| file.write(bytes, offset as usize))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut disk = self.fs.disk();
-        disk.change()?;
-        disk.counts.sync_data += 1;
-        if let Some(kind) = disk.faults.sync_data {
-            return Err(kind.into());
-        }
-        drop(disk);
-        self.with(|now, durable| durable.clone_from(now));
-        Ok(())
+        let mut state = self.fs.change()?;
+        state.counts.sync_data += 1;
+        self.sync(&mut state)
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        let mut disk = self.fs.disk();
-        disk.change()?;
-        disk.counts.sync_all += 1;
-        drop(disk);
-        self.with(|now, durable| durable.clone_from(now));
-        Ok(())
+        let mut state = self.fs.block_while(|state| state.faults.hung_syncs);
+        state.check_change()?;
+        state.counts.sync_all += 1;
+        self.sync(&mut state)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.with(|now, _| now.len() as u64))
+        Ok(self.fs.state().inodes.file(self.inode)?.now.len() as u64)
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        let mut disk = self.fs.disk();
-        disk.change()?;
-        if let Some(kind) = disk.faults.allocate {
-            return Err(kind.into());
-        }
-        disk.grow(self.at, len as usize)?;
-        drop(disk);
-        self.with(|now, _| now.resize(now.len().max(len as usize), 0));
-        Ok(())
+        let mut state = self.fs.change()?;
+        state.faults.allocate.map_or(Ok(()), Err)?;
+        state.check_room(self.inode, len as usize)?;
+        state.inodes.file(self.inode).map(|file| file.resize(file.now.len().max(len as usize)))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.fs.disk().change()?;
-        self.with(|now, _| now.resize(len as usize, 0));
-        Ok(())
+        self.fs.change()?.inodes.file(self.inode).map(|file| file.resize(len as usize))
     }
 
     fn settle(&self) -> io::Result<()> {
-        self.fs.disk().change()?;
-        self.with(|now, durable| durable.clone_from(now));
+        let mut state = self.fs.change()?;
+        let file = state.inodes.file(self.inode)?;
+        file.sync();
+        file.now.clone_from(&file.durable);
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! A log on the simulated disk, and the batches and snapshots that tests write.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use outrigger_core::log::{Batch, Entry, EntryKind, HardState, SnapshotKind, SnapshotMark};
@@ -15,6 +15,28 @@ use crate::wal::{Opened, Wal, WalOptions};
 pub(crate) const CLUSTER: ClusterId = ClusterId(0xC1);
 pub(crate) const MEMBER: MemberId = MemberId(0xA1);
 pub(crate) const SEGMENT_BYTES: u64 = 64 << 10;
+
+impl SimFs {
+    /// An empty disk without a page cache, on which the data directory's own name is durable, as `DataDir` makes it.
+    pub(crate) fn new() -> Self {
+        let fs = Self::default();
+        fs.set_cached(false);
+        fs.create_dir(&data_dir()).unwrap();
+        fs.copy()
+    }
+
+    pub(crate) fn bytes(&self, path: &Path) -> Vec<u8> {
+        self.content(path).unwrap()
+    }
+
+    /// Changes a file directly on the disk, as damage would.
+    pub(crate) fn patch(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+        let inodes = &mut self.state().inodes;
+        let file = inodes.file(inodes.find(path).unwrap()).unwrap();
+        change(&mut file.now);
+        file.durable.clone_from(&file.now);
+    }
+}
 
 pub(crate) fn data_dir() -> PathBuf {
     PathBuf::from("/data")

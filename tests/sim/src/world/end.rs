@@ -220,18 +220,18 @@ impl World {
             if !log.under_way.is_empty() {
                 doing = boundary::APPEND;
                 let changes = if process.is_torn { 1 } else { process.random.below(4) as u64 };
-                process.disk.with_faults(|faults| faults.fuse = Some(changes));
+                process.disk.with_faults(|faults| faults.stop_at = Some(changes));
                 // No process is left to learn whether the write succeeded.
                 drop(writer.append(&log.under_way));
             } else if let Some((header, view)) = snapshot {
                 doing = boundary::SNAPSHOT;
                 let changes = process.random.below(12) as u64 + values.random.within(0, 4);
-                process.disk.with_faults(|faults| faults.fuse = Some(changes));
+                process.disk.with_faults(|faults| faults.stop_at = Some(changes));
                 drop(catch_failure(|| snapshots.write_view(header, view, |_| Ok(()))));
             } else if let Some(stream) = running.incoming.take() {
                 doing = boundary::RECEIPT;
                 let changes = process.random.below(8) as u64;
-                process.disk.with_faults(|faults| faults.fuse = Some(changes));
+                process.disk.with_faults(|faults| faults.stop_at = Some(changes));
                 drop(super::snapshots::receive(&running.snapshots, &stream));
                 self.nobody_takes(&stream);
             }

@@ -172,7 +172,7 @@ impl World {
 
     pub(super) fn light_fuse(&mut self, pod: u8, changes: u32, power: bool) -> bool {
         let Some(there) = self.pod(pod) else { return false };
-        there.volume.disk.with_faults(|faults| faults.fuse = Some(u64::from(changes)));
+        there.volume.disk.with_faults(|faults| faults.stop_at = Some(u64::from(changes)));
         self.nemesis.next_loss(pod, power);
         true
     }
@@ -195,7 +195,7 @@ impl World {
             }
             Kind::FullDisk { ms, .. } => {
                 let used = disk.used_bytes();
-                disk.with_faults(|faults| faults.capacity_bytes = Some(used));
+                disk.with_faults(|faults| faults.capacity = Some(used));
                 self.after(u64::from(*ms) * MS, Happening::FaultEnds(fault));
             }
             Kind::FailedRead { .. } => disk.with_faults(|faults| faults.failing_read = true),
@@ -309,7 +309,7 @@ impl World {
         };
         self.feel_disk(pod);
         if let Some(there) = self.pod(pod) {
-            there.volume.disk.with_faults(|faults| faults.capacity_bytes = None);
+            there.volume.disk.with_faults(|faults| faults.capacity = None);
         }
     }
 
@@ -365,11 +365,11 @@ impl World {
             there.drift = (0, 1_000);
             there.to_tear = 0;
             there.volume.disk.with_faults(|faults| {
-                faults.fuse = None;
+                faults.stop_at = None;
                 faults.failing_sync = false;
                 faults.failing_read = false;
                 faults.failing_value_call = None;
-                faults.capacity_bytes = None;
+                faults.capacity = None;
             });
             let at = there.process.as_ref().map(|process| process.at);
             if let Some(at) = at.filter(|_| was_paused) {

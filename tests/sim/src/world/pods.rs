@@ -15,7 +15,7 @@ use outrigger_storage::snapshot_store::snapshot_dir;
 use super::event::{At, Happening, Input};
 use super::process::{Life, Process};
 use super::{MS, SECOND, TICK, Time, World};
-use crate::disk::{Counts, SimDisk, VALUE_FILE_PREFIX};
+use crate::disk::{Counts, SimDisk, VALUE_FILE_PREFIX, lose_power};
 use crate::observation::Observation;
 use crate::random::Random;
 
@@ -296,9 +296,9 @@ impl World {
         let power = self.nemesis.loses_power(pod);
         let Some(disk) = self.pod(pod).map(|pod| pod.volume.disk.clone()) else { return };
         if power {
-            disk.lose_power(&mut self.chance);
+            lose_power(&disk, &mut self.chance);
         } else {
-            disk.kill();
+            disk.end_process();
         }
     }
 }
