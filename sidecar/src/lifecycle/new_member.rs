@@ -204,14 +204,14 @@ mod tests {
     use outrigger_core::roster::RosterEntry;
     use outrigger_core::types::MemberId;
     use outrigger_storage::fs::RealFs;
+    use outrigger_storage::testing::SimFs;
 
     use super::*;
-    use crate::runtime::faulty_fs::FaultyFs;
 
     #[tokio::test]
     async fn bootstrap_and_join_do_not_write_on_the_runtime_thread() {
         for is_founder in [true, false] {
-            let (folder, fs) = (tempfile::tempdir().unwrap(), FaultyFs::default());
+            let (folder, fs) = (tempfile::tempdir().unwrap(), SimFs::default());
             let (cluster, member) = (ClusterId(7), MemberId(5));
             let dir = Arc::new(Mutex::new(DataDir::open(RealFs::shared(), folder.path(), member).unwrap()));
             let new = NewMember {
@@ -231,7 +231,7 @@ mod tests {
                 new.join(cluster, Vec::new()).await.unwrap();
             }
             assert_eq!(dir.lock().unwrap().identity().cluster, Some(cluster));
-            let writers = fs.0.writers.lock().unwrap();
+            let writers = fs.writers();
             assert!(!writers.is_empty() && !writers.contains(&std::thread::current().id()));
         }
     }

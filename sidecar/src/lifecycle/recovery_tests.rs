@@ -1,8 +1,7 @@
-//! Recovery over real files: what is read back, and what cannot be.
+//! Recovery: what is read back, and what cannot be.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use outrigger_core::level::Level;
@@ -12,7 +11,6 @@ use outrigger_core::types::{BatchNumber, ClusterId, MemberId, Term};
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::segment::{file_name, wal_dir};
 
-use crate::runtime::faulty_fs::FaultyFs;
 use outrigger_core::mvcc::{Command, KeySpace, KvOp, Put};
 use outrigger_core::node::{Buffers, NodeConfig};
 use outrigger_core::snapshot::SavedState;
@@ -25,6 +23,7 @@ use outrigger_shell::snapshots::{Snapshots, id_of};
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::identity::FaultKind;
 use outrigger_storage::snapshot_store::{SnapshotStore, ValueOptions, snapshot_dir};
+use outrigger_storage::testing::SimFs;
 use outrigger_storage::{OpenError, Wal, WalOptions};
 
 const CLUSTER: ClusterId = ClusterId(0xC1);
@@ -94,7 +93,7 @@ fn a_stopped_member_with_a_damaged_value_is_reported_as_damaged() {
     }
 }
 
-fn recover_from(fs: &FaultyFs, dir: &Path) -> Result<Recovered, RecoveryError> {
+fn recover_from(fs: &SimFs, dir: &Path) -> Result<Recovered, RecoveryError> {
     let own = Route { id: MemberId(1), name: "a".into(), ..Route::default() };
     let config = NodeConfig {
         cluster: CLUSTER,
@@ -118,9 +117,9 @@ fn recover_from(fs: &FaultyFs, dir: &Path) -> Result<Recovered, RecoveryError> {
 }
 
 /// A log of three frames.
-fn written(dir: &Path) {
+fn written(fs: &SimFs, dir: &Path) {
     let options = WalOptions { segment_size_bytes: 1 << 20, ..WalOptions::new(CLUSTER, MemberId(1)) };
-    let mut writer = Wal::open(Arc::new(FaultyFs::default()), dir, options).unwrap().writer;
+    let mut writer = Wal::open(fs.shared(), dir, options).unwrap().writer;
     for number in 1..=3 {
         let entry = Entry {
             index: Index(number),
@@ -139,21 +138,18 @@ fn written(dir: &Path) {
 
 #[test]
 fn a_disk_that_cannot_be_read_ends_the_process_and_damage_does_not() {
-    let dir = tempfile::tempdir().unwrap();
-    written(dir.path());
-    let fs = FaultyFs::default();
-    recover_from(&fs, dir.path()).unwrap();
-    fs.0.unreadable.store(true, Ordering::Relaxed);
-    let unreadable = recover_from(&fs, dir.path()).unwrap_err();
+    let (fs, dir) = (SimFs::default(), Path::new("/data"));
+    let path = wal_dir(dir).join(file_name(MemberId(1), 1));
+    written(&fs, dir);
+    recover_from(&fs, dir).unwrap();
+    assert!(fs.fail_reads(&path, 0..usize::MAX));
+    let unreadable = recover_from(&fs, dir).unwrap_err();
     assert!(unreadable.is_of_the_disk(), "{unreadable:?}");
-    fs.0.unreadable.store(false, Ordering::Relaxed);
+    assert!(fs.heal(&path));
 
-    let path = wal_dir(dir.path()).join(file_name(MemberId(1), 1));
-    let mut bytes = std::fs::read(&path).unwrap();
     // The first frame's payload, with two valid frames behind it.
-    bytes[4096 + 100] ^= 1;
-    std::fs::write(&path, bytes).unwrap();
-    let damaged = recover_from(&fs, dir.path()).unwrap_err();
+    assert!(fs.flip(&path, 4096 + 100, 0));
+    let damaged = recover_from(&fs, dir).unwrap_err();
     assert!(matches!(damaged, RecoveryError::Open(OpenError::Corruption { .. })), "{damaged:?}");
     assert!(!damaged.is_of_the_disk(), "the member stays up to say what is broken");
 }

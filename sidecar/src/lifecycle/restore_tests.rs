@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use outrigger_core::mvcc::{Content, Version, View};
@@ -15,12 +14,12 @@ use outrigger_storage::WalOptions;
 use outrigger_storage::fs::{FileSystem, RealFs};
 use outrigger_storage::identity::DataDir;
 use outrigger_storage::snapshot_store::{ValueOptions, snapshot_dir};
+use outrigger_storage::testing::{SimFs, ValueCall};
 
 use super::LifecycleError;
 use super::new_member::{NewMember, Source};
 use crate::etcd_file::{self, Origin};
 use crate::memory::MIN_LIMIT_BYTES;
-use crate::runtime::faulty_fs::{EIO, FaultyFs};
 
 const CLUSTER: ClusterId = ClusterId(7);
 const MEMBER: MemberId = MemberId(5);
@@ -49,8 +48,8 @@ async fn restore(
     limit: Option<u64>,
 ) -> Result<(), LifecycleError> {
     let new = NewMember {
-        fs,
-        dir: Arc::new(Mutex::new(DataDir::open(RealFs::shared(), dir, MEMBER).unwrap())),
+        fs: Arc::clone(&fs),
+        dir: Arc::new(Mutex::new(DataDir::open(fs, dir, MEMBER).unwrap())),
         own: own(),
         segment_size_bytes: SEGMENT_BYTES,
         quota_bytes: 16 << 20,
@@ -72,9 +71,9 @@ fn own() -> Route {
 }
 
 /// Checks the restored keys, and returns how many values are stored and whether the cluster is at level 1.
-fn restored(dir: &Path, saved: &View) -> (usize, bool) {
+fn restored(fs: Arc<dyn FileSystem>, dir: &Path, saved: &View) -> (usize, bool) {
     let options = WalOptions { segment_size_bytes: SEGMENT_BYTES, ..WalOptions::new(CLUSTER, MEMBER) };
-    let state = recovery::last_state(RealFs::shared(), dir, options).unwrap();
+    let state = recovery::last_state(fs, dir, options).unwrap();
     let view = state.view();
     assert!(view.versions().eq(saved.versions()));
     let first_level = founding_header(CLUSTER, &own(), &[RosterEntry::voter("a")], &<_>::default());
@@ -89,7 +88,11 @@ async fn only_a_backup_that_does_not_fit_in_memory_starts_at_level_two() {
     for (limit, fits) in [(None, true), (Some(256 << 20), true), (Some(MIN_LIMIT_BYTES), false)] {
         let dir = folder.path().join(limit.unwrap_or(0).to_string());
         restore(RealFs::shared(), &dir, &file, limit).await.unwrap();
-        assert_eq!(restored(&dir, &saved), (if fits { 0 } else { KEYS.into() }, fits), "{limit:?}");
+        assert_eq!(
+            restored(RealFs::shared(), &dir, &saved),
+            (if fits { 0 } else { KEYS.into() }, fits),
+            "{limit:?}"
+        );
     }
 }
 
@@ -97,13 +100,13 @@ async fn only_a_backup_that_does_not_fit_in_memory_starts_at_level_two() {
 async fn an_interrupted_restore_leaves_no_values_behind_and_can_be_repeated() {
     let folder = tempfile::tempdir().unwrap();
     let (file, dir) = (folder.path().join("backup"), folder.path().join("data"));
-    let (saved, failing) = (backup(&file), FaultyFs::default());
-    failing.0.snapshot_sync.store(EIO, Ordering::Relaxed);
-    restore(Arc::new(failing), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap_err();
-    assert!(std::fs::read_dir(snapshot_dir(&dir)).unwrap().count() > 1);
+    let (saved, fs) = (backup(&file), SimFs::default());
+    fs.with_faults(|faults| faults.failing_value_call = Some(ValueCall::Sync));
+    restore(fs.shared(), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap_err();
+    assert!(fs.files(&snapshot_dir(&dir)).len() > 1);
 
-    assert_eq!(DataDir::open(RealFs::shared(), &dir, MEMBER).unwrap().identity().cluster, None);
-    assert!(!snapshot_dir(&dir).exists());
-    restore(RealFs::shared(), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap();
-    assert_eq!(restored(&dir, &saved), (KEYS.into(), false));
+    assert_eq!(DataDir::open(fs.shared(), &dir, MEMBER).unwrap().identity().cluster, None);
+    assert!(!fs.exists(&snapshot_dir(&dir)).unwrap());
+    restore(fs.shared(), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap();
+    assert_eq!(restored(fs.shared(), &dir, &saved), (KEYS.into(), false));
 }

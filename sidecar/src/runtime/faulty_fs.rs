@@ -1,4 +1,5 @@
 //! A file system for tests, which can be full, fail to read or sync, or pause a sync, and is the real one otherwise.
+#![allow(dead_code, reason = "only the tests in runtime/disk still use it; use outrigger_storage::testing")]
 
 use std::io;
 use std::path::Path;

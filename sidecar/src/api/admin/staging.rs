@@ -154,11 +154,11 @@ fn invalid(what: &str) -> Status {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::sync::atomic::Ordering;
 
     use outrigger_core::snapshot::SavedState;
     use outrigger_core::types::{ClusterId, Index, Term};
-    use outrigger_storage::fs::FileSystem;
+    use outrigger_storage::fs::{FileSystem, RealFs};
+    use outrigger_storage::testing::SimFs;
     use tokio::sync::{Semaphore, mpsc};
     use tonic::Code;
 
@@ -166,7 +166,6 @@ mod tests {
     use crate::api::testing;
     use crate::handle::process_state::ProcessState;
     use crate::metrics::Metrics;
-    use crate::runtime::faulty_fs::{EIO, FaultyFs};
 
     type Parts = Vec<Result<v1::StageRequest, Status>>;
 
@@ -193,7 +192,7 @@ mod tests {
     /// Stages in front of a lifecycle that drafts in `folder`, and returns what it was given to stage.
     async fn stage_at(
         folder: &Path,
-        fs: FaultyFs,
+        fs: impl FileSystem,
         parts: impl Stream<Item = Result<v1::StageRequest, Status>> + Unpin,
     ) -> (Result<Option<Staged>, Status>, Option<(Staged, Vec<u8>)>) {
         static PLACES: Semaphore = Semaphore::const_new(100);
@@ -223,7 +222,7 @@ mod tests {
 
     async fn staged(parts: Parts) -> (Result<Option<Staged>, Status>, Option<(Staged, Vec<u8>)>) {
         let folder = tempfile::tempdir().unwrap();
-        let outcome = stage_at(folder.path(), FaultyFs::default(), futures::stream::iter(parts)).await;
+        let outcome = stage_at(folder.path(), RealFs, futures::stream::iter(parts)).await;
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "a draft stays");
         outcome
     }
@@ -270,7 +269,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let first = parts(&snapshot()).swap_remove(0);
         let stalled = futures::stream::iter([first]).chain(futures::stream::pending());
-        let (answer, given) = stage_at(folder.path(), FaultyFs::default(), stalled).await;
+        let (answer, given) = stage_at(folder.path(), RealFs, stalled).await;
         assert_eq!((answer.unwrap_err().code(), given), (Code::DeadlineExceeded, None));
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     }
@@ -278,12 +277,13 @@ mod tests {
     #[tokio::test]
     async fn a_file_that_cannot_be_synced_is_not_staged() {
         let folder = tempfile::tempdir().unwrap();
-        let inner = folder.path().join("snap");
-        std::fs::create_dir(&inner).unwrap();
-        let fs = FaultyFs::default();
-        fs.0.snapshot_sync.store(EIO, Ordering::Relaxed);
-        let (answer, given) = stage_at(&inner, fs, futures::stream::iter(parts(&snapshot()))).await;
+        // The draft is read back and deleted on the real disk. It is valid there, so only the sync can fail.
+        std::fs::write(folder.path().join("staged.part"), snapshot()).unwrap();
+        let fs = SimFs::default();
+        fs.create_dir(folder.path()).unwrap();
+        fs.with_faults(|faults| faults.failing_sync = true);
+        let (answer, given) = stage_at(folder.path(), fs, futures::stream::iter(parts(&snapshot()))).await;
         assert_eq!((answer.unwrap_err().code(), given), (Code::Internal, None));
-        assert_eq!(std::fs::read_dir(&inner).unwrap().count(), 0);
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }

@@ -9,11 +9,13 @@ use outrigger_core::roster::Route;
 use outrigger_core::types::{ClusterId, Index, MemberId, ProposalId, Term};
 use outrigger_core::watch::{Create, Events, Response};
 use outrigger_storage::snapshot_store::SnapshotStore;
+use outrigger_storage::testing::SimFs;
 
 use super::*;
 use crate::handle::watch::WatchThread;
-use crate::runtime::faulty_fs::{EIO, ENOSPC, FaultyFs};
 
+const EIO: i32 = 5;
+const ENOSPC: i32 = 28;
 const CLUSTER: ClusterId = ClusterId(0xc1);
 /// Set only in the test's child process: the error with which a snapshot's fsync fails there.
 const SYNC_FAILS: &str = "OUTRIGGER_TEST_SNAPSHOT_SYNC_FAILS";
@@ -78,8 +80,8 @@ fn put_off_a_snapshot(sync_fails: i32) {
     let dir = tempfile::tempdir().unwrap();
     let space = Arc::new(Space::new(1 << 20));
     let (wiring, _answered) = wiring_in(dir.path(), &space);
-    let disk = FaultyFs::default();
-    disk.0.snapshot_sync.store(sync_fails, Ordering::Relaxed);
+    let disk = SimFs::default();
+    disk.with_faults(|faults| faults.sync_data = Some(std::io::Error::from_raw_os_error(sync_fails).kind()));
     let files = SnapshotStore::new(Arc::new(disk), dir.path(), CLUSTER);
     let wiring = ApplyWiring { snapshots: Snapshots::new(files), ..wiring };
     let applier = Applier::empty(CLUSTER, KeySpace::default());

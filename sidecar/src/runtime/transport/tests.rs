@@ -13,6 +13,7 @@ use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::peer_server::PeerServer;
 use outrigger_proto::v1::{ExchangeRequest, Frame, SnapshotChunk, SnapshotTarget, exchange_request};
 use outrigger_storage::snapshot_store::SnapshotStore;
+use outrigger_storage::testing::SimFs;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::TcpListenerStream;
@@ -25,7 +26,6 @@ use super::*;
 use crate::handle::inbox::Input;
 use crate::net::discovery::{Discovery, InMemory};
 use crate::net::tls::Caller;
-use crate::runtime::faulty_fs::FaultyFs;
 
 const CLUSTER: ClusterId = ClusterId(0xC1);
 /// Far beyond what any of this takes; only a hang reaches it.
@@ -441,7 +441,7 @@ async fn a_snapshot_reaches_the_node_if_its_stream_breaks_during_final_verificat
     let data = file.read(0, usize::try_from(target.total_bytes).unwrap()).await.unwrap();
     let whole = SnapshotChunk { target: Some(target), offset: 0, checksum: target.checksum, data, message };
 
-    let disk = FaultyFs::default();
+    let disk = SimFs::default();
     let receiving = Snapshots::new(SnapshotStore::new(Arc::new(disk.clone()), to.path(), CLUSTER));
     let mut receiver = Member::new(2, "127.0.0.1:1".parse().unwrap(), 22);
     let service = PeerService::default();
@@ -449,14 +449,16 @@ async fn a_snapshot_reaches_the_node_if_its_stream_breaks_during_final_verificat
     service.set(Some(Arc::new(Acceptor { local: receiver.local.clone(), snapshots })));
     // Without a socket in between, dropping a call cancels its handler at once.
     let mut client = PeerClient::new(PeerServer::new(service));
-    let sync = disk.pause_next_sync();
+    disk.with_faults(|faults| faults.hung_syncs = true);
+    let hung = disk.clone();
+    let sync_started = tokio::task::spawn_blocking(move || hung.wait_until_blocked(1));
     tokio::select! {
-        () = sync.started() => {}
+        started = sync_started => started.unwrap(),
         early = client.send_snapshot(futures::stream::iter([whole.clone()])) => panic!("{early:?}"),
     }
     let retry = client.send_snapshot(futures::stream::iter([whole])).await.unwrap_err();
     assert_eq!(retry.code(), Code::ResourceExhausted, "a retry must not touch the file: {retry:?}");
-    sync.resume();
+    disk.with_faults(|faults| faults.hung_syncs = false);
 
     assert!(matches!(receiver.next().await, Event::SnapshotReceived { header: got } if got == header));
     assert_eq!(receiver.until(peer_bytes).await, "announce");
