@@ -145,6 +145,15 @@ pub enum Event {
     Shortage(crate::status::Shortage),
     /// Take a snapshot soon, however small the log is: on a full disk, only the log release that follows frees space.
     SnapshotDue,
+    /// What is damaged on this member's disk now, if anything. With damage, a due snapshot is taken even without a new entry.
+    Damage(Option<Damage>),
+}
+
+/// Damaged files that a new snapshot replaces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Damage {
+    /// The last entry up to the end of the damaged WAL segments, or 0. No entry up to it is kept below a snapshot.
+    pub wal_through: Index,
 }
 
 /// How a snapshot's stream ended.

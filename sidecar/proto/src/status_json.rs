@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::integrity::IntegrityJson;
 use crate::v1;
 
 /// What a member knows of itself and of the others.
@@ -79,6 +80,9 @@ pub struct StatusJson {
     pub application: Option<ApplicationJson>,
     /// The client port's certificate; `None` without TLS.
     pub client_tls: Option<ClientTlsJson>,
+    /// Damage, repairs and the scrub; absent without a running node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub integrity: Option<IntegrityJson>,
     /// Size of the log on disk, in bytes.
     pub wal_bytes: u64,
     /// Whether it never campaigns again before its next start.
@@ -319,6 +323,7 @@ impl From<&v1::StatusResponse> for StatusJson {
             applied_index: status.applied_index,
             writes_refused: status.writes_refused.clone(),
             disk_full: status.disk_full,
+            integrity: status.integrity.map(IntegrityJson::from),
             can_exclude_keys: status.can_exclude_keys,
             excluded_keys: status.excluded_keys,
             first_index: status.first_index,

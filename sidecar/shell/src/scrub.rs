@@ -1,5 +1,14 @@
 //! Verifies all stored values once a day, so that damage is found while the other members still have their copies.
 
+mod episodes;
+mod pass;
+mod repair;
+mod scrubber;
+mod values;
+
+pub use repair::{Finding, Repairs};
+pub use scrubber::{Completed, Load, Report, Scrubber};
+
 use std::time::Duration;
 
 use outrigger_core::mvcc::{Scan, View};

@@ -1,5 +1,6 @@
 //! Snapshots of a member's state as files: written from a view, restored at start and at install.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,7 +8,9 @@ use outrigger_core::applier::Applier;
 use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::{HeaderError, SnapshotHeader};
 use outrigger_core::state_machine::{RestoreError, StateMachine};
-use outrigger_storage::snapshot_store::{SnapshotId, SnapshotStore, SnapshotWriter, StoreError, ValueList};
+use outrigger_storage::snapshot_store::{
+    Outgoing, SnapshotId, SnapshotStore, SnapshotWriter, StoreError, ValueList,
+};
 
 /// The time between two attempts to write a snapshot on a full disk; until one succeeds, the log releases nothing.
 pub const RETRY: Duration = Duration::from_secs(10);
@@ -69,7 +72,11 @@ impl SnapshotError {
 
 /// The snapshots of one data directory; cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Snapshots(SnapshotStore);
+pub struct Snapshots {
+    store: SnapshotStore,
+    /// The last snapshot that failed to verify before a transfer, until the scrub takes it.
+    damaged: Arc<Mutex<Option<(SnapshotId, StoreError)>>>,
+}
 
 /// The snapshot's id, which is a part of its header and names its file.
 #[must_use]
@@ -81,7 +88,7 @@ impl Snapshots {
     /// The snapshots of a store.
     #[must_use]
     pub fn new(store: SnapshotStore) -> Self {
-        Self(store)
+        Self { store, damaged: Arc::default() }
     }
 
     /// Writes a self-contained snapshot, makes it durable, and returns the file's length.
@@ -115,7 +122,7 @@ impl Snapshots {
     ) -> Result<u64, SnapshotError> {
         let file_bytes = view.size_bytes() - view.stored_bytes() + view.app_log().total_bytes();
         let kept_bytes = file_bytes + header.encode().len() as u64 + MARGIN_BYTES;
-        let values = self.0.prepare_values(view, kept_bytes, || go_on(None))?;
+        let values = self.store.prepare_values(view, kept_bytes, || go_on(None))?;
         let chunks = || view.chunks_referring(|file, extent| values.covers(file, extent));
         self.write_while(header, &values, chunks, |file| go_on(Some(file)))
     }
@@ -137,18 +144,18 @@ impl Snapshots {
             go_on(&mut file)?;
             Ok(file.finish()?.len)
         };
-        let mut written = fill(self.0.begin_with(id, &encoded, values));
-        if written.as_ref().is_err_and(SnapshotError::is_no_space) && self.0.discard_transfers(id)? > 0 {
-            written = fill(self.0.begin_with(id, &encoded, values));
+        let mut written = fill(self.store.begin_with(id, &encoded, values));
+        if written.as_ref().is_err_and(SnapshotError::is_no_space) && self.store.discard_transfers(id)? > 0 {
+            written = fill(self.store.begin_with(id, &encoded, values));
         }
         let written = match written {
             Err(error) if error.is_no_space() => {
-                self.0.discard_unfinished(id)?;
-                match fill(self.0.begin_in_reserve(id, &encoded, values)) {
+                self.store.discard_unfinished(id)?;
+                match fill(self.store.begin_in_reserve(id, &encoded, values)) {
                     Err(SnapshotError::Store(StoreError::NotFound { .. })) => Err(error),
                     Err(too_large) => {
                         // Else the log takes the space, and no snapshot of a leader fits either.
-                        self.0.put_back(id)?;
+                        self.store.put_back(id)?;
                         Err(too_large)
                     }
                     written => written,
@@ -158,7 +165,7 @@ impl Snapshots {
         };
         if written.is_err() {
             // If this fails too, the first error already reports the disk.
-            drop(self.0.discard_unfinished(id));
+            drop(self.store.discard_unfinished(id));
         }
         written
     }
@@ -168,7 +175,7 @@ impl Snapshots {
     /// # Errors
     /// When it is not there or damaged.
     pub fn header(&self, id: SnapshotId) -> Result<SnapshotHeader, SnapshotError> {
-        Ok(SnapshotHeader::decode(self.0.open(id)?.header())?)
+        Ok(SnapshotHeader::decode(self.store.open(id)?.header())?)
     }
 
     /// Restores the state that a finished snapshot holds; blocks.
@@ -188,12 +195,12 @@ impl Snapshots {
         header: &SnapshotHeader,
         make_room: impl FnOnce(),
     ) -> Result<Applier<S>, SnapshotError> {
-        let file = self.0.open(id_of(header))?;
+        let file = self.store.open(id_of(header))?;
         make_room();
         let mut chunks = file
             .chunks()
             .map(|chunk| chunk.map_err(|error| Box::new(error) as Box<dyn std::error::Error + Send + Sync>));
-        let applier = Applier::restore_with(header, &mut chunks, self.0.values_of(&file)?)?;
+        let applier = Applier::restore_with(header, &mut chunks, self.store.values_of(&file)?)?;
         // Read to the end, even if the state machine stops earlier: the last item tells whether the whole file
         // validates.
         for rest in chunks {
@@ -202,9 +209,29 @@ impl Snapshots {
         Ok(applier)
     }
 
+    /// Opens a finished snapshot for a follower; blocks.
+    ///
+    /// The file is verified first. Otherwise a follower would reject the same damaged bytes again and again.
+    ///
+    /// # Errors
+    /// When it is not there or damaged.
+    pub fn outgoing(&self, id: SnapshotId) -> Result<Outgoing, StoreError> {
+        let verify = || self.store.open(id)?.chunks().try_for_each(|chunk| chunk.map(drop));
+        if let Err(error) = verify() {
+            *self.damaged.lock().unwrap_or_else(PoisonError::into_inner) = Some((id, error));
+            // A repair may have rewritten the file meanwhile.
+            verify()?;
+        }
+        self.store.outgoing(id)
+    }
+
+    pub(crate) fn take_damaged(&self) -> Option<(SnapshotId, StoreError)> {
+        self.damaged.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
     /// The store that holds the files.
     #[must_use]
     pub const fn store(&self) -> &SnapshotStore {
-        &self.0
+        &self.store
     }
 }

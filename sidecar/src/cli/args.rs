@@ -93,6 +93,12 @@ pub(super) enum AskVerb {
     Backup(Box<BackupVerb>),
     /// Transfer leadership and stop campaigning until restart, but keep serving: for a pod's preStop hook
     Drain,
+    /// Verify the member's WAL, snapshot and values on its disk, and repair what is damaged
+    Scrub {
+        /// Wait for the scrub and its repairs, print the result, and fail if damage or lost keys remain
+        #[arg(long)]
+        wait: bool,
+    },
     /// Inspect the WAL offline: dump
     #[command(subcommand)]
     Wal(WalVerb),
@@ -106,7 +112,10 @@ impl AskVerb {
     pub(super) const fn needs_one_member(&self) -> bool {
         matches!(
             self,
-            Self::Drain | Self::App(_) | Self::Snapshot(SnapshotVerb::Save { .. } | SnapshotVerb::Stage(_))
+            Self::Drain
+                | Self::Scrub { .. }
+                | Self::App(_)
+                | Self::Snapshot(SnapshotVerb::Save { .. } | SnapshotVerb::Stage(_))
         )
     }
 

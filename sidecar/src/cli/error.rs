@@ -58,6 +58,12 @@ pub(super) enum CliError {
     /// TLS to the client port cannot be set up, or fails; the text has the remedy.
     #[error("{0}")]
     ClientTls(String),
+    /// The member restarted during a scrub.
+    #[error("{0} restarted before its scrub was complete: run the command again")]
+    ScrubInterrupted(String),
+    /// Problems remain after a scrub; each has its remedy.
+    #[error("{name} has damage after the scrub: {}", problems.join("; "))]
+    Unrepaired { name: String, problems: Vec<String> },
     /// The member answered with an error.
     #[error("{endpoint} answered: {text} ({code:?}){hint}")]
     Refused {
@@ -227,6 +233,8 @@ impl CliError {
             | Self::Unbelieved { .. }
             | Self::Certificates { .. }
             | Self::ClientTls(_)
+            | Self::ScrubInterrupted(_)
+            | Self::Unrepaired { .. }
             | Self::Refused { .. }
             | Self::Compacted { .. }
             | Self::NoLease(_)
@@ -292,6 +300,8 @@ impl CliError {
             | Self::Directory(_)
             | Self::Recovery(_)
             | Self::NotSkipped { .. }
+            | Self::ScrubInterrupted(_)
+            | Self::Unrepaired { .. }
             | Self::SaveTimedOut(_)
             | Self::Disk(_) => false,
         }

@@ -19,6 +19,7 @@ pub mod output;
 mod password;
 mod retired;
 mod run;
+mod scrub;
 mod snapshot;
 mod stage_file;
 mod status;
@@ -137,6 +138,7 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         AskVerb::Backup(verb) => backup::run(endpoints, *verb, output).await,
         AskVerb::Retired(RetiredVerb::List(at)) => retired::list(&at.data_dir, output),
         AskVerb::Retired(RetiredVerb::Delete(at)) => retired::delete(&at.data_dir, output),
+        AskVerb::Scrub { wait } => scrub::run(endpoints, wait, output).await,
         AskVerb::Drain => member::drain(endpoints, output).await,
         AskVerb::Wal(WalVerb::Dump { dir }) => wal_dump::dump(&dir, output),
     }

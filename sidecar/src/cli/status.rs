@@ -109,6 +109,7 @@ fn of_node(status: &StatusJson) -> Vec<(&'static str, String)> {
         lines.push(("application", said));
         lines.extend(application.divergence.iter().map(|found| ("diverged", found.message.clone())));
     }
+    lines.extend(status.integrity.iter().flat_map(super::scrub::status_lines));
     if status.draining {
         lines.push(("draining", "yes: never campaigns again in this run".to_owned()));
     }

@@ -16,6 +16,7 @@ use outrigger_shell::callers::{self, Callers};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::handle::publication::{Publication, Published, Summary};
+use crate::handle::scrub::ScrubHandle;
 use crate::handle::watch::{Requests, Responses, Watches};
 
 /// Inputs that may queue before callers are told `too many requests`: about 4 MiB with 256-byte values.
@@ -53,6 +54,7 @@ pub struct NodeHandle {
     app_log: watch::Receiver<AppLog>,
     status: watch::Receiver<Arc<NodeStatus>>,
     watches: Option<Watches>,
+    scrub: Arc<ScrubHandle>,
 }
 
 impl NodeHandle {
@@ -64,7 +66,7 @@ impl NodeHandle {
         status: watch::Receiver<Arc<NodeStatus>>,
     ) -> Self {
         let app_log = published.app_log();
-        Self { inputs, published, app_log, status, watches: None }
+        Self { inputs, published, app_log, status, watches: None, scrub: Arc::default() }
     }
 
     /// The handle with the node's watches; without them, nothing can be watched.
@@ -179,6 +181,12 @@ impl NodeHandle {
     /// `TooManyRequests` when there are too many streams, `Stopped` when the node has ended.
     pub async fn watch(&self) -> Result<(Requests, Responses), Refusal> {
         self.watches.as_ref().ok_or(Refusal::Stopped)?.open().await
+    }
+
+    /// The member's scrub.
+    #[must_use]
+    pub fn scrub(&self) -> &ScrubHandle {
+        &self.scrub
     }
 
     /// The newest status.

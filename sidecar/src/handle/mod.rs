@@ -4,4 +4,5 @@ pub mod inbox;
 pub mod lifecycle_commands;
 pub mod process_state;
 pub mod publication;
+pub mod scrub;
 pub mod watch;

@@ -14,6 +14,7 @@ use outrigger_shell::callers::{Deadlines, Waiting};
 use outrigger_shell::fault;
 use outrigger_shell::node_loop::NodeLoop;
 use outrigger_shell::recovery::{self, Recovered, RecoveryError};
+use outrigger_shell::scrub::Scrubber;
 use outrigger_storage::identity::Fault;
 use outrigger_storage::snapshot_store::ValueOptions;
 use outrigger_storage::{TornTail, WalOptions};
@@ -35,6 +36,7 @@ use crate::runtime::disk::{SyncMetrics, WalLog};
 use crate::runtime::driver::{Driver, Exit};
 use crate::runtime::log_thread::LogThread;
 use crate::runtime::memory_meter;
+use crate::runtime::scrub;
 use crate::runtime::snapshots::Snapshots;
 use crate::runtime::transport::receiver::Acceptor;
 use crate::runtime::transport::repair::{Fetcher, Sources};
@@ -108,6 +110,7 @@ impl Lifecycle {
         self.node.store(None);
         self.peers.set(None);
         running.stop.cancel();
+        running.handle.scrub().stop();
         if !running.driver.is_finished() {
             // The driver's result does not matter: it was told to stop.
             drop((&mut running.driver).await);
@@ -236,6 +239,9 @@ impl Lifecycle {
         let stop = CancellationToken::new();
         let fetcher = Arc::new(Fetcher::new(local.clone(), stop.clone()));
         snapshots.store().repair_values_from(Arc::<Fetcher>::downgrade(&fetcher));
+        let scrubber = Scrubber::new(reader.clone(), snapshots.clone());
+        scrub::start(scrubber, handle.clone(), answers.clone(), Arc::clone(&self.metrics))
+            .map_err(LifecycleError::Thread)?;
         let driver = Driver {
             node: NodeLoop::new(node, waiting),
             inputs: inbox,

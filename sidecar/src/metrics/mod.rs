@@ -9,6 +9,7 @@ mod clocks;
 mod divergence;
 mod etcd;
 mod grpc;
+mod integrity;
 mod leases;
 mod memory;
 mod peers;
@@ -61,6 +62,7 @@ pub struct Metrics {
     application: ApplicationMetrics,
     leases: leases::LeaseMetrics,
     memory: memory::MemoryMetrics,
+    integrity: integrity::IntegrityMetrics,
     tls: TlsMetrics,
     client_tls: ClientTlsMetrics,
     raft: RaftMetrics,

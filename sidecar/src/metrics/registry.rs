@@ -8,6 +8,7 @@ use prometheus_client::registry::Registry;
 use super::client_tls::ClientTlsMetrics;
 use super::etcd::{EtcdMetrics, register_aliases};
 use super::grpc::GrpcMetrics;
+use super::integrity::IntegrityMetrics;
 use super::leases::LeaseMetrics;
 use super::memory::MemoryMetrics;
 use super::peers::Peers;
@@ -62,6 +63,8 @@ pub(super) fn build() -> Metrics {
     watches.register(ours);
     leases.register(ours);
     memory.register(ours);
+    let integrity = IntegrityMetrics::default();
+    integrity.register(ours);
     let application = ApplicationMetrics::default();
     application.register(ours);
     register_tls(ours, &tls);
@@ -86,6 +89,7 @@ pub(super) fn build() -> Metrics {
         application,
         leases,
         memory,
+        integrity,
         tls,
         client_tls,
         raft,

@@ -10,7 +10,7 @@ use outrigger_core::types::Index;
 use outrigger_shell::reserve::{self, Found, Reserve};
 use outrigger_storage::identity::DataDir;
 use outrigger_storage::snapshot_store::SnapshotStore;
-use outrigger_storage::{Appended, LogReader, Preparation, ReadError, WriteError, Writer};
+use outrigger_storage::{Appended, LogReader, Preparation, WriteError, Writer};
 
 use crate::metrics::Metrics;
 use crate::net::discovery::Remember;
@@ -139,12 +139,7 @@ impl DurableLog for WalLog {
 
 impl OldEntries for LogReader {
     fn read(&self, range: Range<Index>, max_bytes: usize) -> Result<Vec<Entry>, DiskError> {
-        match LogReader::read(self, range, max_bytes) {
-            Ok(entries) => Ok(entries),
-            // No errors: the log has moved on meanwhile, and the follower gets a snapshot or newer entries instead.
-            Err(ReadError::Compacted { .. } | ReadError::Unavailable { .. }) => Ok(Vec::new()),
-            Err(error) => Err(error.into()),
-        }
+        Ok(self.read_for_follower(range, max_bytes)?)
     }
 }
 

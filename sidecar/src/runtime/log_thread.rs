@@ -58,10 +58,10 @@ pub trait DurableLog: Send + 'static {
 /// Reads entries back from disk; shared with blocking readers.
 pub trait OldEntries: Send + Sync + std::fmt::Debug {
     /// Entries from the start of the range until `max_bytes` are reached, but at least one; none if the log has
-    /// released them.
+    /// released them, or if they are damaged.
     ///
     /// # Errors
-    /// Damage, or a failing disk.
+    /// When a valid frame does not decode.
     fn read(&self, range: Range<Index>, max_bytes: usize) -> Result<Vec<Entry>, DiskError>;
 }
 

@@ -10,6 +10,7 @@ pub mod driver;
 pub(crate) mod faulty_fs;
 pub mod log_thread;
 pub mod memory_meter;
+pub mod scrub;
 pub mod snapshots;
 pub mod space;
 pub mod transport;

@@ -30,8 +30,8 @@ impl From<StoreError> for AccessError {
 /// # Errors
 /// When the file is missing or damaged.
 pub async fn open(files: &Snapshots, index: Index, term: Term) -> Result<OpenSnapshot, AccessError> {
-    let store = files.store().clone();
-    let open = tokio::task::spawn_blocking(move || store.outgoing(SnapshotId { index, term }));
+    let files = files.clone();
+    let open = tokio::task::spawn_blocking(move || files.outgoing(SnapshotId { index, term }));
     let file = open.await??;
     Ok(OpenSnapshot { transfer: file.info().into(), file: Arc::new(Mutex::new(file)) })
 }

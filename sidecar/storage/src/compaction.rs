@@ -72,7 +72,8 @@ impl Writer {
                 if index.releasable(limit) == 0 { None } else { index.segments.pop_front() }
             };
             let Some(segment) = segment else { break };
-            self.spares.retire(&segment.path, segment.file, self.setup.spare_segments)?;
+            let keep = if segment.is_damaged { 0 } else { self.setup.spare_segments };
+            self.spares.retire(&segment.path, segment.file, keep)?;
             drop_copies(&*self.setup.fs, &self.setup.dir, segment.number)?;
             released += 1;
         }

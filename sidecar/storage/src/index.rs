@@ -9,10 +9,27 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use outrigger_core::log::SnapshotMark;
 use outrigger_core::types::Index;
 
 use crate::fs::File;
 use crate::segment::BLOCK_BYTES;
+use crate::snapshot_store::SnapshotId;
+
+/// The snapshot that a restart would use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Marked {
+    /// Its ID.
+    pub id: SnapshotId,
+    /// Grows with each mark, because a repair may rewrite a snapshot under the same ID.
+    generation: u64,
+}
+
+impl Marked {
+    pub(crate) fn after(previous: Option<Self>, mark: &SnapshotMark) -> Self {
+        Self { id: mark.into(), generation: previous.map_or(0, |previous| previous.generation + 1) }
+    }
+}
 
 /// A frame that holds live entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,12 +64,16 @@ pub(crate) struct SegmentSlots {
     pub(crate) number: u64,
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn File>,
+    /// The offset after the last durable frame.
+    pub(crate) end: u64,
+    /// Whether a read has failed. The file is then neither appended to nor recycled.
+    pub(crate) is_damaged: bool,
     slots: Vec<Slot>,
 }
 
 impl SegmentSlots {
     pub(crate) const fn new(number: u64, path: PathBuf, file: Arc<dyn File>) -> Self {
-        Self { number, path, file, slots: Vec::new() }
+        Self { number, path, file, end: 0, is_damaged: false, slots: Vec::new() }
     }
 }
 
@@ -71,6 +92,7 @@ pub(crate) struct Stretch {
 pub(crate) struct LogIndex {
     pub(crate) segments: VecDeque<SegmentSlots>,
     pub(crate) last: Index,
+    pub(crate) marked: Option<Marked>,
 }
 
 impl LogIndex {
@@ -85,6 +107,9 @@ impl LogIndex {
 
     /// Adds a durable frame of the last segment.
     pub(crate) fn frame(&mut self, summary: FrameSummary, offset: u64, bytes: u64) {
+        if let Some(segment) = self.segments.back_mut() {
+            segment.end = offset + bytes;
+        }
         if let Some(restart) = summary.restart {
             self.void_from(Index(0));
             self.last = restart;
@@ -108,6 +133,13 @@ impl LogIndex {
                 break;
             }
         }
+    }
+
+    /// The last entry that a snapshot must cover before all damaged segments can be released.
+    pub(crate) fn damaged_through(&self) -> Option<Index> {
+        let position = self.segments.iter().rposition(|segment| segment.is_damaged)?;
+        let next = self.segments.iter().skip(position + 1).find_map(|segment| segment.slots.first());
+        Some(next.map_or(self.last, |slot| slot.first.previous()))
     }
 
     /// How many of the oldest segments hold no entry at or above `limit`.

@@ -2,6 +2,8 @@
 //!
 //! Entries can be read from any thread while the writer writes.
 
+mod integrity;
+
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,10 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use outrigger_core::log::{Entry, SnapshotKind};
 use outrigger_core::types::{ClusterId, Index, MemberId};
 
-use crate::fs::{IoFailure, Naming};
+use crate::fs::{FileSystem, IoFailure, Naming};
 use crate::index::{LogIndex, Stretch};
 use crate::record::{EntryRef, Record, RecordError, records};
 use crate::segment::{BlockReader, Place};
+
+pub use crate::index::Marked;
+pub use integrity::{WalDamage, WalScan};
 
 /// Why entries could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -33,10 +38,9 @@ pub enum ReadError {
         /// The last index held.
         last: Index,
     },
-    /// A frame that was durable no longer validates, which is fatal: the member must stop and be replaced.
+    /// A frame that was durable no longer validates.
     #[error(
-        "{} is corrupt at byte {offset}: a frame written and synced no longer validates; \
-         stop this member and replace it with one on an empty disk",
+        "{} is corrupt at byte {offset}: a frame written and synced no longer validates",
         path.display()
     )]
     Corruption {
@@ -56,7 +60,7 @@ pub enum ReadError {
         #[source]
         source: RecordError,
     },
-    /// The disk failed, which is fatal.
+    /// The disk failed.
     #[error(transparent)]
     Io(#[from] IoFailure),
 }
@@ -65,11 +69,17 @@ pub enum ReadError {
 #[derive(Debug)]
 pub(crate) struct Shared {
     index: Mutex<LogIndex>,
+    /// One error for each newly damaged segment, until the scrub takes them. Locked only while the index is.
+    new_damage: Mutex<Vec<ReadError>>,
 }
 
 impl Shared {
     pub(crate) fn new(index: LogIndex) -> Arc<Self> {
-        Arc::new(Self { index: Mutex::new(index) })
+        Arc::new(Self { index: Mutex::new(index), new_damage: Mutex::default() })
+    }
+
+    fn new_damage(&self) -> MutexGuard<'_, Vec<ReadError>> {
+        self.new_damage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the index.
@@ -85,13 +95,23 @@ impl Shared {
 #[derive(Clone, Debug)]
 pub struct LogReader {
     shared: Arc<Shared>,
+    fs: Arc<dyn FileSystem>,
     cluster: ClusterId,
     member: MemberId,
 }
 
 impl LogReader {
-    pub(crate) const fn new(shared: Arc<Shared>, cluster: ClusterId, member: MemberId) -> Self {
-        Self { shared, cluster, member }
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        fs: Arc<dyn FileSystem>,
+        cluster: ClusterId,
+        member: MemberId,
+    ) -> Self {
+        Self { shared, fs, cluster, member }
+    }
+
+    const fn place(&self, segment: u64) -> Place {
+        Place { cluster: self.cluster, member: self.member, segment }
     }
 
     /// The first index held; the one after the last if none is.
@@ -146,7 +166,7 @@ impl LogReader {
         range: &Range<Index>,
         budget: &mut Budget,
     ) -> Result<bool, ReadError> {
-        let place = Place { cluster: self.cluster, member: self.member, segment: stretch.segment };
+        let place = self.place(stretch.segment);
         let bytes = stretch.frames.iter().map(|(_, bytes, _)| bytes).sum();
         let mut reader = BlockReader::for_stretch(&*stretch.file, bytes);
         for (offset, _, live) in &stretch.frames {

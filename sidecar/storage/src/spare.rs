@@ -92,6 +92,17 @@ impl SparePool {
         Ok(())
     }
 
+    /// Creates a spare if there is none. Returns false if the disk is too full for that.
+    pub(crate) fn ensure_one(&mut self) -> Result<bool, IoFailure> {
+        if !self.spares.is_empty() {
+            return Ok(true);
+        }
+        match self.create() {
+            Err(failure) if failure.is_no_space() => Ok(false),
+            created => created.map(|()| true),
+        }
+    }
+
     fn create_one(&mut self) -> Result<Spare, IoFailure> {
         let path = self.next_path();
         let file = self.fs.create(&path).naming("create", &path)?;
@@ -149,12 +160,18 @@ impl SparePool {
     ///
     /// Its name is gone durably when this returns. The file is kept as a spare if there are fewer than `keep`.
     pub(crate) fn retire(&mut self, path: &Path, file: Arc<dyn File>, keep: usize) -> Result<(), IoFailure> {
-        if self.count() < keep && file.len().naming("measure", path)? == self.size {
+        let removed = if self.count() < keep && file.len().naming("measure", path)? == self.size {
             let to = self.next_path();
-            self.fs.rename(path, &to).naming("rename into a spare", path)?;
-            self.retired.push((to, file));
+            self.fs
+                .rename(path, &to)
+                .naming("rename into a spare", path)
+                .map(|()| self.retired.push((to, file)))
         } else {
-            self.fs.remove_file(path).naming("delete", path)?;
+            self.fs.remove_file(path).naming("delete", path)
+        };
+        match removed {
+            Err(failure) if failure.source.kind() == std::io::ErrorKind::NotFound => {}
+            removed => removed?,
         }
         self.fs.sync_dir(&self.dir).naming("sync the directory", &self.dir)
     }

@@ -7,6 +7,7 @@ use outrigger_core::log::Recovered;
 use outrigger_core::types::{ClusterId, MemberId};
 
 use crate::fs::FileSystem;
+use crate::index::Marked;
 use crate::reader::LogReader;
 use crate::recovery;
 use crate::recovery::report::{OpenError, OpenReport};
@@ -92,7 +93,9 @@ impl Wal {
         let setup = Setup { fs, dir, cluster, member, segment_size_bytes, max_frame_bytes, spare_segments };
         recovery::prepare_dir(&setup)?;
         let (recovered, writer, report) = recovery::recover(setup, &snapshots, must_exist)?;
-        let reader = LogReader::new(Arc::clone(&writer.shared), cluster, member);
+        writer.shared.lock().marked = recovered.snapshot.as_ref().map(|mark| Marked::after(None, mark));
+        let reader =
+            LogReader::new(Arc::clone(&writer.shared), Arc::clone(&writer.setup.fs), cluster, member);
         Ok(Opened { recovered, writer, reader, report })
     }
 }

@@ -26,7 +26,7 @@ use outrigger_core::types::{BatchNumber, ClusterId, MemberId};
 
 use crate::fail_point;
 use crate::fs::{File, FileSystem, Naming};
-use crate::index::{FrameSummary, SegmentSlots};
+use crate::index::{FrameSummary, Marked, SegmentSlots};
 use crate::reader::Shared;
 use crate::record::{
     Seal, entry_len, preamble_len, put_conf_state, put_entry, put_hard_state, put_mark, put_preamble,
@@ -129,6 +129,7 @@ impl Writer {
 
     fn append_all(&mut self, batches: &[Batch]) -> Result<Appended, WriteError> {
         self.check(batches)?;
+        self.leave_damaged_segment()?;
         let mut appended = Appended { frames: 0, bytes: 0, durable: self.last_batch };
         let mut rest = batches;
         while !rest.is_empty() {
@@ -138,6 +139,15 @@ impl Writer {
             rest = later;
         }
         Ok(appended)
+    }
+
+    /// Makes the next frame start a new segment if the active one is damaged. On a full disk, a later append tries again.
+    fn leave_damaged_segment(&mut self) -> Result<(), WriteError> {
+        let is_damaged = self.shared.lock().segments.back().is_some_and(|segment| segment.is_damaged);
+        if is_damaged && self.spares.ensure_one()? {
+            self.active = None;
+        }
+        Ok(())
     }
 
     fn check(&self, batches: &[Batch]) -> Result<(), WriteError> {
@@ -350,8 +360,9 @@ impl Writer {
         offset: u64,
         bytes: u64,
     ) {
-        let mut summary = FrameSummary::default();
+        let (mut summary, mut has_mark) = (FrameSummary::default(), false);
         for piece in pieces {
+            has_mark |= piece.mark.is_some();
             if let Some(mark) = piece.mark
                 && self.state.tail.mark(*mark) == Ok(true)
             {
@@ -380,6 +391,9 @@ impl Writer {
             index.segments.push_back(SegmentSlots::new(self.end.segment, active.path.clone(), file));
         }
         index.frame(summary, offset, bytes);
+        if has_mark {
+            index.marked = self.state.tail.mark.as_ref().map(|mark| Marked::after(index.marked, mark));
+        }
     }
 }
 

@@ -148,6 +148,7 @@ impl Node {
             Event::Drain => self.drain(),
             Event::Shortage(shortage) => self.shortage(shortage),
             Event::SnapshotDue => self.space.snapshot_due(),
+            Event::Damage(damage) => self.space.set_damage(damage),
         }
     }
 

@@ -302,7 +302,9 @@ impl Node {
     pub(super) fn snapshot_taken(&mut self, header: SnapshotHeader, size_bytes: u64) {
         self.space.snapshot_taken(size_bytes);
         let (index, term) = (header.index, header.term);
-        if self.raw.store().snapshot_header().is_some_and(|newest| newest.index >= index) {
+        let newest = self.raw.store().snapshot_header().map(|newest| newest.index);
+        // A repair on an idle member has rewritten the newest snapshot. Its second mark moves the WAL off a damaged segment.
+        if newest > Some(index) || (newest == Some(index) && !self.space.is_repair()) {
             return;
         }
         let store = self.raw.mut_store();
@@ -331,7 +333,7 @@ impl Node {
         let below = if mutant!(ReleasedTooFar) {
             self.applying.applied()
         } else {
-            trailing.min(pinned).min(snapshot)
+            trailing.min(pinned).max(self.space.damaged_through()).min(snapshot)
         };
         self.raw.mut_store().truncate_to(below);
         self.out.release_log_below = Some(self.raw.store().first());

@@ -2,6 +2,7 @@
 
 mod application;
 mod convert;
+mod integrity;
 mod leader;
 mod skip;
 mod staging;
@@ -364,6 +365,13 @@ impl Admin for AdminContext {
         request: Request<v1::ConfirmSkipRequest>,
     ) -> Result<Response<v1::ConfirmSkipResponse>, Status> {
         skip::confirm(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn scrub(
+        &self,
+        _request: Request<v1::ScrubRequest>,
+    ) -> Result<Response<v1::ScrubResponse>, Status> {
+        Ok(Response::new(v1::ScrubResponse { request: self.node()?.scrub().request() }))
     }
 
     async fn save_application(

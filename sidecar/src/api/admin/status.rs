@@ -30,6 +30,7 @@ pub(crate) async fn response(
             response.keyspace_memory_bytes = published.memory_bytes;
             (response.keys, response.leases) = (published.keys as u64, published.leases as u64);
         }
+        response.integrity = Some(super::integrity::status(&node));
         response.application = metrics.application().status(&node.app_log().borrow());
         let failures = status.members.iter().map(|member| member.route.id);
         let failures = failures.map(|id| (id.0, metrics.peer_failures(id))).collect();

@@ -11,12 +11,12 @@ use super::Driver;
 impl Driver {
     /// Reads old entries on another thread.
     ///
-    /// A log that cannot be read ends the process, as one that cannot be written does.
+    /// A frame that is valid but does not decode ends the process.
     pub(super) fn fetch(&self, fetch: Fetch) {
         let (reader, answers) = (Arc::clone(&self.old_entries), self.answers.clone());
         tokio::task::spawn_blocking(move || match reader.read(fetch.range.clone(), fetch.max_bytes) {
             // The driver may have ended; then nobody waits for the entries. An empty answer means that they were
-            // released meanwhile: a snapshot is sent instead.
+            // released meanwhile or are damaged: a snapshot is sent instead.
             Ok(entries) => drop(answers.send(Event::Fetched { fetch: fetch.id, entries })),
             Err(error) => crate::process::fatal::exit(
                 &format!("log entries {}..{} cannot be read", fetch.range.start, fetch.range.end),

@@ -4,7 +4,9 @@
 //! A simulated disk implements the same traits. At a crash it may lose whatever these methods do *not* promise to keep:
 //! bytes written since [`File::sync_data`], and names changed since [`FileSystem::sync_dir`].
 
+mod direct;
 mod real;
+mod uncached;
 
 use std::fmt;
 use std::io;
@@ -12,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use real::RealFs;
+pub(crate) use uncached::Uncached;
 
 /// An open file.
 ///
@@ -192,6 +195,13 @@ pub struct IoFailure {
 }
 
 impl IoFailure {
+    /// Whether the process lacked memory or file descriptors, which says nothing about the file.
+    #[must_use]
+    pub fn is_exhaustion(&self) -> bool {
+        use rustix::io::Errno;
+        matches!(Errno::from_io_error(&self.source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+    }
+
     /// Whether the disk was full (`ENOSPC` or a quota).
     #[must_use]
     pub fn is_no_space(&self) -> bool {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 
-use super::{DirEntry, File, FileSystem, Lock, OpenMode};
+use super::{DirEntry, File, FileSystem, Lock, OpenMode, direct};
 
 /// Bytes written at a time where the file system has no `fallocate`.
 const ZERO_SLICE_BYTES: usize = 1 << 20;
@@ -48,6 +48,13 @@ impl File for RealFile {
             }
         }
         Ok(done)
+    }
+
+    fn read_uncached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        direct::read_at(&self.0, buffer, offset).unwrap_or_else(|| {
+            direct::evict(&self.0, offset, buffer.len());
+            self.read_at(buffer, offset)
+        })
     }
 
     fn try_read_at(&self, buffer: &mut [u8], offset: u64) -> bool {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::fs::{File, IoFailure, Naming, OpenMode};
+use crate::fs::{File, IoFailure, Naming, OpenMode, Uncached};
 
 use super::format::{
     CHUNK_HEAD_BYTES, MAX_CHUNK_BYTES, PREFACE_BYTES, Preface, TRAILER_BYTES, Trailer, WITH_VALUE_FILES,
@@ -39,6 +39,23 @@ impl SnapshotReader {
                 return Err(IoFailure { operation: "open", path: path.to_path_buf(), source }.into());
             }
         };
+        Self::of_file(store, id, path, file)
+    }
+
+    /// The same snapshot, validated again and read from the disk instead of the page cache.
+    ///
+    /// # Errors
+    /// When its header or trailer does not validate there.
+    pub fn uncached(self, store: &SnapshotStore) -> Result<Self, StoreError> {
+        Self::of_file(store, self.info.id, &self.path, Arc::new(Uncached(self.file)))
+    }
+
+    fn of_file(
+        store: &SnapshotStore,
+        id: SnapshotId,
+        path: &Path,
+        file: Arc<dyn File>,
+    ) -> Result<Self, StoreError> {
         let damaged = |offset, reason| StoreError::Damaged { path: path.to_path_buf(), offset, reason };
         let len = file.len().naming("measure", path)?;
         let start = read(&*file, path, 0, PREFACE_BYTES)?;

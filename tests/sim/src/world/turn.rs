@@ -307,6 +307,7 @@ fn is_from_outside(input: &NodeInput) -> bool {
         | Event::RouteFound(_)
         | Event::OwnAddress(_)
         | Event::Drain
+        | Event::Damage(_)
         | Event::Shortage(_)
         | Event::ToldRemoved { .. }
         | Event::SnapshotDue => true,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::event::Damage;
 use crate::snapshot::SnapshotHeader;
 use crate::status::Shortage;
 use crate::types::{Index, MemberId};
@@ -25,6 +26,9 @@ pub(in crate::node) struct Space {
     /// A snapshot is due whatever the size of the log, because only the log release after it frees space.
     is_snapshot_due: bool,
     is_snapshot_running: bool,
+    damage: Option<Damage>,
+    /// Whether there was damage when the last snapshot started.
+    is_repair: bool,
     /// The size of the newest snapshot's file, in bytes.
     snapshot_size: u64,
     /// The header of the newest snapshot file that a leader sent.
@@ -49,6 +53,18 @@ impl Space {
         self.is_snapshot_due = true;
     }
 
+    pub(in crate::node) fn set_damage(&mut self, damage: Option<Damage>) {
+        self.damage = damage;
+    }
+
+    pub(in crate::node) fn damaged_through(&self) -> Index {
+        self.damage.unwrap_or_default().wal_through
+    }
+
+    pub(in crate::node) fn is_repair(&self) -> bool {
+        self.is_repair
+    }
+
     /// Whether to take a snapshot now; if so, it counts as running.
     ///
     /// `is_wanted`: a follower needs one. `log_bytes`: the size of the entries since the last one. `every_bytes`: see
@@ -60,11 +76,12 @@ impl Space {
         every_bytes: u64,
     ) -> bool {
         let is_log_long = log_bytes > every_bytes.max(self.snapshot_size);
-        let is_due = self.is_snapshot_due && log_bytes > 0;
+        let is_due = self.is_snapshot_due && (log_bytes > 0 || self.damage.is_some());
         if self.is_snapshot_running || !(is_wanted || is_log_long || is_due) {
             return false;
         }
         (self.is_snapshot_running, self.is_snapshot_due) = (true, false);
+        self.is_repair = self.damage.is_some();
         true
     }
 

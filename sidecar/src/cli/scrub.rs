@@ -1,0 +1,102 @@
+//! `scrub`: makes a member verify its files, and reports what it found.
+
+use std::time::{Duration, Instant};
+
+use outrigger_proto::integrity::{IntegrityJson, ScrubJson};
+use outrigger_proto::v1;
+use serde_json::json;
+
+use super::connect::Endpoints;
+use super::error::CliError;
+use super::output::{Format, Output};
+use super::status;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long to wait after the scrub for repairs that make no progress.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(endpoints: &Endpoints, wait: bool, output: &mut Output) -> Result<(), CliError> {
+    let before = status::fetch(endpoints).await?;
+    let mut asked = endpoints.admin().await?;
+    let response = asked.within.answer(asked.client.scrub(v1::ScrubRequest {})).await;
+    let request = response.map_err(|status| asked.refused_read(&status))?.into_inner().request;
+    if !wait {
+        match output.format() {
+            Format::Json => output.json(&json!({ "name": before.name, "started": true }))?,
+            Format::Table => output
+                .line(&format!("{}: scrub started; `outrigger status` shows the result", before.name))?,
+        }
+        return Ok(());
+    }
+    let after = completion(endpoints, &before, request).await?.into();
+    print(&before, &after, output)?;
+    let problems = after.problems();
+    if problems.is_empty() { Ok(()) } else { Err(CliError::Unrepaired { name: before.name, problems }) }
+}
+
+/// The lines of `outrigger status`.
+pub(super) fn status_lines(integrity: &IntegrityJson) -> Vec<(&'static str, String)> {
+    let IntegrityJson { damage_events, damage_episodes, value_repairs, file_repairs, .. } = *integrity;
+    let last = integrity.last_scrub.map_or_else(
+        || "none completed since the start".to_owned(),
+        |scrub| format!("completed {} s ago, {} bytes", scrub.ended_ms_ago / 1000, scrub.bytes),
+    );
+    let mut lines = vec![("scrub", if integrity.scrub_pending { format!("running; {last}") } else { last })];
+    if damage_events + value_repairs > 0 {
+        let repairs = format!(
+            "values {value_repairs}, WAL and snapshot files {file_repairs}, episodes of damage {damage_episodes}"
+        );
+        lines.push(("repairs", repairs));
+    }
+    lines.extend(integrity.problems().into_iter().map(|problem| ("damage", problem)));
+    lines
+}
+
+/// Waits for the scrub, and then for the repairs.
+async fn completion(
+    endpoints: &Endpoints,
+    before: &v1::StatusResponse,
+    request: u64,
+) -> Result<v1::IntegrityStatus, CliError> {
+    let (mut repairs, mut progressed) = (0, Instant::now());
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let status = status::fetch(endpoints).await?;
+        let is_same = status.boot_nonce == before.boot_nonce && status.member_id == before.member_id;
+        let now = status.integrity.filter(|_| is_same).ok_or(CliError::ScrubInterrupted(status.name))?;
+        if now.scrub_served < request || now.value_repairs + now.file_repairs > repairs {
+            (repairs, progressed) = (now.value_repairs + now.file_repairs, Instant::now());
+        } else if now.damaged_files == 0 || progressed.elapsed() > REPAIR_TIMEOUT {
+            return Ok(now);
+        }
+    }
+}
+
+fn print(before: &v1::StatusResponse, after: &IntegrityJson, output: &mut Output) -> Result<(), CliError> {
+    let (name, before) = (&before.name, before.integrity.unwrap_or_default());
+    let ScrubJson { bytes, duration_ms, ended_ms_ago: _ } = after.last_scrub.unwrap_or_default();
+    let found = after.damage_events.saturating_sub(before.damage_events);
+    let values = after.value_repairs.saturating_sub(before.value_repairs);
+    let files = after.file_repairs.saturating_sub(before.file_repairs);
+    let result = if found + values + files == 0 {
+        "no new damage".to_owned()
+    } else {
+        format!("damaged files {found}, values repaired {values}, WAL and snapshot files replaced {files}")
+    };
+    match output.format() {
+        Format::Json => output.json(&json!({
+            "name": name,
+            "bytes": bytes,
+            "duration_ms": duration_ms,
+            "damage_events": found,
+            "value_repairs": values,
+            "file_repairs": files,
+            "damaged_files": after.damaged_files,
+            "lost_keys": after.lost_keys,
+        }))?,
+        Format::Table => {
+            output.line(&format!("{name}: verified {bytes} bytes in {duration_ms} ms; {result}"))?
+        }
+    }
+    Ok(())
+}
