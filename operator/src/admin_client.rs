@@ -16,7 +16,7 @@ use futures::Stream;
 use hyper_util::rt::TokioIo;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{
-    AbandonRequest, AdmitRequest, FormRequest, FoundFromRequest, FoundRequest, RestoreRequest,
+    AbandonRequest, AdmitRequest, FormRequest, FoundFromRequest, FoundRequest, RestoreRequest, ScrubRequest,
     StagePreviousRequest, StageRequest, Staged, StatusRequest, StatusResponse, TransferRequest,
 };
 use outrigger_tls::{ClientStream as TlsStream, ConnectError, Ends, Expected};
@@ -262,6 +262,16 @@ impl AdminClients {
         let call = self.change("Transfer", at);
         let mut client = self.client(at)?;
         call.finish(client.transfer(call.request(request))).await.map(drop)
+    }
+
+    /// Starts a scrub.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn scrub(&self, at: &Callee) -> Result<(), AdminError> {
+        let call = self.change("Scrub", at);
+        let mut client = self.client(at)?;
+        call.finish(client.scrub(call.request(ScrubRequest {}))).await.map(drop)
     }
 
     fn change<'a>(&self, name: &'static str, at: &'a Callee) -> Call<'a> {

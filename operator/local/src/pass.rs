@@ -154,6 +154,7 @@ impl Runner {
             | Step::Form { .. }
             | Step::Abandon { .. }
             | Step::Admit { .. }
+            | Step::Scrub { .. }
             | Step::Transfer { .. } => Ok(()),
         }
     }

@@ -2,12 +2,14 @@
 //!
 //! This is plain data. The caller gathers it, from an API server's objects or from processes on this machine, and measures the ages.
 
+mod integrity;
 mod previous;
 mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use self::integrity::{Integrity, Scrub};
 pub use self::previous::{Previous, Survivor, backup_founder};
 pub use self::restore::{Restore, Staged, Staging};
 pub use crate::application::{Application, Divergence, Side};
@@ -294,6 +296,8 @@ pub struct Report {
     pub writes_refused: String,
     /// Whether its disk has no room for what log and snapshot need.
     pub disk_full: bool,
+    /// The damage on its disk; `None` without a node, or if its version does not say.
+    pub integrity: Option<Integrity>,
     /// The size of its keys with their history, and what it may grow to (0 if its version does not say), in bytes.
     pub space: (u64, u64),
     /// The memory that its keyspace takes; 0 if its version does not say.
@@ -371,6 +375,13 @@ impl Facts {
     #[must_use]
     pub fn diverged(&self) -> Option<(Ordinal, &Report)> {
         self.halted().find(|(_, report)| report.fault_kind == FaultKind::Diverged)
+    }
+
+    /// The pods whose members have unrepaired damage. Any other volume may have the only intact copy of a value.
+    pub fn unrepaired(&self) -> impl Iterator<Item = Ordinal> {
+        self.reports()
+            .filter(|(_, report)| report.integrity.is_some_and(Integrity::needs_repair))
+            .map(|(pod, _)| pod)
     }
 
     /// Pods that are wanted or exist, and did not answer, by ordinal.

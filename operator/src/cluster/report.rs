@@ -7,8 +7,8 @@ use std::time::Duration;
 use outrigger_proto::v1;
 
 use super::facts::{
-    Application, Configuration, Divergence, FaultKind, MemberPhase, Peer, Progress, RaftRole, Report, Roster,
-    RosterRole, Side, Staged,
+    Application, Configuration, Divergence, FaultKind, Integrity, MemberPhase, Peer, Progress, RaftRole,
+    Report, Roster, RosterRole, Scrub, Side, Staged,
 };
 use super::ids::{ClusterId, ConfigurationIndex, Index, MemberId, Sha256, Term};
 use super::recovery::{Previous, Survivor};
@@ -99,6 +99,7 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         draining: status.draining,
         writes_refused: status.writes_refused,
         disk_full: status.disk_full,
+        integrity: status.integrity.map(integrity),
         space: (u64::try_from(status.db_size_bytes).unwrap_or(0), status.quota_bytes),
         keyspace_memory_bytes: status.keyspace_memory_bytes,
         application_failure: status
@@ -117,6 +118,20 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         can_exclude_keys: status.can_exclude_keys,
         excluded_keys: status.excluded_keys,
     })
+}
+
+fn integrity(status: v1::IntegrityStatus) -> Integrity {
+    Integrity {
+        damaged_files: status.damaged_files,
+        awaited_value: status.awaited_value_index.map(Index),
+        lost_keys: status.lost_keys,
+        failing_for: status.failing_for_ms.map(Duration::from_millis),
+        is_scrubbing: status.scrub_requested > status.scrub_served,
+        last_scrub: status.last_scrub.map(|scrub| Scrub {
+            started_ago: Duration::from_millis(scrub.ended_ms_ago.saturating_add(scrub.duration_ms)),
+            ended_ago: Duration::from_millis(scrub.ended_ms_ago),
+        }),
+    }
 }
 
 fn fault_kind(kind: i32) -> FaultKind {

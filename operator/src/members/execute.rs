@@ -39,6 +39,7 @@ pub async fn call(
             bootstrap(clients, &at(pod), request).await?;
         }
         Step::Unstage { pod, member } => clients.unstage(&at(pod), member.get()).await?,
+        Step::Scrub { pod } => clients.scrub(&at(pod)).await?,
         Step::Form { pod, cluster } => {
             clients.form(&at(pod), v1::FormRequest { cluster_id: cluster.get() }).await?;
         }

@@ -84,6 +84,15 @@ pub(super) enum Verb {
         #[arg(long, value_name = "POD")]
         to: String,
     },
+    /// Verify and repair the files of all members: runs `outrigger scrub` in each pod.
+    Scrub {
+        /// The RaftCluster.
+        #[arg(value_parser = name)]
+        name: String,
+        /// Wait for the scrubs and their repairs, print the results, and fail if damage or lost keys remain.
+        #[arg(long)]
+        wait: bool,
+    },
     /// Create a RaftBackup: all keys go where the cluster's spec.backup.to says.
     Backup(Backup),
     /// Show or skip a command of the application's state machine, or save its state: runs `outrigger app` in a pod.

@@ -33,6 +33,12 @@ pub enum PluginError {
         /// The cluster's pods.
         pods: Vec<String>,
     },
+    /// Some members could not be scrubbed, or still have damage.
+    #[error("the scrub did not succeed on {}; the reasons are above", pods.join(", "))]
+    NotScrubbed {
+        /// Their pods.
+        pods: Vec<String>,
+    },
     /// No pod can run a command.
     #[error(
         "{}: the cluster's running voters are {}",

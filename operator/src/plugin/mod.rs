@@ -21,6 +21,7 @@ mod recover_refusal;
 mod render;
 mod report;
 mod run;
+mod scrub;
 mod upload;
 mod view;
 

@@ -14,7 +14,7 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
-use super::{app, ask, backup, complete, errors, export, kubeconfig, quorum, recover, report, upload};
+use super::{app, ask, backup, complete, errors, export, kubeconfig, quorum, recover, report, scrub, upload};
 use crate::deadline::with_deadline;
 use crate::output::{self, CLEAR};
 
@@ -59,6 +59,9 @@ async fn dispatch(place: &Place, verb: Verb) -> Result<(), PluginError> {
         Verb::Transfer { name, to } => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &name };
             transfer(&reader, to).await
+        }
+        Verb::Scrub { name, wait } => {
+            scrub::scrub(&ClusterReader { client: &client, namespace: &namespace, name: &name }, wait).await
         }
         Verb::App(how) => {
             app::app(&ClusterReader { client: &client, namespace: &namespace, name: how.verb.name() }, &how)

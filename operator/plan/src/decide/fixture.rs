@@ -63,6 +63,7 @@ pub fn empty(ordinal: u8) -> Report {
         level: 1,
         writes_refused: String::new(),
         disk_full: false,
+        integrity: None,
         application: None,
         divergence: None,
         application_failure: String::new(),

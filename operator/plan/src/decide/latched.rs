@@ -3,7 +3,7 @@
 use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, learners, recover, repair, scale, scale_down, storage_class, update};
+use super::{failing, found, learners, recover, repair, scale, scale_down, storage_class, update};
 use crate::facts::{Facts, FaultKind, MemberPhase, Peer, Report};
 use crate::ids::{ClusterId, Ordinal, quorum};
 
@@ -50,6 +50,7 @@ fn after_scaling(live: &Live<'_>) -> Decision {
         .or_else(|| update::outdated(live))
         .or_else(|| repair::lost(live))
         .or_else(|| storage_class::voters(live))
+        .or_else(|| failing::replace(live))
         .or_else(|| unwell(live))
         .unwrap_or(Decision::Settled)
 }

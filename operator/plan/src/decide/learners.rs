@@ -9,7 +9,7 @@ use super::live::Live;
 use super::protect::is_outdated;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{found, protect, repair, scale_down, storage_class, update};
+use super::{failing, found, protect, repair, scale_down, storage_class, update};
 use crate::facts::{Facts, RosterRole};
 use crate::ids::{ClusterId, Ordinal};
 use crate::readiness;
@@ -92,6 +92,7 @@ fn next(facts: &Facts, cluster: ClusterId) -> Option<Decision> {
         scale_down::wait(&live).map(Decision::Wait),
         storage_class::learners(&live),
         unhealthy(&live),
+        failing::replace(&live),
     ];
     // One learner that waits does not delay a step for another.
     let first = decisions.into_iter().flatten().min_by_key(|found| !matches!(found, Decision::Act(_)));
@@ -100,6 +101,7 @@ fn next(facts: &Facts, cluster: ClusterId) -> Option<Decision> {
 
 fn for_learners(decision: Decision) -> Decision {
     match decision {
+        Decision::Act(Step::Scrub { .. }) => decision,
         Decision::Act(step) => Decision::Act(Step::Learners(Box::new(step))),
         Decision::Wait(_) | Decision::Settled => decision,
     }
@@ -117,8 +119,9 @@ fn roster(voters: &Live<'_>) -> Option<Decision> {
         return None;
     }
     let (pod, cluster, expected) = (voters.pod, voters.cluster, voters.leader.configuration_index);
+    let wait = voters.not_durable().or_else(|| voters.before_roster(&roster));
     let admit = Decision::Act(Step::Admit { pod, cluster, expected, roster });
-    Some(voters.not_durable().map_or(admit, Decision::Wait))
+    Some(wait.map_or(admit, Decision::Wait))
 }
 
 /// Changes the number of pods. A pod is removed only after the leader has removed its member.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::wait::Wait;
-use crate::facts::{Facts, Report};
+use crate::facts::{Facts, Report, Roster};
 use crate::ids::{ClusterId, Ordinal, quorum};
 use crate::standing::Standing;
 
@@ -66,6 +66,22 @@ impl<'a> Live<'a> {
         let reported = self.voters().filter(|(_, report)| has_it(report)).count();
         let needed = quorum(self.leader.configuration.voters.len());
         (reported < needed).then_some(Wait::ConfigurationNotDurable { reported, needed })
+    }
+
+    /// The reason not to give up the volumes of the pods `leaving`: a voter that stays may need their copy of a value.
+    pub(super) fn copies_needed(&self, leaving: &[String]) -> Option<Wait> {
+        let damaged = self.voting.unrepaired().map(|pod| self.voting.name.pod(pod));
+        let pods: Vec<String> =
+            damaged.filter(|pod| !leaving.contains(pod) && self.leader.roster.contains_key(pod)).collect();
+        (!pods.is_empty() && !leaving.is_empty()).then(|| Wait::CopiesNeeded { kept: leaving.to_vec(), pods })
+    }
+
+    /// The reason not to write this roster: a removed member no longer serves repairs.
+    pub(super) fn before_roster(&self, target: &Roster) -> Option<Wait> {
+        let members = self.leader.peers.iter().filter(|peer| self.leader.configuration.names(peer.id));
+        let names =
+            members.map(|peer| peer.name.clone()).filter(|name| self.leader.roster.contains_key(name));
+        self.copies_needed(&Vec::from_iter(names.filter(|name| !target.contains_key(name))))
     }
 
     /// The [members](Self::members) that are not well.

@@ -7,6 +7,7 @@
 //! a pod or a volume waits until a majority of the remaining voters has persisted the present configuration.
 
 mod by_hand;
+mod failing;
 mod found;
 mod latched;
 mod learners;

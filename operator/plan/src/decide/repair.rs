@@ -6,6 +6,7 @@
 //! An empty volume needs no step from here: its member asks to join, and the leader swaps the ids by itself.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use outrigger_mutants::mutant;
 
@@ -97,14 +98,26 @@ fn pinned(facts: &Facts, pod: Ordinal, state: &Pod) -> Option<Wait> {
 }
 
 fn decide(live: &Live<'_>, ordinal: Ordinal, fault: String, lost_node: bool) -> Decision {
+    let unhealthy_for = live.facts.pods.get(&ordinal).map(|pod| pod.unhealthy_for).unwrap_or_default();
+    let replace = Decision::Act(Step::ReplaceVolume { pod: ordinal, lost_node });
+    before_replacement(live, ordinal, fault, unhealthy_for).map_or(replace, Decision::Wait)
+}
+
+/// The reason not to replace a volume whose fault has lasted for `unhealthy_for`.
+pub(super) fn before_replacement(
+    live: &Live<'_>,
+    ordinal: Ordinal,
+    fault: String,
+    unhealthy_for: Duration,
+) -> Option<Wait> {
     // If a member has diverged, acknowledged writes may be missing on a quorum, and any other volume may hold a part of them.
     if let Some((other, report)) = live.voting.diverged()
         && !mutant!(DivergedReplaced)
     {
-        return Decision::Wait(diverged(live.voting, other, report));
+        return Some(diverged(live.voting, other, report));
     }
     let pod = live.facts.name.pod(ordinal);
-    let by_hand = |why| Decision::Wait(Wait::RepairByHand { pod: pod.clone(), fault: fault.clone(), why });
+    let by_hand = |why| Some(Wait::RepairByHand { pod: pod.clone(), fault: fault.clone(), why });
     if live.facts.kept.contains(&ordinal) && !mutant!(DivergedReplaced) {
         return by_hand(ByHand::Kept);
     }
@@ -116,14 +129,10 @@ fn decide(live: &Live<'_>, ordinal: Ordinal, fault: String, lost_node: bool) -> 
     let answering = live.voters().filter(|(other, _)| live.is_well(*other)).count();
     let needed = quorum(live.leader.configuration.voters.len());
     if answering < needed {
-        return Decision::Wait(Wait::RepairRefused { pod, fault, answering, needed });
+        return Some(Wait::RepairRefused { pod, fault, answering, needed });
     }
-    let unhealthy_for = live.facts.pods.get(&ordinal).map(|pod| pod.unhealthy_for).unwrap_or_default();
     if unhealthy_for < after {
-        return Decision::Wait(Wait::RepairLater { pod, fault, after });
+        return Some(Wait::RepairLater { pod, fault, after });
     }
-    match live.not_durable() {
-        Some(wait) => Decision::Wait(wait),
-        None => Decision::Act(Step::ReplaceVolume { pod: ordinal, lost_node }),
-    }
+    live.not_durable().or_else(|| live.copies_needed(&[pod]))
 }

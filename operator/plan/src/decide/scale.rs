@@ -23,7 +23,7 @@ pub(super) fn roster(live: &Live<'_>) -> Option<Decision> {
     if live.leader.roster == target {
         return None;
     }
-    if let Some(wait) = live.not_durable() {
+    if let Some(wait) = live.not_durable().or_else(|| live.before_roster(&target)) {
         return Some(Decision::Wait(wait));
     }
     // Voters that stay have to be in step: they are the quorum after the change. Voters that are dropped need not be, so that a dead member

@@ -99,6 +99,11 @@ pub enum Step {
         /// The pod that shall lead.
         to: Ordinal,
     },
+    /// Have a voter verify its files, before another member's volume is deleted.
+    Scrub {
+        /// The voter's pod.
+        pod: Ordinal,
+    },
     /// Give a member whose disk is damaged or unreachable an empty one; it rejoins under a new id.
     ReplaceVolume {
         /// The pod.
@@ -133,6 +138,7 @@ impl Step {
             | Self::Abandon { .. }
             | Self::Form { .. }
             | Self::Admit { .. }
+            | Self::Scrub { .. }
             | Self::Transfer { .. } => false,
         }
     }

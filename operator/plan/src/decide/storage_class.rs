@@ -83,7 +83,8 @@ fn next(live: &Live<'_>, is_in_sync: impl Fn(Ordinal) -> bool) -> Option<Result<
         wait => wait,
     };
     let free = pods.iter().copied().find(|pod| wait(*pod).is_none());
-    free.map(Ok).or_else(|| wait(*pods.first()?).filter(|_| protect::has_application(live)).map(Err))
+    free.map(|pod| live.copies_needed(&[facts.name.pod(pod)]).map_or(Ok(pod), Err))
+        .or_else(|| wait(*pods.first()?).filter(|_| protect::has_application(live)).map(Err))
 }
 
 /// Whether the sidecar and the application work in a pod, and its volume is not being deleted.

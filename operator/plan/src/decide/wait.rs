@@ -237,6 +237,27 @@ pub enum Wait {
         /// Why the operator does not replace it.
         why: ByHand,
     },
+    /// A member is neither removed nor replaced while a voter that stays has unrepaired damage.
+    #[error(
+        "{} kept, and may have the only intact copy of a value that is damaged on {}: if the repair does not finish, start the missing \
+         members, or run `outrigger lost confirm` if their data is gone",
+        plural(kept),
+        pods.join(", ")
+    )]
+    CopiesNeeded {
+        /// The pods whose volumes would be given up.
+        kept: Vec<String>,
+        /// The voters with damage.
+        pods: Vec<String>,
+    },
+    /// A volume that keeps failing is replaced once the other voters have verified their copies.
+    #[error("the volume of {pod} keeps failing, and is replaced after the scrub of {}", pods.join(", "))]
+    Scrubbing {
+        /// The pod with that volume.
+        pod: String,
+        /// The voters whose scrub is not complete.
+        pods: Vec<String>,
+    },
     /// An application's volume ties a pod to a lost node.
     #[error("{advice}")]
     VolumePinned {
@@ -438,6 +459,8 @@ impl Wait {
             | Self::UnknownMember { .. }
             | Self::MembersUnwell { .. }
             | Self::RepairLater { .. }
+            | Self::CopiesNeeded { .. }
+            | Self::Scrubbing { .. }
             | Self::RollQueued
             | Self::RestartedNotReady { .. }
             | Self::ObservingReadiness

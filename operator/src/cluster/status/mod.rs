@@ -6,6 +6,7 @@
 mod counts;
 mod divergence;
 mod findings;
+mod integrity;
 mod learners;
 mod members;
 mod operation;
@@ -150,6 +151,9 @@ pub fn text(decision: &Decision) -> String {
                 format!("desired membership: {}", roster.keys().cloned().collect::<Vec<_>>().join(", "))
             }
             Step::Transfer { to, .. } => format!("transferring leadership to pod {to}"),
+            Step::Scrub { pod } => {
+                format!("pod {pod} verifies its files before a failing volume is replaced")
+            }
             Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
             Step::Recover(step) => recovery::text(step),
             Step::Learners(step) => format!("learners: {}", text(&Decision::Act((**step).clone()))),

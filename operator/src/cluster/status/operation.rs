@@ -103,6 +103,7 @@ fn of_step(facts: &Facts, step: &Step, counts: &Counts<'_>) -> About {
         Step::Recover(_) => (OperationType::Recover, None),
         Step::Learners(step) => of_step(facts.learners.as_deref().unwrap_or(facts), step, counts),
         Step::Admit { .. } => (direction(facts, counts).unwrap_or(OperationType::ScaleUp), None),
+        Step::Scrub { .. } => (OperationType::Repair, None),
         Step::ReplaceVolume { pod, .. } => (OperationType::Repair, Some(facts.name.pod(*pod))),
         Step::RestartPod { pod } | Step::Transfer { pod, .. } => {
             (OperationType::Update, Some(facts.name.pod(*pod)))
@@ -120,6 +121,9 @@ fn of_wait(facts: &Facts, wait: &Wait, counts: &Counts<'_>) -> Option<About> {
     // Without a leader no operation can begin.
     if matches!(wait, Wait::QuorumSilent { .. } | Wait::NoLeader { .. } | Wait::AllDrained { .. }) {
         return None;
+    }
+    if let Wait::Scrubbing { pod, .. } = wait {
+        return Some((OperationType::Repair, Some(pod.clone())));
     }
     let changes = matches!(
         wait,

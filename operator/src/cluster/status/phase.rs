@@ -28,7 +28,9 @@ pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>, quo
     if phase != Phase::Healthy {
         return phase;
     }
-    if facts.all_reports().any(|(_, report)| report.divergence.is_some()) {
+    if facts.all_reports().any(|(_, report)| report.divergence.is_some())
+        || super::integrity::verdict(facts).is_some()
+    {
         return Phase::Degraded;
     }
     match Outage::of(facts) {
@@ -96,6 +98,8 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::NoApplicationLeader { .. }
             | Wait::MembersUnwell { .. }
             | Wait::RepairLater { .. }
+            | Wait::CopiesNeeded { .. }
+            | Wait::Scrubbing { .. }
             | Wait::RepairByHand { .. }
             | Wait::VolumePinned { .. }
             | Wait::Diverged { .. }

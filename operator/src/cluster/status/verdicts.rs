@@ -5,7 +5,7 @@ use outrigger_plan::outage::{NO_LEADER_AFTER, has_lost_leader};
 
 use super::counts::Counts;
 use super::quorum::Quorum;
-use super::{Context, Findings, Severity, text};
+use super::{Context, Findings, Severity, integrity, text};
 use crate::cluster::facts::{Application, Facts};
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Step, Wait, plan};
@@ -182,6 +182,8 @@ pub(super) fn of_plan(
     let is_lost =
         quorum == Quorum::Lost || matches!(decision, Decision::Wait(Wait::VolumesCarryCluster { .. }));
     let tolerance = counts.in_words();
+    let damage = integrity::verdict(facts)
+        .map(|found| Verdict { message: format!("{}; {tolerance}", found.message), ..found });
     let rows = [
         (conditions::READY, verdict(settled || would_settle, &said)),
         (
@@ -195,7 +197,7 @@ pub(super) fn of_plan(
         (conditions::STALLED, verdict(stalled, &said)),
         (
             conditions::DEGRADED,
-            no_leader_endpoint(facts, &tolerance).unwrap_or_else(|| verdict(degraded, &tolerance)),
+            no_leader_endpoint(facts, &tolerance).or(damage).unwrap_or_else(|| verdict(degraded, &tolerance)),
         ),
         (conditions::QUORUM_LOST, of_quorum.unwrap_or_else(|| verdict(is_lost, &said))),
     ];

@@ -121,6 +121,7 @@ pub(crate) fn taken(step: &Step) -> Note {
         Step::Form { .. } => Note::normal("Formed", said),
         Step::Admit { .. } => Note::normal("RosterWritten", said),
         Step::Transfer { .. } => Note::normal("LeadershipTransferred", said),
+        Step::Scrub { .. } => Note::normal("ScrubStarted", said),
         Step::ReplaceVolume { .. } => Note::warning("VolumeReplaced", said),
         Step::Recover(step) => recovery(step, said),
         Step::Learners(step) => Note { text: said, ..taken(step) },

@@ -244,6 +244,8 @@ async fn reconcile(request: &Request<'_>, memory: &mut Memory) -> Result<Duratio
         Decision::Wait(
             Wait::MembersUnwell { .. }
             | Wait::RepairLater { .. }
+            | Wait::CopiesNeeded { .. }
+            | Wait::Scrubbing { .. }
             | Wait::Hibernated
             | Wait::NoApplicationLeader { .. }
             | Wait::OtherPodsNotReady { .. },

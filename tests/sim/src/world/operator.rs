@@ -392,6 +392,7 @@ impl World {
                     self.replace_volume(pod.0);
                 }
             }
+            Step::Scrub { pod } => self.broken("only a failing volume causes a scrub", format!("pod {pod}")),
             Step::Learners(step) => self.act_on_learners(*step, version, seen),
             Step::RestartPod { pod } => self.restart_pod(pod.0, seen),
         }

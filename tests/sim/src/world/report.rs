@@ -72,6 +72,7 @@ fn of_disk(
         draining: false,
         writes_refused: String::new(),
         disk_full: false,
+        integrity: None,
         application: None,
         divergence: None,
         application_failure: String::new(),

@@ -64,6 +64,7 @@ pub(super) async fn act(
             | Step::Form { .. }
             | Step::Abandon { .. }
             | Step::Admit { .. }
+            | Step::Scrub { .. }
             | Step::Transfer { .. }
             | Step::Learners(_),
         ) => {}

@@ -53,6 +53,8 @@ pub(super) async fn apply(
     // The learners get a new template first. If the operator dies in between, no voter is restarted before them.
     for pool in Vec::from_iter(snapshot.pools()).into_iter().rev() {
         let settled = *decision == Decision::Settled || (!pool.is_learners && are_voters_settled(pool.facts));
+        // The PVC of a removed member may have the only intact copy of a damaged value.
+        let settled = settled && snapshot.facts.unrepaired().next().is_none();
         let tended = apply_pool(snapshot, pool, settled, &mut memory.written).await?;
         if pool.is_learners {
             let is_gone = pool.wanted.replicas == 0 && !tended.differed && pool.observed.is_empty();

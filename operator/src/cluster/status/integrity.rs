@@ -1,0 +1,84 @@
+//! The condition `Degraded` for damaged and lost data.
+
+use outrigger_proto::integrity::{AWAITED_VALUE_REMEDY, DAMAGE_REMEDY, LOST_KEYS_REMEDY};
+
+use crate::cluster::facts::{Facts, Integrity};
+use crate::crd::conditions::Verdict;
+
+/// The most urgent finding gives the reason, and the message has all of them.
+pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
+    let reports = || facts.all_reports().filter_map(|(pod, report)| Some((pod, report.integrity?)));
+    let pods = |matches: fn(&Integrity) -> bool| {
+        let pods = Vec::from_iter(reports().filter(|(_, found)| matches(found)).map(|(pod, _)| pod));
+        (!pods.is_empty()).then(|| pods.join(", "))
+    };
+    let lost_keys = reports().map(|(_, found)| found.lost_keys).max().filter(|keys| *keys > 0);
+    let replacement = if facts.replicas < 3 {
+        "set spec.replicas to 3, so that it can be replaced"
+    } else {
+        "it is replaced according to spec.repair while all other members are healthy"
+    };
+    let findings = [
+        pods(|found| found.awaited_value.is_some()).map(|pods| {
+            Verdict::yes(
+                "ValueAwaited",
+                format!("{pods} cannot apply writes without a damaged value: {AWAITED_VALUE_REMEDY}"),
+            )
+        }),
+        lost_keys.map(|keys| {
+            Verdict::yes("KeysLost", format!("keys whose value no member has: {keys}; {LOST_KEYS_REMEDY}"))
+        }),
+        pods(|found| found.failing_for.is_some()).map(|pods| {
+            Verdict::yes("VolumeFailing", format!("the volume of {pods} keeps failing: {replacement}"))
+        }),
+        pods(|found| found.damaged_files > 0).map(|pods| {
+            Verdict::yes(
+                "FilesDamaged",
+                format!("damaged files of {pods} are not repaired yet: {DAMAGE_REMEDY}"),
+            )
+        }),
+    ];
+    findings
+        .into_iter()
+        .flatten()
+        .reduce(|first, next| Verdict { message: format!("{}; {}", first.message, next.message), ..first })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use outrigger_plan::decide::fixture::{edit, healthy};
+
+    use super::*;
+    use crate::cluster::ids::Index;
+    use crate::cluster::status::{Context, decide};
+    use crate::crd::{Phase, RaftClusterStatus, conditions};
+
+    #[test]
+    fn damage_degrades_a_cluster_with_the_most_urgent_reason_and_its_remedy() {
+        let damaged = Integrity { damaged_files: 1, ..Integrity::default() };
+        for (integrity, reason, remedy) in [
+            (damaged, "FilesDamaged", "free space"),
+            (Integrity { failing_for: Some(Duration::ZERO), ..damaged }, "VolumeFailing", "spec.replicas"),
+            (Integrity { lost_keys: 2, ..damaged }, "KeysLost", "outrigger lost list"),
+            (
+                Integrity { awaited_value: Some(Index(7)), lost_keys: 2, ..damaged },
+                "ValueAwaited",
+                "outrigger lost confirm",
+            ),
+        ] {
+            let mut facts = healthy(1);
+            edit(&mut facts, 0, |report| report.integrity = Some(integrity));
+            let (previous, now) = (RaftClusterStatus::default(), Time(<_>::default()));
+            let (_, status) = decide(&facts, Context { previous: &previous, generation: None, now: &now });
+            let found = status.conditions.iter().find(|found| found.type_ == conditions::DEGRADED).unwrap();
+            assert_eq!(
+                (status.phase, &*found.status, &*found.reason),
+                (Some(Phase::Degraded), "True", reason)
+            );
+            assert!(found.message.contains(remedy), "{}", found.message);
+        }
+    }
+}
