@@ -1,11 +1,12 @@
-//! Disk space that a member keeps in reserve, so that it survives a full disk: two segments for the log, and one
-//! snapshot.
+//! Disk space that a member keeps in reserve, so that it survives a full disk: two segments for the log, one
+//! snapshot, and room for that snapshot to move values out of sparse files.
 //!
 //! The log's thread calls this after each append and while it is idle.
 
 use outrigger_mutants::mutant;
 use std::time::Duration;
 
+use outrigger_core::mvcc::View;
 use outrigger_storage::snapshot_store::{SnapshotStore, StoreError};
 use outrigger_storage::{WriteError, Writer};
 
@@ -13,6 +14,17 @@ use crate::founding::Failure;
 
 /// The time between two attempts to complete the reserve on a full disk.
 pub const RETRY: Duration = Duration::from_secs(1);
+
+/// What the next snapshot of this state may write, with value files of `file_bytes`.
+///
+/// The snapshot only refers to stored values. But a sparse file can be deleted only after its live values were copied: room for
+/// two files lets every snapshot gain space, and an eighth of the values lets a few snapshots collect all garbage.
+#[must_use]
+pub fn needed_bytes(view: &View, file_bytes: u64) -> u64 {
+    let stored_bytes = view.stored_bytes();
+    let snapshot_bytes = view.size_bytes() - stored_bytes + view.app_log().total_bytes();
+    snapshot_bytes + stored_bytes.min((stored_bytes / 8).max(2 * file_bytes))
+}
 
 /// The state of the disk and of the reserve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,7 +84,8 @@ impl Reserve {
 
     /// Completes the reserve, if the disk has the room.
     ///
-    /// A full disk is tried once per [`RETRY`]. `now` is the time since any fixed moment.
+    /// A full disk is tried once per [`RETRY`]. `now` is the time since any fixed moment. `state_bytes` is from [`needed_bytes`], or 0
+    /// while the state is unknown.
     ///
     /// # Errors
     /// When a call to the disk fails for another reason than a lack of space.
@@ -82,13 +95,19 @@ impl Reserve {
         (writer, snapshots): (&mut Writer, &SnapshotStore),
         state_bytes: u64,
     ) -> Result<Found, Failure> {
-        let is_complete =
-            writer.usage().is_reserve_complete && self.reserved_bytes >= self.snapshot_bytes(state_bytes);
+        let least = self.snapshot_bytes(state_bytes);
+        // The state has shrunk, or an earlier release reserved room for the stored values.
+        if state_bytes > 0 && self.reserved_bytes / 2 > least {
+            snapshots.trim_reserve(least + least / 8)?;
+            self.reserved_bytes = snapshots.reserved()?;
+        }
+        let is_complete = writer.usage().is_reserve_complete && self.reserved_bytes >= least;
         let is_waiting = self.ask_again.is_some_and(|at| now < at);
         let is_waiting = is_waiting || (self.ask_again.is_some() && mutant!(DiskNotAskedAgain));
         if is_waiting || (is_complete && self.ask_again.is_none()) {
             return Ok(self.found(writer, None));
         }
+        self.reserved_bytes = snapshots.reserved()?;
         let missing = match writer.restore_reserve() {
             Err(error @ WriteError::NoSpace(_)) => Some(text_of(&error)),
             Err(error) => return Err(error.into()),
@@ -112,7 +131,6 @@ impl Reserve {
     /// If the disk has no room for more, it reserves exactly what is needed.
     fn reserve_snapshot(&mut self, snapshots: &SnapshotStore, state_bytes: u64) -> Result<(), StoreError> {
         let least = self.snapshot_bytes(state_bytes);
-        self.reserved_bytes = snapshots.reserved()?;
         if self.reserved_bytes >= least {
             return Ok(());
         }

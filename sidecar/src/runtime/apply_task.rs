@@ -141,7 +141,7 @@ impl Audience for ApplyWiring {
     }
 
     fn publish(&mut self, applied: Index, kv: View) {
-        self.space.view_published(&kv);
+        self.space.view_published(&kv, self.snapshots.store().values().options().file_bytes);
         self.published.publish(Published { applied, kv });
     }
 

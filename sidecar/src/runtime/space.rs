@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use outrigger_core::memory_pressure::{Limit, Pressure};
 use outrigger_core::mvcc::View;
 use outrigger_core::status::Shortage;
+use outrigger_shell::reserve;
 
 /// The latest measurements, shared between the threads without a lock.
 #[derive(Debug)]
@@ -15,7 +16,7 @@ pub struct Space {
     keyspace_bytes: AtomicU64,
     state_bytes: AtomicU64,
     stored_bytes: AtomicU64,
-    app_log_bytes: AtomicU64,
+    snapshot_bytes: AtomicU64,
     disk_full: AtomicBool,
     log_full: AtomicBool,
     snapshot_due: AtomicBool,
@@ -33,7 +34,7 @@ impl Space {
             keyspace_bytes: AtomicU64::new(0),
             state_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
-            app_log_bytes: AtomicU64::new(0),
+            snapshot_bytes: AtomicU64::new(0),
             disk_full: AtomicBool::new(false),
             log_full: AtomicBool::new(false),
             snapshot_due: AtomicBool::new(false),
@@ -48,10 +49,9 @@ impl Space {
     }
 
     /// Records the sizes of the state that the applier published.
-    pub fn view_published(&self, view: &View) {
-        self.state_measured(view.size_bytes());
-        self.stored_measured(view.stored_bytes());
-        self.app_log_measured(view.app_log().total_bytes());
+    pub fn view_published(&self, view: &View, value_file_bytes: u64) {
+        self.state_measured(view.size_bytes(), reserve::needed_bytes(view, value_file_bytes));
+        self.stored_bytes.store(view.stored_bytes(), Ordering::Relaxed);
         self.keyspace_bytes.store(view.memory_bytes(), Ordering::Relaxed);
     }
 
@@ -61,10 +61,11 @@ impl Space {
         self.keyspace_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether the memory limit may be too low for a second state beside the published one.
+    /// Whether the memory limit or the minimum volume may be too small for a second state beside the published one.
     #[must_use]
     pub fn is_state_large(&self) -> bool {
         self.memory_limit.is_some_and(|limit| limit.is_large(self.keyspace_bytes()))
+            || self.stored_bytes() > self.quota_bytes / 2
     }
 
     /// Records the memory meter's result.
@@ -72,25 +73,16 @@ impl Space {
         self.memory_percent.store(pressure.percent().into(), Ordering::Relaxed);
     }
 
-    /// The applier published a state of this size.
-    pub fn state_measured(&self, bytes: u64) {
+    /// The keyspace counts `bytes` against the quota, and the next snapshot may write `snapshot_bytes`.
+    pub(super) fn state_measured(&self, bytes: u64, snapshot_bytes: u64) {
         self.state_bytes.store(bytes, Ordering::Relaxed);
+        self.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
     }
 
-    /// This much of that state is in value files.
-    pub fn stored_measured(&self, bytes: u64) {
-        self.stored_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// What [`Space::stored_measured`] was told last.
+    /// How much of the published keyspace is in value files.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
         self.stored_bytes.load(Ordering::Relaxed)
-    }
-
-    /// The application's commands take this much; they have a limit of their own.
-    pub fn app_log_measured(&self, bytes: u64) {
-        self.app_log_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// The log's thread measured the disk: it is full if the reserve does not fit, and the log is full once it has also
@@ -122,10 +114,10 @@ impl Space {
         self.reserve_lost.swap(false, Ordering::Relaxed)
     }
 
-    /// What a snapshot of the state that was published last has to hold.
+    /// What a snapshot of the state that was published last may write.
     #[must_use]
     pub fn snapshot_bytes(&self) -> u64 {
-        self.state_bytes.load(Ordering::Relaxed).saturating_add(self.app_log_bytes.load(Ordering::Relaxed))
+        self.snapshot_bytes.load(Ordering::Relaxed)
     }
 
     /// The current shortage.
@@ -148,13 +140,12 @@ mod tests {
     fn what_is_short_follows_what_was_measured_last() {
         let space = Space::new(100);
         let short = |disk, quota, log| Shortage { disk, quota, log, memory: Pressure::NONE };
-        space.state_measured(99);
+        space.state_measured(99, 0);
         assert_eq!(space.shortage(), short(false, false, false));
-        space.state_measured(100);
+        space.state_measured(100, 107);
         space.disk_measured(true, false);
-        space.app_log_measured(7);
         assert_eq!((space.shortage(), space.snapshot_bytes()), (short(true, true, false), 107));
-        space.state_measured(5);
+        space.state_measured(5, 0);
         space.disk_measured(false, true);
         assert_eq!(space.shortage(), short(false, false, true));
     }

@@ -92,7 +92,7 @@ const FULL: Shortage = Shortage { disk: true, quota: false, log: false, memory: 
 #[test]
 fn an_idle_log_keeps_two_segments_and_the_room_of_a_snapshot() {
     let mut bench = Bench::new();
-    bench.space.state_measured(10 << 20);
+    bench.space.state_measured(0, 10 << 20);
     assert_eq!(bench.idle(), Prepared::Done);
     let usage = bench.log.writer.usage();
     assert!(usage.is_reserve_complete);
@@ -131,11 +131,11 @@ fn a_state_that_outgrows_the_snapshots_reserve_is_told_before_a_snapshot_needs_i
     let mut bench = Bench::new();
     assert_eq!(bench.idle(), Prepared::Done);
     bench.fs.0.full.store(true, Ordering::Relaxed);
-    bench.space.state_measured(100 << 20);
+    bench.space.state_measured(0, 100 << 20);
     bench.append(1);
     assert_eq!(bench.space.shortage(), FULL);
     assert_eq!(bench.snapshots_asked_for(), 0, "it would only use up what is reserved for it");
-    bench.space.state_measured(64 << 10);
+    bench.space.state_measured(0, 64 << 10);
     bench.let_the_retry_come();
     assert_eq!(bench.idle(), Prepared::Done);
     assert_eq!(bench.space.shortage(), Shortage::default(), "deletes and a compaction are a way out, too");
@@ -154,4 +154,14 @@ fn a_snapshot_that_failed_has_its_reserve_looked_at_anew() {
         bench.log.snapshots.reserved().unwrap()
             >= bench.log.reserve.snapshot_bytes(bench.space.snapshot_bytes())
     );
+}
+
+#[test]
+fn the_reserve_shrinks_with_the_state_but_not_while_the_state_is_unknown() {
+    let mut bench = Bench::new();
+    for (bytes, mebibytes) in [(32 << 20, 42), (0, 42), (24 << 20, 42), (4 << 20, 9)] {
+        bench.space.state_measured(0, bytes);
+        assert_eq!(bench.idle(), Prepared::Done);
+        assert_eq!(bench.log.snapshots.reserved().unwrap() >> 20, mebibytes);
+    }
 }

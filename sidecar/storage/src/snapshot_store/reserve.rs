@@ -61,6 +61,16 @@ impl SnapshotStore {
         Ok(self.fs.sync_dir(&self.dir).naming("sync the directory", &self.dir)?)
     }
 
+    /// Frees what is reserved beyond `bytes`.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn trim_reserve(&self, bytes: u64) -> Result<(), StoreError> {
+        let _alone = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
+        shrink(&*self.fs, &self.dir.join(RESERVE), self.reserved()?.saturating_sub(bytes))?;
+        Ok(())
+    }
+
     /// Begins a snapshot in the reserved space, after one from [`SnapshotStore::begin`] failed on a full disk.
     ///
     /// The unfinished file of the failed attempt is replaced.

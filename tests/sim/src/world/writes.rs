@@ -175,9 +175,9 @@ impl World {
         let Life::Member(running) = &mut process.life else { return Ok(()) };
         let Running { writer, snapshots, reserve, view, .. } = &mut **running;
         let now = Duration::from_micros(self.now);
-        let Ok(found) =
-            reserve.keep(now, (writer, snapshots.store()), view.size_bytes() + view.app_log().size_bytes())
-        else {
+        let file_bytes = snapshots.store().values().options().file_bytes;
+        let needed = outrigger_shell::reserve::needed_bytes(view, file_bytes);
+        let Ok(found) = reserve.keep(now, (writer, snapshots.store()), needed) else {
             return Err(Ending::Crash(boundary::APPEND));
         };
         let wakes_at = reserve.wakes_at();
