@@ -3,6 +3,7 @@
 //! It runs beside the node, so that a slow apply never stalls a heartbeat.
 
 use outrigger_mutants::mutant;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,11 +12,11 @@ use crate::dedup_windows::Windows;
 use crate::lease::{Grant, LeaseChange};
 use crate::log::ConfState;
 use crate::membership::Membership;
-use crate::mvcc::Answer;
+use crate::mvcc::{Answer, Command, DeclareLoss};
 use crate::snapshot::SnapshotHeader;
 use crate::state_machine::{ChunkSource, RestoreError, StateMachine};
-use crate::types::{ClusterId, Index, InstallEpoch, ProposalId, Term};
-use crate::values::Values;
+use crate::types::{ClusterId, Index, InstallEpoch, MemberId, ProposalId, Term};
+use crate::values::{ValueId, Values};
 
 /// A task for the applier; tasks run in order.
 #[derive(Clone, Debug)]
@@ -29,7 +30,7 @@ pub enum ApplyTask {
     },
     /// Replace the state with that of a snapshot file, publish it, and answer with an [`Applied`] of the snapshot's index.
     Install {
-        /// The epoch that begins with this snapshot.
+        /// The epoch that begins with this snapshot. It stays the same if only the state is replaced, and the log is kept.
         epoch: InstallEpoch,
         /// The file's header.
         header: SnapshotHeader,
@@ -142,6 +143,46 @@ pub struct Applied {
     pub leases: Vec<LeaseChange>,
 }
 
+/// The entry at which the applier waits for a value, or for a decision about it (ADR 15).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Blocked {
+    /// The entry's index.
+    pub index: Index,
+    /// The value; `None` if the entry was held before this process started.
+    pub value: Option<ValueId>,
+    /// See [`Command::is_decided_by_checksums`].
+    pub is_decided_by_checksums: bool,
+    /// The members at this entry. Later ones start from a later state, so they never apply it.
+    pub members: Vec<MemberId>,
+}
+
+/// The entries from a blocked one on. The node bounds them like any that wait for the applier.
+#[derive(Debug, Default)]
+pub struct Backlog {
+    items: VecDeque<ApplyItem>,
+    /// The entries that this member has promised to apply only as a later entry decides.
+    held: BTreeSet<Index>,
+    /// The first decision for each of these entries.
+    decisions: BTreeMap<Index, Bytes>,
+}
+
+impl Backlog {
+    fn extend(&mut self, items: Vec<ApplyItem>) {
+        for item in &items {
+            if let ApplyKind::Command { command, .. } = &item.kind
+                && let Some(loss) = DeclareLoss::of(command)
+            {
+                self.decisions.entry(Index(loss.entry)).or_insert_with(|| command.clone());
+            }
+        }
+        if self.items.is_empty() {
+            self.items = items.into();
+        } else {
+            self.items.extend(items);
+        }
+    }
+}
+
 /// Owns the state machine; lives on a thread or task of its own.
 #[derive(Debug)]
 pub struct Applier<S: StateMachine> {
@@ -151,15 +192,21 @@ pub struct Applier<S: StateMachine> {
     membership: Arc<Membership>,
     conf_state: Arc<ConfState>,
     windows: Windows,
+    backlog: Backlog,
+    blocked: Option<Blocked>,
+    supplied: Vec<(ValueId, Bytes)>,
 }
 
 impl<S: StateMachine<Answer: Into<Output>>> Applier<S> {
     /// Applies entries in order; items at or below the applied index are skipped (a snapshot covered them).
     ///
     /// Publish [`Applier::view`] with the returned index, and only then report the result to the node.
+    ///
+    /// It stops at a [blocked](Applier::blocked) entry, and keeps the rest for the next call.
     pub fn apply(&mut self, epoch: InstallEpoch, items: Vec<ApplyItem>) -> Applied {
         let mut results = Vec::with_capacity(items.len());
-        for ApplyItem { index, term, kind } in items {
+        self.backlog.extend(items);
+        while let Some(ApplyItem { index, term, kind }) = self.backlog.items.pop_front() {
             if index <= self.index {
                 continue;
             }
@@ -167,8 +214,17 @@ impl<S: StateMachine<Answer: Into<Output>>> Applier<S> {
                 ApplyKind::Command { id, command, is_awaited } => {
                     // An answer without a waiting caller is dropped at once: it may hold a view, and the next command would have
                     // to copy shared nodes.
-                    let answer = self.command((index, term), id, &command);
-                    results.extend(answer.filter(|_| is_awaited));
+                    match self.command((index, term), id, &command) {
+                        Ok(output) => {
+                            results.extend(output.filter(|_| is_awaited).map(|output| (id, output)))
+                        }
+                        Err(value) => {
+                            self.block(index, value, &command);
+                            let kind = ApplyKind::Command { id, command, is_awaited };
+                            self.backlog.items.push_front(ApplyItem { index, term, kind });
+                            break;
+                        }
+                    }
                 }
                 ApplyKind::Membership { membership, conf_state } => {
                     self.windows.retain(|id| membership.routes.contains_key(&id));
@@ -181,21 +237,43 @@ impl<S: StateMachine<Answer: Into<Output>>> Applier<S> {
             }
             self.index = index;
             self.term = term;
+            self.blocked = None;
+            self.supplied.clear();
         }
+        self.backlog.decisions.retain(|index, _| *index > self.index);
         Applied { epoch, index: self.index, results, leases: self.state.take_lease_changes() }
     }
 
-    fn command(&mut self, at: (Index, Term), id: ProposalId, command: &[u8]) -> Option<(ProposalId, Output)> {
+    /// The error is the value that the command waits for, if that is known.
+    fn command(
+        &mut self,
+        at: (Index, Term),
+        id: ProposalId,
+        command: &[u8],
+    ) -> Result<Option<Output>, Option<ValueId>> {
         if !self.membership.routes.contains_key(&id.member) {
-            return None;
+            return Ok(None);
         }
-        if mutant!(AppliedTwice) {
-            return Some((id, self.state.apply(at, command).into()));
+        if !self.windows.is_new(id) && !mutant!(AppliedTwice) {
+            return Ok(Some(Output::Duplicate));
         }
-        if !self.windows.note(id) {
-            return Some((id, Output::Duplicate));
+        let decision = self.backlog.decisions.get(&at.0).map(|decision| &**decision);
+        if decision.is_none() && self.backlog.held.contains(&at.0) && !mutant!(HoldIgnored) {
+            return Err(None);
         }
-        Some((id, self.state.apply(at, command).into()))
+        let answer = self.state.try_apply(at, command, &self.supplied, decision)?;
+        self.windows.note(id);
+        Ok(Some(answer.into()))
+    }
+
+    fn block(&mut self, index: Index, value: Option<ValueId>, command: &[u8]) {
+        self.blocked = Some(Blocked {
+            index,
+            value: value.or_else(|| self.blocked.take()?.value),
+            is_decided_by_checksums: Command::from_bytes(command)
+                .is_some_and(|command| command.is_decided_by_checksums()),
+            members: self.membership.routes.keys().copied().collect(),
+        });
     }
 }
 
@@ -211,6 +289,9 @@ impl<S: StateMachine> Applier<S> {
             membership,
             conf_state: Arc::default(),
             windows: Windows::default(),
+            backlog: Backlog::default(),
+            blocked: None,
+            supplied: Vec::new(),
         }
     }
 
@@ -243,7 +324,45 @@ impl<S: StateMachine> Applier<S> {
             membership: Arc::new(membership),
             conf_state: Arc::new(header.conf_state.clone()),
             windows,
+            backlog: Backlog::default(),
+            blocked: None,
+            supplied: Vec::new(),
         })
+    }
+
+    /// The entry at which the last [`Applier::apply`] stopped, if it did.
+    #[must_use]
+    pub const fn blocked(&self) -> Option<&Blocked> {
+        self.blocked.as_ref()
+    }
+
+    /// The size of the commands that wait behind it.
+    #[must_use]
+    pub fn backlog_bytes(&self) -> u64 {
+        let bytes = |item: &ApplyItem| {
+            if let ApplyKind::Command { command, .. } = &item.kind { command.len() as u64 } else { 0 }
+        };
+        self.backlog.items.iter().map(bytes).sum()
+    }
+
+    /// Gives the blocked entry a value from another member.
+    pub fn supply(&mut self, id: ValueId, value: Bytes) {
+        self.supplied.push((id, value));
+    }
+
+    /// From now on, this entry is applied only as a later entry decides, even if its values can be read.
+    pub fn hold(&mut self, index: Index) {
+        self.backlog.held.insert(index);
+    }
+
+    /// Decides an entry without the log. No member may continue from the resulting state.
+    pub fn decide(&mut self, loss: DeclareLoss) {
+        self.backlog.decisions.insert(Index(loss.entry), Command::from(loss).encode_to_bytes());
+    }
+
+    /// Exchanges the waiting entries, to carry them over to the applier of an installed snapshot.
+    pub fn replace_backlog(&mut self, backlog: Backlog) -> Backlog {
+        std::mem::replace(&mut self.backlog, backlog)
     }
 
     /// A view of the present state, in O(1).

@@ -92,6 +92,18 @@ impl Windows {
         window.note(id.sequence)
     }
 
+    /// Whether [`Windows::note`] would accept the proposal.
+    pub(crate) fn is_new(&self, id: ProposalId) -> bool {
+        let Some(window) = self.members.get(&id.member).filter(|window| id.boot <= window.boot) else {
+            return id.sequence > 0;
+        };
+        let is_used = window.floor > 0 || !window.above.is_empty();
+        id.boot == window.boot
+            && (id.nonce == window.nonce || !is_used)
+            && id.sequence > window.floor
+            && !window.above.contains(&id.sequence)
+    }
+
     /// Drops the windows of removed members.
     pub(crate) fn retain(&mut self, is_member: impl Fn(MemberId) -> bool) {
         self.members.retain(|id, _| is_member(*id));

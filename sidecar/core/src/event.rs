@@ -66,6 +66,8 @@ pub enum Event {
     Applied(Applied),
     /// The applier has no result yet, but is working on its task: it is not stalled.
     ApplierBusy,
+    /// The applier cannot continue without a value. It repeats this while it waits.
+    ApplierWaits(ValueWait),
     /// The answer to [`crate::applier::ApplyTask::ReadLeases`].
     LeasesRead {
         /// The task's term.
@@ -154,6 +156,17 @@ pub enum Event {
 pub struct Damage {
     /// The last entry up to the end of the damaged WAL segments, or 0. No entry up to it is kept below a snapshot.
     pub wal_through: Index,
+}
+
+/// What a waiting applier has found out from its peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ValueWait {
+    /// The entry that needs the value.
+    pub index: Index,
+    /// A peer that has applied the entry, and whose state is to replace this member's.
+    pub source: Option<MemberId>,
+    /// The peers whose appliers wait too.
+    pub waiting_peers: Vec<MemberId>,
 }
 
 /// How a snapshot's stream ended.

@@ -18,8 +18,10 @@ impl Level {
     /// The level of release c27cb4c8, which is closed too. It adds automatic compactions with a summary, users and roles, the time, seed,
     /// reserve and skipping of application commands, value files, and snapshot formats 2 and 3.
     pub const SECOND: Self = Self(2);
+    /// Adds lost values and snapshot format 4.
+    pub const THIRD: Self = Self(3);
     /// The highest level that this build understands.
-    pub const UNDERSTOOD: Self = Self::SECOND;
+    pub const UNDERSTOOD: Self = Self::THIRD;
 
     /// Converts the number of the wire and disk formats, in which an absent number means [`Level::ZERO`].
     #[must_use]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::lease::{Grant, LeaseChange};
 use crate::level::Level;
 use crate::types::{Index, Term};
-use crate::values::Values;
+use crate::values::{ValueId, Values};
 
 /// Why a snapshot could not be restored.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +35,9 @@ pub enum RestoreError {
 pub type ChunkSource<'a> =
     &'a mut dyn Iterator<Item = Result<Bytes, Box<dyn std::error::Error + Send + Sync>>>;
 
+/// Values that were fetched for the entry that waits for them.
+pub type Supplied = [(ValueId, Bytes)];
+
 /// A deterministic state machine: equal commands in equal order give equal state and equal answers.
 pub trait StateMachine: Sized + Send + 'static {
     /// An immutable view of the state, taken in O(1), that reads and snapshots use while applying goes on.
@@ -46,6 +49,20 @@ pub trait StateMachine: Sized + Send + 'static {
 
     /// Applies the command of the entry at this index, of this term. Never fails: a refusal is an answer.
     fn apply(&mut self, at: (Index, Term), command: &[u8]) -> Self::Answer;
+
+    /// As [`StateMachine::apply`], for a member whose disk may be damaged. `decision` is the later command that decides this one.
+    ///
+    /// # Errors
+    /// The value without which the outcome is unknown. The state is unchanged.
+    fn try_apply(
+        &mut self,
+        at: (Index, Term),
+        command: &[u8],
+        _supplied: &Supplied,
+        _decision: Option<&[u8]>,
+    ) -> Result<Self::Answer, ValueId> {
+        Ok(self.apply(at, command))
+    }
 
     /// Sets the cluster's feature level, which applies to later commands and snapshots.
     fn set_level(&mut self, _level: Level) {}
@@ -79,6 +96,8 @@ pub trait StateMachine: Sized + Send + 'static {
     }
 
     /// The view's bytes in chunks of at most 256 KiB each, produced one at a time: the whole is never in memory.
+    ///
+    /// The chunks end early at a value that cannot be read, and [`StateMachine::restore`] then rejects them.
     fn snapshot_chunks(view: &Self::View) -> Box<dyn Iterator<Item = Bytes> + Send + '_>;
 
     /// Rebuilds the state from the chunks that [`StateMachine::snapshot_chunks`] gave.

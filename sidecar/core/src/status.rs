@@ -93,7 +93,9 @@ pub struct Stall {
     pub wal: bool,
     /// Committed entries were not applied.
     pub applier: bool,
-    /// Clients should use another member: a healthy quorum exists, or there was no progress for 30 timeouts.
+    /// A read of a value file is overdue.
+    pub reads: bool,
+    /// Clients should use another member: reads hang, a healthy quorum exists, or there was no progress for 30 timeouts.
     pub is_unhealthy: bool,
 }
 
@@ -162,6 +164,8 @@ pub struct NodeStatus {
     pub shortage: Shortage,
     /// Whether the WAL or the applier is stalled.
     pub stall: Stall,
+    /// The entry at which the applier waits for a damaged value.
+    pub awaited_value: Option<Index>,
     /// Whether it leads, and no majority can write without a disk that is full: what grows the state is refused.
     pub needs_full_disk: bool,
     /// The member with the highest memory pressure, if any has some. Only a leader knows of other members.

@@ -9,6 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+/// The file ID of a value that a received snapshot did not contain. No file has it, so reading the value repairs it.
+pub const NO_FILE: u64 = 0;
+
 /// The bytes of one value in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
@@ -29,7 +32,7 @@ impl Extent {
 }
 
 /// Identifies the value of one version of a key on every member.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValueId {
     /// The key.
     pub key: Bytes,
@@ -67,25 +70,45 @@ pub struct ValueRef<'a> {
     pub owner: &'a dyn Owner,
 }
 
-/// A state of the keyspace, as a source of values for repairs.
-pub trait Copies: Send + Sync + Debug {
-    /// The revision of its last write.
-    fn last_revision(&self) -> i64;
+/// Why a value was not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoCopy {
+    /// The copy is damaged, or all are, depending on who was asked.
+    #[error("is lost, because no member has an intact copy: overwrite or delete the key")]
+    Lost,
+    /// A later attempt may succeed.
+    #[error(
+        "cannot be read from this member's disk, and no other member supplied it: retry, or use another member"
+    )]
+    NotNow,
+    /// A compaction has dropped the version.
+    #[error("was compacted while it was being read: retry")]
+    Compacted,
+}
 
-    /// Its copy of a value, unless that is damaged or gone. A copy may outlive its compaction for a moment. May block.
-    fn copy_of(&self, id: &ValueId) -> Option<Bytes>;
+/// A value that could neither be read nor repaired.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the value of key \"{}\" at revision {} {cause}", shown(&id.key), id.revision)]
+pub struct Unreadable {
+    /// The value.
+    pub id: Box<ValueId>,
+    /// The reason.
+    pub cause: NoCopy,
+}
 
-    /// Whether a compaction has dropped this version.
-    fn has_compacted(&self, id: &ValueId) -> bool;
-
-    /// The same state for another thread.
-    fn share(&self) -> Arc<dyn Copies>;
+/// A key as escaped text that fits into a gRPC status, which clients limit to 8 KiB.
+fn shown(key: &[u8]) -> String {
+    const MAX_BYTES: usize = 512;
+    let (start, rest) = key.split_at(key.len().min(MAX_BYTES));
+    let text = str::from_utf8(start)
+        .map_or_else(|_| start.escape_ascii().to_string(), |text| text.escape_debug().to_string());
+    if rest.is_empty() { text } else { text + "..." }
 }
 
 /// Whether a read may wait for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It may, and so always returns its bytes.
+    /// It may, and so returns its bytes or an error.
     Blocking,
     /// It returns nothing instead.
     NonBlocking,
@@ -105,50 +128,60 @@ pub struct Progress {
 pub struct CacheSlot(pub u32);
 
 /// Reads the values of one file, and verifies each checksum.
-///
-/// A blocking read repairs a damaged value. If it cannot, it does not return: the member can neither apply nor serve without the value.
 pub trait ValueSource: Send + Sync + Debug {
-    /// Reads a value through the cache, and updates its slot. May block.
+    /// Reads a value through the cache, and updates its slot. A damaged value is repaired. May block.
     ///
-    /// The applier passes its `view`, from which the member serves the repairs of its peers while the applier waits for its own.
-    fn read(&self, value: ValueRef<'_>, slot: &mut CacheSlot, view: Option<&dyn Copies>) -> Bytes;
-
-    /// Reads a value for a pass over the whole keyspace, without caching it. May block.
-    fn read_once(&self, value: ValueRef<'_>) -> Bytes;
-
-    /// As [`ValueSource::read_once`], for a caller that can try again: returns `None` if no copy is reachable now.
-    fn read_unless_unreachable(&self, value: ValueRef<'_>) -> Option<Bytes> {
-        Some(self.read_once(value))
-    }
-
-    /// Looks for damage in a value that nobody has asked for. May block.
-    fn verify(&self, value: ValueRef<'_>) {
-        self.read_once(value);
-    }
+    /// # Errors
+    /// When no member supplies a damaged value.
+    fn read(&self, value: ValueRef<'_>, slot: &mut CacheSlot) -> Result<Bytes, NoCopy>;
 
     /// As [`ValueSource::read`], but returns `None` instead of waiting for the disk or a repair.
     fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes>;
 
-    /// As [`ValueSource::read_once`], but returns `None` instead of repairing the value.
-    fn read_if_intact(&self, extent: Extent) -> Option<Bytes> {
-        self.try_read(extent, &mut CacheSlot::default())
+    /// Reads this member's copy past the cache, without a repair. May block.
+    ///
+    /// # Errors
+    /// [`NoCopy::NotNow`] if the disk hangs or the WAL still has the value, and otherwise [`NoCopy::Lost`].
+    fn read_local(&self, extent: Extent) -> Result<Bytes, NoCopy>;
+
+    /// Reads a value for a pass over the whole keyspace, without caching it. May block.
+    ///
+    /// # Errors
+    /// As [`ValueSource::read`].
+    fn read_once(&self, value: ValueRef<'_>) -> Result<Bytes, NoCopy> {
+        self.read_local(value.extent)
+    }
+
+    /// Looks for damage in a value that nobody has asked for, past the page cache. May block.
+    fn verify(&self, value: ValueRef<'_>) {
+        drop(self.read_local(value.extent));
+    }
+
+    /// Whether reads of this file are known to fail.
+    fn is_suspect(&self) -> bool {
+        false
     }
 
     /// Reads the `len` bytes after `progress`, and advances it. The last part is returned only if all parts were intact.
+    ///
+    /// # Errors
+    /// As [`ValueSource::read`].
     fn read_part(
         &self,
         value: ValueRef<'_>,
         progress: &mut Progress,
         len: u32,
         access: Access,
-    ) -> Option<Bytes> {
+    ) -> Result<Option<Bytes>, NoCopy> {
         let value = match access {
-            Access::Blocking => self.read_once(value),
-            Access::NonBlocking => self.try_read(value.extent, &mut CacheSlot::default())?,
+            Access::Blocking => Some(self.read_once(value)?),
+            Access::NonBlocking => self.try_read(value.extent, &mut CacheSlot::default()),
         };
-        let start = progress.bytes as usize;
-        progress.bytes += len;
-        Some(value.slice(start..progress.bytes as usize))
+        Ok(value.map(|value| {
+            let start = progress.bytes as usize;
+            progress.bytes += len;
+            value.slice(start..progress.bytes as usize)
+        }))
     }
 }
 

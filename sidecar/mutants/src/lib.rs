@@ -84,6 +84,24 @@ mutants! {
     ValueFilesNotPinned = "value-files-not-pinned",
     /// a value is served without a look at its checksum
     ValueChecksumIgnored = "value-checksum-ignored",
+    /// a peer's copy of a value is stored without a look at its checksum
+    RepairUnchecked = "repair-unchecked",
+    /// no snapshot follows a repair
+    RepairNotPersisted = "repair-not-persisted",
+    /// an applier fails a transaction on its own when it cannot read a value
+    FailsWithoutValue = "fails-without-value",
+    /// a member keeps waiting for a value that its peers have compacted
+    StateNotReplaced = "state-not-replaced",
+    /// a value counts as lost although a member has not responded
+    SilentMemberLacksValue = "silent-member-lacks-value",
+    /// a transaction fails although a member that may have applied it has not responded
+    SilentMemberHolds = "silent-member-holds",
+    /// a transaction fails although an earlier process may have applied it
+    ReplayedEntryFails = "replayed-entry-fails",
+    /// a held entry is applied as soon as its value can be read
+    HoldIgnored = "hold-ignored",
+    /// a restart forgets that an entry is held
+    HoldNotDurable = "hold-not-durable",
     /// values go to files while a rollback to feature level 1 is still possible
     ValuesStoredBelowLevel = "values-stored-below-level",
     /// a vote is not written down

@@ -5,18 +5,19 @@ use std::sync::Arc;
 
 use outrigger_core::applier::{Applier, ApplyTask};
 use outrigger_core::error::Fatal;
-use outrigger_core::level::Level;
-use outrigger_core::log::{ConfState, Recovered as RecoveredLog, Seed};
+
+use outrigger_core::log::{Recovered as RecoveredLog, Seed};
 use outrigger_core::mvcc::KeySpace;
-use outrigger_core::node::{Buffers, Node, NodeConfig};
+use outrigger_core::node::{Node, NodeConfig};
 use outrigger_core::rebuild::{Rebuild, forms};
-use outrigger_core::roster::Route;
+
 use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::types::{ClusterId, Index};
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::snapshot_store::{SnapshotStore, ValueOptions};
 use outrigger_storage::{LogReader, OpenError, OpenReport, Opened, ReadError, Wal, WalOptions, Writer};
 
+use crate::repair::Unblocker;
 use crate::snapshots::{SnapshotError, Snapshots};
 
 /// Bytes of entries read back at once.
@@ -45,6 +46,16 @@ pub enum RecoveryError {
         /// The index after the last one.
         end: Index,
     },
+    /// The state of a stopped member is incomplete.
+    #[error(
+        "{values} keys have damaged values, and {transactions} transactions depend on one: use another member's volume, or export the rest with `outrigger snapshot export --skip-damaged`"
+    )]
+    DamagedValues {
+        /// The current values that cannot be read.
+        values: usize,
+        /// The entries whose outcome is unknown.
+        transactions: usize,
+    },
     /// A committed entry does not decode, or does not fit the state.
     #[error("the WAL cannot be replayed")]
     Rebuild(#[from] Fatal),
@@ -72,8 +83,10 @@ impl RecoveryError {
 pub struct Recovered {
     /// Ready to run.
     pub node: Node,
-    /// The state machine, applied up to the persisted commit index.
+    /// The state machine, applied up to the persisted commit index, or up to an entry that needs a damaged value.
     pub applier: Applier<KeySpace>,
+    /// Gets the applier past such entries.
+    pub unblocker: Unblocker,
     /// Appends at the log's end.
     pub writer: Writer,
     /// Reads entries back.
@@ -105,13 +118,10 @@ pub fn recover(
     store.discard_unmarked(opened.recovered.snapshot.as_ref()).map_err(SnapshotError::from)?;
     let log = opened.recovered.clone();
     let seeds = log.seeds.clone();
-    if let Some(mark) = &log.snapshot {
-        let ConfState { voters, learners, .. } =
-            Snapshots::new(store.clone()).header(mark.into())?.conf_state;
-        store.values().open_damaged_files(voters.len() + learners.len() > 1);
-    }
+    let unblocker =
+        Unblocker::new(config.own.id, store.clone(), log.last_index).map_err(SnapshotError::from)?;
     let restored = restore(&opened, &store, config.cluster)?;
-    store.values().open_damaged_files(false);
+
     let (rebuild, applier) = replay(&mut opened, restored, config)?;
     let wanted = rebuild.tail_wanted();
     let (mut tail, mut next) = (Vec::new(), wanted.start);
@@ -123,32 +133,40 @@ pub fn recover(
         next = last.index.next();
         tail.extend(entries);
     }
-    let node = rebuild.into_node(tail)?;
+    let mut node = rebuild.into_node(tail)?;
+    if applier.blocked().is_some() {
+        node.blocked_in_replay(applier.applied(), applier.backlog_bytes());
+    }
     let Opened { writer, reader, report, .. } = opened;
-    Ok(Recovered { node, applier, writer, reader, store, seeds, report, log })
+    Ok(Recovered { node, applier, unblocker, writer, reader, store, seeds, report, log })
 }
 
 /// The state in the log's snapshot; the empty state if it has none.
-struct Restored {
+pub(crate) struct Restored {
     header: Option<SnapshotHeader>,
     applier: Applier<KeySpace>,
 }
 
-fn restore(opened: &Opened, store: &SnapshotStore, cluster: ClusterId) -> Result<Restored, SnapshotError> {
+pub(crate) fn restore(
+    opened: &Opened,
+    store: &SnapshotStore,
+    cluster: ClusterId,
+) -> Result<Restored, SnapshotError> {
     let snapshots = Snapshots::new(store.clone());
     let header = match &opened.recovered.snapshot {
         Some(mark) => Some(snapshots.header(mark.into())?),
         None => None,
     };
-    let applier = match &header {
+    let mut applier = match &header {
         Some(header) => snapshots.restore(header)?,
         None => Applier::empty(cluster, KeySpace::default()),
     };
+    store.holds()?.into_keys().for_each(|index| applier.hold(index));
     Ok(Restored { header, applier })
 }
 
 /// Applies the committed entries after the log's snapshot.
-fn replay(
+pub(crate) fn replay(
     opened: &mut Opened,
     Restored { header, mut applier }: Restored,
     config: NodeConfig,
@@ -162,12 +180,17 @@ fn replay(
         let entries = opened.reader.read(wanted.clone(), CHUNK_BYTES)?;
         match rebuild.apply(entries)? {
             ApplyTask::Entries { epoch, items } => {
-                for item in items {
+                let mut items = items.into_iter();
+                while applier.blocked().is_none()
+                    && let Some(item) = items.next()
+                {
                     // The callers are gone since the restart: drop the results.
                     drop(applier.apply(epoch, vec![item]));
                     // The next entries may have been accepted only because a compaction had freed its memory.
                     while applier.tidy() {}
                 }
+                // A blocked entry is tried again with each chunk, which may have its decision.
+                drop(applier.apply(epoch, items.collect()));
             }
             ApplyTask::Install { .. } | ApplyTask::TakeSnapshot | ApplyTask::ReadLeases { .. } => {}
         }
@@ -175,70 +198,6 @@ fn replay(
             return Err(RecoveryError::Gap { first: wanted.start, end: wanted.end });
         }
     }
-}
-
-/// The state with every entry of the log, known to be committed or not: members that are gone may have acknowledged the last ones.
-///
-/// Blocks. No member may ever go on from this state, which another log may contradict; it is for a new cluster.
-///
-/// # Errors
-/// [`RecoveryError`].
-pub fn last_state(
-    fs: Arc<dyn FileSystem>,
-    dir: &Path,
-    options: WalOptions,
-) -> Result<Applier<KeySpace>, RecoveryError> {
-    let mut opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
-    let last = opened.recovered.last_index;
-    let commit = &mut opened.recovered.hard_state.commit;
-    *commit = last.max(*commit);
-    replay_offline(&SnapshotStore::new(fs, dir, options.cluster).with_scratch(), &options, opened)
-}
-
-/// What the log holds, and the state at its persisted commit index. Blocks.
-///
-/// # Errors
-/// [`RecoveryError`].
-pub fn committed_state(
-    fs: Arc<dyn FileSystem>,
-    dir: &Path,
-    options: WalOptions,
-) -> Result<(RecoveredLog, Applier<KeySpace>), RecoveryError> {
-    let opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
-    Ok((
-        opened.recovered.clone(),
-        replay_offline(&SnapshotStore::new(fs, dir, options.cluster).with_scratch(), &options, opened)?,
-    ))
-}
-
-fn replay_offline(
-    store: &SnapshotStore,
-    options: &WalOptions,
-    mut opened: Opened,
-) -> Result<Applier<KeySpace>, RecoveryError> {
-    let cluster = options.cluster;
-    // No node is made of it: of these settings, only the cluster and the level are looked at.
-    let config = NodeConfig {
-        cluster,
-        own: Route { id: options.member, ..Route::default() },
-        nonce: 1,
-        boot: 1,
-        election_ticks: 1,
-        ticks_per_second: 1,
-        max_pending: 1,
-        max_command_bytes: 0,
-        max_forwarded_bytes: 0,
-        snapshot_every_bytes: u64::MAX,
-        understands: Level::UNDERSTOOD,
-        raise_level_after_ticks: 0,
-        trailing_bytes: 0,
-        buffers: Buffers::FULL,
-    };
-    let restored = restore(&opened, store, cluster)?;
-    // Before the replay: a command that reads a damaged value cannot return an error.
-    store.values().verify(&restored.applier.view()).map_err(SnapshotError::from)?;
-    let (_, applier) = replay(&mut opened, restored, config)?;
-    Ok(applier)
 }
 
 /// Whether the log, or the snapshot that it continues from, has the entry that forms the cluster, applied or not.

@@ -11,6 +11,7 @@ use outrigger_storage::WalOptions;
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::identity::{DataDir, IdentityError, retired_path};
 
+use crate::offline;
 use crate::recovery::{self, RecoveryError};
 
 /// What a volume holds of a retired cluster.
@@ -87,7 +88,7 @@ impl Retired {
     /// [`RetiredError`].
     pub fn inspect(&self) -> Result<Survivor, RetiredError> {
         let (dir, options) = self.locate()?;
-        let (log, state) = recovery::committed_state(Arc::clone(&self.fs), &dir, options.clone())?;
+        let (log, state) = offline::committed_state(Arc::clone(&self.fs), &dir, options.clone())?;
         let (member, header) = (options.member, state.header());
         // A member that had only begun to join would give an empty cluster.
         if !header.is_formed() && !recovery::is_forming(Arc::clone(&self.fs), &dir, options)? {
@@ -110,7 +111,7 @@ impl Retired {
     /// [`RetiredError`].
     pub fn last_state(&self) -> Result<(MemberId, Applier<KeySpace>), RetiredError> {
         let (dir, options) = self.locate()?;
-        Ok((options.member, recovery::last_state(Arc::clone(&self.fs), &dir, options)?))
+        Ok((options.member, offline::last_state(Arc::clone(&self.fs), &dir, options)?.whole()?))
     }
 
     fn locate(&self) -> Result<(PathBuf, WalOptions), RetiredError> {

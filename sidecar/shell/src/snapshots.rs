@@ -8,6 +8,7 @@ use outrigger_core::applier::Applier;
 use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::{HeaderError, SnapshotHeader};
 use outrigger_core::state_machine::{RestoreError, StateMachine};
+use outrigger_core::values::Unreadable;
 use outrigger_storage::snapshot_store::{
     Outgoing, SnapshotId, SnapshotStore, SnapshotWriter, StoreError, ValueList,
 };
@@ -46,6 +47,7 @@ impl SnapshotError {
                 | StoreError::Damaged { .. }
                 | StoreError::DamagedValues { .. }
                 | StoreError::MissingValues { .. }
+                | StoreError::Unreadable(_)
                 | StoreError::Version { .. }
                 | StoreError::OtherCluster { .. }
                 | StoreError::OtherSnapshot { .. }
@@ -103,7 +105,7 @@ impl Snapshots {
         header: &SnapshotHeader,
         chunks: impl Fn() -> C,
     ) -> Result<u64, SnapshotError> {
-        self.write_while(header, &ValueList::default(), chunks, |_| Ok(()))
+        self.write_while(header, &ValueList::default(), || chunks().map(Ok), |_| Ok(()))
     }
 
     /// As [`Snapshots::write`], for a member's own state: stored values stay in their files, and sparse value files are emptied.
@@ -127,7 +129,7 @@ impl Snapshots {
         self.write_while(header, &values, chunks, |file| go_on(Some(file)))
     }
 
-    fn write_while<C: Iterator<Item = Bytes>>(
+    fn write_while<C: Iterator<Item = Result<Bytes, Unreadable>>>(
         &self,
         header: &SnapshotHeader,
         values: &ValueList,
@@ -139,7 +141,7 @@ impl Snapshots {
             let mut file = begun?;
             for chunk in chunks() {
                 go_on(&mut file)?;
-                file.chunk(&chunk)?;
+                file.chunk(&chunk.map_err(StoreError::from)?)?;
             }
             go_on(&mut file)?;
             Ok(file.finish()?.len)
@@ -206,6 +208,7 @@ impl Snapshots {
         for rest in chunks {
             rest.map_err(|source| RestoreError::Source { chunk: usize::MAX, source })?;
         }
+        self.store().values().restored();
         Ok(applier)
     }
 

@@ -1,10 +1,4 @@
-//! When value files are damaged or waste so much disk space that a snapshot is due, however short the WAL is.
-
-use std::time::Duration;
-
-/// A snapshot may fail to repair damage. The time until the next request doubles between these bounds.
-const MIN_DAMAGE_INTERVAL: Duration = Duration::from_secs(10);
-const MAX_DAMAGE_INTERVAL: Duration = Duration::from_secs(3600);
+//! When value files waste so much disk space that a snapshot is due, however short the WAL is.
 
 /// The disk space of a member's values.
 #[derive(Clone, Copy, Debug)]
@@ -64,38 +58,9 @@ impl Copies {
     }
 }
 
-/// Damaged files: only a snapshot makes their repair durable.
-#[derive(Debug, Default)]
-pub struct Damage {
-    next_request: Duration,
-    interval: Duration,
-}
-
-impl Damage {
-    /// Whether to request a snapshot at `now`, which is the time since the member's start.
-    pub fn is_snapshot_due(&mut self, damaged_files: usize, now: Duration) -> bool {
-        let is_due = damaged_files > 0 && now >= self.next_request;
-        if is_due {
-            self.interval = (2 * self.interval).clamp(MIN_DAMAGE_INTERVAL, MAX_DAMAGE_INTERVAL);
-            self.next_request = now + self.interval;
-        } else if damaged_files == 0 {
-            *self = Self::default();
-        }
-        is_due
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn damage_requests_a_snapshot_at_once_and_less_often_while_it_lasts() {
-        let mut damage = Damage::default();
-        let due = [(0, 1), (1, 2), (1, 11), (2, 12), (1, 31), (1, 32), (0, 33), (1, 34)]
-            .map(|(files, seconds)| damage.is_snapshot_due(files, Duration::from_secs(seconds)));
-        assert_eq!(due, [false, true, false, true, false, true, false, true]);
-    }
 
     #[test]
     fn a_snapshot_is_requested_once_after_many_values_were_copied() {

@@ -99,6 +99,9 @@ pub(super) enum AskVerb {
         #[arg(long)]
         wait: bool,
     },
+    /// Values that the member can neither read nor repair: list, confirm
+    #[command(subcommand)]
+    Lost(LostVerb),
     /// Inspect the WAL offline: dump
     #[command(subcommand)]
     Wal(WalVerb),
@@ -114,6 +117,7 @@ impl AskVerb {
             self,
             Self::Drain
                 | Self::Scrub { .. }
+                | Self::Lost(_)
                 | Self::App(_)
                 | Self::Snapshot(SnapshotVerb::Save { .. } | SnapshotVerb::Stage(_))
         )
@@ -243,6 +247,9 @@ pub(super) enum SnapshotVerb {
         /// With `-`: wait for a line on standard input first, so that a client that attaches later misses no output. Do not use it as a container's command: the file would go to the log
         #[arg(long)]
         when_asked: bool,
+        /// Leave out the keys whose values are damaged, and list them, instead of failing
+        #[arg(long)]
+        skip_damaged: bool,
     },
     /// Upload a snapshot to a member with an empty disk, to bootstrap a cluster from it
     Stage(StageFileArgs),
@@ -251,6 +258,16 @@ pub(super) enum SnapshotVerb {
         /// The file; gzip and zip are decompressed into TMPDIR
         file: PathBuf,
     },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum LostVerb {
+    /// List the lost keys, and those that only an unreachable member may still have
+    List,
+    /// Declare the values lost that no reachable member has
+    ///
+    /// A transaction that waits for one is decided without it. If it compares the value with < or >, it fails, even if it was acknowledged before a restart.
+    Confirm,
 }
 
 #[derive(Debug, Args)]

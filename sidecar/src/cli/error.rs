@@ -156,6 +156,9 @@ pub(super) enum CliError {
     /// The member ended with an error.
     #[error("{0:#}")]
     Member(anyhow::Error),
+    /// `lost confirm` left values or an entry undecided; the text says why.
+    #[error("the loss is not decided yet: {0}")]
+    LossUndecided(String),
     /// The log has damage that no crash can cause.
     #[error("the WAL in {dir:?} is damaged, and a member would halt on it: {}; give that member an empty volume, and it gets the data from the others", damages.join("; "))]
     Damaged {
@@ -253,6 +256,7 @@ impl CliError {
             | Self::Directory(_)
             | Self::Recovery(_)
             | Self::NotSkipped { .. }
+            | Self::LossUndecided(_)
             | Self::SaveTimedOut(_)
             | Self::Disk(_) => 1,
         }
@@ -300,6 +304,7 @@ impl CliError {
             | Self::Directory(_)
             | Self::Recovery(_)
             | Self::NotSkipped { .. }
+            | Self::LossUndecided(_)
             | Self::ScrubInterrupted(_)
             | Self::Unrepaired { .. }
             | Self::SaveTimedOut(_)

@@ -12,10 +12,17 @@ use crate::cli::output::{Format, Output};
 ///
 /// # Errors
 /// As for a file; and when nobody asks, or nobody reads any more.
-pub(super) fn to_stdout(dir: &Path, work: &Path, when_asked: bool) -> Result<(), CliError> {
+pub(super) fn to_stdout(
+    dir: &Path,
+    work: &Path,
+    when_asked: bool,
+    skip_damaged: bool,
+) -> Result<(), CliError> {
     let path = work.join("export.db");
-    // Standard output is the file's: what is said of it goes to nobody.
-    snapshot::export(dir, &path, &mut Output::to(Box::new(io::sink()), Format::Table))?;
+    // Standard output has the file, so the skipped keys go to standard error.
+    let mut report =
+        Output::to(if skip_damaged { Box::new(io::stderr()) } else { Box::new(io::sink()) }, Format::Table);
+    snapshot::export(dir, &path, skip_damaged, &mut report)?;
     let failed = |source| CliError::File { path: path.clone(), done: "read", source };
     let mut file = File::open(&path).map_err(failed)?;
     // The open file stays until it is read: nothing is left behind, however this ends.

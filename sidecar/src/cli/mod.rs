@@ -13,6 +13,7 @@ mod export;
 mod failover;
 mod kv;
 mod lease;
+mod lost;
 mod member;
 mod metadata;
 pub mod output;
@@ -34,7 +35,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 pub use args::Cli;
-use args::{AskVerb, MemberVerb, MetadataVerb, RetiredVerb, SnapshotVerb, Verb, WalVerb};
+use args::{AskVerb, LostVerb, MemberVerb, MetadataVerb, RetiredVerb, SnapshotVerb, Verb, WalVerb};
 use clap::CommandFactory as _;
 use connect::Endpoints;
 use error::CliError;
@@ -126,11 +127,11 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         }
         AskVerb::Metadata(MetadataVerb::Delete { key }) => metadata::delete(endpoints, key, output).await,
         AskVerb::Snapshot(SnapshotVerb::Save { file }) => snapshot::save(endpoints, &file, output).await,
-        AskVerb::Snapshot(SnapshotVerb::Export { dir, file, work_dir, when_asked }) => {
+        AskVerb::Snapshot(SnapshotVerb::Export { dir, file, work_dir, when_asked, skip_damaged }) => {
             if file.as_os_str() == "-" {
-                return export::to_stdout(&dir, &work_dir, when_asked);
+                return export::to_stdout(&dir, &work_dir, when_asked, skip_damaged);
             }
-            snapshot::export(&dir, &file, output)
+            snapshot::export(&dir, &file, skip_damaged, output)
         }
         AskVerb::Snapshot(SnapshotVerb::Stage(args)) => stage_file::stage(endpoints, &args, output).await,
         AskVerb::Snapshot(SnapshotVerb::Status { file }) => snapshot::status(&file, output),
@@ -139,6 +140,7 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         AskVerb::Retired(RetiredVerb::List(at)) => retired::list(&at.data_dir, output),
         AskVerb::Retired(RetiredVerb::Delete(at)) => retired::delete(&at.data_dir, output),
         AskVerb::Scrub { wait } => scrub::run(endpoints, wait, output).await,
+        AskVerb::Lost(verb) => lost::run(endpoints, matches!(verb, LostVerb::Confirm), output).await,
         AskVerb::Drain => member::drain(endpoints, output).await,
         AskVerb::Wal(WalVerb::Dump { dir }) => wal_dump::dump(&dir, output),
     }

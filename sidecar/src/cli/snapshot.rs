@@ -11,7 +11,7 @@ use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::{Index, MemberId, Term};
 use outrigger_proto::v1;
 use outrigger_proto::v1::admin_client::AdminClient;
-use outrigger_shell::recovery;
+use outrigger_shell::offline;
 use outrigger_storage::WalOptions;
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::identity::DataDir;
@@ -23,6 +23,7 @@ use tonic::transport::Channel;
 
 use super::connect::{Asked, Endpoints};
 use super::error::CliError;
+use super::lost;
 use crate::cli::output::{Format, Output};
 use crate::etcd_file::{self, Found, Origin};
 use crate::lifecycle::draw;
@@ -62,17 +63,30 @@ pub(super) async fn receive(
     draft.finish(total)
 }
 
-pub(super) fn export(dir: &Path, path: &Path, output: &mut Output) -> Result<(), CliError> {
+pub(super) fn export(
+    dir: &Path,
+    path: &Path,
+    skip_damaged: bool,
+    output: &mut Output,
+) -> Result<(), CliError> {
     let fs = RealFs::shared();
     let owner = owner(dir)?;
     let progress = Progress::start("Exporting");
     // Opening the directory locks it, so that no member runs on it meanwhile.
     let opened = DataDir::open(Arc::clone(&fs), dir, MemberId(draw()))?;
     let options = WalOptions { must_exist: true, ..WalOptions::new(owner.cluster, owner.member) };
-    let state = recovery::last_state(fs, dir, options)?;
+    let salvaged = offline::last_state(fs, dir, options)?;
+    let skipped: Vec<_> = salvaged
+        .damaged
+        .iter()
+        .map(|id| v1::LostValue { key: id.key.clone(), revision: id.revision, length: id.len })
+        .collect();
+    let undecided: Vec<_> = salvaged.undecided.iter().map(|index| index.0).collect();
+    let view = salvaged.applier.view().without(&salvaged.damaged);
+    let state = if skip_damaged { salvaged.applier } else { salvaged.whole()? };
     let header = state.header();
     let origin = Origin { applied: state.applied(), term: header.term, ..owner };
-    let saved = SavedState { view: state.view(), metadata: header.metadata() };
+    let saved = SavedState { view, metadata: header.metadata() };
     let mut draft = Draft::create(path)?;
     draft.written =
         etcd_file::save(&saved, origin, &mut draft.file).map_err(|source| draft.failed(source))?;
@@ -83,9 +97,21 @@ pub(super) fn export(dir: &Path, path: &Path, output: &mut Output) -> Result<(),
     let (keys, revision, index) = (saved.view.len(), saved.view.revision().0, origin.applied.0);
     match output.format() {
         Format::Json => {
-            output.json(&json!({ "file": path, "bytes": written, "keys": keys, "revision": revision, "index": index }))?;
+            let skipped: Vec<_> = skipped.iter().map(lost::to_json).collect();
+            output.json(&json!({
+                "file": path, "bytes": written, "keys": keys, "revision": revision, "index": index,
+                "skipped": skipped, "skippedEntries": undecided,
+            }))?;
         }
         Format::Table => {
+            for value in &skipped {
+                output.line(&format!("skipped {}: its value is damaged", lost::key_text(value)))?;
+            }
+            for entry in undecided {
+                output.line(&format!(
+                    "skipped the transaction at index {entry}: it compares a damaged value"
+                ))?;
+            }
             let said = format!(
                 "{keys} keys at revision {revision}, all up to index {index} of the log: {written} bytes saved at"
             );

@@ -79,10 +79,10 @@ fn a_file_makes_a_cluster_with_the_living_keys_at_a_later_revision() {
     assert_eq!(found.app_state_bytes, Some("one two".len() as u64));
     assert_eq!((after.revision().0, after.compacted_revision().0), (1_000_503, 1_000_503));
     assert_eq!(after.leases().keys(LeaseId(-7)).collect::<Vec<_>>(), [b"k003"]);
-    let living = before.versions().filter(|version| version.content.is_some());
+    let living = before.versions().map(Result::unwrap).filter(|version| version.content.is_some());
     let living =
         living.filter(|version| version.key != b"k004" && (version.key != b"k003" || version.revision > 400));
-    assert_eq!(after.versions().collect::<Vec<_>>(), living.collect::<Vec<_>>());
+    assert_eq!(after.versions().map(Result::unwrap).collect::<Vec<_>>(), living.collect::<Vec<_>>());
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use outrigger_bolt::{WriteError, Writer};
-use outrigger_core::mvcc::Version;
+use outrigger_core::mvcc::{Version, View};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_proto::Message;
@@ -69,8 +69,7 @@ pub async fn hand_out(
     let wanted = Arc::downgrade(&caller);
     let written = tokio::task::spawn_blocking(move || {
         let draft = Draft::create(&folder, expected_bytes(&state), wanted)?;
-        let draft =
-            write(&state, origin, BufWriter::with_capacity(PIECE_BYTES, draft)).map_err(io::Error::other)?;
+        let draft = write(&state, origin, BufWriter::with_capacity(PIECE_BYTES, draft)).map_err(into_io)?;
         let mut file = draft.into_inner().map_err(io::IntoInnerError::into_error)?.file;
         let bytes = file.stream_position()?;
         file.seek(SeekFrom::Start(0))?;
@@ -98,8 +97,7 @@ pub(super) fn expected_bytes(state: &SavedState) -> u64 {
 /// # Errors
 /// When the disk fails.
 pub fn save(state: &SavedState, origin: Origin, file: &mut File) -> io::Result<u64> {
-    let pages =
-        write(state, origin, BufWriter::with_capacity(PIECE_BYTES, &mut *file)).map_err(io::Error::other)?;
+    let pages = write(state, origin, BufWriter::with_capacity(PIECE_BYTES, &mut *file)).map_err(into_io)?;
     pages.into_inner().map_err(io::IntoInnerError::into_error)?;
     let bytes = file.stream_position()?;
     file.seek(SeekFrom::Start(0))?;
@@ -131,7 +129,7 @@ fn send(mut file: impl Read, pieces: &mpsc::Sender<io::Result<Bytes>>) {
 pub(super) fn write<W: Write + Seek>(state: &SavedState, origin: Origin, out: W) -> Result<W, WriteError> {
     let view = &state.view;
     let mut file = Writer::new(out)?;
-    file.bucket(KEYS, view.versions().map(|version| Ok::<_, WriteError>(pair(&version))))?;
+    let compacted = revision_key(write_keys(view, &mut file)?, 0, false);
     let leases = view.leases().iter().map(|lease| (lease.id.0, lease.ttl_seconds));
     let mut leases: Vec<_> = leases.map(|(id, ttl)| (id.to_be_bytes(), StoredLease { id, ttl })).collect();
     leases.sort_unstable_by_key(|(key, _)| *key);
@@ -140,7 +138,7 @@ pub(super) fn write<W: Write + Seek>(state: &SavedState, origin: Origin, out: W)
         leases.into_iter().map(|(key, lease)| Ok::<_, WriteError>((key, lease.encode_to_vec()))),
     )?;
     let numbers = |pairs: Vec<(&'static [u8], Vec<u8>)>| pairs.into_iter().map(Ok::<_, WriteError>);
-    let compacted = revision_key(view.compacted_revision().0, 0, false);
+
     let voters = format!("{{\"voters\":[{}],\"auto_leave\":false}}", origin.member.0);
     file.bucket(
         META,
@@ -181,6 +179,28 @@ pub(super) fn write<W: Write + Seek>(state: &SavedState, origin: Origin, out: W)
         file.bucket(name, numbers(Vec::new()))?;
     }
     file.finish()
+}
+
+/// Writes the versions, and returns the file's compacted revision.
+///
+/// A superseded version that cannot be read is left out, and the whole history then counts as compacted.
+fn write_keys<W: Write + Seek>(view: &View, file: &mut Writer<W>) -> Result<i64, WriteError> {
+    let mut compacted = view.compacted_revision();
+    let pairs = view.versions().filter_map(|version| match version {
+        Ok(version) => Some(Ok(pair(&version))),
+        Err(error) if view.live_value(&error.id).is_none() => {
+            compacted = view.revision();
+            None
+        }
+        Err(error) => Some(Err(WriteError::Io(io::Error::other(error)))),
+    });
+    file.bucket(KEYS, pairs)?;
+    Ok(compacted.0)
+}
+
+/// Keeps the cause at the top, where callers print it.
+fn into_io(error: WriteError) -> io::Error {
+    if let WriteError::Io(cause) = error { cause } else { io::Error::other(error) }
 }
 
 /// Encodes a version as `mvccpb.KeyValue`, without a copy of its key and value in between: there may be millions.

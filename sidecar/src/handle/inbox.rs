@@ -13,6 +13,7 @@ use outrigger_core::mvcc::{Answer, Command};
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::Index;
 use outrigger_shell::callers::{self, Callers};
+use outrigger_shell::repair::Board;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::handle::publication::{Publication, Published, Summary};
@@ -187,6 +188,12 @@ impl NodeHandle {
     #[must_use]
     pub fn scrub(&self) -> &ScrubHandle {
         &self.scrub
+    }
+
+    /// What the repairs of values wait for.
+    #[must_use]
+    pub fn repairs(&self) -> &Board {
+        self.published.repairs()
     }
 
     /// The newest status.

@@ -16,6 +16,7 @@ use outrigger_core::auth::Auth;
 use outrigger_core::mvcc::View;
 use outrigger_core::types::{Index, Revision};
 use outrigger_core::watch::Unsent;
+use outrigger_shell::repair::Board;
 use tokio::sync::{Notify, watch};
 
 use crate::memory::WatchBuffers;
@@ -49,6 +50,8 @@ pub struct Summary {
     pub leases: usize,
     /// The number of alarms that clients raised.
     pub alarms: usize,
+    /// The number of keys whose value is lost.
+    pub lost_keys: usize,
 }
 
 impl Summary {
@@ -63,6 +66,7 @@ impl Summary {
             memory_bytes: kv.memory_bytes(),
             leases: kv.leases().len(),
             alarms: kv.alarms().len(),
+            lost_keys: kv.lost_count(),
         }
     }
 }
@@ -81,6 +85,7 @@ pub struct Publication {
     published: Notify,
     feed: Feed,
     unsent: Unsent,
+    repairs: Board,
     watch_buffers: WatchBuffers,
     /// The application's commands. Apart from the view, so that an application that reads them does not keep it published.
     app_log: watch::Sender<AppLog>,
@@ -110,6 +115,7 @@ impl Publication {
             auth_changes: <_>::default(),
             feed: Feed::new(watch_buffers.feed_bytes),
             unsent: Unsent::default(),
+            repairs: Board::default(),
             watch_buffers,
         }
     }
@@ -118,6 +124,12 @@ impl Publication {
     #[must_use]
     pub const fn unsent(&self) -> &Unsent {
         &self.unsent
+    }
+
+    /// What the repairs of values wait for.
+    #[must_use]
+    pub const fn repairs(&self) -> &Board {
+        &self.repairs
     }
 
     /// The sizes of the watches' buffers.

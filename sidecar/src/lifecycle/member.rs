@@ -34,12 +34,13 @@ use crate::handle::watch::WatchThread;
 use crate::runtime::apply_task::{ApplyThread, ApplyWiring};
 use crate::runtime::disk::{SyncMetrics, WalLog};
 use crate::runtime::driver::{Driver, Exit};
+use crate::runtime::healer::HealerThread;
 use crate::runtime::log_thread::LogThread;
 use crate::runtime::memory_meter;
 use crate::runtime::scrub;
 use crate::runtime::snapshots::Snapshots;
 use crate::runtime::transport::receiver::Acceptor;
-use crate::runtime::transport::repair::{Fetcher, Sources};
+use crate::runtime::transport::repair::{PeerNetwork, Sources};
 use crate::runtime::transport::snapshot::{SnapshotReceiver, SnapshotSender};
 use crate::runtime::transport::{Local, Pokes, Transport};
 use crate::runtime::volume::VolumeWatch;
@@ -52,6 +53,8 @@ const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 const TRAILING_BYTES: usize = 16 << 20;
 /// Value files are at least so large that this many hold the quota, because each stays open.
 const VALUE_FILES_PER_QUOTA: u64 = 128;
+/// A read of a value file that takes longer counts as hung.
+const VALUE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a member checks whether it has been without a leader for so long that it must ask DNS.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -64,8 +67,7 @@ struct Running {
     applier: ApplyThread,
     watches: WatchThread,
     volume: VolumeWatch,
-    /// The value files refer to this weakly.
-    _fetcher: Arc<Fetcher>,
+    healer: HealerThread,
 }
 
 /// Why a running node is stopped.
@@ -104,6 +106,7 @@ impl Lifecycle {
         let is_settled =
             recovered.node.status().conf_state.is_voter(own.id) && recovered.node.status().formed;
         self.reclaim_removed(if is_settled { 0 } else { data_dir_care::KEPT_ASIDE }).await?;
+        recovered.report.torn.iter().for_each(tell_of_a_tear);
         let mut running = self.start(cluster, own, recovered)?;
         self.stand(Phase::Member, String::new());
         let end = self.watch(&mut running, cluster, commands).await;
@@ -115,13 +118,14 @@ impl Lifecycle {
             // The driver's result does not matter: it was told to stop.
             drop((&mut running.driver).await);
         }
-        let Running { log, applier, watches, volume, .. } = running;
+        let Running { log, applier, watches, volume, healer, .. } = running;
         tokio::task::spawn_blocking(move || {
             // Stopped first, because moving the data aside would look like a loss of the volume.
             volume.stop();
             watches.stop();
             log.stop();
             applier.stop();
+            healer.stop();
         })
         .await?;
         match end {
@@ -176,6 +180,7 @@ impl Lifecycle {
         ValueOptions {
             file_bytes: self.config.wal_segment_bytes.max(self.config.quota_bytes / VALUE_FILES_PER_QUOTA),
             cache_bytes: (memory.value_cache_bytes - memory.clients.held_value_bytes) as u64,
+            read_timeout: Some(VALUE_READ_TIMEOUT),
             fail: |error| crate::process::fatal::exit("a value file cannot be used", error),
             ..ValueOptions::default()
         }
@@ -205,8 +210,8 @@ impl Lifecycle {
     }
 
     fn start(&self, cluster: ClusterId, own: Route, recovered: Recovered) -> Result<Running, LifecycleError> {
-        let Recovered { mut node, applier, writer, reader, store, seeds, report, log: _ } = recovered;
-        report.torn.iter().for_each(tell_of_a_tear);
+        let Recovered { mut node, applier, unblocker, writer, reader, store, seeds, .. } = recovered;
+
         meet_seeds(&mut node, &own, seeds);
         let (inputs, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (answers, events) = mpsc::unbounded_channel();
@@ -229,7 +234,8 @@ impl Lifecycle {
             metrics: Arc::clone(&self.metrics),
             space: Arc::clone(&space),
         };
-        let (apply_thread, applier) = ApplyThread::start(applier, wiring).map_err(LifecycleError::Thread)?;
+        let (apply_thread, applier) =
+            ApplyThread::start(applier, wiring.clone()).map_err(LifecycleError::Thread)?;
         let before_first =
             ProposalId { member: own.id, boot: self.identity().boot, nonce: self.boot_nonce, sequence: 0 };
         let waiting = Waiting::new(before_first, Deadlines::new(self.config.request_ticks()));
@@ -237,8 +243,8 @@ impl Lifecycle {
         let transport =
             Transport::new(local.clone(), self.dialer.clone(), SnapshotSender::new(snapshots.clone()));
         let stop = CancellationToken::new();
-        let fetcher = Arc::new(Fetcher::new(local.clone(), stop.clone()));
-        snapshots.store().repair_values_from(Arc::<Fetcher>::downgrade(&fetcher));
+        let network = PeerNetwork::new(local.clone(), stop.clone());
+        applier.repair_with(unblocker, network.clone());
         let scrubber = Scrubber::new(reader.clone(), snapshots.clone());
         scrub::start(scrubber, handle.clone(), answers.clone(), Arc::clone(&self.metrics))
             .map_err(LifecycleError::Thread)?;
@@ -269,7 +275,7 @@ impl Lifecycle {
             applier: apply_thread,
             watches: watch_thread,
             volume: self.watch_volume()?,
-            _fetcher: fetcher,
+            healer: HealerThread::start(wiring, network).map_err(LifecycleError::Thread)?,
         })
     }
 

@@ -8,6 +8,7 @@ use outrigger_core::level::Level;
 use outrigger_core::log::{Batch, Entry, EntryKind, HardState};
 use outrigger_core::roster::{RosterEntry, Route};
 use outrigger_core::types::{BatchNumber, ClusterId, MemberId, Term};
+use outrigger_shell::offline::{committed_state, last_state};
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::segment::{file_name, wal_dir};
 
@@ -18,7 +19,7 @@ use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::types::Index;
 use outrigger_shell::fault;
 use outrigger_shell::founding::{Ground, found};
-use outrigger_shell::recovery::{Recovered, RecoveryError, committed_state, is_forming, last_state, recover};
+use outrigger_shell::recovery::{Recovered, RecoveryError, is_forming, recover};
 use outrigger_shell::snapshots::{Snapshots, id_of};
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::identity::FaultKind;
@@ -88,7 +89,7 @@ fn a_stopped_member_with_a_damaged_value_is_reported_as_damaged() {
     bytes[500] ^= 1;
     std::fs::write(&file, bytes).unwrap();
     let inspected = committed_state(Arc::clone(fs), path, options()).map(drop);
-    for read in [inspected, last_state(Arc::clone(fs), path, options()).map(drop)] {
+    for read in [inspected, last_state(Arc::clone(fs), path, options()).unwrap().whole().map(drop)] {
         assert_eq!(read.map_err(|error| fault::of_recovery(&error)), Err(FaultKind::Damaged));
     }
 }

@@ -9,7 +9,7 @@ use outrigger_core::roster::{RosterEntry, Route};
 use outrigger_core::snapshot::{SavedState, founding_header};
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_shell::founding::Founding;
-use outrigger_shell::recovery;
+use outrigger_shell::offline;
 use outrigger_storage::WalOptions;
 use outrigger_storage::fs::{FileSystem, RealFs};
 use outrigger_storage::identity::DataDir;
@@ -73,7 +73,7 @@ fn own() -> Route {
 /// Checks the restored keys, and returns how many values are stored and whether the cluster is at level 1.
 fn restored(fs: Arc<dyn FileSystem>, dir: &Path, saved: &View) -> (usize, bool) {
     let options = WalOptions { segment_size_bytes: SEGMENT_BYTES, ..WalOptions::new(CLUSTER, MEMBER) };
-    let state = recovery::last_state(fs, dir, options).unwrap();
+    let state = offline::last_state(fs, dir, options).unwrap().whole().unwrap();
     let view = state.view();
     assert!(view.versions().eq(saved.versions()));
     let first_level = founding_header(CLUSTER, &own(), &[RosterEntry::voter("a")], &<_>::default());

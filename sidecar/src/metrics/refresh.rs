@@ -126,7 +126,9 @@ impl Metrics {
         {
             raft.no_space.get_or_create_owned(&[("cause", cause.to_owned())]).set(i64::from(stands));
         }
-        for (component, is_stalled) in [("wal", node.stall.wal), ("applier", node.stall.applier)] {
+        for (component, is_stalled) in
+            [("wal", node.stall.wal), ("applier", node.stall.applier), ("reads", node.stall.reads)]
+        {
             raft.stalled
                 .get_or_create_owned(&[("component", component.to_owned())])
                 .set(i64::from(is_stalled));

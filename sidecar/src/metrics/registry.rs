@@ -165,7 +165,7 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
     );
     to.register(
         "stalled",
-        "1 while this component has work and makes no progress: `wal` or `applier`",
+        "1 while this component has work and makes no progress: `wal`, `applier` or `reads`",
         raft.stalled.clone(),
     );
     to.register(

@@ -34,7 +34,7 @@ fn leader_status() -> NodeStatus {
         applied: Index(99),
         campaigns: 2,
         shortage: Shortage { disk: true, ..Shortage::default() },
-        stall: outrigger_core::status::Stall { wal: true, applier: false, is_unhealthy: true },
+        stall: outrigger_core::status::Stall { wal: true, applier: false, reads: false, is_unhealthy: true },
         refused_messages: 5,
         members: vec![member(1, "orders-0", None), member(2, "orders-1", Some(40))],
         ..NodeStatus::default()

@@ -13,7 +13,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use outrigger_core::applier::{Applied, Applier, ApplyItem, ApplyTask, Output};
+use outrigger_core::applier::{Applied, Applier, ApplyItem, ApplyTask, Backlog, Output};
 use outrigger_core::event::Event;
 use outrigger_core::lease::Countdown;
 use outrigger_core::memory_pressure::Pressure;
@@ -23,12 +23,14 @@ use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::{Index, InstallEpoch, Term};
 use outrigger_core::watch::Changes;
 use outrigger_shell::publishing::{self, Audience};
+use outrigger_shell::repair::{self, Next, Unblocker};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::handle::publication::{Publication, Published};
 use crate::metrics::Metrics;
 use crate::runtime::snapshots::Snapshots;
 use crate::runtime::space::Space;
+use crate::runtime::transport::repair::PeerNetwork;
 use cpu_time::CpuTime;
 use snapshot_taker::SnapshotTaker;
 use value_keeper::ValueKeeper;
@@ -53,7 +55,14 @@ enum Request {
     Task(ApplyTask),
     /// A snapshot that could not be taken yet, and the delay before the next attempt.
     SnapshotAfter(Duration),
+    RepairWith(Box<Repairs>),
     Stop,
+}
+
+#[derive(Debug)]
+struct Repairs {
+    unblocker: Unblocker,
+    network: PeerNetwork,
 }
 
 /// The driver's handle to the thread.
@@ -63,6 +72,7 @@ pub struct ApplyHandle {
     requests: mpsc::Sender<Request>,
     newest_install: Arc<AtomicU64>,
     cpu_time: CpuTime,
+    snapshots: Snapshots,
 }
 
 impl ApplyHandle {
@@ -77,6 +87,17 @@ impl ApplyHandle {
     /// file of an earlier install may be purged, and the thread must know why it is missing.
     pub fn announce(&self, epoch: InstallEpoch) {
         self.newest_install.fetch_max(epoch.0, Ordering::AcqRel);
+    }
+
+    /// Whether a read of a value file is overdue.
+    #[must_use]
+    pub fn are_reads_hung(&self) -> bool {
+        self.snapshots.store().values().are_reads_hung()
+    }
+
+    /// Lets the applier ask the peers for what it cannot read.
+    pub fn repair_with(&self, unblocker: Unblocker, network: PeerNetwork) {
+        drop(self.requests.send(Request::RepairWith(Box::new(Repairs { unblocker, network }))));
     }
 
     /// Queues a task.
@@ -116,11 +137,19 @@ impl ApplyThread {
             queue,
             snapshots,
             snapshot_at: None,
+            repairs: None,
+            retry_at: None,
+            epoch: InstallEpoch::default(),
             newest_install: Arc::clone(&newest_install),
         };
         worker.publish();
         let cpu_time = CpuTime::default();
-        let handle = ApplyHandle { requests: requests.clone(), newest_install, cpu_time: cpu_time.clone() };
+        let handle = ApplyHandle {
+            requests: requests.clone(),
+            newest_install,
+            cpu_time: cpu_time.clone(),
+            snapshots: worker.wiring.snapshots.clone(),
+        };
         let thread = std::thread::Builder::new().name("apply".to_string()).spawn(move || {
             cpu_time.observe_this_thread();
             worker.run();
@@ -158,6 +187,11 @@ struct Worker<S: StateMachine> {
     values: ValueKeeper,
     /// When a snapshot that could not be taken is tried again.
     snapshot_at: Option<Instant>,
+    repairs: Option<Box<Repairs>>,
+    /// When the entries that wait in the applier are tried again.
+    retry_at: Option<Instant>,
+    /// The epoch of those entries.
+    epoch: InstallEpoch,
     /// The epoch of the newest install that was announced.
     newest_install: Arc<AtomicU64>,
 }
@@ -180,6 +214,10 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                     Request::SnapshotAfter(after) => {
                         let at = Instant::now() + after;
                         self.snapshot_at = Some(self.snapshot_at.map_or(at, |earlier| earlier.min(at)));
+                    }
+                    Request::RepairWith(repairs) => {
+                        self.repairs = Some(repairs);
+                        self.unblock();
                     }
                     Request::Stop => {
                         self.snapshots.cancel();
@@ -210,11 +248,16 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                 Err(mpsc::TryRecvError::Disconnected) => return None,
                 Err(mpsc::TryRecvError::Empty) => {}
             }
+            if self.retry_at.take_if(|at| *at <= Instant::now()).is_some() {
+                return Some(Request::Task(ApplyTask::Entries { epoch: self.epoch, items: Vec::new() }));
+            }
             if self.applier.tidy() {
                 continue;
             }
             self.publish();
-            let Some(at) = self.snapshot_at else { return self.queue.recv().ok() };
+            let Some(at) = self.snapshot_at.into_iter().chain(self.retry_at).min() else {
+                return self.queue.recv().ok();
+            };
             match self.queue.recv_timeout(at.saturating_duration_since(Instant::now())) {
                 Ok(request) => return Some(request),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
@@ -233,7 +276,10 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                 Request::Task(ApplyTask::Entries { epoch: same, items: more }) if same == epoch => {
                     items.extend(more);
                 }
-                other @ (Request::Task(_) | Request::SnapshotAfter(_) | Request::Stop) => {
+                other @ (Request::Task(_)
+                | Request::SnapshotAfter(_)
+                | Request::RepairWith(_)
+                | Request::Stop) => {
                     next = Some(other);
                     break;
                 }
@@ -254,7 +300,26 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
         if self.wiring.space.shortage().memory > Pressure::NONE {
             while self.applier.view().memory_bytes() > memory_before && self.applier.tidy() {}
         }
+        self.unblock();
         next
+    }
+
+    /// Asks the peers once, if the applier is blocked and has not just asked.
+    fn unblock(&mut self) {
+        let is_early =
+            self.applier.blocked().is_some() && self.retry_at.is_some_and(|at| at > Instant::now());
+        let Some(Repairs { unblocker, network }) = self.repairs.as_deref_mut().filter(|_| !is_early) else {
+            return;
+        };
+        self.retry_at = match unblocker.step(&mut self.applier, network, self.wiring.published.repairs()) {
+            None => None,
+            Some(Next::Apply) => Some(Instant::now()),
+            Some(Next::Wait(wait, decision)) => {
+                network.propose(decision.into_iter().collect());
+                self.answer(Event::ApplierWaits(wait));
+                Some(Instant::now() + repair::RETRY_INTERVAL)
+            }
+        };
     }
 
     /// Replaces the state by an installed snapshot.
@@ -262,6 +327,11 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
     /// The file is durable and was checked when it arrived. If it cannot be restored now, either a later install has
     /// purged it, or the disk cannot be trusted and the process ends.
     fn install(&mut self, epoch: InstallEpoch, header: &SnapshotHeader) {
+        // The value that the state was requested for may have turned up since.
+        if epoch == self.epoch && header.index <= self.applier.applied() {
+            return;
+        }
+        let backlog = self.applier.replace_backlog(Backlog::default());
         // A snapshot of the old state is obsolete, and holds its memory and its value files.
         self.snapshots.cancel();
         let mut has_state = true;
@@ -275,9 +345,13 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
         };
         match self.wiring.snapshots.restore_after(header, make_room) {
             Ok(applier) => self.applier = applier,
-            Err(_) if has_state && epoch < self.newest_install() => return,
+            Err(_) if has_state && epoch < self.newest_install() => {
+                return drop(self.applier.replace_backlog(backlog));
+            }
             Err(error) => crate::process::fatal::exit("an installed snapshot cannot be restored", &error),
         }
+        self.applier.replace_backlog(backlog);
+        (self.epoch, self.retry_at) = (epoch, self.repairs.is_some().then(Instant::now));
         publishing::installed(&mut self.applier, &mut self.wiring);
         let index = self.applier.applied();
         tracing::info!(index = index.0, "snapshot installed");

@@ -103,7 +103,7 @@ impl Meter {
             let all = KeyRange { key: Bytes::from_static(&[0]), end: Bytes::from_static(&[0]) };
             if let Ok(keys) = view.kv.lookup(Range { range: all, keys_only: true, ..Range::default() }) {
                 let mut bytes = 0;
-                keys.select().each_len(|len| bytes += len as u64);
+                keys.select().unwrap_or_default().each_len(|len| bytes += len as u64);
                 self.keys = Some(KeyLengths { bytes, of: now, at: Instant::now() });
             }
         }

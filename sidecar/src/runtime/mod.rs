@@ -8,6 +8,7 @@ pub mod disk;
 pub mod driver;
 #[cfg(test)]
 pub(crate) mod faulty_fs;
+pub mod healer;
 pub mod log_thread;
 pub mod memory_meter;
 pub mod scrub;

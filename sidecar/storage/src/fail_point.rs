@@ -1,5 +1,5 @@
 //! Places where a test makes the disk fail, or wait, while the log is written: `wal-write`, `wal-sync`, `wal-allocate`.
-//! The place `apply` delays the applier.
+//! The place `apply` delays the applier, and `value-read` makes reads of value files fail or hang.
 //!
 //! Without the feature `fail-points` these are plain calls. The action at a place is written in the syntax of the crate
 //! `fail`: `return(eio)`, `return(enospc)`, `return(short)` (writes a part and then reports a full disk),
@@ -36,6 +36,20 @@ pub(crate) fn allocate(file: &dyn File, len: u64) -> io::Result<()> {
     #[cfg(feature = "fail-points")]
     fail::fail_point!("wal-allocate", |what| Err(following::error(what.as_deref())));
     file.allocate(len)
+}
+
+/// Precedes a blocking read of a value file.
+pub(crate) fn before_value_read() -> io::Result<()> {
+    #[cfg(feature = "fail-points")]
+    fail::fail_point!("value-read", |what| Err(following::error(what.as_deref())));
+    Ok(())
+}
+
+/// Whether a test has emptied the page cache with `value-cold=return`.
+pub(crate) fn are_values_cold() -> bool {
+    #[cfg(feature = "fail-points")]
+    fail::fail_point!("value-cold", |_| true);
+    false
 }
 
 /// Returns at once, unless a test delays the applier.

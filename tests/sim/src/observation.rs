@@ -331,7 +331,7 @@ impl EventPairs {
         let Response::Events(heard) = response else { return Vec::new() };
         let read = |pair: Pair<'_>| {
             let _is_loaded = pair.try_load();
-            pair.to_key_value()
+            pair.to_key_value().unwrap_or_default()
         };
         heard
             .events

@@ -45,6 +45,7 @@ mod snapshot_auth;
 mod stage;
 mod stalls;
 mod value_files;
+mod value_loss;
 mod value_repair;
 mod versions;
 mod watch;

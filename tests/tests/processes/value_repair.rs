@@ -1,31 +1,33 @@
-//! Members repair damaged values from each other, and fault only if no copy is left.
+//! Members repair damaged values from each other.
 
 use std::fs;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_proto::v1::{FaultKind, Phase};
+use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::etcd_wire::{
-    Compare, CompareResult, CompareTarget, PutRequest, RequestOp, RequestUnion, TargetUnion, TxnRequest,
+    Compare, CompareResult, CompareTarget, PutRequest, RangeRequest, RequestOp, RequestUnion, TargetUnion,
+    TxnRequest,
 };
-use outrigger_tests::releases::{SMALL_WAL_FLAGS, writes};
+use outrigger_tests::releases::{SMALL_WAL_FLAGS, contents, writes};
 use outrigger_tests::stored_values::{self, Values};
 use tempfile::TempDir;
 
 use crate::value_files::start;
 
-const VALUES: Values = Values { numbers: 0..6, value_bytes: 20_000 };
+pub(crate) const VALUES: Values = Values { numbers: 0..6, value_bytes: 20_000 };
 
 /// A cluster whose snapshots refer to [`VALUES`]. No member has read them, so they are not cached.
-async fn filled(folder: &TempDir, size: u8) -> Result<Cluster> {
+pub(crate) async fn filled(folder: &TempDir, size: u8) -> Result<Cluster> {
     let cluster = start(folder, size, &SMALL_WAL_FLAGS).await?;
     VALUES.write(&cluster, 0).await?;
     snapshot(&cluster).await?;
     Ok(cluster)
 }
 
-async fn snapshot(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn snapshot(cluster: &Cluster) -> Result<()> {
     writes::force_snapshot(cluster).await?;
     for place in 0..cluster.members.len() {
         // This write follows the snapshot's mark in the WAL. Without the mark, a restart would rebuild the files.
@@ -34,7 +36,28 @@ async fn snapshot(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn has_repaired(cluster: &Cluster, place: usize, count: u64) -> Result<()> {
+/// A transaction that writes `decided` if the comparison holds for these values.
+pub(crate) fn comparing(result: CompareResult, numbers: Range<usize>) -> TxnRequest {
+    let compare = numbers.map(|number| {
+        let given = if result == CompareResult::Equal { VALUES.value(number) } else { "0".to_owned() };
+        Compare {
+            key: Values::key(number).into(),
+            result: result.into(),
+            target: CompareTarget::Value.into(),
+            target_union: Some(TargetUnion::Value(given.into())),
+            ..Compare::default()
+        }
+    });
+    let put = PutRequest { key: "decided".into(), value: "yes".into(), ..PutRequest::default() };
+    let success = vec![RequestOp { request: Some(RequestUnion::RequestPut(put)) }];
+    TxnRequest { compare: compare.collect(), success, ..TxnRequest::default() }
+}
+
+pub(crate) fn all_values() -> RangeRequest {
+    RangeRequest { key: "large/".into(), range_end: "large0".into(), ..RangeRequest::default() }
+}
+
+pub(crate) async fn has_repaired(cluster: &Cluster, place: usize, count: u64) -> Result<()> {
     let member = cluster.member(place)?;
     let has_count = async || {
         let repairs = member.metric("outrigger_value_repairs_total").await?;
@@ -88,24 +111,14 @@ async fn every_member_serves_every_value_while_each_has_one_intact_copy() -> Res
 async fn all_appliers_finish_a_transaction_for_which_each_lacks_another_value() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let cluster = filled(&folder, 3).await?;
-    let mut compare = Vec::new();
     for place in 0..3 {
         VALUES.damage(&cluster, place, place)?;
-        compare.push(Compare {
-            key: Values::key(place).into(),
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Value.into(),
-            target_union: Some(TargetUnion::Value(VALUES.value(place).into())),
-            ..Compare::default()
-        });
     }
     // An applier takes its view back if nobody has read it since the last write.
     for _ in 0..3 {
         cluster.put(0, "another", "write").await?;
     }
-    let put = PutRequest { key: "decided".into(), value: "yes".into(), ..PutRequest::default() };
-    let success = vec![RequestOp { request: Some(RequestUnion::RequestPut(put)) }];
-    let txn = TxnRequest { compare, success, ..TxnRequest::default() };
+    let txn = comparing(CompareResult::Equal, 0..3);
     ensure!(cluster.member(0)?.etcd()?.txn(txn, STEP).await?.succeeded);
     for place in 0..3 {
         ensure!(cluster.get(place, "decided").await?.as_deref() == Some("yes"));
@@ -150,31 +163,91 @@ async fn a_new_member_gets_a_snapshot_from_members_with_unread_damage() -> Resul
 }
 
 #[tokio::test]
-async fn a_value_without_an_intact_copy_is_never_served_and_faults_the_member_that_reads_it() -> Result<()> {
-    for size in [1, 3] {
+async fn a_wal_replay_gets_its_value_from_a_peer_or_the_whole_state_if_that_is_compacted() -> Result<()> {
+    for is_compacted in [false, true] {
         let folder = tempfile::tempdir()?;
-        let mut cluster = filled(&folder, size).await?;
-        let files =
-            (0..size.into()).map(|place| VALUES.damage(&cluster, place, 0)).collect::<Result<Vec<_>>>()?;
-        let read = cluster.member(0)?.etcd()?.get(&Values::key(0).into(), true, STEP).await;
-        ensure!(read.is_err(), "the damaged value was served");
-        ensure!(cluster.member_mut(0)?.process()?.ended(STEP).await?.code() == Some(70));
+        let mut cluster = filled(&folder, 3).await?;
+        ensure!(
+            cluster.member(2)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded
+        );
+        cluster.put(2, &Values::key(0), "replaced").await?;
+        let before = cluster.status(2).await?;
+        cluster.kill(2)?;
+        VALUES.damage(&cluster, 2, 0)?;
+        cluster.put(0, "while", "it is down").await?;
+        if is_compacted {
+            let address = cluster.member(0)?.address;
+            writes::compact(address, contents::current_revision(address).await?).await?;
+        }
+        cluster.spawn(2)?;
+        ensure!(cluster.get(2, "decided").await?.as_deref() == Some("yes"));
+        let (after, log) = (cluster.status(2).await?, cluster.member_mut(2)?.process()?.log());
+        ensure!(
+            after.member_id == before.member_id
+                && (after.snapshot_index > before.commit_index || !is_compacted)
+        );
+        let installs = log.matches("snapshot installed").count();
+        ensure!(installs == 1 + usize::from(is_compacted), "{installs} installs");
+        ensure!(after.first_index <= before.commit_index + 1 || !is_compacted, "the log was discarded");
 
-        cluster.spawn(0)?;
-        let status = cluster.until(0, "a fault", |status| status.phase() == Phase::Faulted).await?;
-        assert_eq!(status.fault_kind(), FaultKind::Damaged, "{}", status.fault);
-        for part in [&*files[0].to_string_lossy(), "a value failed its checksum"] {
-            assert!(status.fault.contains(part), "{part} in {}", status.fault);
-        }
-        for other in 1..size.into() {
-            serves_the_rest(&cluster, other).await?;
-        }
+        cluster.put(2, "after", "the repair").await?;
+        cluster.kill(2)?;
+        cluster.spawn(2)?;
+        ensure!(cluster.get(2, "while").await?.is_some());
+        Values { numbers: 1..6, ..VALUES }.check(&cluster, 2).await?;
     }
     Ok(())
 }
 
-/// The member takes writes, and serves the values that are intact.
-async fn serves_the_rest(cluster: &Cluster, place: usize) -> Result<()> {
-    cluster.put(place, "after", "the fault").await?;
-    Values { numbers: 1..6, ..VALUES }.check(cluster, place).await
+/// Restarts a member, and makes its reads of value files fail or hang.
+async fn break_reads(cluster: &mut Cluster, place: usize, action: &str) -> Result<()> {
+    cluster.kill(place)?;
+    let mut spec = cluster.spec(place, cluster.members.len())?;
+    spec.program = binaries::with_test_hooks()?;
+    cluster.member_mut(place)?.spawn_with_fail_points(spec)?;
+    cluster.all_ready().await?;
+    cluster.member(place)?.set_fail_points(&format!("value-cold=return\nvalue-read={action}")).await
+}
+
+#[tokio::test]
+async fn a_member_whose_reads_fail_or_hang_serves_and_applies_with_the_values_of_its_peers() -> Result<()> {
+    for action in ["return(eio)", "pause"] {
+        let folder = tempfile::tempdir()?;
+        let mut cluster = filled(&folder, 3).await?;
+        break_reads(&mut cluster, 2, action).await?;
+        ensure!(
+            cluster.member(2)?.etcd()?.txn(comparing(CompareResult::Greater, 0..3), STEP).await?.succeeded
+        );
+        VALUES.check(&cluster, 2).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn hung_reads_make_a_member_unready_and_block_no_request_that_needs_no_disk() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = filled(&folder, 1).await?;
+    break_reads(&mut cluster, 0, "pause").await?;
+    let member = cluster.member(0)?;
+    let client = member.etcd()?;
+    for read in
+        futures::future::join_all((0..8).map(|_| async { client.clone().range(all_values(), STEP).await }))
+            .await
+    {
+        let status = read.err().context("a hung read returned")?;
+        ensure!(
+            status.code() == tonic::Code::Unavailable && status.message().contains("large/000"),
+            "{status}"
+        );
+    }
+    let readiness = member.reports_a_stall("reads").await?;
+    ensure!(readiness.contains("value files"), "{readiness}");
+    let keys = member.etcd()?.range(RangeRequest { keys_only: true, ..all_values() }, STEP).await?;
+    ensure!(keys.kvs.len() == VALUES.numbers.len());
+    cluster.put(0, "small", "value").await?;
+
+    member.set_fail_points("").await?;
+    cluster.all_ready().await?;
+    ensure!(member.metric("outrigger_value_files_damaged").await? == 0);
+    VALUES.check(&cluster, 0).await
 }

@@ -1,6 +1,7 @@
 //! A number by which members compare what they hold.
 
 use super::snapshot::rows_since;
+use super::state::row::{Meta, Row};
 use super::state::view::View;
 use crate::app_log::{AppLog, Position};
 
@@ -25,6 +26,7 @@ pub(super) fn digest(view: &View) -> u64 {
         digest.number(i64::from(kind as i32));
         digest.word(member.0);
     }
+    view.lost.iter().for_each(|key| digest.bytes(key));
     digest.word(view.app_log.limit_bytes());
     digest.position(view.app_log.before());
     for state in [view.app_log.snapshot(), view.app_log.saving()] {
@@ -45,14 +47,14 @@ pub(super) fn digest(view: &View) -> u64 {
         digest.stamps_and_skips(&view.app_log);
     }
     for current in view.current.iter() {
-        digest.bytes(&current.row.self_contained());
+        digest.row(&current.row);
     }
     let keys = view.current.iter().chain(view.gone.iter());
     let ended = keys.flat_map(|key| key.history.iter());
     for old in ended.filter(|old| old.end.revision > view.compacted) {
         digest.number(old.end.revision);
         digest.number(i64::from(old.end.sub));
-        digest.bytes(&old.row.self_contained());
+        digest.row(&old.row);
     }
     for row in rows_since(view) {
         digest.number(row.mark().revision);
@@ -70,6 +72,23 @@ impl Digest {
         // A multiplication by an odd constant and a rotation spread every bit; the constant is 2^64 over the golden
         // ratio (Knuth, The Art of Computer Programming 3, §6.4).
         self.0 = (self.0 ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(29);
+    }
+
+    /// A value counts with its length and checksum, so that damage on a disk changes no digest.
+    fn row(&mut self, row: &Row) {
+        let (Meta { create_revision, version, lease }, (len, crc)) = (row.meta(), row.fingerprint());
+        self.bytes(row.key());
+        for number in [
+            row.mark().revision,
+            row.mark().sub.into(),
+            create_revision,
+            version,
+            lease,
+            len.into(),
+            crc.into(),
+        ] {
+            self.number(number);
+        }
     }
 
     fn position(&mut self, at: Position) {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use outrigger_mutants::mutant;
 
+use super::apply::reading::Reading;
 use super::apply::txn::{Path, check_put, check_txn, do_delete, do_put, do_txn};
 use super::apply::write::Writer;
 use super::commands::check::validate_within;
 use super::commands::command::{Command, KvOp, LeaseRevoke};
+use super::commands::loss_command::DeclareLoss;
 use super::digest;
 use super::history::compaction::Sweeper;
 use super::read::answer::{Answer, OpAnswer};
@@ -21,9 +23,9 @@ use super::values::spill::Spill;
 use crate::auth::Principal;
 use crate::lease::{Grant, Lease, LeaseChange};
 use crate::level::Level;
-use crate::state_machine::{ChunkSource, RestoreError, StateMachine};
+use crate::state_machine::{ChunkSource, RestoreError, StateMachine, Supplied};
 use crate::types::{Index, LeaseId, Term};
-use crate::values::Values;
+use crate::values::{NoCopy, Unreadable, ValueId, Values};
 
 /// Writes that each command sweeps besides its own work, in less than 0.1 ms.
 ///
@@ -55,9 +57,13 @@ pub struct KeySpace {
 impl KeySpace {
     /// Applies a command that is decoded already.
     pub fn apply_command(&mut self, command: &Command) -> Answer {
+        self.apply_reading(command, &mut Reading::Local(&[]))
+    }
+
+    fn apply_reading(&mut self, command: &Command, reading: &mut Reading<'_>) -> Answer {
         let first_new = Mark::start_of(self.state.revision + 1);
         let result = validate_within(command, usize::MAX).and_then(|()| match &command.op {
-            Some(op) => self.authorize(command.principal.as_ref(), op).and_then(|()| self.run(op)),
+            Some(op) => self.authorize(command.principal.as_ref(), op).and_then(|()| self.run(op, reading)),
             None => Err(KvRefusal::UnknownCommand),
         });
         self.keep_events_since(first_new);
@@ -94,18 +100,18 @@ impl KeySpace {
         Ok(self.state.authorize(who, op)?)
     }
 
-    pub(super) fn run(&mut self, op: &KvOp) -> Result<OpAnswer, KvRefusal> {
+    pub(super) fn run(&mut self, op: &KvOp, reading: &mut Reading<'_>) -> Result<OpAnswer, KvRefusal> {
         let state = &mut self.state;
         state.alarms.permit(op)?;
         match op {
             KvOp::Put(put) => {
-                check_put(state, put)?;
+                check_put(state, put, reading)?;
                 Ok(do_put(&mut Writer::new(state, &mut self.spill), put))
             }
             KvOp::DeleteRange(delete) => Ok(do_delete(&mut Writer::new(state, &mut self.spill), delete)),
             KvOp::Txn(txn) => {
-                let path = Path::decide(state, txn)?;
-                check_txn(state, txn, &path)?;
+                let path = Path::decide(state, txn, reading)?;
+                check_txn(state, txn, &path, reading)?;
                 Ok(do_txn(&mut Writer::new(state, &mut self.spill), txn, &path))
             }
             KvOp::Compact(compact) => {
@@ -137,6 +143,10 @@ impl KeySpace {
             KvOp::SetAlarm(change) => state.alarms.set(change).map(|()| OpAnswer::Done),
             KvOp::AppCommand(command) => command.apply(self.term, &mut state.app_log).map(OpAnswer::Accepted),
             KvOp::SkipApp(step) => step.apply(&mut state.app_log).map(|()| OpAnswer::Done),
+            KvOp::DeclareLoss(loss) => {
+                state.declare(loss);
+                Ok(OpAnswer::Done)
+            }
             KvOp::SetAppLimit(limit) => {
                 state.app_log.set_limit(limit.bytes);
                 Ok(OpAnswer::Done)
@@ -146,6 +156,20 @@ impl KeySpace {
                 Arc::make_mut(&mut state.auth).apply(auth.op.as_ref().ok_or(KvRefusal::UnknownCommand)?)?;
                 Ok(OpAnswer::Done)
             }
+        }
+    }
+
+    /// Fails a command for a lost value. The loss counts from here on, so the commands behind it need no decision of their own.
+    fn fail(&mut self, command: &Command, loss: &DeclareLoss) -> Answer {
+        // The level may have risen only after this entry, and a snapshot of a lower level cannot hold a loss.
+        if self.state.level >= Level::THIRD {
+            self.state.declare(loss);
+        }
+        match loss.lost.first().and_then(|version| self.state.row(&version.key)) {
+            Some(row) => {
+                Answer { revision: self.state.revision, result: Err(row.unreadable(NoCopy::Lost).into()) }
+            }
+            None => self.apply_reading(command, &mut Reading::Failing),
         }
     }
 
@@ -170,6 +194,26 @@ impl StateMachine for KeySpace {
         match prost::Message::decode(command) {
             Ok(command) => self.apply_command(&command),
             Err(_) => Answer { revision: self.state.revision, result: Err(KvRefusal::UnknownCommand) },
+        }
+    }
+
+    fn try_apply(
+        &mut self,
+        at: (Index, Term),
+        command: &[u8],
+        supplied: &Supplied,
+        decision: Option<&[u8]>,
+    ) -> Result<Answer, ValueId> {
+        let Some(decoded) = Command::from_bytes(command) else { return Ok(self.apply(at, command)) };
+        (self.index, self.term) = at;
+        let answer = match decision.and_then(DeclareLoss::of) {
+            None => self.apply_reading(&decoded, &mut Reading::Local(supplied)),
+            Some(loss) if loss.by_checksum => self.apply_reading(&decoded, &mut Reading::ByChecksum),
+            Some(loss) => self.fail(&decoded, &loss),
+        };
+        match answer.result {
+            Err(KvRefusal::Unreadable(Unreadable { id, cause: NoCopy::NotNow })) => Err(*id),
+            Ok(_) | Err(_) => Ok(answer),
         }
     }
 
@@ -221,7 +265,7 @@ impl StateMachine for KeySpace {
     }
 
     fn snapshot_chunks(view: &View) -> Box<dyn Iterator<Item = Bytes> + Send + '_> {
-        Box::new(view.chunks_referring(|_, _| false))
+        Box::new(view.chunks_referring(|_, _| false).map_while(Result::ok))
     }
 
     fn restore(chunks: ChunkSource<'_>) -> Result<Self, RestoreError> {

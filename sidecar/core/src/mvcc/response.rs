@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::app_log::{Position, SaveRefusal, SkipRefusal};
 use crate::auth::AuthRefusal;
 use crate::types::Revision;
+use crate::values::Unreadable;
 
 /// A pair as it stood at a revision.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
@@ -71,7 +72,7 @@ pub enum OpResponse {
 }
 
 /// Why the key space refuses. The texts are etcd's, without its prefix (`client-api`: the API adds code and prefix).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KvRefusal {
     /// An empty key.
     #[error("key is not provided")]
@@ -142,6 +143,9 @@ pub enum KvRefusal {
     /// The sender is not authorized, or an auth change is invalid.
     #[error(transparent)]
     Auth(#[from] AuthRefusal),
+    /// A value that the request needs cannot be read.
+    #[error(transparent)]
+    Unreadable(#[from] Unreadable),
     /// The command was written by a newer version.
     #[error("the command is unknown to this version")]
     UnknownCommand,

@@ -1,13 +1,11 @@
 //! The stored values of a view, for the code that syncs, verifies, repairs and rewrites value files.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use super::snapshot::{rows_before, rows_since};
 use super::state::row::{Mark, Row};
 use super::state::view::View;
-use crate::values::{Copies, Extent, Owner, ValueId, ValueRef};
+use crate::values::{Extent, NoCopy, Owner, ValueId, ValueRef};
 
 /// A value that is stored in a file.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +29,28 @@ impl<'a> StoredValue<'a> {
         self.row.id()
     }
 
+    /// Whether its file has known damage.
+    #[must_use]
+    pub fn is_suspect(self) -> bool {
+        self.row.is_suspect()
+    }
+
+    /// Reads this member's copy past the cache. May block.
+    ///
+    /// # Errors
+    /// As [`crate::values::ValueSource::read_local`].
+    pub fn read_local(self) -> Result<Bytes, NoCopy> {
+        local_copy(self.row)
+    }
+
+    /// Checks that this member or another can supply the value. May block.
+    ///
+    /// # Errors
+    /// As [`crate::values::ValueSource::read`].
+    pub fn check(self) -> Result<(), NoCopy> {
+        self.row.value_once().map(drop).map_err(|error| error.cause)
+    }
+
     /// What reads and moves it.
     #[must_use]
     pub const fn reference(self) -> ValueRef<'a> {
@@ -43,32 +63,37 @@ impl View {
     pub fn stored_values(&self) -> impl Iterator<Item = StoredValue<'_>> + Send {
         rows_before(self).chain(rows_since(self)).filter_map(StoredValue::of)
     }
-}
 
-impl Copies for View {
-    fn last_revision(&self) -> i64 {
-        self.revision
+    /// The stored value with this ID, if it is the current one of its key.
+    #[must_use]
+    pub fn live_value(&self, id: &ValueId) -> Option<StoredValue<'_>> {
+        self.row(&id.key).filter(|row| row.mark().revision == id.revision).and_then(StoredValue::of)
     }
 
-    fn copy_of(&self, id: &ValueId) -> Option<Bytes> {
+    /// This member's copy of a value. A copy may outlive its compaction for a moment. May block.
+    ///
+    /// # Errors
+    /// [`NoCopy::NotNow`] also if the view is older than the value.
+    pub fn copy_of(&self, id: &ValueId) -> Result<Bytes, NoCopy> {
+        if id.revision > self.revision {
+            return Err(NoCopy::NotNow);
+        }
         // A value that its own revision replaced is only in the log.
         let logged =
             self.log_from(Mark::start_of(id.revision)).take_while(|row| row.mark().revision == id.revision);
-        let rows = self.row_at(&id.key, id.revision.min(self.revision)).into_iter().chain(logged);
-        rows.filter(|row| row.mark().revision == id.revision && row.key() == id.key).find_map(|row| {
-            let value = match row.file() {
-                Some((file, stored)) => file.source.read_if_intact(stored.extent)?,
-                None => Bytes::copy_from_slice(&row.value()),
-            };
-            id.matches(&value).then_some(value)
-        })
+        let mut rows = self.row_at(&id.key, id.revision).into_iter().chain(logged);
+        let row = rows.find(|row| row.key() == id.key && row.id() == *id).ok_or(NoCopy::Compacted)?;
+        let is_compacted = || {
+            id.revision < self.compacted
+                && self.row_at(&id.key, self.compacted).is_none_or(|row| row.id() != *id)
+        };
+        local_copy(row).map_err(|cause| if is_compacted() { NoCopy::Compacted } else { cause })
     }
+}
 
-    fn has_compacted(&self, id: &ValueId) -> bool {
-        id.revision < self.compacted && self.row_at(&id.key, self.compacted).is_none_or(|row| row.id() != *id)
-    }
-
-    fn share(&self) -> Arc<dyn Copies> {
-        Arc::new(self.clone())
+fn local_copy(row: &Row) -> Result<Bytes, NoCopy> {
+    match row.file() {
+        Some((file, stored)) => file.source.read_local(stored.extent),
+        None => Ok(Bytes::copy_from_slice(row.inline_value().unwrap_or_default())),
     }
 }

@@ -8,6 +8,7 @@ mod auto_compact;
 mod build;
 mod leases;
 mod level_zero;
+mod lost;
 mod model;
 mod properties;
 mod reads;

@@ -9,7 +9,7 @@ use super::state::size::cost_bytes;
 use super::state::view::View;
 use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
 use crate::types::LeaseId;
-use crate::values::{ValueFiles, ValueStore};
+use crate::values::{Unreadable, ValueFiles, ValueStore};
 
 /// One write of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub enum ImportError {
 
 impl View {
     /// Every version that can still be read, and every write since the compacted revision, in the order of the writes. May block.
-    pub fn versions(&self) -> impl Iterator<Item = Version<'_>> + Send {
+    pub fn versions(&self) -> impl Iterator<Item = Result<Version<'_>, Unreadable>> + Send {
         // The marks beside the rows, which are all over the memory.
         let mut before: Vec<_> = super::snapshot::rows_before(self).map(|row| (row.mark(), row)).collect();
         before.sort_unstable_by_key(|(mark, _)| *mark);
@@ -190,11 +190,11 @@ fn invalid(version: &Version<'_>) -> ImportError {
     ImportError::Version { key, revision: version.revision }
 }
 
-fn version(row: &Row) -> Version<'_> {
+fn version(row: &Row) -> Result<Version<'_>, Unreadable> {
     let (key, Meta { create_revision, version, lease }) = (row.key(), row.meta());
-    let content = Content { create_revision, version, lease, value: row.value_once() };
+    let content = Content { create_revision, version, lease, value: row.value_once()? };
     let Mark { revision, sub } = row.mark();
-    Version { revision, sub, key, content: (!row.is_tombstone()).then_some(content) }
+    Ok(Version { revision, sub, key, content: (!row.is_tombstone()).then_some(content) })
 }
 
 /// The row of a put that follows `last`; `None` if no put could have written it.
@@ -254,7 +254,7 @@ mod tests {
                 .map_or("gone".into(), |content| String::from_utf8_lossy(&content.value).into_owned());
             format!("{} {} {value}", found.revision, String::from_utf8_lossy(found.key))
         };
-        let listed: Vec<_> = view.versions().map(text).collect();
+        let listed: Vec<_> = view.versions().map(Result::unwrap).map(text).collect();
         assert_eq!(listed, ["3 a 1", "4 b 2", "5 a 2", "6 b gone"]);
     }
 
@@ -263,11 +263,11 @@ mod tests {
         let grant = KvOp::LeaseGrant(LeaseGrant { id: 7, ttl_seconds: 60 });
         let before = space(vec![grant, put("a", "1", 7), put("b", "1", 0), put("a", "2", 7)]).view();
         let lease = Lease { id: LeaseId(7), ttl_seconds: 60, granted_at: Index(1) };
-        let living = || before.versions().filter(|found| found.revision > 2);
+        let living = || before.versions().map(Result::unwrap).filter(|found| found.revision > 2);
         let after = View::of_versions(1000, [lease], living()).unwrap();
         assert_eq!((after.revision().0, after.compacted_revision().0, after.len()), (1000, 1000, 2));
         assert_eq!(after.leases().keys(LeaseId(7)).collect::<Vec<_>>(), [b"a"]);
-        let kept: Vec<_> = after.versions().collect();
+        let kept: Vec<_> = after.versions().map(Result::unwrap).collect();
         assert_eq!(kept, living().collect::<Vec<_>>());
         // A snapshot of it is restored.
         let mut chunks = KeySpace::snapshot_chunks(&after).map(Ok);

@@ -35,6 +35,7 @@ use progress::applying::Applying;
 use progress::durability::Durability;
 use progress::space::Space;
 use progress::stalls::Stalls;
+use progress::value_wait::Waits;
 use replication::rounds::Rounds;
 use requests::admin::{Admin, Answer, Origin};
 use requests::intake::Intake;
@@ -49,6 +50,7 @@ use crate::event::Event;
 use crate::log::ConfState;
 use crate::log_view::LogView;
 use crate::membership::{Liveness, Membership, level};
+use crate::mvcc::DeclareLoss;
 use crate::roster::Route;
 use crate::status::{Glance, NodeStatus, Shortage};
 use crate::types::{Boot, Index, MemberId, ProposalId, ReadId, Term};
@@ -68,6 +70,7 @@ pub struct Node {
     applying: Applying,
     space: Space,
     stalls: Stalls,
+    waits: Waits,
     proposals: Proposals,
     rounds: Rounds,
     reads: Reads,
@@ -105,6 +108,7 @@ impl Node {
             reads: Reads::new(config.max_pending, config.nonce),
             lease_calls: LeaseCalls::new(config.max_pending, config.nonce),
             rounds: Rounds::default(),
+            waits: Waits::default(),
             lessor: Lessor::default(),
             admin: Admin::new(config.nonce),
             config,
@@ -132,10 +136,13 @@ impl Node {
                 self.release_durable();
             }
             Event::Applied(applied) => self.applied(applied),
+            // Asking the peers for a value takes CPU time, but is no progress.
+            Event::ApplierBusy if self.waits.index().is_some() => {}
+            Event::ApplierWaits(wait) => self.applier_waits(wait),
             Event::ApplierBusy => self.stalls.applier_progressed(),
             Event::Fetched { fetch, entries } => self.fetched(fetch, entries),
             Event::SnapshotTaken { header, size_bytes } => self.snapshot_taken(header, size_bytes),
-            Event::SnapshotReceived { header } => self.space.file_received(header),
+            Event::SnapshotReceived { header } => self.snapshot_received(header),
             Event::SnapshotSent { to, delivery } => self.snapshot_sent(to, delivery),
             Event::Unreachable { peer } => self.raw.report_unreachable(peer.0),
             Event::ProposalsNotSent { attempt } => self.proposals.not_sent(attempt),
@@ -314,7 +321,7 @@ impl Node {
             .or_else(|| level::refuses(self.members.membership(), self.config.understands, command))
         {
             refusal
-        } else if self.applying.is_far_behind() {
+        } else if self.applying.is_far_behind() && DeclareLoss::of(command).is_none() {
             Refusal::TooManyRequests
         } else {
             let deadline = self.elections.deadline(deadline_ticks);
@@ -359,7 +366,9 @@ impl Node {
 
     fn applied(&mut self, applied: Applied) {
         let Applied { epoch, index, results, leases } = applied;
-        self.stalls.applier_progressed();
+        if self.waits.index().is_none_or(|awaited| index >= awaited) {
+            self.stalls.applier_progressed();
+        }
         if epoch != self.applying.epoch() {
             return;
         }
@@ -370,6 +379,7 @@ impl Node {
                 self.out.replies.push(Reply::Proposal { id, outcome: Ok(output) });
             }
         }
+        self.end_wait(index);
         if let Some(term) = newest_term {
             self.proposals.term_applied(term);
         }

@@ -185,6 +185,7 @@ impl Node {
         self.members.install(membership, header.conf_state.clone());
         self.raw.mut_store().install(header.clone());
         self.space.installed();
+        self.waits = <_>::default();
         let epoch = self.applying.install(index, header.term);
         self.out.apply.push(ApplyTask::Install { epoch, header });
         // Nothing tells whether the snapshot includes the pending proposals.
@@ -224,6 +225,7 @@ impl Node {
         }
         self.raw.advance_apply_to(last);
         self.applying.task(bytes);
+        self.hand_over_replacement(&mut items);
         self.raw.mut_store().evict(self.applying.handed(), self.config.buffers.cache_bytes);
         let unneeded = self.applying.handed().min(self.replicated_everywhere());
         self.raw.mut_store().evict_unneeded(unneeded);
@@ -301,6 +303,11 @@ impl Node {
 
     pub(super) fn snapshot_taken(&mut self, header: SnapshotHeader, size_bytes: u64) {
         self.space.snapshot_taken(size_bytes);
+        self.mark_snapshot(header);
+    }
+
+    /// Makes a durable snapshot file the start of the log.
+    pub(super) fn mark_snapshot(&mut self, header: SnapshotHeader) {
         let (index, term) = (header.index, header.term);
         let newest = self.raw.store().snapshot_header().map(|newest| newest.index);
         // A repair on an idle member has rewritten the newest snapshot. Its second mark moves the WAL off a damaged segment.
@@ -343,7 +350,9 @@ impl Node {
         let is_wanted = self.raw.store().take_snapshot_wanted();
         // Entries that were not handed over, such as those behind a hung WAL, would cause the same snapshot again and again.
         let store = self.raw.store();
-        let has_news = store.snapshot_header().is_none_or(|newest| newest.index < self.applying.handed());
+        let reachable =
+            if self.waits.index().is_some() { self.applying.applied() } else { self.applying.handed() };
+        let has_news = store.snapshot_header().is_none_or(|newest| newest.index < reachable);
         let log_bytes = if has_news { store.bytes_since_snapshot } else { 0 };
         if self.applying.handed() > Index(0)
             && self.space.starts_snapshot(is_wanted, log_bytes, self.config.snapshot_every_bytes)

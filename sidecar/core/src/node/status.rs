@@ -57,6 +57,7 @@ pub(super) fn status(node: &Node) -> NodeStatus {
         draining: node.elections.is_draining(),
         shortage: node.space.shortage(),
         stall: node.stall(),
+        awaited_value: node.waits.index(),
         needs_full_disk: node.is_leader() && !node.has_room(),
         memory_pressure: node.memory_pressure(),
         removed: node.members.is_removed(),

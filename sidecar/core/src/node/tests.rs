@@ -18,6 +18,7 @@ mod rounds;
 mod safety;
 mod stalls;
 mod strangers;
+mod value_wait;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

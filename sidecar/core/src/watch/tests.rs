@@ -109,9 +109,10 @@ fn text(response: &Response) -> String {
         Response::Events(Events { id, events, prev_kv, .. }) => {
             let text = |event: &Event| {
                 let string = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-                let before = event.prev_kv().filter(|_| *prev_kv).map(|kv| format!("<{}", string(&kv.value)));
+                let before =
+                    event.prev_kv().unwrap().filter(|_| *prev_kv).map(|kv| format!("<{}", string(&kv.value)));
                 let kind = if event.kind() == EventKind::Put { "=" } else { " gone" };
-                let (key, value) = (string(event.key()), string(&event.kv().value));
+                let (key, value) = (string(event.key()), string(&event.kv().unwrap().value));
                 format!(" {}:{key}{kind}{value}{}", event.revision(), before.unwrap_or_default())
             };
             format!("{id}:{}", events.iter().map(text).collect::<String>())

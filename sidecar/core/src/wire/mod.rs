@@ -318,6 +318,13 @@ pub(crate) struct RemovedWire {
     pub(crate) id: u64,
 }
 
+/// Asks for a snapshot that includes an entry. Only sent to members that serve repairs.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct StateWantedWire {
+    #[prost(uint64, tag = "1")]
+    pub(crate) index: u64,
+}
+
 /// Tells a boot that the leader has heard from a newer boot of the same member.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct NewerBootWire {
@@ -352,11 +359,13 @@ pub(crate) enum PeerOp {
     Leases(LeaseRequestsWire),
     #[prost(message, tag = "12")]
     Lifetimes(LifetimesWire),
+    #[prost(message, tag = "13")]
+    StateWanted(StateWantedWire),
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "PeerOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub(crate) op: Option<PeerOp>,
 }
 

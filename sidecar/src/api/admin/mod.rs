@@ -4,6 +4,7 @@ mod application;
 mod convert;
 mod integrity;
 mod leader;
+mod lost;
 mod skip;
 mod staging;
 pub(crate) mod status;
@@ -372,6 +373,13 @@ impl Admin for AdminContext {
         _request: Request<v1::ScrubRequest>,
     ) -> Result<Response<v1::ScrubResponse>, Status> {
         Ok(Response::new(v1::ScrubResponse { request: self.node()?.scrub().request() }))
+    }
+
+    async fn lost_values(
+        &self,
+        request: Request<v1::LostValuesRequest>,
+    ) -> Result<Response<v1::LostValuesResponse>, Status> {
+        lost::respond(&*self.node()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn save_application(

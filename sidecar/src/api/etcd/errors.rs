@@ -5,6 +5,7 @@
 use outrigger_core::auth::AuthRefusal;
 use outrigger_core::error::{MembershipRefusal, Refusal};
 use outrigger_core::mvcc::{KvRefusal, MAX_COMPARED_KEYS};
+use outrigger_core::values::{NoCopy, Unreadable};
 use tonic::{Code, Status};
 
 use crate::api::FAULTED;
@@ -64,6 +65,12 @@ impl From<KvRefusal> for ClientError {
     }
 }
 
+impl From<Unreadable> for ClientError {
+    fn from(error: Unreadable) -> Self {
+        Self::Kv(error.into())
+    }
+}
+
 impl From<Refusal> for ClientError {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
@@ -75,13 +82,14 @@ impl ClientError {
     ///
     /// As in etcd, what is wrong with a request has the code `Unknown` there. What passes keeps its own, so that clients try again.
     pub(super) fn of_lock_or_election(self) -> Status {
-        let refuses_request = matches!(
-            self,
-            Self::Kv(_)
-                | Self::TooLarge
-                | Self::Denied(Denial::Rules(_) | Denial::InvalidToken)
-                | Self::Refused(Refusal::NoSpace | Refusal::NoMemory(_) | Refusal::TooLarge { .. })
-        );
+        let refuses_request = !matches!(self, Self::Kv(KvRefusal::Unreadable(_)))
+            && matches!(
+                self,
+                Self::Kv(_)
+                    | Self::TooLarge
+                    | Self::Denied(Denial::Rules(_) | Denial::InvalidToken)
+                    | Self::Refused(Refusal::NoSpace | Refusal::NoMemory(_) | Refusal::TooLarge { .. })
+            );
         let status = Status::from(self);
         if refuses_request {
             Status::with_metadata(Code::Unknown, status.message(), status.metadata().clone())
@@ -95,7 +103,7 @@ impl ClientError {
 const _: () = assert!(MAX_COMPARED_KEYS == 10_000);
 
 /// The code of a key space's refusal, and its text without the prefix `etcdserver: `.
-fn kv(refusal: KvRefusal) -> (Code, &'static str) {
+fn kv(refusal: &KvRefusal) -> (Code, &'static str) {
     match refusal {
         KvRefusal::EmptyKey => (Code::InvalidArgument, "key is not provided"),
         KvRefusal::KeyNotFound => (Code::InvalidArgument, "key not found"),
@@ -123,7 +131,8 @@ fn kv(refusal: KvRefusal) -> (Code, &'static str) {
             (Code::ResourceExhausted, "the application's commands take all the space that they have")
         }
         // `From` gives the text, which some of these compute.
-        KvRefusal::Auth(refusal) => (auth_code(refusal), "the request is not allowed"),
+        KvRefusal::Auth(refusal) => (auth_code(*refusal), "the request is not allowed"),
+        KvRefusal::Unreadable(_) => kv(&KvRefusal::Compacted),
         KvRefusal::AppSave(_) => (Code::Aborted, "the application's state is not saved"),
         KvRefusal::AppSkip(_) => (Code::FailedPrecondition, "the application's command is not skipped"),
         KvRefusal::AppCommandSkipped => {
@@ -181,7 +190,7 @@ fn refused(refusal: &Refusal) -> (Code, &'static str) {
         Refusal::NoLeader => (Code::Unavailable, "no leader"),
         Refusal::LeaderChanged => (Code::Unavailable, "leader changed"),
         Refusal::TooManyRequests => (Code::ResourceExhausted, "too many requests"),
-        Refusal::NoSpace | Refusal::NoMemory(_) => kv(KvRefusal::NoSpace),
+        Refusal::NoSpace | Refusal::NoMemory(_) => kv(&KvRefusal::NoSpace),
         Refusal::TooLarge { .. } => (Code::InvalidArgument, "request is too large"),
         Refusal::Timeout => (Code::Unavailable, "request timed out"),
         // The protocol's only text which says that the request may have been applied.
@@ -226,7 +235,11 @@ impl From<ClientError> for Status {
     fn from(error: ClientError) -> Self {
         let (code, text) = match &error {
             ClientError::Kv(KvRefusal::Auth(refusal)) => return denied(Denial::Rules(*refusal)),
-            ClientError::Kv(refusal) => kv(*refusal),
+            ClientError::Kv(KvRefusal::Unreadable(error)) if error.cause != NoCopy::Compacted => {
+                let code = if error.cause == NoCopy::Lost { Code::DataLoss } else { Code::Unavailable };
+                return Status::new(code, format!("etcdserver: {error}"));
+            }
+            ClientError::Kv(refusal) => kv(refusal),
             ClientError::Refused(refusal @ Refusal::LevelTooLow { .. }) => {
                 return Status::failed_precondition(format!("etcdserver: {refusal}"));
             }
@@ -371,7 +384,7 @@ mod tests {
             KvRefusal::Corrupt,
             KvRefusal::TooManyAlarms,
         ] {
-            assert_eq!(kv(refusal).1, refusal.to_string());
+            assert_eq!(kv(&refusal).1, refusal.to_string());
         }
         let tombstoned = Refusal::from(MembershipRefusal::Tombstoned(MemberId(1)));
         assert_eq!(refused(&tombstoned).0, Code::FailedPrecondition);

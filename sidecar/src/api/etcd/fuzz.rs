@@ -63,6 +63,7 @@ fn read(state: &KeySpace, bytes: &[u8]) {
 }
 
 fn answered(answer: OpAnswer) -> Option<Vec<u8>> {
-    let response = OpResponse::Txn { succeeded: true, responses: vec![(Revision(1), answer.whole())] };
+    let responses = answer.whole().map(|whole| (Revision(1), whole)).into_iter().collect();
+    let response = OpResponse::Txn { succeeded: true, responses };
     Some(translate::txn_answer(response, pb::ResponseHeader::default())?.encode_to_vec())
 }

@@ -28,13 +28,13 @@ pub(super) fn hash(view: &View, revision: i64) -> Result<Hashed, KvRefusal> {
     let now = view.revision().0;
     let is_now = revision <= 0 || revision == now;
     let range = KeyRange { key: NO_END, end: NO_END };
-    let mut pairs = view.lookup(Range { range, revision, ..Range::default() })?.select();
+    let mut pairs = view.lookup(Range { range, revision, ..Range::default() })?.select()?;
     let (mut hash, mut numbers) = (0, BytesMut::new());
-    pairs.next(|pair| {
-        pair.load_uncached();
-        hash = append(hash, &pair.to_key_value(), &mut numbers);
-        ControlFlow::Continue(())
-    });
+    pairs.read_next(|pair| {
+        pair.load_uncached()?;
+        hash = append(hash, &pair.to_key_value()?, &mut numbers);
+        Ok(ControlFlow::Continue(()))
+    })?;
     Ok(Hashed { hash, revision: if is_now { now } else { revision } })
 }
 

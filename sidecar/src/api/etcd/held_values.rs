@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
 use outrigger_core::mvcc::{Pair, ValueReader};
-use outrigger_core::values::Access;
+use outrigger_core::values::{Access, Unreadable};
 
 /// The stored values that responses hold whole.
 #[derive(Debug)]
@@ -98,14 +98,15 @@ impl Unsent {
     }
 
     /// The next `max_bytes` at most; `None` if `access` does not allow the read.
-    pub(super) fn take(&mut self, max_bytes: usize, access: Access) -> Option<Bytes> {
+    pub(super) fn take(&mut self, max_bytes: usize, access: Access) -> Result<Option<Bytes>, Unreadable> {
         match self {
-            Self::Bytes(bytes) => Some(bytes.split_to(max_bytes.min(bytes.len()))),
+            Self::Bytes(bytes) => Ok(Some(bytes.split_to(max_bytes.min(bytes.len())))),
             Self::Parts(reader) => reader.next_part(max_bytes, access),
             Self::Whole(held) => {
                 // Not `get_or_init`: the consensus thread would wait for another thread's read.
                 if held.bytes.get().is_none() {
-                    drop(held.bytes.set(held.reader.whole(access)?));
+                    let Some(bytes) = held.reader.whole(access)? else { return Ok(None) };
+                    drop(held.bytes.set(bytes));
                 }
                 *self = Self::Bytes(Bytes::from_owner(Loaded(Arc::clone(held))));
                 self.take(max_bytes, access)
@@ -114,8 +115,8 @@ impl Unsent {
     }
 
     /// All that is left if that takes no further memory, and otherwise a part of `part_bytes`. May block.
-    pub(super) fn take_chunk(&mut self, part_bytes: usize) -> Bytes {
+    pub(super) fn take_chunk(&mut self, part_bytes: usize) -> Result<Bytes, Unreadable> {
         let max_bytes = if matches!(self, Self::Parts(_)) { part_bytes } else { usize::MAX };
-        self.take(max_bytes, Access::Blocking).unwrap_or_default()
+        self.take(max_bytes, Access::Blocking).map(Option::unwrap_or_default)
     }
 }

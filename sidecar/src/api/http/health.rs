@@ -122,6 +122,8 @@ async fn ready(context: &HttpContext) -> String {
 fn stall_reason(stall: Stall) -> Option<&'static str> {
     if stall.wal {
         Some("the WAL is stalled: disk writes do not complete in time; check the volume")
+    } else if stall.reads {
+        Some("the disk is stalled: reads of value files do not complete; check the volume")
     } else {
         stall.applier.then_some("the applier is stalled: committed entries are not applied")
     }
@@ -286,11 +288,11 @@ mod tests {
             ),
             (leaderless(31, 0), "no leader for 31 s"),
             (
-                stalled(Stall { wal: true, applier: false, is_unhealthy: true }),
+                stalled(Stall { wal: true, applier: false, reads: false, is_unhealthy: true }),
                 "the WAL is stalled: disk writes do not complete in time; check the volume",
             ),
             (
-                stalled(Stall { wal: false, applier: true, is_unhealthy: true }),
+                stalled(Stall { wal: false, applier: true, reads: false, is_unhealthy: true }),
                 "the applier is stalled: committed entries are not applied",
             ),
         ];
@@ -316,7 +318,12 @@ mod tests {
             (leaderless(30, 1), true, false, Step::Release),
             (leaderless(0, 100), false, false, Step::Release),
             // The other members are slow too.
-            (stalled(Stall { wal: true, applier: true, is_unhealthy: false }), true, true, Step::Hold),
+            (
+                stalled(Stall { wal: true, applier: true, reads: false, is_unhealthy: false }),
+                true,
+                true,
+                Step::Hold,
+            ),
             (lagging(LAG_LIMIT), true, true, Step::Hold),
             (lagging(LAG_LIMIT + 1), true, false, Step::Release),
             (lagging(LAG_LIMIT), false, false, Step::Release),

@@ -50,13 +50,13 @@ proptest! {
     #[test]
     fn any_history_restores_its_live_keys_in_exactly_the_reported_size(ops in prop::collection::vec(op(), 0..300)) {
         let view = applied(ops);
-        let mut live: BTreeMap<_, _> = view.versions().map(|version| (version.key, version)).collect();
+        let mut live: BTreeMap<_, _> = view.versions().map(Result::unwrap).map(|version| (version.key, version)).collect();
         live.retain(|_, version| version.content.is_some());
         let file = file_of(&SavedState { view: view.clone(), ..SavedState::default() });
         let found = read(file.path()).unwrap();
         let (_, restored) = restore(file.path(), Some(1), found.keyspace_bytes).unwrap();
         prop_assert_eq!((found.keys, found.keyspace_bytes), (view.len(), restored.view.size_bytes()));
-        prop_assert_eq!(restored.view.versions().map(|version| (version.key, version)).collect::<BTreeMap<_, _>>(), live);
+        prop_assert_eq!(restored.view.versions().map(Result::unwrap).map(|version| (version.key, version)).collect::<BTreeMap<_, _>>(), live);
         if let Some(less) = found.keyspace_bytes.checked_sub(1) {
             let is_rejected = matches!(read_within(file.path(), less), Err(FileError::TooLarge { .. }));
             prop_assert!(is_rejected);

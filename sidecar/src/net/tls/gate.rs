@@ -1,7 +1,7 @@
 //! Who may call what on the peer port, decided before a request's body is read.
 //!
 //! Only members may call the `Peer` service and `ConfirmSkip`. Everybody of the cluster may read the status; members and the operator may ask to join. A member's
-//! own certificate (used by a person in its pod, or by its `preStop` hook) may also drain or scrub that member, transfer its leadership and save a
+//! own certificate (used by a person in its pod, or by its `preStop` hook) may also drain or scrub that member, list and confirm its lost values, transfer its leadership and save a
 //! snapshot or its replica's state. A Job of a backup may save a snapshot, one of a restore may stage one. Whoever may save a snapshot may also read
 //! the application's commands. Every other call is reserved for the operator.
 
@@ -89,7 +89,9 @@ fn allowed(path: &str) -> Allowed {
         ("outrigger.v1.Peer", _) => Allowed::Members,
         ("outrigger.v1.Admin", "Status") => Allowed::Anyone,
         ("outrigger.v1.Admin", "Join") => Allowed::MembersOrOperator,
-        ("outrigger.v1.Admin", "Drain" | "Transfer" | "SaveApplication" | "Scrub") => Allowed::Own,
+        ("outrigger.v1.Admin", "Drain" | "Transfer" | "SaveApplication" | "Scrub" | "LostValues") => {
+            Allowed::Own
+        }
         ("outrigger.v1.Admin", "Snapshot" | "ShowCommand") => Allowed::OwnOrBackup,
         ("outrigger.v1.Admin", "ConfirmSkip") => Allowed::Members,
         ("outrigger.v1.Admin", "Stage") => Allowed::Restore,
@@ -200,6 +202,7 @@ mod tests {
             ("/outrigger.v1.Admin/Transfer", [true, false, true, false, false]),
             ("/outrigger.v1.Admin/Snapshot", [true, false, true, true, false]),
             ("/outrigger.v1.Admin/ShowCommand", [true, false, true, true, false]),
+            ("/outrigger.v1.Admin/LostValues", [true, false, true, false, false]),
             ("/outrigger.v1.Admin/Scrub", [true, false, true, false, false]),
             ("/outrigger.v1.Admin/SaveApplication", [true, false, true, false, false]),
             ("/outrigger.v1.Admin/ConfirmSkip", [true, true, false, false, false]),

@@ -46,6 +46,7 @@ impl SnapshotTaker {
         if self.is_taking.swap(true, Ordering::AcqRel) {
             return;
         }
+        self.wiring.snapshots.store().values().seal();
         let (header, view) = (applier.header(), applier.view());
         let (wiring, again) = (self.wiring.clone(), Arc::clone(&self.again));
         let (is_taking, is_stopped) = (Arc::clone(&self.is_taking), Arc::clone(&self.is_stopped));

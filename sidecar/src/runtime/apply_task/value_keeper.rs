@@ -1,12 +1,13 @@
-//! The thread that syncs value files early, verifies them, deletes unused ones, and requests a snapshot when they waste space or are damaged.
+//! The thread that syncs value files early,  deletes unused ones, and requests a snapshot when they waste space.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use outrigger_core::watch::Event;
-use outrigger_shell::scrub::Scrub;
-use outrigger_shell::value_garbage::{Copies, Damage, Garbage, ValueSpace};
+use outrigger_storage::snapshot_store::StoreError;
+
+use outrigger_shell::value_garbage::{Copies, Garbage, ValueSpace};
 
 use super::ApplyWiring;
 
@@ -23,14 +24,7 @@ impl ValueKeeper {
         let (wake, woken) = mpsc::sync_channel(1);
         let thread = std::thread::Builder::new().name("values".to_string()).spawn(move || {
             let garbage = Garbage::new(wiring.snapshots.store().values().options().file_bytes);
-            let mut rounds = Rounds {
-                wiring,
-                started: Instant::now(),
-                garbage,
-                copies: Copies::default(),
-                damage: Damage::default(),
-                scrub: Scrub::default(),
-            };
+            let mut rounds = Rounds { wiring, garbage, copies: Copies::default() };
             while woken.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
                 rounds.next();
             }
@@ -52,16 +46,13 @@ impl ValueKeeper {
 
 struct Rounds {
     wiring: ApplyWiring,
-    started: Instant,
     garbage: Garbage,
     copies: Copies,
-    damage: Damage,
-    scrub: Scrub,
 }
 
 impl Rounds {
     /// Keeps a watcher that does not read from holding whole files for the few values in its events.
-    fn move_unsent_values(&self) {
+    fn move_unsent_values(&self, mut budget_bytes: u64) {
         let (values, unsent) = (self.wiring.snapshots.store().values(), self.wiring.published.unsent());
         unsent.prune();
         let files = values.kept_by_readers();
@@ -72,6 +63,8 @@ impl Rounds {
             for value in
                 list.iter().flat_map(Event::stored_values).filter(|value| files.contains(&value.file))
             {
+                let Some(left) = budget_bytes.checked_sub(value.extent.len.into()) else { return };
+                budget_bytes = left;
                 values.move_value(value);
                 if values.is_sync_due() {
                     values.sync();
@@ -80,18 +73,38 @@ impl Rounds {
         }
     }
 
+    /// Deletes the files that nothing needs, and those that slow readers keep beyond their limit.
+    fn free_files(&self) -> Result<(), StoreError> {
+        let (values, space) = (self.wiring.snapshots.store().values(), &self.wiring.space);
+        let limit_bytes = if space.shortage().disk {
+            0
+        } else {
+            (space.quota_bytes() / 4).max(2 * values.options().file_bytes)
+        };
+        self.move_unsent_values(limit_bytes / 2);
+        values.reclaim()?;
+        let files = values.revoke_beyond(limit_bytes)?;
+        if files > 0 {
+            tracing::warn!(
+                files,
+                limit_bytes,
+                "slow readers kept too many compacted values; their reads may fail"
+            );
+        }
+        Ok(())
+    }
+
     fn next(&mut self) {
         let (values, space) = (self.wiring.snapshots.store().values(), &self.wiring.space);
         if values.is_sync_due() {
             values.sync();
         }
-        if let Err(error) = values.reclaim() {
+        if let Err(error) = self.free_files() {
             tracing::warn!(
                 error = outrigger_text::error_chain(&error),
                 "an unused value file cannot be deleted"
             );
         }
-        self.move_unsent_values();
         let stats = values.stats();
         self.wiring.metrics.set_value_stats(stats);
         let (disk_bytes, is_disk_full) = (stats.file_bytes, space.shortage().disk);
@@ -102,15 +115,6 @@ impl Rounds {
         });
         if self.copies.is_snapshot_due(values.unlisted_bytes(), values.options().file_bytes) || has_garbage {
             space.snapshot_is_due();
-        }
-        let now = self.started.elapsed();
-        if self.damage.is_snapshot_due(stats.damaged_files, now) {
-            space.snapshot_is_due();
-        }
-        if self.scrub.is_due(now)
-            && let Some(published) = self.wiring.published.try_view()
-        {
-            self.scrub.step(now, &published.kv);
         }
     }
 }

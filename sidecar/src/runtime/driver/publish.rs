@@ -19,7 +19,9 @@ impl Driver {
             self.transport.set_routes(&node.routes().1);
         }
         self.last_glance = Some(glance);
-        let status = node.status();
+        let mut status = node.status();
+        status.stall.reads = self.applier.are_reads_hung();
+        status.stall.is_unhealthy |= status.stall.reads;
         let stall_before = self.status.borrow().stall;
         log_stalls(stall_before, status.stall);
         self.status.send_if_modified(|last| {
@@ -33,9 +35,11 @@ impl Driver {
 }
 
 fn log_stalls(before: Stall, now: Stall) {
-    for (component, was_stalled, is_stalled) in
-        [("WAL", before.wal, now.wal), ("applier", before.applier, now.applier)]
-    {
+    for (component, was_stalled, is_stalled) in [
+        ("WAL", before.wal, now.wal),
+        ("applier", before.applier, now.applier),
+        ("reading of value files", before.reads, now.reads),
+    ] {
         match (was_stalled, is_stalled) {
             (false, true) => tracing::warn!("the {component} is stalled"),
             (true, false) => tracing::info!("the {component} has recovered"),

@@ -1,15 +1,18 @@
 //! Both ends of `Peer.FetchValue`, with which a member repairs a value that it cannot read (ADR 14).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
+use std::fmt::Display;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use outrigger_core::types::MemberId;
-use outrigger_core::values::{Copies, ValueId};
+use outrigger_core::mvcc::{DeclareLoss, View};
+use outrigger_core::types::{Index, MemberId};
+use outrigger_core::values::{NoCopy, ValueId};
+use outrigger_proto::v1::fetch_value_response as pb;
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::{FetchValueRequest, FetchValueResponse};
-use outrigger_storage::snapshot_store::{NoCopy, Peers, StoreError};
-use outrigger_text::{LogThrottle, error_chain};
+use outrigger_shell::repair::{Network, Reply, Response, Standing, Waiting};
+use outrigger_storage::snapshot_store::{Hold, NotFetched};
+use outrigger_text::LogThrottle;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -20,84 +23,105 @@ use super::Local;
 use super::claim::{Claim, verify};
 use crate::net::tls::Caller;
 
-/// How long a read waits for members that are unreachable or behind.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
+/// A peer that exceeds it is not asked for as long again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Bounds the memory that repairs take on both ends.
 const MAX_CONCURRENT_REQUESTS: usize = 4;
 /// What a response's encoding adds to the value.
-const RESPONSE_OVERHEAD_BYTES: usize = 16;
+const RESPONSE_OVERHEAD_BYTES: usize = 256;
 const LOGGED_REPAIRS_PER_INTERVAL: u32 = 5;
 
-/// Where a member's repairs, and those of its peers, find copies. Cheap to clone.
+/// The connected peers. The one that supplied the last value is first. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Sources(Arc<Mutex<State>>);
+pub struct Sources(Arc<Mutex<Vec<Source>>>);
 
-#[derive(Debug, Default)]
-struct State {
-    /// The connected peers. The one that supplied the last value is first.
-    clients: Vec<(MemberId, PeerClient<Channel>)>,
-    /// The views of the transactions that wait for a repair. A waiting applier publishes none.
-    lent: Vec<Weak<dyn Copies>>,
+#[derive(Debug)]
+struct Source {
+    peer: MemberId,
+    client: PeerClient<Channel>,
+    timed_out_at: Option<Instant>,
 }
 
 impl Sources {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn all(&self) -> MutexGuard<'_, Vec<Source>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets or clears the connection that carries a peer's messages.
     pub(super) fn connect(&self, peer: MemberId, client: Option<PeerClient<Channel>>) {
-        let clients = &mut self.state().clients;
-        clients.retain(|(id, _)| *id != peer);
-        clients.extend(client.map(|client| (peer, client)));
+        let mut sources = self.all();
+        sources.retain(|source| source.peer != peer);
+        sources.extend(client.map(|client| Source { peer, client, timed_out_at: None }));
     }
 
-    fn prefer(&self, peer: MemberId) {
-        self.state().clients.sort_by_key(|(id, _)| *id != peer);
-    }
-
-    /// Offers the view for as long as the result exists.
-    fn lend(&self, view: &dyn Copies) -> Arc<dyn Copies> {
-        let (view, lent) = (view.share(), &mut self.state().lent);
-        lent.retain(|other| other.strong_count() > 0);
-        lent.push(Arc::downgrade(&view));
-        view
+    fn client(&self, peer: MemberId) -> Option<PeerClient<Channel>> {
+        let sources = self.all();
+        let source = sources.iter().find(|source| source.peer == peer)?;
+        source.timed_out_at.is_none_or(|at| at.elapsed() > REQUEST_TIMEOUT).then(|| source.client.clone())
     }
 }
 
-/// The newest view that this member has without waiting for its applier.
-fn newest_view(local: &Local) -> Option<Arc<dyn Copies>> {
-    let published = local.node.try_view().map(|published| published.kv.share());
-    let lent: Vec<_> = local.sources.state().lent.iter().filter_map(Weak::upgrade).collect();
-    lent.into_iter().chain(published).max_by_key(|view| view.last_revision())
-}
-
-/// Responds to another member's request. It never starts a repair, so two members cannot wait for each other.
+/// Responds to another member's request.
 pub(super) async fn respond(
     local: &Local,
     caller: &Caller,
     request: FetchValueRequest,
 ) -> Result<FetchValueResponse, Status> {
     verify(local, caller, &Claim::of_fetch(&request))?;
-    if !local.node.has_state() {
-        // It may be waiting for the very snapshot that needs the value.
-        return Err(Status::not_found("this member has no data yet"));
-    }
     let FetchValueRequest { key, revision, length: len, crc, .. } = request;
-    let view = newest_view(local).filter(|view| view.last_revision() >= revision);
-    let view =
-        view.ok_or_else(|| Status::unavailable(format!("this member cannot read revision {revision} yet")))?;
-    let read = tokio::task::spawn_blocking(move || view.copy_of(&ValueId { key, revision, len, crc })).await;
-    let value = read.map_err(|_| Status::unavailable("this member stops"))?;
-    let value = value.ok_or_else(|| Status::not_found("this member's copy is damaged or compacted"))?;
-    Ok(FetchValueResponse { value })
+    let id = (!key.is_empty()).then_some(ValueId { key, revision, len, crc });
+    let node = local.node.clone();
+    let published =
+        node.view().await.ok_or_else(|| Status::unavailable("this member is loading its data"))?;
+    let read = move || Response::of(&published.kv, published.applied, node.repairs(), id.as_ref());
+    tokio::task::spawn_blocking(read).await.map(encode).map_err(|_| Status::unavailable("this member stops"))
 }
 
-/// Fetches values for the threads that read value files.
+fn encode(Response { copy, applied, waiting }: Response) -> FetchValueResponse {
+    let standing = match waiting.map(|waiting| waiting.standing) {
+        None => pb::Standing::NotWaiting,
+        Some(Standing::Unapplied) => pb::Standing::Unapplied,
+        Some(Standing::Replaying) => pb::Standing::Replaying,
+        Some(Standing::Held(Hold::Unapplied)) => pb::Standing::Held,
+        Some(Standing::Held(Hold::Confirmed)) => pb::Standing::Confirmed,
+    };
+    let state = match copy {
+        Ok(_) => pb::Copy::Intact,
+        Err(NoCopy::Lost) => pb::Copy::Damaged,
+        Err(NoCopy::Compacted) => pb::Copy::Compacted,
+        Err(NoCopy::NotNow) => pb::Copy::NotNow,
+    };
+    FetchValueResponse {
+        value: copy.unwrap_or_default(),
+        copy: state.into(),
+        applied_index: applied.0,
+        waiting_index: waiting.map_or(0, |waiting| waiting.index.0),
+        standing: standing.into(),
+    }
+}
+
+fn decode(response: FetchValueResponse) -> Response {
+    let standing = match response.standing() {
+        pb::Standing::NotWaiting => None,
+        pb::Standing::Unapplied => Some(Standing::Unapplied),
+        pb::Standing::Replaying => Some(Standing::Replaying),
+        pb::Standing::Held => Some(Standing::Held(Hold::Unapplied)),
+        pb::Standing::Confirmed => Some(Standing::Held(Hold::Confirmed)),
+    };
+    let copy = match response.copy() {
+        pb::Copy::Intact => Ok(response.value),
+        pb::Copy::Damaged => Err(NoCopy::Lost),
+        pb::Copy::Compacted => Err(NoCopy::Compacted),
+        pb::Copy::NotNow => Err(NoCopy::NotNow),
+    };
+    let waiting = standing.map(|standing| Waiting { index: Index(response.waiting_index), standing });
+    Response { copy, applied: Index(response.applied_index), waiting }
+}
+
+/// The peers, for threads that are not the runtime's.
 #[derive(Clone, Debug)]
-pub struct Fetcher {
+pub struct PeerNetwork {
     local: Local,
     runtime: Handle,
     stop: CancellationToken,
@@ -105,8 +129,8 @@ pub struct Fetcher {
     log: Arc<Mutex<LogThrottle>>,
 }
 
-impl Fetcher {
-    /// Must be called on the runtime. After `stop`, a repair gets the time of one request.
+impl PeerNetwork {
+    /// Must be called on the runtime.
     #[must_use]
     pub fn new(local: Local, stop: CancellationToken) -> Self {
         let requests = Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS));
@@ -114,103 +138,112 @@ impl Fetcher {
         Self { local, runtime: Handle::current(), stop, requests, log }
     }
 
-    /// Asks the members in turn, until one has the value or each has said that it cannot supply it.
-    async fn ask_all(&self, id: &ValueId) -> Result<Bytes, NoCopy> {
-        let mut lacking = vec![self.local.own.id];
-        loop {
-            let clients = self.local.sources.state().clients.clone();
-            for (peer, client) in clients {
-                if lacking.contains(&peer) {
-                    continue;
-                }
-                match self.ask(peer, client, id).await {
-                    Ok(value) => {
-                        self.local.sources.prefer(peer);
-                        return Ok(value);
+    /// Proposes the declarations in the background. If one is refused, its caller finds the same again later.
+    pub fn propose(&self, declarations: Vec<DeclareLoss>) {
+        let node = self.local.node.clone();
+        self.runtime.spawn(async move {
+            for loss in declarations {
+                let (lost, found, entry) = (loss.lost.len(), loss.found.len(), loss.entry);
+                match node.propose(loss.into()).await {
+                    Ok(_) if found > 0 => {
+                        tracing::info!(found, "intact copies of lost values have turned up")
                     }
-                    Err(NoCopy::Lost) => lacking.push(peer),
-                    Err(NoCopy::NotNow) => {}
+                    Ok(_) => {
+                        tracing::error!(lost, entry, "values were declared lost; see `outrigger lost list`")
+                    }
+                    Err(refusal) => {
+                        return tracing::warn!(%refusal, entry, "a loss could not be declared; trying again");
+                    }
                 }
-            }
-            let is_lost =
-                || self.local.node.status().members.iter().all(|member| lacking.contains(&member.route.id));
-            match newest_view(&self.local) {
-                Some(view) if view.has_compacted(id) => return Err(NoCopy::NotNow),
-                Some(_) if is_lost() => return Err(NoCopy::Lost),
-                Some(_) | None => {}
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
-    }
-
-    async fn ask(&self, peer: MemberId, client: PeerClient<Channel>, id: &ValueId) -> Result<Bytes, NoCopy> {
-        let _permit = self.requests.acquire().await;
-        let request = FetchValueRequest {
-            cluster_id: self.local.cluster.0,
-            from: self.local.own.id.0,
-            to: peer.0,
-            name: self.local.own.name.clone(),
-            key: id.key.clone(),
-            revision: id.revision,
-            length: id.len,
-            crc: id.crc,
-        };
-        let mut client = client.max_decoding_message_size(id.len as usize + RESPONSE_OVERHEAD_BYTES);
-        match tokio::time::timeout(REQUEST_TIMEOUT, client.fetch_value(request)).await {
-            Ok(Ok(response)) => {
-                Some(response.into_inner().value).filter(|value| id.matches(value)).ok_or(NoCopy::NotNow)
-            }
-            // An older version does not serve repairs.
-            Ok(Err(status)) if matches!(status.code(), Code::NotFound | Code::Unimplemented) => {
-                Err(NoCopy::Lost)
-            }
-            Ok(Err(_)) | Err(_) => Err(NoCopy::NotNow),
-        }
-    }
-
-    /// Waits for [`Fetcher::ask_all`] on a thread that is not the runtime's.
-    fn wait_for(&self, id: &ValueId) -> Result<Bytes, NoCopy> {
-        let (sender, receiver) = mpsc::sync_channel(1);
-        let (this, id) = (self.clone(), id.clone());
-        let task = self.runtime.spawn(async move {
-            let stopped = async {
-                this.stop.cancelled().await;
-                tokio::time::sleep(REQUEST_TIMEOUT).await;
-            };
-            tokio::select! {
-                // The reader may have given up.
-                result = this.ask_all(&id) => drop(sender.send(result)),
-                () = stopped => {}
             }
         });
-        let result = receiver.recv_timeout(REPAIR_TIMEOUT).unwrap_or(Err(NoCopy::NotNow));
-        task.abort();
-        result
+    }
+
+    fn wait_for<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+        let (sender, receiver) = mpsc::sync_channel(1);
+        // The caller may have given up.
+        let task = self.runtime.spawn(async move { drop(sender.send(work.await)) });
+        receiver.recv_timeout(REQUEST_TIMEOUT).inspect_err(|_| task.abort()).ok()
     }
 }
 
-impl Peers for Fetcher {
-    fn fetch(&self, id: &ValueId, view: Option<&dyn Copies>, cause: &StoreError) -> Result<Bytes, NoCopy> {
-        let _lent = view.map(|view| self.local.sources.lend(view));
-        // A snapshot transfer reads the old place of a value that this member may have repaired already.
-        let own = newest_view(&self.local).and_then(|view| view.copy_of(id));
-        let result = own.map_or_else(|| self.wait_for(id), Ok);
-        let admitted = self.log.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now());
-        if let Some(suppressed) = admitted {
-            let outcome = match result {
-                Ok(_) => "was repaired; check the volume",
-                Err(NoCopy::Lost) => "was not repaired: no member can supply it",
-                Err(NoCopy::NotNow) => {
-                    "was not repaired: a member is unreachable or behind, or the version was compacted"
+impl Network for PeerNetwork {
+    fn peers(&self) -> Vec<MemberId> {
+        let mut peers: Vec<_> =
+            self.local.node.status().members.iter().map(|member| member.route.id).collect();
+        peers.retain(|peer| *peer != self.local.own.id);
+        let preferred = self.local.sources.all().first().map(|source| source.peer);
+        peers.sort_by_key(|peer| Some(*peer) != preferred);
+        peers
+    }
+
+    fn ask(&self, peer: MemberId, id: Option<&ValueId>) -> Reply {
+        let Local { cluster, own, sources, .. } = &self.local;
+        let Some(client) = sources.client(peer) else { return Reply::Silent };
+        let ValueId { key, revision, len: length, crc } = id.cloned().unwrap_or_default();
+        let request = FetchValueRequest {
+            cluster_id: cluster.0,
+            from: own.id.0,
+            to: peer.0,
+            name: own.name.clone(),
+            key,
+            revision,
+            length,
+            crc,
+        };
+        let mut client = client.max_decoding_message_size(length as usize + RESPONSE_OVERHEAD_BYTES);
+        let requests = Arc::clone(&self.requests);
+        let outcome = self.wait_for(async move {
+            let _permit = requests.acquire().await;
+            client.fetch_value(request).await.map(|response| decode(response.into_inner()))
+        });
+        match outcome {
+            Some(Ok(response)) => {
+                if response.copy.is_ok() {
+                    sources.all().sort_by_key(|source| source.peer != peer);
                 }
-            };
-            tracing::warn!(
-                error = error_chain(cause),
-                revision = id.revision,
-                suppressed,
-                "a damaged value {outcome}"
-            );
+                Reply::Responded(response)
+            }
+            Some(Err(status)) if status.code() == Code::Unimplemented => Reply::Unsupported,
+            Some(Err(_)) => Reply::Silent,
+            None => {
+                sources
+                    .all()
+                    .iter_mut()
+                    .filter(|source| source.peer == peer)
+                    .for_each(|source| source.timed_out_at = Some(Instant::now()));
+                Reply::Silent
+            }
         }
-        result
+    }
+
+    fn view(&self) -> Option<View> {
+        let node = self.local.node.clone();
+        let published = node.try_view().or_else(|| self.wait_for(async move { node.view().await })?)?;
+        Some(published.kv.clone())
+    }
+
+    fn pause(&self) -> bool {
+        std::thread::sleep(RETRY_INTERVAL);
+        !self.stop.is_cancelled()
+    }
+
+    fn report(&self, id: &ValueId, cause: &dyn Display, outcome: Result<(), NotFetched>) {
+        let outcome = match outcome {
+            Ok(()) => "was repaired; check the volume",
+            Err(NotFetched::NoCopy(NoCopy::Lost)) => {
+                "is lost: no member has an intact copy; see `outrigger lost list`"
+            }
+            Err(NotFetched::NoCopy(NoCopy::NotNow)) => {
+                "was not repaired yet: a member is unreachable or behind"
+            }
+            Err(NotFetched::NoCopy(NoCopy::Compacted)) => "was not repaired: the version was compacted",
+            Err(NotFetched::Unsupported) => "was not repaired: only members of an older version may have it",
+        };
+        if let Some(suppressed) =
+            self.log.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now())
+        {
+            tracing::warn!(error = %cause, revision = id.revision, suppressed, "a damaged value {outcome}");
+        }
     }
 }

@@ -136,7 +136,8 @@ impl Job {
                 Err(error) => error,
             };
             idle_attempts = if reached > before { 0 } else { idle_attempts + 1 };
-            if idle_attempts >= ATTEMPTS {
+            // Only a new transfer can leave out a value that cannot be read.
+            if idle_attempts >= ATTEMPTS || matches!(error, TransferError::Snapshot(_)) {
                 return Err(error);
             }
             tracing::debug!(peer = %self.send.to, %error, reached, "snapshot stream broke; resuming");
@@ -265,7 +266,9 @@ impl SnapshotReceiver {
         let target =
             chunk.target.ok_or_else(|| Status::invalid_argument("a first chunk without a target"))?;
         let from = verify(local, caller, &Claim::of_target(&target))?;
-        if local.node.status().leader.is_some_and(|leader| leader != from) {
+        let status = local.node.status();
+        // A member whose applier waits for a value asks any peer for its state.
+        if status.leader.is_some_and(|leader| leader != from) && status.awaited_value.is_none() {
             return Err(Status::failed_precondition("snapshots are accepted only from the leader"));
         }
         let Ok(only) = Arc::clone(&self.one_at_a_time).try_lock_owned() else {

@@ -5,6 +5,7 @@
 //! used.
 
 mod format;
+mod holds;
 mod incoming;
 mod outgoing;
 mod reader;
@@ -22,16 +23,17 @@ use std::sync::{Arc, Mutex, Weak};
 use outrigger_core::log::SnapshotMark;
 use outrigger_core::mvcc::View;
 use outrigger_core::types::{ClusterId, Index, Term};
-use outrigger_core::values::{ValueStore, Values};
+use outrigger_core::values::{Unreadable, ValueStore, Values};
 
 use crate::fs::{FileSystem, IoFailure, Naming, OpenMode};
 
 pub use format::MAX_CHUNK_BYTES;
+pub use holds::Hold;
 pub use incoming::{Incoming, Transfer};
 pub use outgoing::Outgoing;
 pub use reader::{Chunks, SnapshotReader};
 pub(crate) use reserve::{give_back, release_reserve};
-pub use values::{MAX_INLINE_BYTES, NoCopy, Peers, ValueList, ValueLog, ValueOptions, ValueStats};
+pub use values::{MAX_INLINE_BYTES, NotFetched, Peers, ValueList, ValueLog, ValueOptions, ValueStats};
 pub use writer::SnapshotWriter;
 
 const PREFIX: &str = "snap-";
@@ -115,6 +117,9 @@ pub enum StoreError {
         /// Why it is not there.
         reason: &'static str,
     },
+    /// A value that the snapshot must contain cannot be read.
+    #[error(transparent)]
+    Unreadable(#[from] Unreadable),
     /// The file is valid, but has another format version.
     #[error("snapshot {} has format version {version}, which this version cannot read: run the newer one", path.display())]
     Version {
@@ -177,6 +182,12 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Whether the disk did not respond in time, which says nothing about its data.
+    #[must_use]
+    pub fn is_timeout(&self) -> bool {
+        matches!(self, Self::Io(failure) if failure.source.kind() == io::ErrorKind::TimedOut)
+    }
+
     /// Whether the disk was full: nothing is damaged, but the snapshot was not written.
     #[must_use]
     pub fn is_no_space(&self) -> bool {
@@ -186,6 +197,7 @@ impl StoreError {
             | Self::Damaged { .. }
             | Self::DamagedValues { .. }
             | Self::MissingValues { .. }
+            | Self::Unreadable(_)
             | Self::Version { .. }
             | Self::OtherCluster { .. }
             | Self::OtherSnapshot { .. }
@@ -263,7 +275,7 @@ impl SnapshotStore {
     /// The value files for restoring a snapshot.
     ///
     /// # Errors
-    /// When one that it refers to is missing or damaged.
+    /// When one that it refers to cannot be opened, or has faulted the volume.
     pub fn values_of(&self, snapshot: &SnapshotReader) -> Result<Values, StoreError> {
         let files = self.values.pin(snapshot.info().id, &snapshot.value_list()?)?;
         Ok(Values { files, store: self.sink.clone() })
@@ -377,7 +389,10 @@ impl SnapshotStore {
         self.values.unpin_before(newest);
         self.delete(|name| match SnapshotId::parse(name) {
             Some(id) => id < newest,
-            None => Transfer::parse_id(name).is_some_and(|id| id <= newest),
+            None => {
+                Transfer::parse_id(name).is_some_and(|id| id <= newest)
+                    || holds::parse(name).is_some_and(|(index, _)| index <= newest.index)
+            }
         })
     }
 

@@ -1,12 +1,14 @@
 //! A snapshot as it is sent to another member: in format version 1, with all values in it.
 //!
 //! If the snapshot refers to value files, these bytes are produced while they are read, so sending takes no disk space.
+//! From feature level 3 on, a damaged value that no member supplies is left out, and the receiver repairs it when it can.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use outrigger_core::mvcc::ExpandedChunk;
-use outrigger_core::values::ValueFiles;
+use outrigger_core::mvcc::{ExpandedChunk, StoredValue};
+use outrigger_core::values::{NO_FILE, NoCopy, ValueFile, ValueFiles, ValueId};
 
 use super::format::{self, CHUNK_HEAD_BYTES, TRAILER_BYTES};
 use super::reader::{Chunks, SnapshotReader};
@@ -27,18 +29,40 @@ struct Expanded {
     reader: SnapshotReader,
     files: ValueFiles,
     chunks: Chunks,
+    /// Decided before the first byte is sent, because the length depends on it.
+    omitted: BTreeSet<ValueId>,
     queue: VecDeque<ExpandedChunk>,
 }
 
 impl Expanded {
     fn new(reader: &SnapshotReader, files: ValueFiles) -> Self {
-        Self { reader: reader.clone(), files, chunks: reader.chunks(), queue: VecDeque::new() }
+        Self {
+            reader: reader.clone(),
+            files,
+            chunks: reader.chunks(),
+            omitted: BTreeSet::new(),
+            queue: VecDeque::new(),
+        }
     }
 
-    fn next(&mut self) -> Result<Option<ExpandedChunk>, StoreError> {
+    /// The same chunks from their start.
+    fn rewound(&self) -> Self {
+        Self { omitted: self.omitted.clone(), ..Self::new(&self.reader, self.files.clone()) }
+    }
+
+    /// The next chunk, without the values that were omitted before or that `omits` selects.
+    fn next(
+        &mut self,
+        mut omits: impl FnMut(StoredValue<'_>) -> bool,
+    ) -> Result<Option<ExpandedChunk>, StoreError> {
         while self.queue.is_empty() {
             let Some(chunk) = self.chunks.next().transpose()? else { break };
-            let expanded = ExpandedChunk::of(&chunk, &self.files);
+            let expanded = ExpandedChunk::of(&chunk, &self.files, |value| {
+                if omits(value) {
+                    self.omitted.insert(value.id());
+                }
+                !self.omitted.is_empty() && self.omitted.contains(&value.id())
+            });
             self.queue = expanded.ok_or_else(|| self.reader.damaged(0, "a row does not decode"))?.into();
         }
         Ok(self.queue.pop_front())
@@ -60,25 +84,25 @@ struct Expansion {
 }
 
 impl Expansion {
-    fn new(reader: &SnapshotReader, files: ValueFiles, preface: Bytes) -> Self {
-        let (expanded, crc) = (Expanded::new(reader, files), crc32c::crc32c(&preface));
+    fn new(expanded: Expanded, preface: Bytes) -> Self {
+        let crc = crc32c::crc32c(&preface);
         Self { part: preface.clone(), preface, expanded, offset: 0, crc, chunks: 0, payload_bytes: 0 }
     }
 
     /// The bytes from `offset` to the end of their chunk. `offset` must be inside the file.
     fn part_at(&mut self, offset: u64) -> Result<Bytes, StoreError> {
         if offset < self.offset {
-            *self = Self::new(&self.expanded.reader, self.expanded.files.clone(), self.preface.clone());
+            *self = Self::new(self.expanded.rewound(), self.preface.clone());
         }
         while offset >= self.offset + self.part.len() as u64 {
             let mut part = Vec::new();
-            if let Some(chunk) = self.expanded.next()? {
-                let Some(bytes) = chunk.read() else {
-                    self.expanded.queue.push_front(chunk);
-                    return Err(self
-                        .expanded
-                        .reader
-                        .damaged(offset, "no copy of a damaged value is reachable"));
+            if let Some(chunk) = self.expanded.next(|_| false)? {
+                let bytes = match chunk.read() {
+                    Ok(bytes) => bytes,
+                    Err(error) => {
+                        self.expanded.queue.push_front(chunk);
+                        return Err(error.into());
+                    }
                 };
                 format::put_chunk(&mut part, self.chunks, &bytes);
                 self.chunks += 1;
@@ -95,26 +119,42 @@ impl Expansion {
 }
 
 impl SnapshotStore {
-    /// Opens a finished snapshot for another member. This reads its rows, but none of their values.
+    /// Opens a finished snapshot for another member. This reads its rows, and the values in damaged files.
     ///
     /// # Errors
     /// When there is none, or it does not validate.
     pub fn outgoing(&self, id: SnapshotId) -> Result<Outgoing, StoreError> {
         let reader = self.open(id)?;
-        let files = self.values_of(&reader)?.files;
-        if files.is_empty() {
+        let mut files = self.values_of(&reader)?.files;
+        // The references to the shared handle tell whether the keyspace has rows without values.
+        files
+            .entry(NO_FILE)
+            .and_modify(|file| *file = Arc::new(ValueFile { id: NO_FILE, source: Arc::clone(&file.source) }));
+        if files.len() == 1 {
             return Ok(Outgoing { info: reader.info(), reader, expansion: None });
         }
         let mut preface = Vec::new();
         format::put_preface(&mut preface, format::SELF_CONTAINED, self.cluster, id, reader.header());
         let mut len = (preface.len() + TRAILER_BYTES) as u64;
-        let mut expanded = Expanded::new(&reader, files.clone());
-        while let Some(chunk) = expanded.next()? {
+        let mut expanded = Expanded::new(&reader, files);
+        let may_omit =
+            reader.chunks().next().transpose()?.is_some_and(|header| ExpandedChunk::may_omit(&header));
+        let mut may_fetch = true;
+        let mut omits = |value: StoredValue<'_>| {
+            if !may_omit || !value.is_suspect() {
+                return false;
+            }
+            let read = if may_fetch { value.check() } else { value.read_local().map(drop) };
+            // A transfer waits for unreachable members only once.
+            may_fetch &= read != Err(NoCopy::NotNow);
+            read.is_err()
+        };
+        while let Some(chunk) = expanded.next(&mut omits)? {
             len += (CHUNK_HEAD_BYTES + chunk.bytes()) as u64;
         }
         // A file ends with its own checksum, so the checksum of the whole is the same for every valid file.
         let info = SnapshotInfo { len, ..reader.info() };
-        let expansion = Some(Expansion::new(&reader, files, preface.into()));
+        let expansion = Some(Expansion::new(expanded.rewound(), preface.into()));
         Ok(Outgoing { reader, info, expansion })
     }
 }

@@ -45,12 +45,12 @@ impl Invariant for Permitted {
                 *self = Self::of(records);
                 return Ok(());
             }
-            Authorized::Applied { command, leased, refusal } => (command, leased, *refusal),
+            Authorized::Applied { command, leased, refusal } => (command, leased, refusal.as_ref()),
         };
         let denials = [AuthRefusal::UserEmpty, AuthRefusal::OldRevision, AuthRefusal::PermissionDenied];
         match (self.allows(command, leased), refusal) {
             (false, None) => return Err(format!("{command:?} was applied, with {self:?}")),
-            (true, Some(KvRefusal::Auth(why))) if denials.contains(&why) => {
+            (true, Some(KvRefusal::Auth(why))) if denials.contains(why) => {
                 return Err(format!("{command:?} was refused ({why}), with {self:?}"));
             }
             (_, _) => {}
@@ -142,7 +142,8 @@ impl Permitted {
             | KvOp::AppCommand(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SaveApp(_)
-            | KvOp::SkipApp(_) => {
+            | KvOp::SkipApp(_)
+            | KvOp::DeclareLoss(_) => {
                 return true;
             }
             KvOp::Compact(_) | KvOp::SetAlarm(_) | KvOp::Auth(_) => return is_admin,

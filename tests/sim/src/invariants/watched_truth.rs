@@ -26,8 +26,8 @@ impl Invariant for WatchedTruth {
             // The pair before is gone where the revision before is compacted, which only the oldest one in the log can meet.
             let may_lack = Some(event.revision()) == first;
             let is_same = |one: &Event| {
-                let is_same_before = one.prev_kv() == *prev_kv || (may_lack && prev_kv.is_none());
-                one.kind() == event.kind() && one.kv() == *kv && is_same_before
+                let is_same_before = one.prev_kv().as_ref() == Ok(prev_kv) || (may_lack && prev_kv.is_none());
+                one.kind() == event.kind() && one.kv().as_ref() == Ok(kv) && is_same_before
             };
             if self.0.of(event.revision().0).is_some_and(|written| !written.iter().any(is_same)) {
                 return Err(format!("nobody wrote {kv:?} over {prev_kv:?}"));

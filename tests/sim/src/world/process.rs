@@ -281,7 +281,7 @@ impl World {
         recovered: Recovered,
         values: Keeper,
     ) -> Ending {
-        let Recovered { mut node, applier, writer, reader, store, seeds, report, log } = recovered;
+        let Recovered { mut node, applier, writer, reader, store, seeds, report, log, .. } = recovered;
         self.coverage.note("recovered from disk");
         if self.pod(process.at.pod).is_some_and(|pod| pod.volume.has_diverged) {
             let what = format!("orders-{} runs a node again", process.at.pod);

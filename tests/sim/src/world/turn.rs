@@ -289,6 +289,7 @@ fn is_from_outside(input: &NodeInput) -> bool {
         | Event::Persisted { .. }
         | Event::Applied(_)
         | Event::ApplierBusy
+        | Event::ApplierWaits(_)
         | Event::Fetched { .. }
         | Event::LeasesRead { .. }
         | Event::SnapshotTaken { .. }

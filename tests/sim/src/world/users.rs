@@ -162,7 +162,7 @@ impl World {
     ) {
         let (ApplyKind::Command { command, .. }, Output::Kv(answer)) = (&item.kind, output) else { return };
         let Some(command) = Command::from_bytes(command) else { return };
-        let refusal = answer.result.as_ref().err().copied();
+        let refusal = answer.result.as_ref().err().cloned();
         if refusal == Some(KvRefusal::Auth(AuthRefusal::PermissionDenied)) {
             self.coverage.note("command overtaken by a revocation");
         } else if refusal == Some(KvRefusal::Auth(AuthRefusal::UserEmpty)) {

@@ -97,8 +97,11 @@ impl World {
 fn check_idle(running: &Running) -> Result<(), Breach> {
     let (view, disk, options) = (&running.view, &running.values.disk, running.values.options);
     let is_large = |len: &usize| *len > options.max_inline_bytes;
-    let large =
-        view.versions().filter_map(|version| Some(version.content?.value.len())).filter(is_large).count();
+    let large = view
+        .versions()
+        .filter_map(|version| Some(version.ok()?.content?.value.len()))
+        .filter(is_large)
+        .count();
     let stored = view.stored_values().map(|value| value.extent.len as usize).filter(is_large).count();
     if stored < large {
         return Err(("large values leave the memory", format!("{stored} of {large} are in files")));

@@ -83,6 +83,7 @@ impl Keeper {
             file_bytes: (snapshot_every_bytes / files).max(MIN_FILE_BYTES),
             cache_bytes: random.pick(&CACHE_BYTES).copied().unwrap_or_default(),
             max_inline_bytes: random.pick(&MAX_INLINE_BYTES).copied().unwrap_or_default(),
+            read_timeout: None,
             fail,
         };
         Self {

@@ -75,6 +75,7 @@ impl Rights<'_> {
             | KvOp::AppCommand(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SkipApp(_)
+            | KvOp::DeclareLoss(_)
             | KvOp::SaveApp(_) => Ok(()),
             KvOp::Compact(_) | KvOp::SetAlarm(_) | KvOp::Auth(_) => self.auth.check_admin(self.who),
         }

@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 
+use super::reading::Reading;
 use super::write::Writer;
 use crate::level::Level;
 use crate::mvcc::commands::command::{
@@ -17,7 +18,7 @@ use crate::mvcc::state::row::Row;
 use crate::mvcc::state::view::View;
 use crate::mvcc::values::spill::Spill;
 use crate::types::LeaseId;
-use crate::values::Value;
+use crate::values::Unreadable;
 
 /// The most keys that a transaction's compares of ranges may look at: a few milliseconds of every member's applier.
 ///
@@ -28,34 +29,6 @@ const COMPARED_BYTES_A_KEY: usize = 1 << 10;
 
 /// The stored bytes that [`View::try_txn`] compares at most: copying them takes time even if they are in the page cache.
 const NONBLOCKING_BYTES: usize = 256 << 10;
-
-/// How the compares of one transaction read stored values.
-#[derive(Debug)]
-enum Reading {
-    Blocking,
-    NonBlocking {
-        bytes_left: usize,
-    },
-    /// A value was not at hand, so the outcome of the compares is void.
-    GaveUp,
-}
-
-impl Reading {
-    fn value<'a>(&mut self, view: &View, row: &'a Row) -> Option<Value<'a>> {
-        let value = match self {
-            Self::Blocking => Some(row.value_in(Some(view))),
-            Self::NonBlocking { bytes_left } if row.stored_len() <= *bytes_left => {
-                *bytes_left -= row.stored_len();
-                row.try_value()
-            }
-            Self::NonBlocking { .. } | Self::GaveUp => None,
-        };
-        if value.is_none() {
-            *self = Self::GaveUp;
-        }
-        value
-    }
-}
 
 /// The branch that a transaction takes, and those of the transactions nested in it, in order.
 #[derive(Debug)]
@@ -70,11 +43,11 @@ impl Path {
     /// # Errors
     /// [`KvRefusal::ComparesTooMuch`] where they look at more than [`MAX_COMPARED_KEYS`]. Only living keys count, which are the same on
     /// every member.
-    pub(in crate::mvcc) fn decide(view: &View, txn: &Txn) -> Result<Self, KvRefusal> {
-        Self::decide_with(view, txn, &mut Reading::Blocking)
-    }
-
-    fn decide_with(view: &View, txn: &Txn, reading: &mut Reading) -> Result<Self, KvRefusal> {
+    pub(in crate::mvcc) fn decide(
+        view: &View,
+        txn: &Txn,
+        reading: &mut Reading<'_>,
+    ) -> Result<Self, KvRefusal> {
         // Level 0 has no limit: its WAL may hold larger transactions that were acknowledged.
         let mut keys_left = if view.level == Level::ZERO { usize::MAX } else { MAX_COMPARED_KEYS };
         Self::decide_within(view, txn, &mut keys_left, reading)
@@ -84,7 +57,7 @@ impl Path {
         view: &View,
         txn: &Txn,
         keys_left: &mut usize,
-        reading: &mut Reading,
+        reading: &mut Reading<'_>,
     ) -> Result<Self, KvRefusal> {
         let mut succeeded = true;
         for compare in &txn.compare {
@@ -115,13 +88,13 @@ fn holds(
     view: &View,
     compare: &Compare,
     keys_left: &mut usize,
-    reading: &mut Reading,
+    reading: &mut Reading<'_>,
 ) -> Result<bool, KvRefusal> {
     // etcd's wire format names the target in an enum and in a oneof; without the oneof, it is a version of 0.
     let target = compare.target.as_ref().unwrap_or(&CompareTarget::Version(0));
     let relation = CompareResult::from_i32(compare.result);
     let is_equality = matches!(relation, Some(CompareResult::Equal | CompareResult::NotEqual));
-    let mut relates = |row: Option<&Row>| {
+    let mut relates = |row: Option<&Row>| -> Result<bool, Unreadable> {
         let meta = row.map(Row::meta);
         let meta = |of: fn(&crate::mvcc::state::row::Meta) -> i64| meta.as_ref().map_or(0, of);
         let order = match target {
@@ -130,37 +103,34 @@ fn holds(
             CompareTarget::ModRevision(given) => row.map_or(0, |row| row.mark().revision).cmp(given),
             CompareTarget::Lease(given) => meta(|meta| meta.lease).cmp(given),
             CompareTarget::Value(given) => match row {
-                // Values of different lengths differ, which takes no read.
-                Some(row) if is_equality && row.value_len() != given.len() => Ordering::Less,
-                Some(row) => match reading.value(view, row) {
-                    Some(value) => (*value).cmp(given),
-                    None => return false,
-                },
-                None => return false,
+                Some(row) if !is_equality => reading.order(view, row, given)?,
+                Some(row) if reading.equals(view, row, given)? => Ordering::Equal,
+                Some(_) => Ordering::Less,
+                None => return Ok(false),
             },
         };
-        match relation {
+        Ok(match relation {
             Some(CompareResult::Equal) => order == Ordering::Equal,
             Some(CompareResult::Greater) => order == Ordering::Greater,
             Some(CompareResult::Less) => order == Ordering::Less,
             Some(CompareResult::NotEqual) => order != Ordering::Equal,
             // As in etcd, an unknown relation holds.
             None => true,
-        }
+        })
     };
     let span = Span::of(&compare.range);
     if let Span::Point(key) = span {
-        return Ok(relates(view.row(key)));
+        return Ok(relates(view.row(key))?);
     }
     let mut rows = view.rows_between(span, view.revision).peekable();
     if rows.peek().is_none() {
-        return Ok(relates(None));
+        return Ok(relates(None)?);
     }
     for row in rows {
         let compared_bytes = if matches!(target, CompareTarget::Value(_)) { row.value_len() } else { 0 };
         let cost = 1 + compared_bytes / COMPARED_BYTES_A_KEY;
         *keys_left = keys_left.checked_sub(cost).ok_or(KvRefusal::ComparesTooMuch)?;
-        if !relates(Some(row)) {
+        if !relates(Some(row))? {
             return Ok(false);
         }
     }
@@ -175,44 +145,65 @@ impl View {
     /// # Errors
     /// [`KvRefusal`], as for the same transaction applied.
     pub fn txn(&self, txn: &Txn) -> Result<OpAnswer, KvRefusal> {
-        self.answer_txn(txn, &Path::decide(self, txn)?)
+        self.answer_txn(txn, &mut Reading::Repairing)
     }
 
     /// As [`View::txn`], unless its compares would wait for the disk or read much.
     #[must_use]
     pub fn try_txn(&self, txn: &Txn) -> Option<Result<OpAnswer, KvRefusal>> {
-        let mut reading = Reading::NonBlocking { bytes_left: NONBLOCKING_BYTES };
-        let path = Path::decide_with(self, txn, &mut reading);
-        (!matches!(reading, Reading::GaveUp)).then(|| self.answer_txn(txn, &path?))
+        let answer = self.answer_txn(txn, &mut Reading::NonBlocking { bytes_left: NONBLOCKING_BYTES });
+        (!matches!(answer, Err(KvRefusal::Unreadable(_)))).then_some(answer)
     }
 
-    fn answer_txn(&self, txn: &Txn, path: &Path) -> Result<OpAnswer, KvRefusal> {
-        check_txn(self, txn, path)?;
-        Ok(do_txn(&mut Writer::new(&mut self.clone(), &mut Spill::default()), txn, path))
+    fn answer_txn(&self, txn: &Txn, reading: &mut Reading<'_>) -> Result<OpAnswer, KvRefusal> {
+        let path = Path::decide(self, txn, reading)?;
+        check_txn(self, txn, &path, reading)?;
+        Ok(do_txn(&mut Writer::new(&mut self.clone(), &mut Spill::default()), txn, &path))
     }
 }
 
+/// Whether any compare asks if a value is greater or less, which a checksum cannot tell.
+pub(in crate::mvcc) fn orders_values(txn: &Txn) -> bool {
+    let orders = |compare: &Compare| {
+        matches!(compare.target, Some(CompareTarget::Value(_)))
+            && !matches!(
+                CompareResult::from_i32(compare.result),
+                Some(CompareResult::Equal | CompareResult::NotEqual)
+            )
+    };
+    txn.compare.iter().any(orders)
+        || nested_of(&txn.success).chain(nested_of(&txn.failure)).any(orders_values)
+}
+
 /// Refuses a put that the state makes illegal.
-pub(in crate::mvcc) fn check_put(view: &View, put: &Put) -> Result<(), KvRefusal> {
+pub(in crate::mvcc) fn check_put(view: &View, put: &Put, reading: &mut Reading<'_>) -> Result<(), KvRefusal> {
     if put.lease != 0 && view.leases.get(LeaseId(put.lease)).is_none() {
         return Err(KvRefusal::LeaseNotFound);
     }
-    if (put.ignore_value || put.ignore_lease) && view.row(&put.key).is_none() {
-        return Err(KvRefusal::KeyNotFound);
+    if put.ignore_value || put.ignore_lease {
+        let row = view.row(&put.key).ok_or(KvRefusal::KeyNotFound)?;
+        if put.ignore_value {
+            reading.keeps(view, row)?;
+        }
     }
     Ok(())
 }
 
 /// Refuses a transaction whose chosen operations the state makes illegal.
-pub(in crate::mvcc) fn check_txn(view: &View, txn: &Txn, path: &Path) -> Result<(), KvRefusal> {
+pub(in crate::mvcc) fn check_txn(
+    view: &View,
+    txn: &Txn,
+    path: &Path,
+    reading: &mut Reading<'_>,
+) -> Result<(), KvRefusal> {
     let mut nested = path.nested.iter();
     for TxnOperation { op } in branch(txn, path.succeeded) {
         match op {
             Some(TxnOp::Range(range)) => check_revision(view, range.revision)?,
-            Some(TxnOp::Put(put)) => check_put(view, put)?,
+            Some(TxnOp::Put(put)) => check_put(view, put, reading)?,
             Some(TxnOp::Txn(txn)) => {
                 if let Some(path) = nested.next() {
-                    check_txn(view, txn, path)?;
+                    check_txn(view, txn, path, reading)?;
                 }
             }
             Some(TxnOp::DeleteRange(_)) | None => {}
@@ -238,10 +229,14 @@ fn check_revision(view: &View, revision: i64) -> Result<(), KvRefusal> {
 /// Does a put that was checked.
 pub(in crate::mvcc) fn do_put(writer: &mut Writer<'_>, put: &Put) -> OpAnswer {
     let kept = (put.ignore_value || put.ignore_lease).then(|| writer.view().row(&put.key).cloned()).flatten();
-    let kept_value = kept.as_ref().filter(|_| put.ignore_value).map(|row| row.value_in(Some(writer.view())));
-    let value = if put.ignore_value { kept_value.as_deref().unwrap_or_default() } else { &put.value };
     let lease = if put.ignore_lease { kept.as_ref().map_or(0, |row| row.meta().lease) } else { put.lease };
-    let before = writer.put(&put.key, value, lease);
+    let before = match kept.filter(|_| put.ignore_value) {
+        Some(row) => match row.local_value() {
+            Ok(value) => writer.put(&put.key, &value, lease),
+            Err(_) => writer.put_sharing(&row, lease),
+        },
+        None => writer.put(&put.key, &put.value, lease),
+    };
     OpAnswer::Put { before: before.filter(|_| put.prev_kv).into() }
 }
 

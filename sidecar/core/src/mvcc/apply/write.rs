@@ -63,6 +63,7 @@ impl View {
     }
 
     fn account(&mut self, row: &Row, before: Option<&Row>) {
+        self.forget_loss(row.key());
         let lease_of = |row: &Row| LeaseId(row.meta().lease);
         if self.revision > row.mark().revision && mutant!(LeasesNotRestored) {
             // A command's row is of the newest revision, a snapshot's mostly of an older one.
@@ -169,6 +170,13 @@ impl<'a> Writer<'a> {
         });
         self.view.log.insert(Logged(row));
         before
+    }
+
+    /// Writes a version with the value of the key's current row, which cannot be read.
+    pub(in crate::mvcc) fn put_sharing(&mut self, current: &Row, lease: i64) -> Option<Row> {
+        let meta = Meta { version: current.meta().version + 1, lease, ..current.meta() };
+        let row = current.sharing_value(self.mark(), meta);
+        self.view.install(row)
     }
 
     /// Deletes the living keys of a span, and gives back their rows.

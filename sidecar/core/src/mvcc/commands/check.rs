@@ -64,6 +64,7 @@ pub fn validate_within(command: &Command, max_txn_ops: usize) -> Result<(), KvRe
             | KvOp::AppCommand(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SkipApp(_)
+            | KvOp::DeclareLoss(_)
             | KvOp::SaveApp(_),
         ) => Ok(()),
     }

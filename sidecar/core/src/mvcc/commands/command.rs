@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::alarm_command::SetAlarm;
 use super::app_command::{AppCommand, SaveApp, SetAppLimit, SkipApp, SkipStep};
 use super::auto_compact_command::AutoCompact;
+use super::loss_command::DeclareLoss;
 use crate::auth::{AuthCommand, AuthOp, Principal};
 use crate::level::Level;
 
@@ -286,6 +287,9 @@ pub enum KvOp {
     /// A step of skipping a command of the application.
     #[prost(message, tag = "13")]
     SkipApp(SkipApp),
+    /// A decision about values that no member has.
+    #[prost(message, tag = "14")]
+    DeclareLoss(DeclareLoss),
 }
 
 impl SkipApp {
@@ -333,6 +337,7 @@ impl KvOp {
             | Self::SetAlarm(_)
             | Self::Auth(_)
             | Self::SkipApp(_)
+            | Self::DeclareLoss(_)
             | Self::SetAppLimit(_) => false,
         }
     }
@@ -342,7 +347,7 @@ impl KvOp {
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct Command {
     /// The operation; `None` only if a newer version wrote one that this version does not know.
-    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     pub op: Option<KvOp>,
     /// The sender. A client's command without one is anonymous, and is refused if auth is enabled when it is applied.
     #[prost(message, optional, tag = "15")]
@@ -396,6 +401,7 @@ impl Command {
             | None => Level::FIRST,
             Some(KvOp::AppCommand(command)) => command.needs(),
             Some(KvOp::AutoCompact(_) | KvOp::Auth(_) | KvOp::SkipApp(_)) => Level::SECOND,
+            Some(KvOp::DeclareLoss(_)) => Level::THIRD,
         }
     }
 

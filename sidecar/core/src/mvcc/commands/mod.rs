@@ -5,4 +5,5 @@ pub(super) mod app_command;
 pub(super) mod auto_compact_command;
 pub(super) mod check;
 pub(super) mod command;
+pub(super) mod loss_command;
 pub(super) mod span;

@@ -8,6 +8,7 @@ use super::selection::Selection;
 use crate::app_log::Position;
 use crate::mvcc::response::{KvRefusal, OpResponse, Response};
 use crate::types::Revision;
+use crate::values::Unreadable;
 
 /// The answer to one command, and the revision that the store had after it.
 #[derive(Clone, Debug)]
@@ -52,7 +53,7 @@ impl Answer {
     /// The whole answer, evaluated and unpacked in memory; only for answers that are known to be small.
     #[must_use]
     pub fn whole(self) -> Response {
-        Response { revision: self.revision, result: self.result.map(OpAnswer::whole) }
+        Response { revision: self.revision, result: self.result.and_then(|answer| Ok(answer.whole()?)) }
     }
 }
 
@@ -115,21 +116,23 @@ impl OpAnswer {
     }
 
     /// As [`Answer::whole`]. May block.
-    #[must_use]
-    pub fn whole(self) -> OpResponse {
-        match self {
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn whole(self) -> Result<OpResponse, Unreadable> {
+        Ok(match self {
             Self::Done => OpResponse::Done,
             Self::Accepted(at) => OpResponse::Accepted(at),
-            Self::Range(lookup) => OpResponse::Range(lookup.select().whole()),
-            Self::Put { before } => OpResponse::Put { prev_kv: before.whole().kvs.pop() },
+            Self::Range(lookup) => OpResponse::Range(lookup.select()?.whole()?),
+            Self::Put { before } => OpResponse::Put { prev_kv: before.whole()?.kvs.pop() },
             Self::DeleteRange { deleted, before } => {
-                OpResponse::DeleteRange { deleted, prev_kvs: before.whole().kvs }
+                OpResponse::DeleteRange { deleted, prev_kvs: before.whole()?.kvs }
             }
             Self::Txn { succeeded, answers } => {
-                let responses = answers.into_iter().map(|(revision, answer)| (revision, answer.whole()));
-                OpResponse::Txn { succeeded, responses: responses.collect() }
+                let responses = answers.into_iter().map(|(revision, answer)| Ok((revision, answer.whole()?)));
+                OpResponse::Txn { succeeded, responses: responses.collect::<Result<_, Unreadable>>()? }
             }
-        }
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use crate::mvcc::state::row::Row;
 use crate::mvcc::state::view::View;
 use crate::mvcc::stored::StoredValue;
 use crate::types::Revision;
+use crate::values::Unreadable;
 
 /// The memory of an event besides its rows.
 const EVENT_BYTES: usize = 96;
@@ -98,8 +99,10 @@ impl Event {
     }
 
     /// The pair after the event; for a deletion, only the key and the event's revision as the mod revision. May block.
-    #[must_use]
-    pub fn kv(&self) -> KeyValue {
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn kv(&self) -> Result<KeyValue, Unreadable> {
         Pair::of(&self.row, Fields::All).to_key_value()
     }
 
@@ -107,13 +110,15 @@ impl Event {
     #[must_use]
     pub fn try_kv(&self) -> Option<KeyValue> {
         let pair = Pair::of(&self.row, Fields::All);
-        pair.try_load().then(|| pair.to_key_value())
+        pair.try_load().then(|| pair.to_key_value())?.ok()
     }
 
     /// The pair as it stood after the revision before; none for a creation. May block.
-    #[must_use]
-    pub fn prev_kv(&self) -> Option<KeyValue> {
-        self.before.as_ref().map(|row| Pair::of(row, Fields::All).to_key_value())
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn prev_kv(&self) -> Result<Option<KeyValue>, Unreadable> {
+        self.before.as_ref().map(|row| Pair::of(row, Fields::All).to_key_value()).transpose()
     }
 
     /// [`Event::kv`] and [`Event::prev_kv`], to be encoded.
@@ -128,7 +133,7 @@ impl Event {
         self.row.is_stored() || self.before.as_ref().is_some_and(Row::is_stored)
     }
 
-    /// Those values.
+    /// The stored values of the write and of the pair before it.
     pub fn stored_values(&self) -> impl Iterator<Item = StoredValue<'_>> {
         std::iter::once(&self.row).chain(&self.before).filter_map(StoredValue::of)
     }

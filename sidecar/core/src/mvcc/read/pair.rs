@@ -13,7 +13,7 @@ use crate::mvcc::commands::command::{Range, SortTarget};
 use crate::mvcc::response::KeyValue;
 use crate::mvcc::state::row::{Meta, Row};
 use crate::mvcc::values::value_reader::ValueReader;
-use crate::values::{Access, Value};
+use crate::values::{Access, Unreadable, Value};
 
 /// Fields of [`KeyValue`].
 const KEY: u32 = 1;
@@ -102,22 +102,35 @@ impl<'a> Pair<'a> {
     /// Reads the value unless that would block, and returns whether the pair has it now.
     #[must_use]
     pub fn try_load(&self) -> bool {
-        self.load(Access::NonBlocking)
+        self.load(Access::NonBlocking) == Ok(true)
     }
 
     /// Reads the value if `access` allows that, and returns whether the pair has it now.
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn load(&self, access: Access) -> Result<bool, Unreadable> {
+        Ok(self.value.get().is_some()
+            || self.row.value_with(access)?.is_some_and(|value| self.value.set(value).is_ok()))
+    }
+
+    /// Whether the value is wanted, and is in a file with known damage.
     #[must_use]
-    pub fn load(&self, access: Access) -> bool {
-        self.value.get().is_some()
-            || self.row.value_with(access).is_some_and(|value| self.value.set(value).is_ok())
+    pub fn is_suspect(&self) -> bool {
+        self.value_len > 0 && self.row.is_suspect()
     }
 
     /// Reads the value past the cache, for a pass over the whole keyspace. May block.
-    pub fn load_uncached(&self) {
-        self.value.get_or_init(|| match self.row.value_once() {
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn load_uncached(&self) -> Result<(), Unreadable> {
+        let value = match self.row.value_once()? {
             Cow::Borrowed(value) => Value::Inline(value),
             Cow::Owned(value) => Value::Read(value.into()),
-        });
+        };
+        self.value.get_or_init(|| value);
+        Ok(())
     }
 
     /// A reader of the value; `None` if it is in memory or not wanted.
@@ -138,29 +151,34 @@ impl<'a> Pair<'a> {
         self.meta.create_revision
     }
 
-    fn loaded(&self) -> &Value<'a> {
-        self.value.get_or_init(|| self.row.value())
-    }
-
-    /// The value; empty if the request did not want it. May block, unless [`Pair::try_load`] succeeded.
-    #[must_use]
-    pub fn value(&self) -> &[u8] {
-        self.loaded()
-    }
-
-    /// As [`Pair::value`], without a copy.
-    #[must_use]
-    pub fn shared_value(&self) -> Bytes {
-        match self.loaded() {
-            Value::Inline(value) => Bytes::from_owner(self.row.clone()).slice_ref(value),
-            Value::Read(value) => value.clone(),
+    fn loaded(&self) -> Result<&Value<'a>, Unreadable> {
+        match self.value.get() {
+            Some(value) => Ok(value),
+            None => self.row.value().map(|value| self.value.get_or_init(|| value)),
         }
     }
 
-    /// The pair, unpacked. An inline value and its key share the row's bytes. May block like [`Pair::value`].
+    /// The value; empty if the request did not want it. May block, unless [`Pair::try_load`] succeeded.
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn value(&self) -> Result<&[u8], Unreadable> {
+        Ok(self.loaded()?)
+    }
+
+    /// The value of a pair without a [`Pair::reader`], without a copy.
     #[must_use]
-    pub fn to_key_value(&self) -> KeyValue {
-        let (key, value) = match self.loaded() {
+    pub fn shared_value(&self) -> Bytes {
+        let value = self.row.inline_value().filter(|_| self.value_len > 0);
+        value.map_or_else(Bytes::new, |value| Bytes::from_owner(self.row.clone()).slice_ref(value))
+    }
+
+    /// The pair, unpacked. An inline value and its key share the row's bytes. May block like [`Pair::value`].
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn to_key_value(&self) -> Result<KeyValue, Unreadable> {
+        let (key, value) = match self.loaded()? {
             Value::Inline([]) => (Bytes::copy_from_slice(self.key), Bytes::new()),
             Value::Inline(value) => {
                 let shared = Bytes::from_owner(self.row.clone());
@@ -169,7 +187,7 @@ impl<'a> Pair<'a> {
             Value::Read(value) => (Bytes::copy_from_slice(self.key), value.clone()),
         };
         let Meta { create_revision, version, lease } = self.meta;
-        KeyValue { key, create_revision, mod_revision: self.row.mark().revision, version, value, lease }
+        Ok(KeyValue { key, create_revision, mod_revision: self.row.mark().revision, version, value, lease })
     }
 }
 

@@ -15,6 +15,7 @@ use crate::mvcc::response::{KvRefusal, RangeResponse};
 use crate::mvcc::state::row::Row;
 use crate::mvcc::state::view::View;
 use crate::mvcc::values::value_sort;
+use crate::values::Unreadable;
 
 /// Smallest number of rows that a sort collects before it drops those beyond the limit.
 const SORT_ROOM: usize = 1024;
@@ -63,7 +64,7 @@ impl View {
     /// # Errors
     /// As [`View::lookup`].
     pub fn range(&self, request: &Range) -> Result<RangeResponse, KvRefusal> {
-        Ok(self.lookup(request.clone())?.select().whole())
+        Ok(self.lookup(request.clone())?.select()?.whole()?)
     }
 }
 
@@ -109,12 +110,14 @@ impl Lookup {
     pub fn try_whole(&self) -> Option<RangeResponse> {
         let sorts_values =
             self.request.target() == SortTarget::Value && matches!(self.source, Source::View(_));
-        if sorts_values { None } else { self.clone().select().try_whole() }
+        if sorts_values { None } else { self.clone().select().ok()?.try_whole() }
     }
 
     /// Evaluates the range. A sort by value may block.
-    #[must_use]
-    pub fn select(self) -> Selection {
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn select(self) -> Result<Selection, Unreadable> {
         let Self { source, request, at } = self;
         let fields = Fields::of(&request);
         let view = match source {
@@ -122,14 +125,14 @@ impl Lookup {
             Source::Row(row) => {
                 let count = i64::from(row.is_some());
                 let row = row.filter(|row| !request.count_only && passes(&request, row));
-                return Selection { rows: Rows::One(row), fields, more: false, count };
+                return Ok(Selection { rows: Rows::One(row), fields, more: false, count });
             }
         };
         let span = Span::of(&request.range);
         let count = view.count_at(span, at);
         let limit = limit_of(&request);
         if request.count_only {
-            return Selection { rows: Rows::One(None), fields, more: false, count: to_i64(count) };
+            return Ok(Selection { rows: Rows::One(None), fields, more: false, count: to_i64(count) });
         }
         let passing = || view.rows_between(span, at).filter(|row| passes(&request, row));
         let (rows, more) = match Sort::of(&request) {
@@ -139,7 +142,7 @@ impl Lookup {
                 (Some(last), count > limit)
             }
             Some(sort) => {
-                let (first, passed) = sort.first(passing(), limit);
+                let (first, passed) = sort.first(passing(), limit)?;
                 (Some(first), passed > limit)
             }
             None if request.has_filters() => (None, passing().take(limit.saturating_add(1)).count() > limit),
@@ -149,7 +152,7 @@ impl Lookup {
             Some(rows) => Rows::Listed(rows.into_iter()),
             None => Rows::Walk(Box::new(Walk { view, request, at, left: limit.min(count) })),
         };
-        Selection { rows, fields, more, count: to_i64(count) }
+        Ok(Selection { rows, fields, more, count: to_i64(count) })
     }
 }
 
@@ -182,22 +185,26 @@ impl Sort {
     ///
     /// Equal rows stay in the order of their keys, which etcd leaves open. At most twice the limit, or [`SORT_ROOM`], are held at
     /// once.
-    fn first<'a>(&self, rows: impl Iterator<Item = &'a Row>, limit: usize) -> (Vec<Row>, usize) {
+    fn first<'a>(
+        &self,
+        rows: impl Iterator<Item = &'a Row>,
+        limit: usize,
+    ) -> Result<(Vec<Row>, usize), Unreadable> {
         let room = limit.saturating_mul(2).max(SORT_ROOM);
         let (mut kept, mut seen) = (Vec::new(), 0);
         for row in rows {
             seen += 1;
             kept.push(row);
             if kept.len() >= room {
-                self.order(&mut kept, limit);
+                self.order(&mut kept, limit)?;
             }
         }
-        self.order(&mut kept, limit);
-        (kept.into_iter().cloned().collect(), seen)
+        self.order(&mut kept, limit)?;
+        Ok((kept.into_iter().cloned().collect(), seen))
     }
 
     /// Sorts the rows, and keeps the first `limit`.
-    fn order(&self, rows: &mut Vec<&Row>, limit: usize) {
+    fn order(&self, rows: &mut Vec<&Row>, limit: usize) -> Result<(), Unreadable> {
         match self.target {
             SortTarget::Key => self.order_by(rows, limit, |a, b| a.key().cmp(b.key())),
             SortTarget::Version => self.order_by(rows, limit, |a, b| a.meta().version.cmp(&b.meta().version)),
@@ -206,10 +213,11 @@ impl Sort {
             }
             SortTarget::Mod => self.order_by(rows, limit, |a, b| a.mark().revision.cmp(&b.mark().revision)),
             SortTarget::Value => {
-                value_sort::sort(rows, self.descending);
+                value_sort::sort(rows, self.descending)?;
                 rows.truncate(limit);
             }
         }
+        Ok(())
     }
 
     fn order_by(&self, rows: &mut Vec<&Row>, limit: usize, target: impl Fn(&Row, &Row) -> Ordering) {

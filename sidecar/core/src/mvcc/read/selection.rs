@@ -13,6 +13,7 @@ use crate::mvcc::commands::span::Span;
 use crate::mvcc::response::{KvRefusal, RangeResponse};
 use crate::mvcc::state::row::Row;
 use crate::mvcc::state::view::View;
+use crate::values::Unreadable;
 
 /// A range's answer, to be read part by part.
 #[derive(Clone, Debug)]
@@ -117,7 +118,12 @@ impl Selection {
 
     /// Gives the length of every pair that is left, as a [`KeyValue`](crate::mvcc::KeyValue) encodes it, in order.
     pub fn each_len(&self, mut visit: impl FnMut(usize)) {
-        let mut visit = |row: &Row| visit(Pair::of(row, self.fields).encoded_len());
+        self.each(|pair| visit(pair.encoded_len()));
+    }
+
+    /// Gives every pair that is left, without consuming it.
+    pub fn each(&self, mut visit: impl FnMut(&Pair<'_>)) {
+        let mut visit = |row: &Row| visit(&Pair::of(row, self.fields));
         match &self.rows {
             Rows::One(row) => row.iter().for_each(&mut visit),
             Rows::Listed(rows) => rows.as_slice().iter().for_each(&mut visit),
@@ -136,15 +142,35 @@ impl Selection {
         }
     }
 
-    /// Everything at once.
-    #[must_use]
-    pub fn whole(mut self) -> RangeResponse {
-        let mut kvs = Vec::new();
+    /// As [`Selection::next`], for a visitor that reads values.
+    ///
+    /// # Errors
+    /// The visitor's first.
+    pub fn read_next(
+        &mut self,
+        mut visit: impl FnMut(&Pair<'_>) -> Result<ControlFlow<()>, Unreadable>,
+    ) -> Result<(), Unreadable> {
+        let mut outcome = Ok(());
         self.next(|pair| {
-            kvs.push(pair.to_key_value());
-            ControlFlow::Continue(())
+            visit(pair).unwrap_or_else(|error| {
+                outcome = Err(error);
+                ControlFlow::Break(())
+            })
         });
-        RangeResponse { kvs, more: self.more, count: self.count }
+        outcome
+    }
+
+    /// Everything at once.
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn whole(mut self) -> Result<RangeResponse, Unreadable> {
+        let mut kvs = Vec::new();
+        self.read_next(|pair| {
+            kvs.push(pair.to_key_value()?);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(RangeResponse { kvs, more: self.more, count: self.count })
     }
 
     /// As [`Selection::whole`], unless a value would have to be read from the disk.
@@ -155,7 +181,7 @@ impl Selection {
             if !is_loaded {
                 return ControlFlow::Break(());
             }
-            kvs.push(pair.to_key_value());
+            kvs.extend(pair.to_key_value());
             ControlFlow::Continue(())
         });
         is_loaded.then_some(RangeResponse { kvs, more: self.more, count: self.count })

@@ -2,25 +2,37 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::super::state::row::Row;
+use super::super::state::row::{PLACE_BYTES, Row};
 use super::read::take_row;
 use super::write::{CHUNK_BYTES, LENGTH_BYTES, put_bytes};
 use super::{Kind, Layout};
-use crate::values::ValueFiles;
+use crate::mvcc::stored::StoredValue;
+use crate::values::{Unreadable, ValueFiles};
 
 /// A self-contained chunk whose length is known before its values are read.
 #[derive(Debug)]
 pub struct ExpandedChunk {
     /// The kind byte, or the whole chunk if it has no rows.
     head: Bytes,
-    rows: Vec<Row>,
+    /// Each row, and whether its value is left out.
+    rows: Vec<(Row, bool)>,
     bytes: usize,
 }
 
 impl ExpandedChunk {
+    /// Whether a snapshot that starts with this chunk may leave values out.
+    #[must_use]
+    pub fn may_omit(header: &[u8]) -> bool {
+        header.get(1) == Some(&Layout::Fifth.format())
+    }
+
     /// The chunks that replace `chunk`; `None` if it does not decode, or refers to a file that is not in `files`.
     #[must_use]
-    pub fn of(chunk: &Bytes, files: &ValueFiles) -> Option<Vec<Self>> {
+    pub fn of(
+        chunk: &Bytes,
+        files: &ValueFiles,
+        mut omits: impl FnMut(StoredValue<'_>) -> bool,
+    ) -> Option<Vec<Self>> {
         let (kind, mut rest) = chunk.split_first()?;
         // Rows have the same kind bytes in all layouts of feature level 2.
         if !matches!(Layout::Second.kind_of(*kind), Some(Kind::Before | Kind::Since)) {
@@ -29,15 +41,18 @@ impl ExpandedChunk {
         let mut chunks: Vec<Self> = Vec::new();
         while !rest.is_empty() {
             let row = take_row(&mut rest, files).ok()?;
-            let bytes = LENGTH_BYTES + row.len();
+            let is_omitted = StoredValue::of(&row).is_some_and(&mut omits);
+            let bytes = LENGTH_BYTES + if is_omitted { row.as_ref().len() + PLACE_BYTES } else { row.len() };
             match chunks.last_mut() {
                 Some(last) if last.bytes + bytes <= CHUNK_BYTES => {
                     last.bytes += bytes;
-                    last.rows.push(row);
+                    last.rows.push((row, is_omitted));
                 }
-                Some(_) | None => {
-                    chunks.push(Self { head: chunk.slice(..1), rows: vec![row], bytes: 1 + bytes })
-                }
+                Some(_) | None => chunks.push(Self {
+                    head: chunk.slice(..1),
+                    rows: vec![(row, is_omitted)],
+                    bytes: 1 + bytes,
+                }),
             }
         }
         Some(chunks)
@@ -49,14 +64,19 @@ impl ExpandedChunk {
         self.bytes
     }
 
-    /// Reads the values, and returns the chunk; `None` if one is damaged and no copy is reachable now. May block.
-    #[must_use]
-    pub fn read(&self) -> Option<Vec<u8>> {
+    /// Reads the values, and returns the chunk. May block.
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn read(&self) -> Result<Vec<u8>, Unreadable> {
         let mut chunk = Vec::with_capacity(self.bytes);
         chunk.put_slice(&self.head);
-        for row in &self.rows {
-            put_bytes(&mut chunk, &row.self_contained_unless_unreachable()?);
+        for (row, is_omitted) in &self.rows {
+            put_bytes(
+                &mut chunk,
+                &if *is_omitted { row.without_value().into() } else { row.self_contained()? },
+            );
         }
-        Some(chunk)
+        Ok(chunk)
     }
 }

@@ -49,6 +49,15 @@
 //! | 14 blocked commands | repeated: the id of its hold `u64`, the end of the block `u64`, length `u32`, command |
 //! | 11 end | as in the third layout, but always with the number of auth records, then the number of records of kinds 13 and 14 `u64` |
 //!
+//! The fifth layout has format number 4, and is always written from feature level 3 on. A row may have the file ID 0, which means that its value
+//! was left out. It is the fourth layout with these changes:
+//!
+//! | kind | content |
+//! | --- | --- |
+//! | 13 time and hold | only once the application's log has had a stamp or a hold |
+//! | 15 lost keys | repeated: length `u32`, a live key whose value is lost; follows kind 14 |
+//! | 11 end | as in the fourth layout, then the number of lost keys `u64` |
+//!
 //! From feature level 2 on, rows of kinds 4 and 5 may refer to value files. The snapshot file then has format version 2.
 //!
 //! A released layout must not change. Another layout needs a new format number and a new feature level.
@@ -76,10 +85,11 @@ enum Kind {
     Auth,
     AppTimeAndHold,
     AppBlocked,
+    Lost,
     End,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Layout {
     /// Written at feature level 0.
     First,
@@ -87,6 +97,7 @@ enum Layout {
     Second,
     Third,
     Fourth,
+    Fifth,
 }
 
 impl Layout {
@@ -96,6 +107,7 @@ impl Layout {
             Self::First | Self::Second => 1,
             Self::Third => 2,
             Self::Fourth => 3,
+            Self::Fifth => 4,
         }
     }
 
@@ -131,7 +143,7 @@ impl Layout {
                 (12, Kind::Auth),
                 (11, Kind::End),
             ],
-            Self::Fourth => &[
+            Self::Fourth | Self::Fifth => &[
                 (1, Kind::Header),
                 (2, Kind::Leases),
                 (3, Kind::Alarms),
@@ -145,13 +157,15 @@ impl Layout {
                 (12, Kind::Auth),
                 (13, Kind::AppTimeAndHold),
                 (14, Kind::AppBlocked),
+                (15, Kind::Lost),
                 (11, Kind::End),
             ],
         }
     }
 
     fn kind_of(self, byte: u8) -> Option<Kind> {
-        self.kinds().iter().find_map(|(number, kind)| (*number == byte).then_some(*kind))
+        let kind = self.kinds().iter().find_map(|(number, kind)| (*number == byte).then_some(*kind));
+        kind.filter(|kind| *kind != Kind::Lost || self == Self::Fifth)
     }
 
     fn byte_of(self, kind: Kind) -> u8 {
@@ -173,6 +187,7 @@ struct Counts {
     auth: u64,
     /// Records of the kinds [`Kind::AppTimeAndHold`] and [`Kind::AppBlocked`].
     app_records: u64,
+    lost: u64,
 }
 
 impl Counts {
@@ -188,20 +203,22 @@ impl Counts {
             summary_bytes,
             auth,
             app_records,
+            lost,
         } = self;
         let counts: &[u64] = match layout {
             Layout::First => &[leases, before, since],
             Layout::Second => &[leases, alarms, before, since, app_commands, app_state_bytes],
-            Layout::Third | Layout::Fourth => {
+            Layout::Third | Layout::Fourth | Layout::Fifth => {
                 &[leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes]
             }
         };
-        let is_fourth = layout == Layout::Fourth;
+        let is_fourth = layout >= Layout::Fourth;
         let auth = (auth > 0 || is_fourth).then_some(&auth);
         counts
             .iter()
             .chain(auth)
             .chain(is_fourth.then_some(&app_records))
+            .chain((layout == Layout::Fifth).then_some(&lost))
             .flat_map(|count| count.to_le_bytes())
             .collect()
     }

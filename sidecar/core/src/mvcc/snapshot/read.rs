@@ -27,7 +27,7 @@ pub(in crate::mvcc) fn restore(
     files: &ValueFiles,
     spill: &mut Spill,
 ) -> Result<View, RestoreError> {
-    let layouts = [Layout::Fourth, Layout::Third, Layout::First, Layout::Second];
+    let layouts = [Layout::Fifth, Layout::Fourth, Layout::Third, Layout::First, Layout::Second];
     let mut candidates = Vec::from(layouts.map(|layout| Restoring { layout, ..Restoring::default() }));
     let mut count = 0;
     for (number, chunk) in chunks.enumerate() {
@@ -83,6 +83,7 @@ impl Restoring {
             Kind::Header => self.header(rest),
             Kind::Summary => self.summary(rest),
             Kind::Auth => self.auth(rest),
+            Kind::Lost => self.lost(rest),
             Kind::End => self.end(rest),
             Kind::Leases => {
                 while !rest.is_empty() {
@@ -154,7 +155,7 @@ impl Restoring {
         let (id, ttl_seconds) = (LeaseId(next()?), next()?);
         let granted_at = match self.layout {
             Layout::First => Index(0),
-            Layout::Second | Layout::Third | Layout::Fourth => Index(next()?.cast_unsigned()),
+            Layout::Second | Layout::Third | Layout::Fourth | Layout::Fifth => Index(next()?.cast_unsigned()),
         };
         let lease = Lease { id, ttl_seconds, granted_at };
         self.counts.leases += 1;
@@ -216,7 +217,7 @@ impl Restoring {
     }
 
     fn app_command(&mut self, rest: &mut &[u8]) -> Result<(), &'static str> {
-        let has_stamp = self.layout == Layout::Fourth;
+        let has_stamp = self.layout >= Layout::Fourth;
         if rest.len() < if has_stamp { 41 } else { 24 } {
             return Err("a command of the application is cut off");
         }
@@ -281,6 +282,17 @@ impl Restoring {
                 AuthRecord::from_bytes(take_bytes(&mut rest)?).ok_or("an auth record does not decode")?;
             self.counts.auth += 1;
             self.auth.add(record).map_err(|_| INVALID_AUTH)?;
+        }
+        Ok(())
+    }
+
+    fn lost(&mut self, mut rest: &[u8]) -> Result<(), &'static str> {
+        while !rest.is_empty() {
+            let key = take_bytes(&mut rest)?;
+            self.counts.lost += 1;
+            if self.view.row(key).is_none() || self.view.lost.insert(Bytes::copy_from_slice(key)).is_some() {
+                return Err("a lost key does not exist, or is there twice");
+            }
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::auth::AuthRecord;
 use crate::lease::Lease;
 use crate::level::Level;
 use crate::types::MemberId;
-use crate::values::Extent;
+use crate::values::{Extent, Unreadable};
 
 pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 /// The length field of a record.
@@ -38,6 +38,7 @@ enum Record<'a> {
     Auth(AuthRecord),
     AppTimeAndHold,
     AppBlocked(&'a Blocked),
+    Lost(&'a Bytes),
     End,
 }
 
@@ -67,6 +68,9 @@ fn pieces(state: Option<&Arc<AppSnapshot>>) -> impl Iterator<Item = &Bytes> + Se
 ///
 /// Level 0 refuses the commands that need the second layout. The view is checked anyway, so that no data is ever left out.
 fn layout_of(view: &View) -> Layout {
+    if view.level >= Level::THIRD {
+        return Layout::Fifth;
+    }
     if view.app_log.needs_level_two() {
         return Layout::Fourth;
     }
@@ -87,14 +91,17 @@ impl View {
     pub fn chunks_referring<'a>(
         &'a self,
         is_durable: impl Fn(u64, Extent) -> bool + Send + 'a,
-    ) -> impl Iterator<Item = Bytes> + Send + 'a {
+    ) -> impl Iterator<Item = Result<Bytes, Unreadable>> + Send + 'a {
         chunks(self, Box::new(is_durable))
     }
 }
 
 type IsDurable<'a> = Box<dyn Fn(u64, Extent) -> bool + Send + 'a>;
 
-fn chunks<'a>(view: &'a View, is_durable: IsDurable<'a>) -> impl Iterator<Item = Bytes> + Send + 'a {
+fn chunks<'a>(
+    view: &'a View,
+    is_durable: IsDurable<'a>,
+) -> impl Iterator<Item = Result<Bytes, Unreadable>> + Send + 'a {
     let layout = layout_of(view);
     let records = std::iter::once(Record::Header)
         .chain(view.leases.iter().map(Record::Lease))
@@ -111,8 +118,9 @@ fn chunks<'a>(view: &'a View, is_durable: IsDurable<'a>) -> impl Iterator<Item =
         )
         .chain(view.summary.as_deref().map(Record::Summary))
         .chain(view.auth.records().map(Record::Auth))
-        .chain((layout == Layout::Fourth).then_some(Record::AppTimeAndHold))
+        .chain(view.app_log.needs_level_two().then_some(Record::AppTimeAndHold))
         .chain(view.app_log.blocked().iter().map(Record::AppBlocked))
+        .chain(view.lost.iter().map(Record::Lost))
         .chain(std::iter::once(Record::End));
     Chunks { view, layout, is_durable, records, pending: None, counts: Counts::default() }
 }
@@ -129,32 +137,29 @@ struct Chunks<'a, I> {
 
 impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
     /// Encodes a record into a buffer that is no longer needed.
-    fn encode(&mut self, record: &Record<'a>, mut out: Vec<u8>) -> (Kind, Vec<u8>) {
+    fn encode(&mut self, record: &Record<'a>, mut out: Vec<u8>) -> Result<(Kind, Vec<u8>), Unreadable> {
         out.clear();
+        self.counts.add(record);
         let kind = match record {
             Record::Header => {
                 put_header(&mut out, self.view, self.layout);
                 Kind::Header
             }
             Record::Lease(lease) => {
-                self.counts.leases += 1;
                 put_lease(&mut out, lease);
                 Kind::Leases
             }
             Record::Alarm(kind, member) => {
-                self.counts.alarms += 1;
                 out.put_u8(*kind as u8);
                 out.put_u64_le(member.0);
                 Kind::Alarms
             }
             Record::Before(row) => {
-                self.counts.before += 1;
-                put_row(&mut out, row, &self.is_durable);
+                put_row(&mut out, row, &self.is_durable)?;
                 Kind::Before
             }
             Record::Since(row) => {
-                self.counts.since += 1;
-                put_row(&mut out, row, &self.is_durable);
+                put_row(&mut out, row, &self.is_durable)?;
                 Kind::Since
             }
             Record::AppLog => {
@@ -162,12 +167,10 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 Kind::AppLog
             }
             Record::AppState(kind, piece) => {
-                self.counts.app_state_bytes += piece.len() as u64;
                 put_bytes(&mut out, piece);
                 *kind
             }
             Record::AppCommand(applied) => {
-                self.counts.app_commands += 1;
                 put_app_command(&mut out, applied, self.layout);
                 Kind::AppCommands
             }
@@ -177,26 +180,44 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 Kind::Summary
             }
             Record::Auth(record) => {
-                self.counts.auth += 1;
                 put_bytes(&mut out, &record.to_bytes());
                 Kind::Auth
             }
             Record::AppTimeAndHold => {
-                self.counts.app_records += 1;
                 put_time_and_hold(&mut out, &self.view.app_log);
                 Kind::AppTimeAndHold
             }
             Record::AppBlocked(blocked) => {
-                self.counts.app_records += 1;
                 put_blocked(&mut out, blocked);
                 Kind::AppBlocked
+            }
+            Record::Lost(key) => {
+                put_bytes(&mut out, key);
+                Kind::Lost
             }
             Record::End => {
                 out = self.counts.encode(self.layout);
                 Kind::End
             }
         };
-        (kind, out)
+        Ok((kind, out))
+    }
+}
+
+impl Counts {
+    fn add(&mut self, record: &Record<'_>) {
+        match record {
+            Record::Lease(_) => self.leases += 1,
+            Record::Alarm(..) => self.alarms += 1,
+            Record::Before(_) => self.before += 1,
+            Record::Since(_) => self.since += 1,
+            Record::AppCommand(_) => self.app_commands += 1,
+            Record::AppState(_, piece) => self.app_state_bytes += piece.len() as u64,
+            Record::Auth(_) => self.auth += 1,
+            Record::AppTimeAndHold | Record::AppBlocked(_) => self.app_records += 1,
+            Record::Lost(_) => self.lost += 1,
+            Record::Header | Record::AppLog | Record::Summary(_) | Record::End => {}
+        }
     }
 }
 
@@ -217,7 +238,7 @@ fn put_app_command(out: &mut Vec<u8>, applied: &Applied, layout: Layout) {
     out.put_u64_le(applied.at.term.0);
     out.put_u64_le(applied.caller.member.0);
     out.put_u64_le(applied.caller.call);
-    if layout == Layout::Fourth {
+    if layout >= Layout::Fourth {
         out.put_u64_le(applied.stamp.time_millis);
         out.put_u64_le(applied.stamp.seed);
         out.put_u8(applied.skipped.into());
@@ -248,14 +269,15 @@ fn put_app_log(out: &mut Vec<u8>, log: &AppLog) {
     }
 }
 
-fn put_row(out: &mut Vec<u8>, row: &Row, is_durable: &IsDurable<'_>) {
+fn put_row(out: &mut Vec<u8>, row: &Row, is_durable: &IsDurable<'_>) -> Result<(), Unreadable> {
     let Some((file, extent)) = row.location().filter(|(file, extent)| is_durable(*file, *extent)) else {
-        return put_bytes(out, &row.self_contained());
+        return row.self_contained().map(|packed| put_bytes(out, &packed));
     };
     out.put_u32_le(u32::try_from(row.as_ref().len() + PLACE_BYTES).unwrap_or(u32::MAX));
     out.put_slice(row.as_ref());
     out.put_u64_le(file);
     out.put_u32_le(extent.offset);
+    Ok(())
 }
 
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -267,14 +289,20 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
-    type Item = Bytes;
+    type Item = Result<Bytes, Unreadable>;
 
-    fn next(&mut self) -> Option<Bytes> {
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_chunk().transpose()
+    }
+}
+
+impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, Unreadable> {
         let (kind, first) = match self.pending.take() {
             Some(pending) => pending,
             None => {
-                let record = self.records.next()?;
-                self.encode(&record, Vec::new())
+                let Some(record) = self.records.next() else { return Ok(None) };
+                self.encode(&record, Vec::new())?
             }
         };
         let mut chunk = Vec::with_capacity((first.len() + 1).max(if kind > Kind::Alarms { 4096 } else { 0 }));
@@ -282,7 +310,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
         chunk.put_slice(&first);
         let mut buffer = first;
         while let Some(record) = self.records.next() {
-            let (next_kind, record) = self.encode(&record, buffer);
+            let (next_kind, record) = self.encode(&record, buffer)?;
             if next_kind != kind || chunk.len() + record.len() > CHUNK_BYTES {
                 self.pending = Some((next_kind, record));
                 break;
@@ -290,6 +318,6 @@ impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
             chunk.put_slice(&record);
             buffer = record;
         }
-        Some(chunk.into())
+        Ok(Some(chunk.into()))
     }
 }

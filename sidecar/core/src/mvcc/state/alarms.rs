@@ -45,7 +45,11 @@ impl Alarms {
         }
         let stands = |wanted| self.iter().any(|(kind, _)| kind == wanted);
         let is_harmless = match op {
-            KvOp::SetAlarm(_) | KvOp::SetAppLimit(_) | KvOp::SkipApp(_) | KvOp::Auth(_) => true,
+            KvOp::SetAlarm(_)
+            | KvOp::SetAppLimit(_)
+            | KvOp::SkipApp(_)
+            | KvOp::DeclareLoss(_)
+            | KvOp::Auth(_) => true,
             KvOp::Txn(txn) => txn.is_read_only(),
             KvOp::Put(_)
             | KvOp::DeleteRange(_)

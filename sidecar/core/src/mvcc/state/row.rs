@@ -19,8 +19,8 @@ use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use triomphe::ThinArc;
 
 use crate::values::{
-    Access, CacheSlot, Copies, Extent, Owner, Place, Value, ValueFile, ValueFiles, ValueId, ValueRef,
-    ValueSource,
+    Access, CacheSlot, Extent, NO_FILE, NoCopy, Owner, Place, Unreadable, Value, ValueFile, ValueFiles,
+    ValueId, ValueRef, ValueSource,
 };
 
 const FIXED_BYTES: usize = 13;
@@ -262,17 +262,37 @@ impl Row {
         Some(value)
     }
 
-    /// The value; empty in a tombstone. May block.
-    pub(crate) fn value(&self) -> Value<'_> {
-        self.value_in(None)
+    /// The value, unless it is stored.
+    pub(crate) fn inline_value(&self) -> Option<&[u8]> {
+        (!self.is_stored()).then(|| self.unpack().2)
     }
 
-    /// As [`Row::value`]. The applier must pass its view: see [`ValueSource::read`].
-    pub(crate) fn value_in(&self, view: Option<&dyn Copies>) -> Value<'_> {
-        match self.read_cached(|source, value, slot| source.read(value, slot, view)) {
-            Some(value) => Value::Read(value),
-            None => Value::Inline(self.unpack().2),
+    pub(crate) fn unreadable(&self, cause: NoCopy) -> Unreadable {
+        Unreadable { id: Box::new(self.id()), cause }
+    }
+
+    /// Whether the value is in a file with known damage.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.with_place(|place| place.file.source.is_suspect()).is_some_and(|(is_suspect, _)| is_suspect)
+    }
+
+    /// The value; empty in a tombstone. May block.
+    pub(crate) fn value(&self) -> Result<Value<'_>, Unreadable> {
+        match self.read_cached(|source, value, slot| source.read(value, slot)) {
+            Some(read) => read.map(Value::Read).map_err(|cause| self.unreadable(cause)),
+            None => Ok(Value::Inline(self.unpack().2)),
         }
+    }
+
+    /// As [`Row::value`], without asking other members.
+    pub(crate) fn local_value(&self) -> Result<Value<'_>, NoCopy> {
+        self.try_value().map_or_else(
+            || {
+                let (file, value) = self.file().ok_or(NoCopy::NotNow)?;
+                file.source.read_local(value.extent).map(Value::Read)
+            },
+            Ok,
+        )
     }
 
     /// The value, unless that would block.
@@ -284,19 +304,21 @@ impl Row {
     }
 
     /// The value, unless `access` does not allow the read.
-    pub(crate) fn value_with(&self, access: Access) -> Option<Value<'_>> {
+    pub(crate) fn value_with(&self, access: Access) -> Result<Option<Value<'_>>, Unreadable> {
         match access {
-            Access::Blocking => Some(self.value()),
-            Access::NonBlocking => self.try_value(),
+            Access::Blocking => self.value().map(Some),
+            Access::NonBlocking => Ok(self.try_value()),
         }
     }
 
     /// The value, for a pass over all rows. May block.
-    pub(crate) fn value_once(&self) -> Cow<'_, [u8]> {
-        match self.file() {
-            Some((file, value)) => Cow::Owned(file.source.read_once(value).into()),
+    pub(crate) fn value_once(&self) -> Result<Cow<'_, [u8]>, Unreadable> {
+        Ok(match self.file() {
+            Some((file, value)) => {
+                Cow::Owned(file.source.read_once(value).map_err(|cause| self.unreadable(cause))?.into())
+            }
             None => Cow::Borrowed(self.unpack().2),
-        }
+        })
     }
 
     /// The length of the value.
@@ -310,18 +332,33 @@ impl Row {
     }
 
     /// The packed row with its value in it. May block.
-    pub(crate) fn self_contained(&self) -> Cow<'_, [u8]> {
-        match self.file() {
-            Some((file, value)) => Cow::Owned(self.packed_with(&file.source.read_once(value))),
-            None => Cow::Borrowed(self.as_ref()),
-        }
+    pub(crate) fn self_contained(&self) -> Result<Cow<'_, [u8]>, Unreadable> {
+        Ok(if self.is_stored() {
+            Cow::Owned(self.packed_with(&self.value_once()?))
+        } else {
+            Cow::Borrowed(self.as_ref())
+        })
     }
 
-    /// As [`Row::self_contained`], but `None` if the value is damaged and no copy is reachable now.
-    pub(crate) fn self_contained_unless_unreachable(&self) -> Option<Cow<'_, [u8]>> {
-        Some(match self.file() {
-            Some((file, value)) => Cow::Owned(self.packed_with(&file.source.read_unless_unreachable(value)?)),
-            None => Cow::Borrowed(self.as_ref()),
+    /// A stored row as a snapshot has it when the sender could not read the value.
+    pub(crate) fn without_value(&self) -> Vec<u8> {
+        [self.as_ref(), &NO_FILE.to_le_bytes(), &0_u32.to_le_bytes()].concat()
+    }
+
+    /// Another version of the key, which shares this row's stored value without reading it.
+    pub(crate) fn sharing_value(&self, mark: Mark, meta: Meta) -> Self {
+        let mut packed = Self::put(mark, self.key(), meta, self.unpack().2, None).as_ref().to_vec();
+        if let Some(flags) = packed.get_mut(FIXED_BYTES - 1) {
+            *flags |= self.flags() & STORED;
+        }
+        Self::new(&packed, self.place().clone())
+    }
+
+    /// The length and checksum of the value, wherever it is.
+    pub(crate) fn fingerprint(&self) -> (u32, u32) {
+        self.descriptor().unwrap_or_else(|| {
+            let value = self.unpack().2;
+            (u32::try_from(value.len()).unwrap_or(u32::MAX), crc32c::crc32c(value))
         })
     }
 
@@ -349,7 +386,7 @@ impl Row {
 
 impl Owner for Row {
     fn id(&self) -> ValueId {
-        let (len, crc) = self.descriptor().unwrap_or_default();
+        let (len, crc) = self.fingerprint();
         ValueId { key: Bytes::copy_from_slice(self.key()), revision: self.mark().revision, len, crc }
     }
 

@@ -14,6 +14,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::alarms::Alarms;
 use super::heads::{Heads, Keyed};
 use super::row::{Mark, Row};
@@ -108,6 +110,8 @@ pub struct View {
     pub(in crate::mvcc) log: Tree<Logged>,
     pub(in crate::mvcc) leases: Leases,
     pub(in crate::mvcc) alarms: Alarms,
+    /// The keys whose current value was declared lost.
+    pub(in crate::mvcc) lost: Tree<Bytes>,
     pub(in crate::mvcc) app_log: AppLog,
     pub(in crate::mvcc) auth: Arc<Auth>,
     pub(in crate::mvcc) revision: i64,
@@ -127,6 +131,7 @@ impl Default for View {
             log: Tree::default(),
             leases: Leases::default(),
             alarms: Alarms::default(),
+            lost: Tree::default(),
             app_log: AppLog::default(),
             auth: Arc::default(),
             revision: 1,
@@ -149,6 +154,12 @@ impl View {
     #[must_use]
     pub fn compacted_revision(&self) -> Revision {
         Revision(self.compacted.max(0))
+    }
+
+    /// The cluster's feature level.
+    #[must_use]
+    pub const fn level(&self) -> Level {
+        self.level
     }
 
     /// How many keys live.

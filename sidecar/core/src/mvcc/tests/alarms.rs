@@ -22,12 +22,13 @@ fn commands() -> [KvOp; 7] {
 
 #[test]
 fn an_alarm_of_any_member_refuses_what_it_is_about_until_it_is_cleared() {
-    let (space, corrupt) = (Some(KvRefusal::NoSpace), Some(KvRefusal::Corrupt));
+    const SPACE: Option<KvRefusal> = Some(KvRefusal::NoSpace);
+    const CORRUPT: Option<KvRefusal> = Some(KvRefusal::Corrupt);
     for (raised, expected) in [
-        (vec![AlarmKind::NoSpace], [space, space, space, None, None, None, None]),
-        (vec![AlarmKind::Corrupt], [corrupt, corrupt, corrupt, corrupt, corrupt, corrupt, None]),
+        (vec![AlarmKind::NoSpace], [SPACE, SPACE, SPACE, None, None, None, None]),
+        (vec![AlarmKind::Corrupt], [CORRUPT, CORRUPT, CORRUPT, CORRUPT, CORRUPT, CORRUPT, None]),
         // The graver one decides.
-        (AlarmKind::ALL.to_vec(), [corrupt, corrupt, corrupt, corrupt, corrupt, corrupt, None]),
+        (AlarmKind::ALL.to_vec(), [CORRUPT, CORRUPT, CORRUPT, CORRUPT, CORRUPT, CORRUPT, None]),
     ] {
         let mut store = KeySpace::default();
         store.ok(grant(7));

@@ -158,7 +158,9 @@ impl Model {
             }
             KvOp::AutoCompact(auto) => return self.run(&KvOp::Compact(Compact { revision: auto.revision })),
             KvOp::AppCommand(_) => return Err(KvRefusal::AppLogFull),
-            KvOp::SaveApp(_) | KvOp::SkipApp(_) | KvOp::Auth(_) => return Err(KvRefusal::UnknownCommand),
+            KvOp::SaveApp(_) | KvOp::SkipApp(_) | KvOp::DeclareLoss(_) | KvOp::Auth(_) => {
+                return Err(KvRefusal::UnknownCommand);
+            }
             KvOp::SetAppLimit(_) => OpResponse::Done,
             KvOp::SetAlarm(SetAlarm { kind, member, is_raised: true }) => {
                 self.alarms.insert((*kind, *member));

@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
 use super::model::{Model, is_within};
+use crate::mvcc::apply::reading::Reading;
 use crate::mvcc::*;
 use crate::mvcc::{EventKind, events_since};
 use crate::state_machine::StateMachine;
@@ -133,7 +134,7 @@ pub(super) fn check(view: &View, model: &Model) {
         }
         let seen: Vec<_> = events_since(view, Revision(start), &range)
             .map(|event| {
-                let kv = (event.kind() == EventKind::Put).then(|| event.kv());
+                let kv = (event.kind() == EventKind::Put).then(|| event.kv().unwrap());
                 (event.revision().0, Bytes::copy_from_slice(event.key()), kv)
             })
             .collect();
@@ -142,10 +143,11 @@ pub(super) fn check(view: &View, model: &Model) {
     }
     for event in events_since(view, view.compacted_revision(), &range) {
         let before = event.revision().0 - 1;
-        let is_creation = event.kind() == EventKind::Put && event.kv().create_revision == event.revision().0;
+        let is_creation =
+            event.kind() == EventKind::Put && event.kv().unwrap().create_revision == event.revision().0;
         let known = before >= model.compacted.max(1) && !is_creation;
         let expected = known.then(|| model.at(before).into_iter().find(|kv| kv.key == event.key())).flatten();
-        assert_eq!(event.prev_kv(), expected, "before {event:?}");
+        assert_eq!(event.prev_kv().unwrap(), expected, "before {event:?}");
     }
     for id in 1..4 {
         let held: Vec<Bytes> =
@@ -164,7 +166,10 @@ fn next(selection: &mut Selection) -> Option<KeyValue> {
         let mut out = BytesMut::new();
         pair.encode_up_to_value(&mut out);
         out.extend_from_slice(&pair.shared_value());
-        assert_eq!((out.len(), pair.shared_value()), (pair.encoded_len(), pair.value().to_vec().into()));
+        assert_eq!(
+            (out.len(), pair.shared_value()),
+            (pair.encoded_len(), pair.value().unwrap().to_vec().into())
+        );
         encoded = Some(out);
         ControlFlow::Break(())
     });
@@ -203,7 +208,7 @@ proptest! {
         }
         for txn in txns {
             let (view, revision) = (store.view(), store.view().revision());
-            let answer = view.txn(&txn).map(OpAnswer::whole);
+            let answer = view.txn(&txn).map(|answer| answer.whole().unwrap());
             prop_assert_eq!(view.revision(), revision, "a view never changes");
             let response = apply(&mut store, &Command::new(KvOp::Txn(txn.clone())));
             if txn.is_read_only() && validate(&Command::new(KvOp::Txn(txn.clone()))).is_ok() {
@@ -226,7 +231,7 @@ proptest! {
         for range in ranges {
             prop_assert_eq!(store.view().range(&range), model.range(&range), "{:?}", range);
             let Ok(lookup) = store.view().lookup(range.clone()) else { continue };
-            let (looked_at, mut selection) = (lookup.rows(), lookup.select());
+            let (looked_at, mut selection) = (lookup.rows(), lookup.select().unwrap());
             let mut lengths = Vec::new();
             selection.each_len(|length| lengths.push(length));
             let pairs: Vec<_> = std::iter::from_fn(|| next(&mut selection)).collect();
@@ -250,7 +255,7 @@ proptest! {
         }
         let Ok(whole) = store.view().range(&range) else { return Ok(()) };
         let at = if range.revision <= 0 { store.view().revision().0 } else { range.revision };
-        let mut paused = store.view().lookup(range.clone()).unwrap().select().pause();
+        let mut paused = store.view().lookup(range.clone()).unwrap().select().unwrap().pause();
         let (mut during, mut given) = (during.iter(), Vec::new());
         loop {
             let mut selection = match paused.resume(&store.view()) {
@@ -303,8 +308,8 @@ proptest! {
         store.index = Index(1);
         for (command, budget) in &commands {
             // Not `apply_command`, which would sweep: `store` keeps dropped rows, like after a large compaction.
-            let lazy = validate(command).and_then(|()| store.run(command.op.as_ref().unwrap()));
-            prop_assert_eq!(lazy.map(OpAnswer::whole), apply(&mut swept, command).result);
+            let lazy = validate(command).and_then(|()| store.run(command.op.as_ref().unwrap(), &mut Reading::Repairing));
+            prop_assert_eq!(lazy.map(|answer| answer.whole().unwrap()), apply(&mut swept, command).result);
             store.sweep(*budget);
             let (a, b) = (store.view(), swept.view());
             prop_assert_eq!(KeySpace::digest(&a), KeySpace::digest(&b));

@@ -16,7 +16,7 @@ use crate::mvcc::{
 };
 use crate::state_machine::StateMachine;
 use crate::values::{
-    CacheSlot, Copies, Extent, Place, ValueFile, ValueFiles, ValueId, ValueRef, ValueSource, ValueStore,
+    CacheSlot, Extent, NoCopy, Place, ValueFile, ValueFiles, ValueId, ValueRef, ValueSource, ValueStore,
     Values,
 };
 
@@ -36,12 +36,12 @@ impl Contents {
 }
 
 impl ValueSource for Contents {
-    fn read_once(&self, value: ValueRef<'_>) -> Bytes {
-        self.get(value.extent)
+    fn read_local(&self, extent: Extent) -> Result<Bytes, NoCopy> {
+        Ok(self.get(extent))
     }
 
-    fn read(&self, value: ValueRef<'_>, _: &mut CacheSlot, _: Option<&dyn Copies>) -> Bytes {
-        self.get(value.extent)
+    fn read(&self, value: ValueRef<'_>, _: &mut CacheSlot) -> Result<Bytes, NoCopy> {
+        self.read_once(value)
     }
 
     fn try_read(&self, extent: Extent, _: &mut CacheSlot) -> Option<Bytes> {
@@ -86,7 +86,7 @@ fn empty(level: Level, values: &Values) -> KeySpace {
 }
 
 fn is_all_stored(view: &View) -> bool {
-    let with_value = view.versions().filter_map(|version| version.content);
+    let with_value = view.versions().filter_map(|version| version.unwrap().content);
     with_value.filter(|content| !content.value.is_empty()).count() == view.stored_values().count()
 }
 
@@ -113,8 +113,8 @@ proptest! {
         let digest = KeySpace::digest(&plain.view());
         prop_assert_eq!(KeySpace::digest(&view), digest);
 
-        let referring: Vec<Bytes> = view.chunks_referring(|_, extent| extent.offset % 3 > 0).collect();
-        let expanded = referring.iter().flat_map(|chunk| ExpandedChunk::of(chunk, &values.files).unwrap());
+        let referring: Vec<Bytes> = view.chunks_referring(|_, extent| extent.offset % 3 > 0).map(Result::unwrap).collect();
+        let expanded = referring.iter().flat_map(|chunk| ExpandedChunk::of(chunk, &values.files, |_| false).unwrap());
         let expanded: Vec<_> = expanded.map(|chunk| (chunk.bytes(), Bytes::from(chunk.read().unwrap()))).collect();
         let expected: Vec<_> = KeySpace::snapshot_chunks(&plain.view()).map(|chunk| (chunk.len(), chunk)).collect();
         prop_assert_eq!(expanded, expected);
@@ -123,6 +123,7 @@ proptest! {
         let restored = restore(referring.into_iter(), Level::SECOND, &values).view();
         prop_assert_eq!(KeySpace::digest(&restored), digest);
         prop_assert!(is_all_stored(&restored));
+        check(&restored, &model);
     }
 
     #[test]
@@ -138,12 +139,12 @@ proptest! {
         let view = stored.view();
         let needed: Vec<ValueId> = view.stored_values().map(StoredValue::id).collect();
         for id in written {
-            prop_assert_eq!(view.has_compacted(&id), !needed.contains(&id));
+            prop_assert!(view.copy_of(&id).map_or_else(|reason| reason == NoCopy::Compacted, |value| id.matches(&value)));
         }
         for (id, peer) in needed.iter().flat_map(|id| [(id, view.clone()), (id, plain.view())]) {
-            prop_assert!(peer.copy_of(id).is_some_and(|value| id.matches(&value)), "{:?}", id);
+            prop_assert!(peer.copy_of(id).is_ok_and(|value| id.matches(&value)), "{:?}", id);
             for other in [ValueId { crc: !id.crc, ..id.clone() }, ValueId { revision: i64::MAX, ..id.clone() }] {
-                prop_assert_eq!(peer.copy_of(&other), None);
+                prop_assert!(peer.copy_of(&other).is_err());
             }
         }
     }
@@ -198,10 +199,10 @@ fn only_an_answer_with_values_waits_for_the_disk() {
         let range = crate::mvcc::Range { keys_only, ..get("a", "b") };
         OpAnswer::Range(Box::new(space.view().lookup(range).unwrap()))
     };
-    assert_eq!(answer(false).try_whole(), Some(answer(false).whole()));
+    assert_eq!(answer(false).try_whole(), Some(answer(false).whole().unwrap()));
     contents.is_cold.store(true, Ordering::Relaxed);
     assert_eq!(answer(false).try_whole(), None);
-    assert_eq!(answer(true).try_whole(), Some(answer(true).whole()));
+    assert_eq!(answer(true).try_whole(), Some(answer(true).whole().unwrap()));
 }
 
 #[test]
@@ -210,5 +211,7 @@ fn a_snapshot_that_refers_to_an_unlisted_file_is_refused() {
     let mut space = empty(Level::SECOND, &values);
     apply(&mut space, &Command::new(KvOp::Put(put("a", "value"))));
     let view = space.view();
-    assert!(KeySpace::restore(&mut view.chunks_referring(|_, _| true).map(Ok)).is_err());
+    assert!(
+        KeySpace::restore(&mut view.chunks_referring(|_, _| true).map(|chunk| Ok(chunk.unwrap()))).is_err()
+    );
 }

@@ -2,6 +2,7 @@ use CompareResult::{Equal, Greater, Less, NotEqual};
 use CompareTarget::{CreateRevision, ModRevision, Value, Version};
 
 use super::build::*;
+use crate::mvcc::apply::reading::Reading;
 use crate::mvcc::*;
 
 /// a=1@2, b=2@3 and again @4.
@@ -148,32 +149,32 @@ fn two_writes_of_one_key_are_refused_where_etcd_refuses_them() {
     let d = |key: &str, end: &str| TxnOp::DeleteRange(delete(key, end));
     let both = |success, failure| TxnOp::Txn(txn(vec![], success, failure));
     let keeping = |key: &str| TxnOp::Put(Put { ignore_value: true, ..put(key, "") });
-    let duplicate = Err(KvRefusal::DuplicateKey);
+    const DUPLICATE: Result<(), KvRefusal> = Err(KvRefusal::DuplicateKey);
     for (name, ops, expected) in [
-        ("put, put of one key", vec![p("a"), p("a")], duplicate),
+        ("put, put of one key", vec![p("a"), p("a")], DUPLICATE),
         ("put, put of two keys", vec![p("a"), p("b")], Ok(())),
-        ("put, delete", vec![p("a"), d("a", "")], duplicate),
-        ("delete, put", vec![d("a", ""), p("a")], duplicate),
-        ("put inside a deleted range", vec![p("b"), d("a", "c")], duplicate),
+        ("put, delete", vec![p("a"), d("a", "")], DUPLICATE),
+        ("delete, put", vec![d("a", ""), p("a")], DUPLICATE),
+        ("put inside a deleted range", vec![p("b"), d("a", "c")], DUPLICATE),
         ("put at a deleted range's end", vec![p("c"), d("a", "c")], Ok(())),
         ("put just after a deleted key", vec![p("aa"), d("a", "")], Ok(())),
         ("put in a range the wrong way round", vec![p("b"), d("c", "a")], Ok(())),
         ("delete, delete", vec![d("a", ""), d("a", "c"), d("a", "\0")], Ok(())),
-        ("put in the second of overlapping deletes", vec![d("a", "c"), d("b", "e"), p("d")], duplicate),
-        ("put above a nested put", vec![p("a"), both(vec![p("a")], vec![])], duplicate),
-        ("put above a nested delete", vec![p("a"), both(vec![], vec![d("a", "")])], duplicate),
-        ("delete above a nested put", vec![d("a", ""), both(vec![p("a")], vec![])], duplicate),
+        ("put in the second of overlapping deletes", vec![d("a", "c"), d("b", "e"), p("d")], DUPLICATE),
+        ("put above a nested put", vec![p("a"), both(vec![p("a")], vec![])], DUPLICATE),
+        ("put above a nested delete", vec![p("a"), both(vec![], vec![d("a", "")])], DUPLICATE),
+        ("delete above a nested put", vec![d("a", ""), both(vec![p("a")], vec![])], DUPLICATE),
         ("one key in both branches of a nested txn", vec![both(vec![p("a")], vec![p("a")])], Ok(())),
         ("put and delete in different branches", vec![both(vec![p("a")], vec![d("a", "")])], Ok(())),
         (
             "siblings that put one key",
             vec![both(vec![p("a")], vec![]), both(vec![], vec![p("a")])],
-            duplicate,
+            DUPLICATE,
         ),
         (
             "sibling puts what one deleted",
             vec![both(vec![d("a", "")], vec![]), both(vec![p("a")], vec![])],
-            duplicate,
+            DUPLICATE,
         ),
         (
             "sibling deletes what one put",
@@ -181,16 +182,16 @@ fn two_writes_of_one_key_are_refused_where_etcd_refuses_them() {
             Ok(()),
         ),
         ("delete without end, put", vec![d("a", "\0"), p("b")], Ok(())),
-        ("delete without end, put that keeps", vec![d("a", "\0"), keeping("b")], duplicate),
+        ("delete without end, put that keeps", vec![d("a", "\0"), keeping("b")], DUPLICATE),
         (
             "nested delete without end, put that keeps",
             vec![both(vec![d("a", "\0")], vec![]), keeping("b")],
-            duplicate,
+            DUPLICATE,
         ),
         (
             "delete without end, nested put that keeps",
             vec![d("a", "\0"), both(vec![keeping("b")], vec![])],
-            duplicate,
+            DUPLICATE,
         ),
         ("delete without end, put that keeps below", vec![d("b", "\0"), keeping("a")], Ok(())),
     ] {
@@ -236,15 +237,15 @@ fn lists_longer_than_the_limit_are_refused_and_nesting_shares_it() {
         ops.push(TxnOp::Txn(txn(compares(below), vec![], vec![])));
         txn(vec![], ops, vec![])
     };
-    let too_many = Err(KvRefusal::TooManyOps);
+    const TOO_MANY: Result<(), KvRefusal> = Err(KvRefusal::TooManyOps);
     for (name, txn, expected) in [
         ("128 compares", txn(compares(128), vec![], vec![]), Ok(())),
-        ("129 compares", txn(compares(129), vec![], vec![]), too_many),
+        ("129 compares", txn(compares(129), vec![], vec![]), TOO_MANY),
         ("128 of each", txn(compares(128), gets(128), gets(128)), Ok(())),
-        ("129 in success", txn(vec![], gets(129), vec![]), too_many),
-        ("129 in failure", txn(vec![], vec![], gets(129)), too_many),
+        ("129 in success", txn(vec![], gets(129), vec![]), TOO_MANY),
+        ("129 in failure", txn(vec![], vec![], gets(129)), TOO_MANY),
         ("100 above 28", nest(100, 28), Ok(())),
-        ("100 above 29", nest(100, 29), too_many),
+        ("100 above 29", nest(100, 29), TOO_MANY),
     ] {
         assert_eq!(validate(&Command::new(KvOp::Txn(txn))), expected, "{name}");
     }
@@ -319,6 +320,10 @@ fn compares_look_at_a_bounded_number_of_keys_whatever_ranges_they_name() {
         let view = crate::state_machine::StateMachine::view(&store);
         let refused = |result| matches!(result, Err(KvRefusal::ComparesTooMuch));
         assert_eq!(refused(view.txn(&txn).map(drop)), is_refused, "read: {name}");
-        assert_eq!(refused(store.run(&KvOp::Txn(txn)).map(drop)), is_refused, "applied: {name}");
+        assert_eq!(
+            refused(store.run(&KvOp::Txn(txn), &mut Reading::Repairing).map(drop)),
+            is_refused,
+            "applied: {name}"
+        );
     }
 }

@@ -202,8 +202,8 @@ fn lease_that_is_granted_holds_keys_and_takes_them_along() {
 fn events(view: &View, start: i64, range: &KeyRange) -> Vec<String> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let describe = |event: Event| {
-        let before = event.prev_kv().map_or("-".to_owned(), |kv| text(&kv.value));
-        let kv = event.kv();
+        let before = event.prev_kv().unwrap().map_or("-".to_owned(), |kv| text(&kv.value));
+        let kv = event.kv().unwrap();
         assert_eq!((kv.mod_revision, &kv.key[..]), (event.revision().0, event.key()));
         let kind = match event.kind() {
             EventKind::Put => format!("={}", text(&kv.value)),

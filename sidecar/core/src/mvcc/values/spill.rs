@@ -54,12 +54,9 @@ impl Spill {
 
     /// The same version with its value in a file, unless it is there already or stays in memory.
     pub(in crate::mvcc) fn stored(&mut self, row: &Row) -> Option<Row> {
-        if row.is_stored() {
-            return None;
-        }
-        let value = row.value();
-        let place = self.place(&value)?;
-        Some(Row::put(row.mark(), row.key(), row.meta(), &value, Some(place)))
+        let value = row.inline_value()?;
+        let place = self.place(value)?;
+        Some(Row::put(row.mark(), row.key(), row.meta(), value, Some(place)))
     }
 
     /// Whether [`Spill::step`] has more to do.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::mvcc::state::row::Row;
-use crate::values::{Access, Progress, Value};
+use crate::values::{Access, Progress, Unreadable, Value};
 
 /// A stored value, and how much of it was read. It holds none of the value's bytes.
 #[derive(Debug)]
@@ -30,21 +30,28 @@ impl ValueReader {
     }
 
     /// The whole value, through the cache; `None` if `access` does not allow the read.
-    #[must_use]
-    pub fn whole(&self, access: Access) -> Option<Bytes> {
-        self.row.value_with(access).map(|value| match value {
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn whole(&self, access: Access) -> Result<Option<Bytes>, Unreadable> {
+        Ok(self.row.value_with(access)?.map(|value| match value {
             Value::Inline(value) => Bytes::copy_from_slice(value),
             Value::Read(value) => value,
-        })
+        }))
     }
 
     /// The next `max_bytes` at most; `None` if `access` does not allow the read.
     ///
     /// The checksum is verified with the last part, so the parts must go into a message that is useless without that one.
-    pub fn next_part(&mut self, max_bytes: usize, access: Access) -> Option<Bytes> {
+    ///
+    /// # Errors
+    /// When a value is damaged, and no member supplies it.
+    pub fn next_part(&mut self, max_bytes: usize, access: Access) -> Result<Option<Bytes>, Unreadable> {
         let len = u32::try_from(self.remaining().min(max_bytes)).unwrap_or(u32::MAX);
         // Looked up for each part, because the value may have moved to another file.
-        let Some((file, value)) = self.row.file() else { return Some(Bytes::new()) };
-        file.source.read_part(value, &mut self.progress, len, access)
+        let Some((file, value)) = self.row.file() else { return Ok(Some(Bytes::new())) };
+        file.source
+            .read_part(value, &mut self.progress, len, access)
+            .map_err(|cause| self.row.unreadable(cause))
     }
 }

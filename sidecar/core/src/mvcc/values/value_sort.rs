@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 
 use crate::mvcc::state::row::Row;
+use crate::values::Unreadable;
 
 /// After this many rounds, rows that still tie are compared pairwise. That bounds the reads of the worst input at n log n.
 const ROUNDS: u32 = 8;
@@ -41,30 +42,55 @@ impl Code {
 }
 
 /// Rows with equal values are ordered by key. May block, and leaves the value cache alone.
-pub(in crate::mvcc) fn sort(rows: &mut [&Row], is_descending: bool) {
+pub(in crate::mvcc) fn sort(rows: &mut [&Row], is_descending: bool) -> Result<(), Unreadable> {
     let mut coded: Vec<_> = rows.iter().map(|row| (Code::default(), *row)).collect();
-    refine(&mut coded, is_descending, ROUNDS);
+    refine(&mut coded, is_descending, ROUNDS)?;
     rows.iter_mut().zip(coded).for_each(|(place, (_, row))| *place = row);
+    Ok(())
 }
 
-fn refine(rows: &mut [(Code, &Row)], is_descending: bool, rounds: u32) {
+fn refine(rows: &mut [(Code, &Row)], is_descending: bool, rounds: u32) -> Result<(), Unreadable> {
     let finish = |order: Ordering, a: &Row, b: &Row| {
         let order = if is_descending { order.reverse() } else { order };
         order.then_with(|| a.key().cmp(b.key()))
     };
     if rounds == 0 || rows.len() <= 2 {
-        return rows.sort_unstable_by(|(_, a), (_, b)| finish(a.value_once().cmp(&b.value_once()), a, b));
+        return merge_sort(rows, &|a, b| Ok(finish(a.value_once()?.cmp(&b.value_once()?), a, b)));
     }
-    let Some(&(_, middle)) = rows.get(rows.len() / 2) else { return };
-    let pivot = middle.value_once();
+    let Some(&(_, middle)) = rows.get(rows.len() / 2) else { return Ok(()) };
+    let pivot = middle.value_once()?;
     for (code, row) in rows.iter_mut() {
-        *code = Code::of(&row.value_once(), &pivot);
+        *code = Code::of(&row.value_once()?, &pivot);
     }
     drop(pivot);
     rows.sort_unstable_by(|a, b| finish(a.0.cmp(&b.0), a.1, b.1));
     for ties in rows.chunk_by_mut(|a, b| a.0 == b.0 && a.0.is_partial()) {
-        refine(ties, is_descending, rounds - 1);
+        refine(ties, is_descending, rounds - 1)?;
     }
+    Ok(())
+}
+
+/// The standard sorts cannot stop at an error, and may panic if a comparison gives up.
+fn merge_sort(
+    rows: &mut [(Code, &Row)],
+    order: &impl Fn(&Row, &Row) -> Result<Ordering, Unreadable>,
+) -> Result<(), Unreadable> {
+    if rows.len() < 2 {
+        return Ok(());
+    }
+    let mut halves = rows.to_vec();
+    let (left, right) = halves.split_at_mut(rows.len() / 2);
+    merge_sort(left, order)?;
+    merge_sort(right, order)?;
+    let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+    for place in rows {
+        let is_left = match (left.peek(), right.peek()) {
+            (Some(a), Some(b)) => order(a.1, b.1)?.is_le(),
+            (a, _) => a.is_some(),
+        };
+        *place = *if is_left { left.next() } else { right.next() }.unwrap_or(place);
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -92,11 +118,11 @@ mod tests {
             let rows: Vec<Row> = (0..=u8::MAX).zip(&values).map(row).collect();
             let mut expected: Vec<&Row> = rows.iter().collect();
             expected.sort_by(|a, b| {
-                let order = a.value_once().cmp(&b.value_once());
+                let order = a.inline_value().cmp(&b.inline_value());
                 if is_descending { order.reverse() } else { order }
             });
             let mut coded: Vec<_> = rows.iter().rev().map(|row| (Code::default(), row)).collect();
-            refine(&mut coded, is_descending, rounds);
+            refine(&mut coded, is_descending, rounds).unwrap();
             prop_assert_eq!(coded.into_iter().map(|(_, row)| row).collect::<Vec<_>>(), expected);
         }
     }

@@ -93,11 +93,22 @@ impl Applying {
     /// Records that the applier has reached this index; gives the newest term if its first entry is applied now.
     pub(in crate::node) fn reached(&mut self, index: Index) -> Option<Term> {
         self.applied = self.applied.max(index);
+        self.release(index);
+        self.term_start.take_if(|(_, start)| *start <= index).map(|(term, _)| term)
+    }
+
+    /// Stops counting the tasks up to this index.
+    pub(in crate::node) fn release(&mut self, index: Index) {
         while let Some((_, bytes)) = self.tasks.front().filter(|(last, _)| *last <= index) {
             self.waiting_bytes -= bytes;
             self.tasks.pop_front();
         }
-        self.term_start.take_if(|(_, start)| *start <= index).map(|(term, _)| term)
+    }
+
+    /// Records at the start that the applier stopped at `applied`, and keeps entries of this size.
+    pub(in crate::node) fn blocked_in_replay(&mut self, applied: Index, bytes: u64) {
+        self.applied = applied;
+        self.task(bytes);
     }
 
     /// Whether the entries that wait for the applier, with those just accepted, exceed the limit.
@@ -113,6 +124,11 @@ impl Applying {
     /// Counts the entries of an append that was accepted.
     pub(in crate::node) fn taken_in(&mut self, entries: &[Entry]) {
         self.taken_in_bytes += entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
+    }
+
+    #[cfg(test)]
+    pub(in crate::node) fn set_limit(&mut self, bytes: u64) {
+        self.limit_bytes = bytes;
     }
 
     pub(in crate::node) fn flushed(&mut self) {

@@ -44,6 +44,8 @@ impl Node {
         Stall {
             wal: self.stalls.is_wal_stalled(),
             applier: self.stalls.is_applier_stalled(),
+            // The node does not see reads: its driver adds them.
+            reads: false,
             is_unhealthy: self.stalls.is_hung() || self.should_step_aside(),
         }
     }

@@ -7,3 +7,4 @@ pub(super) mod health;
 mod memory;
 pub(super) mod space;
 pub(super) mod stalls;
+pub(super) mod value_wait;

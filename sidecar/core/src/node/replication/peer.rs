@@ -196,7 +196,8 @@ impl Node {
             }
         }
         if !append.entries.is_empty() {
-            if self.applying.is_behind() || self.stalls.is_wal_queue_full() || self.space.shortage().log {
+            let is_behind = self.applying.is_behind() && !self.waits_with_leader();
+            if is_behind || self.stalls.is_wal_queue_full() || self.space.shortage().log {
                 return false;
             }
             self.applying.taken_in(&append.entries);
@@ -232,6 +233,7 @@ impl Node {
                     }
                 }
             }
+            PeerOp::StateWanted(wanted) => self.state_wanted(from, Index(wanted.index)),
             PeerOp::Leases(asked) => self.leases_asked(from, asked),
             PeerOp::Lifetimes(told) => self.lifetimes_told(from, told),
             PeerOp::Admin(wire) => self.admin_forwarded(from, wire),

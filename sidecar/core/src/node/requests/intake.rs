@@ -36,7 +36,8 @@ type Refused = (Refusal, Vec<Bytes>);
 impl Intake {
     /// The reason to refuse the command now, if there is one.
     pub(in crate::node) fn refuses(self, command: &[u8]) -> Option<Refusal> {
-        if self.is_behind {
+        // The applier may be behind because it waits for this very decision.
+        if self.is_behind && mvcc::DeclareLoss::of(command).is_none() {
             Some(Refusal::TooManyRequests)
         } else if self.is_log_full {
             Some(Refusal::NoSpace)

@@ -63,7 +63,7 @@ fn a_stalled_leader_hands_over_and_a_lease_of_a_healthy_member_survives() {
         let wal = component == Component::Wal;
         for _ in 0..100 {
             cluster.tick();
-            assert_eq!(cluster.stall(1), Stall { wal, applier: !wal, is_unhealthy: true });
+            assert_eq!(cluster.stall(1), Stall { wal, applier: !wal, reads: false, is_unhealthy: true });
             assert_eq!([cluster.stall(2), cluster.stall(3)], [Stall::default(); 2]);
         }
         cluster.resume(1);
@@ -134,7 +134,7 @@ fn without_a_healthy_quorum_a_stalled_leader_stays_and_is_unhealthy_only_once_it
         cluster.start_put(1, "never durable");
         cluster.settle();
         cluster.ticks(300);
-        assert_eq!(cluster.stall(1), Stall { wal: true, applier: false, is_unhealthy: false });
+        assert_eq!(cluster.stall(1), Stall { wal: true, applier: false, reads: false, is_unhealthy: false });
         cluster.tick();
         assert!(cluster.stall(1).is_unhealthy && cluster.node(1).is_leader());
     }

@@ -185,9 +185,9 @@ impl Client {
 /// Whether the events are the expected ones; the pair before may be compacted.
 fn same(events: &[Event], expected: &[Event]) -> bool {
     let is_same = |(one, other): (&Event, &Event)| {
-        one.kv() == other.kv()
+        one.kv().unwrap() == other.kv().unwrap()
             && one.kind() == other.kind()
-            && (one.prev_kv().is_none() || one.prev_kv() == other.prev_kv())
+            && (one.prev_kv().unwrap().is_none() || one.prev_kv().unwrap() == other.prev_kv().unwrap())
     };
     events.len() == expected.len() && events.iter().zip(expected).all(is_same)
 }

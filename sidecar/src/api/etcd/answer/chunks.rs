@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes, BytesMut};
 use outrigger_core::error::Refusal;
 use outrigger_core::mvcc::{Paused, Selection, View};
+use outrigger_core::values::Unreadable;
 use outrigger_proto::etcdserverpb as pb;
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -61,23 +62,23 @@ impl Chunks {
     fn advance(&mut self, view: &View, held: &Arc<HeldValues>) -> Result<(), ClientError> {
         let Some(rest) = self.rest.take_if(|_| self.unsent.is_empty()) else { return Ok(()) };
         let mut selection = rest.resume(view)?;
-        self.unsent = encode(&mut selection, self.pairs, self.header, held);
+        self.unsent = encode(&mut selection, self.pairs, self.header, held)?;
         self.pairs = usize::MAX;
         self.rest = (!selection.is_over()).then(|| selection.pause());
         Ok(())
     }
 
     /// The rest of the present message, or the next part of its large value.
-    fn take(&mut self) -> Vec<Bytes> {
+    fn take(&mut self) -> Result<Vec<Bytes>, Unreadable> {
         let mut chunks = Vec::new();
         while let Some(unsent) = self.unsent.front_mut() {
-            chunks.push(unsent.take_chunk(PIECE_BYTES));
+            chunks.push(unsent.take_chunk(PIECE_BYTES)?);
             if unsent.remaining() > 0 {
                 break;
             }
             self.unsent.pop_front();
         }
-        chunks
+        Ok(chunks)
     }
 }
 
@@ -95,7 +96,7 @@ impl Source for Chunks {
             let mut chunks = Vec::new();
             for _ in 0..pieces {
                 self.advance(&published.kv, &held)?;
-                chunks.extend(self.take());
+                chunks.extend(self.take()?);
             }
             Ok((self, chunks))
         };
@@ -111,16 +112,16 @@ fn encode(
     mut pairs: usize,
     header: pb::ResponseHeader,
     held: &Arc<HeldValues>,
-) -> VecDeque<Unsent> {
+) -> Result<VecDeque<Unsent>, Unreadable> {
     let mut out = BytesMut::with_capacity(PIECE_BYTES + SHARED_BYTES);
     out.resize(HEAD_BYTES, 0);
     let mut shared = None;
-    selection.next(|pair| {
-        shared = put_pair(RANGE_KVS, pair, held, &mut out);
+    selection.read_next(|pair| {
+        shared = put_pair(RANGE_KVS, pair, held, &mut out)?;
         pairs -= 1;
         let is_full = shared.is_some() || pairs == 0 || out.len() >= PIECE_BYTES;
-        if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
+        Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
     let mut end = BytesMut::new();
     if selection.is_over() {
         let (more, count) = (selection.more(), selection.count());
@@ -136,5 +137,5 @@ fn encode(
     out.advance(HEAD_BYTES - head.len());
     out.iter_mut().zip(&head).for_each(|(place, byte)| *place = *byte);
     let end = (!end.is_empty()).then(|| Unsent::Bytes(end.freeze()));
-    [Some(Unsent::Bytes(take_bytes(&mut out))), shared, end].into_iter().flatten().collect()
+    Ok([Some(Unsent::Bytes(take_bytes(&mut out))), shared, end].into_iter().flatten().collect())
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use outrigger_core::mvcc::{Lookup, OpAnswer, Pair, Selection};
 use outrigger_core::types::Revision;
+use outrigger_core::values::Unreadable;
 use outrigger_proto::etcdserverpb as pb;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
@@ -56,28 +57,28 @@ enum Pairs {
 
 impl Message {
     /// The answer of a command or of a read-only transaction, with its ranges evaluated.
-    pub(super) fn answer(answer: OpAnswer, header: pb::ResponseHeader) -> Self {
-        match answer {
+    pub(super) fn answer(answer: OpAnswer, header: pb::ResponseHeader) -> Result<Self, Unreadable> {
+        Ok(match answer {
             OpAnswer::Done | OpAnswer::Accepted(_) => Self::of(&header),
             OpAnswer::Range(lookup) => {
                 let again = lookup.is_listed().then(|| lookup.clone());
-                let selection = lookup.select();
+                let selection = lookup.select()?;
                 let later = again.filter(|_| selection.listed_rows() > KEPT_ROWS);
                 let mut message = Self::of(&range_without_pairs(&selection, header));
-                message.pairs(RANGE_KVS, &selection);
+                message.pairs(RANGE_KVS, &selection)?;
                 message.then(RANGE_KVS, later.map_or_else(|| Pairs::Selected(selection), Pairs::Later));
                 message
             }
             OpAnswer::Put { before } => {
                 let mut message = Self::of(&pb::PutResponse { header: Some(header), prev_kv: None });
-                message.pairs(PUT_PREV_KV, &before);
+                message.pairs(PUT_PREV_KV, &before)?;
                 message.then(PUT_PREV_KV, Pairs::Selected(before));
                 message
             }
             OpAnswer::DeleteRange { deleted, before } => {
                 let head = pb::DeleteRangeResponse { header: Some(header), deleted, prev_kvs: Vec::new() };
                 let mut message = Self::of(&head);
-                message.pairs(DELETE_PREV_KVS, &before);
+                message.pairs(DELETE_PREV_KVS, &before)?;
                 message.then(DELETE_PREV_KVS, Pairs::Selected(before));
                 message
             }
@@ -85,11 +86,11 @@ impl Message {
                 let mut message = Self::txn(succeeded, header);
                 for (revision, answer) in answers {
                     let (field, header) = operation(revision, &answer);
-                    message.operation(field, Self::answer(answer, header));
+                    message.operation(field, Self::answer(answer, header)?);
                 }
                 message
             }
-        }
+        })
     }
 
     /// A transaction's response without its operations.
@@ -127,7 +128,11 @@ impl Message {
     /// The next chunks, with about `max_bytes` together; empty at the end.
     ///
     /// The last pair may exceed `max_bytes`. May block.
-    pub(super) fn take(&mut self, max_bytes: usize, held: &Arc<HeldValues>) -> Vec<Bytes> {
+    pub(super) fn take(
+        &mut self,
+        max_bytes: usize,
+        held: &Arc<HeldValues>,
+    ) -> Result<Vec<Bytes>, Unreadable> {
         let mut out = BytesMut::with_capacity(self.bytes.min(max_bytes).min(PIECE_BYTES) + SHARED_BYTES);
         let mut chunks = Vec::new();
         let mut taken = 0;
@@ -142,19 +147,16 @@ impl Message {
                 Part::Pairs { field, pairs } => {
                     let mut selection = match pairs {
                         Pairs::Selected(selection) => selection,
-                        Pairs::Later(lookup) => lookup.select(),
+                        Pairs::Later(lookup) => lookup.select()?,
                     };
                     let mut large = None;
-                    selection.next(|pair| {
-                        large = put_pair(field, pair, held, &mut out);
+                    selection.read_next(|pair| {
+                        large = put_pair(field, pair, held, &mut out)?;
                         taken += nested_len(field, pair.encoded_len())
                             - large.as_ref().map_or(0, Unsent::remaining);
-                        if large.is_none() && taken < max_bytes {
-                            ControlFlow::Continue(())
-                        } else {
-                            ControlFlow::Break(())
-                        }
-                    });
+                        let has_room = large.is_none() && taken < max_bytes;
+                        Ok(if has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+                    })?;
                     if !selection.is_over() {
                         self.parts.push_front(Part::Pairs { field, pairs: Pairs::Selected(selection) });
                     }
@@ -163,7 +165,7 @@ impl Message {
                     }
                 }
                 Part::Value(mut value) => {
-                    let chunk = value.take_chunk(PIECE_BYTES);
+                    let chunk = value.take_chunk(PIECE_BYTES)?;
                     taken += chunk.len();
                     if !out.is_empty() {
                         chunks.push(take_bytes(&mut out));
@@ -179,7 +181,7 @@ impl Message {
             chunks.push(take_bytes(&mut out));
         }
         self.bytes = self.bytes.saturating_sub(taken);
-        chunks
+        Ok(chunks)
     }
 
     /// Appends encoded bytes.
@@ -195,8 +197,17 @@ impl Message {
     }
 
     /// Adds the encoded length of the pairs to the message's length.
-    fn pairs(&mut self, field: u32, selection: &Selection) {
-        selection.each_len(|len| self.bytes += nested_len(field, len));
+    ///
+    /// Values in damaged files are read now: gRPC clients hide a status that arrives in the middle of a message.
+    fn pairs(&mut self, field: u32, selection: &Selection) -> Result<(), Unreadable> {
+        let mut outcome = Ok(());
+        selection.each(|pair| {
+            self.bytes += nested_len(field, pair.encoded_len());
+            if outcome.is_ok() && pair.is_suspect() {
+                outcome = pair.value().map(drop);
+            }
+        });
+        outcome
     }
 
     fn then(&mut self, field: u32, pairs: Pairs) {
@@ -243,10 +254,10 @@ impl Source for Message {
         let (held, pieces) = (Arc::clone(&answers.held), answers.pieces_in_a_turn());
         let encode = move || {
             let piece = |_| (!self.is_over()).then(|| self.take(PIECE_BYTES, &held));
-            let chunks = (0..pieces).map_while(piece).flatten().collect();
-            (self, chunks)
+            let chunks = (0..pieces).map_while(piece).collect::<Result<Vec<_>, _>>()?;
+            Ok((self, chunks.into_iter().flatten().collect()))
         };
-        answers.encode(encode).await
+        answers.encode(encode).await?
     }
 }
 
@@ -279,13 +290,13 @@ pub(super) fn put_pair(
     pair: &Pair<'_>,
     held: &Arc<HeldValues>,
     out: &mut BytesMut,
-) -> Option<Unsent> {
+) -> Result<Option<Unsent>, Unreadable> {
     encode_key(field, WireType::LengthDelimited, out);
     encode_varint(pair.encoded_len() as u64, out);
     pair.encode_up_to_value(out);
     if pair.value_len() >= SHARED_BYTES {
-        return Some(held.open(pair));
+        return Ok(Some(held.open(pair)));
     }
-    out.extend_from_slice(pair.value());
-    None
+    out.extend_from_slice(pair.value()?);
+    Ok(None)
 }

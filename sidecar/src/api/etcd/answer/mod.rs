@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_core::error::Refusal;
-use outrigger_core::mvcc::{Effort, KvOp, OpAnswer, OpResponse, Txn, TxnOp};
+use outrigger_core::mvcc::{Effort, KvOp, OpAnswer, OpResponse, Selection, Txn, TxnOp};
 use outrigger_proto::etcdserverpb as pb;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -164,7 +164,7 @@ impl Answers {
         }
         let OpAnswer::Range(lookup) = answer else { return Err(ClientError::Mismatched) };
         let room = self.room().await?;
-        let selected = beside(&self.evaluating, || lookup.select().pause()).await?;
+        let selected = beside(&self.evaluating, || lookup.select().map(Selection::pause)).await??;
         Ok(Reply::Large(stream::start(self.clone(), Chunks::new(selected, header, node), room)))
     }
 
@@ -187,7 +187,7 @@ impl Answers {
     async fn whole(&self, answer: OpAnswer) -> Result<OpResponse, ClientError> {
         match answer.try_whole() {
             Some(whole) => Ok(whole),
-            None => Box::pin(beside(&self.reading, || answer.whole())).await,
+            None => Ok(Box::pin(beside(&self.reading, || answer.whole())).await??),
         }
     }
 
@@ -236,7 +236,7 @@ async fn evaluate(
         }
         return Ok(message);
     }
-    beside(turns, move || Message::answer(answer, header)).await
+    Ok(beside(turns, move || Message::answer(answer, header)).await??)
 }
 
 /// Runs long work on another thread when it gets a turn.
@@ -288,6 +288,7 @@ fn may_be_large(op: &KvOp) -> bool {
         | KvOp::SetAppLimit(_)
         | KvOp::Auth(_)
         | KvOp::SkipApp(_)
+        | KvOp::DeclareLoss(_)
         | KvOp::SaveApp(_) => false,
     }
 }

@@ -55,13 +55,13 @@ fn a_message_in_pieces_says_what_it_says_whole() {
         all(|range| range.revision = 200),
     ])));
     let answer = space.apply_command(&Command { op, principal: None }).result.unwrap();
-    let whole = translate::txn_answer(answer.clone().whole(), HEADER).unwrap();
+    let whole = translate::txn_answer(answer.clone().whole().unwrap(), HEADER).unwrap();
     for piece in [1, 1000, stream::PIECE_BYTES, usize::MAX] {
-        let mut message = Message::answer(answer.clone(), HEADER);
+        let mut message = Message::answer(answer.clone(), HEADER).unwrap();
         let announced = message.len();
         let mut bytes = Vec::new();
         while message.len() > 0 {
-            let chunks = message.take(piece, &HeldValues::new(0)).concat();
+            let chunks = message.take(piece, &HeldValues::new(0)).unwrap().concat();
             assert!(!chunks.is_empty(), "{} bytes are missing", message.len());
             assert!(chunks.len() <= piece.saturating_add(100_100), "{} bytes at once", chunks.len());
             bytes.extend(chunks);
@@ -77,9 +77,9 @@ fn a_large_value_is_not_copied() {
     let view = outrigger_core::state_machine::StateMachine::view(&space);
     let range = KeyRange { key: "key/004".into(), end: Bytes::new() };
     let lookup = view.lookup(Range { range, ..Range::default() }).unwrap();
-    let stored = lookup.clone().select().whole().kvs.remove(0).value;
-    let mut message = Message::answer(OpAnswer::Range(Box::new(lookup)), HEADER);
-    let chunks = message.take(usize::MAX, &HeldValues::new(0));
+    let stored = lookup.clone().select().unwrap().whole().unwrap().kvs.remove(0).value;
+    let mut message = Message::answer(OpAnswer::Range(Box::new(lookup)), HEADER).unwrap();
+    let chunks = message.take(usize::MAX, &HeldValues::new(0)).unwrap();
     assert!(chunks.iter().any(|chunk| chunk.as_ptr() == stored.as_ptr()));
 }
 

@@ -26,7 +26,7 @@ impl Holder {
 
     /// The value, or `None` if there is no such key. This blocks while it sorts an election's keys or reads the value.
     pub(in crate::api) fn value(&self, view: &View) -> Option<Bytes> {
-        // A read of the current revision is never refused.
+        // If the value cannot be read, this pod does not claim to lead.
         view.range(&self.0).ok()?.kvs.into_iter().next().map(|found| found.value)
     }
 

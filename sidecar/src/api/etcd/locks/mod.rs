@@ -147,7 +147,7 @@ impl Calls {
         let at_once = if lookup.rows() <= ROWS_AT_ONCE { lookup.try_whole() } else { None };
         let found = match at_once {
             Some(found) => found,
-            None => spawn_beside(Arc::clone(&self.looking), || lookup.select().whole()).await?,
+            None => spawn_beside(Arc::clone(&self.looking), || lookup.select()?.whole()).await??,
         };
         Ok(found.kvs.into_iter().next())
     }
@@ -156,7 +156,7 @@ impl Calls {
     async fn written(&self, event: Event) -> Result<KeyValue, ClientError> {
         match event.try_kv() {
             Some(pair) => Ok(pair),
-            None => spawn_beside(Arc::clone(&self.looking), move || event.kv()).await,
+            None => Ok(spawn_beside(Arc::clone(&self.looking), move || event.kv()).await??),
         }
     }
 

@@ -9,7 +9,7 @@ use outrigger_core::level::Level;
 use outrigger_core::mvcc::{KeySpace, View};
 use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::values::{
-    Access, CacheSlot, Copies, Extent, Place, Progress, ValueFile, ValueRef, ValueSource, ValueStore, Values,
+    Access, CacheSlot, Extent, NoCopy, Place, Progress, ValueFile, ValueRef, ValueSource, ValueStore, Values,
 };
 
 #[derive(Debug, Default)]
@@ -69,13 +69,13 @@ impl Disk {
 }
 
 impl ValueSource for Disk {
-    fn read(&self, value: ValueRef<'_>, _: &mut CacheSlot, _: Option<&dyn Copies>) -> Bytes {
+    fn read(&self, value: ValueRef<'_>, _: &mut CacheSlot) -> Result<Bytes, NoCopy> {
         self.cached_reads.fetch_add(1, SeqCst);
         self.read_once(value)
     }
 
-    fn read_once(&self, value: ValueRef<'_>) -> Bytes {
-        self.get(value.extent.offset, value.extent.len, Access::Blocking).unwrap()
+    fn read_local(&self, extent: Extent) -> Result<Bytes, NoCopy> {
+        Ok(self.get(extent.offset, extent.len, Access::Blocking).unwrap())
     }
 
     fn try_read(&self, extent: Extent, _: &mut CacheSlot) -> Option<Bytes> {
@@ -88,10 +88,8 @@ impl ValueSource for Disk {
         progress: &mut Progress,
         len: u32,
         access: Access,
-    ) -> Option<Bytes> {
-        let part = self.get(value.extent.offset + progress.bytes, len, access)?;
-        progress.bytes += len;
-        Some(part)
+    ) -> Result<Option<Bytes>, NoCopy> {
+        Ok(self.get(value.extent.offset + progress.bytes, len, access).inspect(|_| progress.bytes += len))
     }
 }
 

@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use http_body::Frame;
 use outrigger_core::error::Refusal;
-use outrigger_core::values::Access;
+use outrigger_core::values::{Access, NoCopy, Unreadable};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
 use tonic::Status;
@@ -57,6 +57,8 @@ impl Limits {
     }
 }
 
+type Encoded = Result<(Message, Piece), Unreadable>;
+
 pub(super) struct WatchBody {
     node: Arc<NodeHandle>,
     responses: Responses,
@@ -65,7 +67,7 @@ pub(super) struct WatchBody {
     /// A response that is encoded piece by piece.
     message: Option<Message>,
     /// Has that response instead, while another thread encodes its next piece.
-    reading: Option<BoxFuture<'static, Result<(Message, Piece), ClientError>>>,
+    reading: Option<BoxFuture<'static, Result<Encoded, ClientError>>>,
     /// Reads some of the client's requests each time it is polled, and resolves when the stream must end.
     ended: Ended,
     /// Whether a piece was given to the transport since the requests were read.
@@ -171,9 +173,13 @@ impl WatchBody {
         let limits = Arc::clone(&self.limits);
         self.reading = Some(Box::pin(spawn_beside(Arc::clone(&self.limits.reading), move || {
             let mut out = BytesMut::new();
-            // The next poll finds out whether the message is finished.
-            let _outcome = message.encode(&mut out, limit, &limits.held, Access::Blocking);
-            (message, Piece::new(out, limits, place))
+            match message.encode(&mut out, limit, &limits.held, Access::Blocking) {
+                Err(Pause::Failed(error)) => Err(error),
+                // The next poll finds out whether the message is finished.
+                Ok(()) | Err(Pause::Full | Pause::Measuring | Pause::Cold) => {
+                    Ok((message, Piece::new(out, limits, place)))
+                }
+            }
         })));
     }
 
@@ -182,7 +188,8 @@ impl WatchBody {
         let read = ready!(reading.as_mut().poll(cx));
         self.reading = None;
         Poll::Ready(Some(Ok(match read {
-            Ok((message, piece)) => {
+            Ok(Err(error)) => self.end(&unreadable(error)),
+            Ok(Ok((message, piece))) => {
                 (self.message, self.is_request_due) = (Some(message), true);
                 Frame::data(Bytes::from_owner(piece))
             }
@@ -196,6 +203,14 @@ impl WatchBody {
         // It fails only for a text that no header can hold, after it has set the code.
         drop(status.add_header(&mut trailers));
         Frame::trailers(trailers)
+    }
+}
+
+/// After `UNAVAILABLE` a client resumes its watchers, and those that are behind a compaction are then canceled one by one.
+fn unreadable(error: Unreadable) -> Status {
+    match error.cause {
+        NoCopy::Compacted => Status::unavailable(format!("etcdserver: {error}")),
+        NoCopy::Lost | NoCopy::NotNow => ClientError::from(error).into(),
     }
 }
 
@@ -235,6 +250,7 @@ impl http_body::Body for WatchBody {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
+            Ok(Some(Pause::Failed(error))) => unreadable(error),
             Ok(None) if has_listened => return Poll::Pending,
             Ok(None) => ready!(this.ended.as_mut().poll(cx)),
             Err(status) => status,

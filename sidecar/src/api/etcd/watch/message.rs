@@ -6,12 +6,13 @@
 //! encoded as its client reads it.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{BufMut as _, BytesMut};
-use outrigger_core::mvcc::EventPart;
+use outrigger_core::mvcc::{EventPart, StoredValue};
 use outrigger_core::status::NodeStatus;
-use outrigger_core::values::Access;
+use outrigger_core::values::{Access, NoCopy};
 use outrigger_core::watch::{Event, EventKind, Events, Refusal, Response};
 use outrigger_proto::{Message as _, etcdserverpb as pb};
 use prost::encoding::{encode_varint, encoded_len_varint};
@@ -100,7 +101,15 @@ pub(super) fn encode(
         return None;
     }
     let head = [header, &head.encode_to_vec()].concat();
-    Some(Message { head, events, next: 0, part_end: 0, measured: None, parts: Parts::default() })
+    Some(Message {
+        head,
+        events,
+        next: 0,
+        part_end: 0,
+        measured: None,
+        without_previous: BTreeSet::new(),
+        parts: Parts::default(),
+    })
 }
 
 /// Appends a whole response unless that would block, and says whether it did.
@@ -115,7 +124,10 @@ fn encode_small(
     out.put_slice(header);
     head.encode_raw(out);
     if let Some(of) = events
-        && of.events.iter().any(|event| encode_event(event, of, Access::NonBlocking, out).is_none())
+        && of
+            .events
+            .iter()
+            .any(|event| encode_event(event, of, of.prev_kv, Access::NonBlocking, out).is_err())
     {
         out.truncate(start);
         return false;
@@ -145,6 +157,8 @@ pub(super) struct Message {
     part_end: usize,
     /// While the next part is measured: its length so far, and the first event that is not in it.
     measured: Option<(usize, usize)>,
+    /// The events whose previous value is gone. As after a compaction in etcd, they are sent without it.
+    without_previous: BTreeSet<usize>,
     /// What is left of a large event.
     parts: Parts,
 }
@@ -165,36 +179,44 @@ impl Message {
                 return Err(Pause::Full);
             }
             if self.next == self.part_end {
-                let measured = self.measure().ok_or(Pause::Measuring)?;
+                let measured = self.measure(access)?;
                 self.begin_part(measured, out);
                 continue;
             }
+            let prev_kv = self.events.prev_kv && !self.without_previous.contains(&self.next);
             if event.is_small() {
-                encode_event(event, &self.events, access, out).ok_or(Pause::Cold)?;
+                encode_event(event, &self.events, prev_kv, access, out)?;
             } else {
-                begin_event(event_len(event, self.events.prev_kv), out);
-                self.parts = Parts::of(event, self.events.prev_kv, held);
+                begin_event(event_len(event, prev_kv), out);
+                self.parts = Parts::of(event, prev_kv, held);
             }
             self.next += 1;
         }
     }
 
-    /// The length and the end of the next part, which is the whole message unless it is sent in parts; `None` if that takes longer.
-    fn measure(&mut self) -> Option<(usize, usize)> {
+    /// The length and the end of the next part, which is the whole message unless it is sent in parts.
+    ///
+    /// Values in damaged files are read now: gRPC clients hide a status that arrives in the middle of a message.
+    fn measure(&mut self, access: Access) -> Result<(usize, usize), Pause> {
         let Events { events, prev_kv, fragment: may_split, .. } = &self.events;
         let (mut len, mut end) = self.measured.take().unwrap_or((self.head.len(), self.next));
         for event in events.iter().skip(end).take(MEASURED_AT_ONCE) {
-            let with_event = len + nested(event_len(event, *prev_kv));
+            let has_previous =
+                check_values(event, *prev_kv, access).inspect_err(|_| self.measured = Some((len, end)))?;
+            let with_event = len + nested(event_len(event, has_previous));
             if *may_split && end > self.next && with_event >= FRAGMENT_BYTES {
-                return Some((len, end));
+                return Ok((len, end));
+            }
+            if has_previous != *prev_kv {
+                self.without_previous.insert(end);
             }
             (len, end) = (with_event, end + 1);
         }
         if end < events.len() {
             self.measured = Some((len, end));
-            return None;
+            return Err(Pause::Measuring);
         }
-        Some((len, end))
+        Ok((len, end))
     }
 
     /// Writes gRPC's prefix and the head of a part.
@@ -215,6 +237,23 @@ fn nested(len: usize) -> usize {
     1 + encoded_len_varint(len as u64) + len
 }
 
+/// Reads the event's values that are in damaged files, and returns whether the previous pair is sent.
+fn check_values(event: &Event, prev_kv: bool, access: Access) -> Result<bool, Pause> {
+    if !event.stored_values().any(StoredValue::is_suspect) {
+        return Ok(prev_kv);
+    }
+    if access == Access::NonBlocking {
+        return Err(Pause::Cold);
+    }
+    let (kv, before) = event.pairs();
+    kv.value()?;
+    match before.filter(|_| prev_kv).map(|before| before.load(access)) {
+        Some(Err(error)) if error.cause == NoCopy::NotNow => Err(error.into()),
+        Some(Err(_)) => Ok(false),
+        Some(Ok(_)) | None => Ok(prev_kv),
+    }
+}
+
 fn event_len(event: &Event, prev_kv: bool) -> usize {
     let (kv, before) = event.pairs();
     let before = before.filter(|_| prev_kv).map_or(0, |before| nested(before.encoded_len()));
@@ -231,23 +270,29 @@ fn begin_event(len: usize, out: &mut BytesMut) {
 }
 
 /// Appends a small event, or nothing if `access` does not allow reading its values.
-fn encode_event(event: &Event, of: &Events, access: Access, out: &mut BytesMut) -> Option<()> {
+fn encode_event(
+    event: &Event,
+    of: &Events,
+    prev_kv: bool,
+    access: Access,
+    out: &mut BytesMut,
+) -> Result<(), Pause> {
     let encoded = |part| match event.encoding(part) {
-        Some(shared) => Some(Cow::Borrowed(shared)),
+        Some(shared) => Ok(Cow::Borrowed(shared)),
         None if of.size_bytes <= SHARED_BYTES => {
-            Some(Cow::Borrowed(event.share_encoding(part, encode_part(event, part, access)?.into())))
+            Ok(Cow::Borrowed(event.share_encoding(part, encode_part(event, part, access)?.into())))
         }
         None => encode_part(event, part, access).map(Cow::Owned),
     };
     let write = encoded(EventPart::Write)?;
-    let previous = if of.prev_kv { encoded(EventPart::Previous)? } else { Cow::Borrowed(&[][..]) };
+    let previous = if prev_kv { encoded(EventPart::Previous)? } else { Cow::Borrowed(&[][..]) };
     begin_event(write.len() + previous.len(), out);
     out.put_slice(&write);
     out.put_slice(&previous);
-    Some(())
+    Ok(())
 }
 
-fn encode_part(event: &Event, part: EventPart, access: Access) -> Option<Vec<u8>> {
+fn encode_part(event: &Event, part: EventPart, access: Access) -> Result<Vec<u8>, Pause> {
     let (kv, before) = event.pairs();
     let (pair, mut out) = match (part, before) {
         (EventPart::Write, _) => {
@@ -260,12 +305,13 @@ fn encode_part(event: &Event, part: EventPart, access: Access) -> Option<Vec<u8>
             parts::begin_before(&before, &mut out);
             (before, out)
         }
-        (EventPart::Previous, None) => return Some(Vec::new()),
+        (EventPart::Previous, None) => return Ok(Vec::new()),
     };
-    pair.load(access).then(|| {
-        out.put_slice(pair.value());
-        out.into()
-    })
+    if !pair.load(access)? {
+        return Err(Pause::Cold);
+    }
+    out.put_slice(pair.value()?);
+    Ok(out.into())
 }
 
 /// Why no watcher was created, in etcd's words where it has any.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use outrigger_core::mvcc::Pair;
-use outrigger_core::values::Access;
+use outrigger_core::values::{Access, Unreadable};
 use outrigger_core::watch::{Event, EventKind};
 use outrigger_proto::{Message as _, mvccpb};
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -38,7 +38,7 @@ fn begin_pair(number: u32, pair: &Pair<'_>, out: &mut BytesMut) {
 }
 
 /// Why encoding stops before the end of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
     /// The piece has reached its size.
     Full,
@@ -46,6 +46,14 @@ pub(super) enum Pause {
     Measuring,
     /// The next value must be read from the disk.
     Cold,
+    /// The next value cannot be read, so the stream ends. Skipping the event would hide a write.
+    Failed(Unreadable),
+}
+
+impl From<Unreadable> for Pause {
+    fn from(error: Unreadable) -> Self {
+        Self::Failed(error)
+    }
 }
 
 /// What is left of an encoded event.
@@ -74,7 +82,7 @@ impl Parts {
             } else if out.len() >= limit {
                 return Err(Pause::Full);
             } else {
-                let bytes = part.take(limit - out.len(), access).ok_or(Pause::Cold)?;
+                let bytes = part.take(limit - out.len(), access)?.ok_or(Pause::Cold)?;
                 out.extend_from_slice(&bytes);
             }
         }

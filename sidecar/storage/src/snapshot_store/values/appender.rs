@@ -20,6 +20,13 @@ pub(super) struct Entry {
     pub(super) file: Arc<OpenFile>,
 }
 
+impl Entry {
+    pub(super) fn new(file: OpenFile) -> Self {
+        let file = Arc::new(file);
+        Self { handle: Arc::new(ValueFile { id: file.id, source: Arc::clone(&file) as _ }), file }
+    }
+}
+
 /// All open value files.
 #[derive(Debug)]
 pub(super) struct Table {
@@ -48,10 +55,8 @@ impl Table {
     }
 
     pub(super) fn add(&self, file: OpenFile) -> Entry {
-        let (id, file) = (file.id, Arc::new(file));
-        self.last_id.fetch_max(id, Ordering::Relaxed);
-        let handle = Arc::new(ValueFile { id, source: Arc::clone(&file) as _ });
-        self.entries().entry(id).or_insert(Entry { handle, file }).clone()
+        self.last_id.fetch_max(file.id, Ordering::Relaxed);
+        self.entries().entry(file.id).or_insert(Entry::new(file)).clone()
     }
 
     /// Returns `None` if the disk or the process has no room for it now. Any other error ends the member.

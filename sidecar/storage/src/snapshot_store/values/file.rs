@@ -6,20 +6,23 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-use outrigger_core::values::Extent;
+use outrigger_core::values::{Extent, NO_FILE};
 use outrigger_mutants::mutant;
+use rustix::io::Errno;
 
 use super::super::StoreError;
 use super::cache::ValueCache;
 use super::options::ValueOptions;
-use super::repair::Repairs;
+use super::reads::Reads;
+use super::repair::Links;
 use crate::codec::Fields;
+use crate::fail_point;
 use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode};
 
 const PREFIX: &str = "values-";
-/// The extension of a file with a value that no member could supply.
+/// The extension of a file with a value that only members without repairs could have supplied.
 const DAMAGED: &str = "damaged";
 const MAGIC: &[u8; 8] = b"ORVALUES";
 const VERSION: u32 = 1;
@@ -29,6 +32,8 @@ const HEADER_BYTES: usize = 24;
 const BUFFER_BYTES: usize = 256 << 10;
 /// A power loss may damage the whole page that is being written, so a page that a snapshot refers to is never written again.
 const PAGE_BYTES: u64 = 4096;
+
+type ReadAt = fn(&dyn File, &mut [u8], u64) -> io::Result<usize>;
 
 /// What the value files of a data directory share.
 #[derive(Debug)]
@@ -41,9 +46,10 @@ pub(super) struct Shared {
     pub(super) cache: ValueCache,
     pub(super) unsynced_bytes: AtomicU64,
     pub(super) file_reads: AtomicU64,
-    pub(super) repairs: Repairs,
-    /// Whether a missing or truncated file opens, because other members can supply its values.
-    pub(super) opens_damaged: AtomicBool,
+    pub(super) reads: Reads,
+    pub(super) links: OnceLock<Links>,
+    pub(super) repairs: AtomicU64,
+    pub(super) damage_events: AtomicU64,
 }
 
 /// The ID in the name of a value file, damaged or not.
@@ -100,61 +106,75 @@ pub(super) struct OpenFile {
     /// No snapshot may need more. An earlier process may have left bytes after this that can be read, but were never synced.
     usable_bytes: u64,
     is_damaged: AtomicBool,
+    /// The file was deleted although readers of compacted versions still refer to it.
+    is_revoked: AtomicBool,
+    was_counted: AtomicBool,
     /// The length that snapshots refer to. Later values are also in the WAL, or in a self-contained snapshot.
     listed_bytes: AtomicU64,
 }
 
 impl OpenFile {
-    pub(super) fn create(shared: &Arc<Shared>, id: u64) -> Result<Self, IoFailure> {
-        let path = path_of(shared, id);
-        let file = shared.fs.create(&path).naming("create", &path)?;
-        let tail = RwLock::new(Tail { start: 0, bytes: header(VERSION, id) });
-        Ok(Self {
+    /// A file of `len` bytes that takes no further values.
+    fn closed(shared: &Arc<Shared>, id: u64, file: Option<Arc<dyn File>>, len: u64) -> Self {
+        Self {
             id,
-            path,
-            file: Some(file),
-            shared: Arc::clone(shared),
-            tail,
-            synced: Mutex::new(0),
-            usable_bytes: u64::MAX,
-            is_damaged: AtomicBool::new(false),
-            listed_bytes: AtomicU64::new(0),
-        })
-    }
-
-    /// Opens a file of which a snapshot needs the first `needed_bytes`.
-    pub(super) fn open(shared: &Arc<Shared>, id: u64, needed_bytes: u64) -> Result<Self, StoreError> {
-        let path = path_of(shared, id);
-        let file = match shared.fs.open(&path, OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            opened => Some(opened.naming("open", &path)?),
-        };
-        if file.is_none() && shared.fs.exists(&path.with_extension(DAMAGED)).naming("look for", &path)? {
-            let reason =
-                "a value failed its checksum or was missing, and the file was renamed to end in .damaged";
-            return Err(StoreError::MissingValues { path, reason });
-        }
-        let checked = match &file {
-            Some(file) => check(&**file, &path, id, needed_bytes),
-            None => Err(StoreError::MissingValues { path: path.clone(), reason: "it is missing" }),
-        };
-        let (len, is_damaged) = match checked {
-            Ok(len) => (len, false),
-            Err(error @ StoreError::Version { .. }) => return Err(error),
-            Err(_) if shared.opens_damaged.load(Ordering::Relaxed) => (needed_bytes, true),
-            Err(error) => return Err(error),
-        };
-        Ok(Self {
-            id,
-            path,
+            path: path_of(shared, id),
             file,
             shared: Arc::clone(shared),
             tail: RwLock::new(Tail { start: len, bytes: Vec::new() }),
             synced: Mutex::new(len),
-            usable_bytes: needed_bytes,
-            is_damaged: AtomicBool::new(is_damaged),
+            usable_bytes: len,
+            is_damaged: AtomicBool::new(false),
+            is_revoked: AtomicBool::new(false),
+            was_counted: AtomicBool::new(false),
             listed_bytes: AtomicU64::new(0),
-        })
+        }
+    }
+
+    /// Stands for the values that a received snapshot did not contain.
+    pub(super) fn absent(shared: &Arc<Shared>) -> Self {
+        Self { listed_bytes: AtomicU64::new(u64::MAX), ..Self::closed(shared, NO_FILE, None, 0) }
+    }
+
+    pub(super) fn create(shared: &Arc<Shared>, id: u64) -> Result<Self, IoFailure> {
+        let path = path_of(shared, id);
+        let file = shared.fs.create(&path).naming("create", &path)?;
+        let tail = RwLock::new(Tail { start: 0, bytes: header(VERSION, id) });
+        Ok(Self { tail, usable_bytes: u64::MAX, ..Self::closed(shared, id, Some(file), 0) })
+    }
+
+    /// Opens a file of which a snapshot needs the first `needed_bytes`. A missing, truncated or unreadable one opens as damaged.
+    pub(super) fn open(shared: &Arc<Shared>, id: u64, needed_bytes: u64) -> Result<Self, StoreError> {
+        let open = |path: &Path| match shared.fs.open(path, OpenMode::Read) {
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound
+                    || Errno::from_io_error(&error) == Some(Errno::IO) =>
+            {
+                Ok(None)
+            }
+            opened => opened.naming("open", path).map(Some),
+        };
+        let path = path_of(shared, id);
+        let mut file = open(&path)?;
+        if file.is_none() {
+            file = open(&path.with_extension(DAMAGED))?;
+            if file.is_some() && shared.is_writable {
+                let reason =
+                    "a value failed its checksum or was missing, and the file was renamed to end in .damaged";
+                return Err(StoreError::MissingValues { path, reason });
+            }
+        }
+        let len = match file.as_ref().map(|file| check(&**file, &path, id, needed_bytes)) {
+            Some(Ok(len)) => Some(len),
+            Some(Err(error @ StoreError::Version { .. })) => return Err(error),
+            Some(Err(_)) | None => None,
+        };
+        let this = Self {
+            usable_bytes: needed_bytes,
+            ..Self::closed(shared, id, file, len.unwrap_or(needed_bytes))
+        };
+        this.set_damaged(len.is_none());
+        Ok(this)
     }
 
     /// Whether a read has failed since the file's values were last moved out.
@@ -164,6 +184,39 @@ impl OpenFile {
 
     pub(super) fn set_damaged(&self, is_damaged: bool) {
         self.is_damaged.store(is_damaged, Ordering::Relaxed);
+        if is_damaged && self.id != NO_FILE && !self.was_counted.swap(true, Ordering::Relaxed) {
+            self.shared.damage_events.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn is_revoked(&self) -> bool {
+        self.is_revoked.load(Ordering::SeqCst)
+    }
+
+    /// Frees the file's space, which a deletion alone does not while the file is open.
+    pub(super) fn revoke(&self) -> Result<(), IoFailure> {
+        self.is_revoked.store(true, Ordering::SeqCst);
+        let truncated = self.shared.fs.open(&self.path, OpenMode::ReadWrite).and_then(|file| file.set_len(0));
+        self.delete()?;
+        truncated
+            .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+            .naming("truncate", &self.path)
+    }
+
+    /// Whether a failed read shows damage, which is then noted.
+    pub(super) fn note_failure(&self, error: &StoreError) -> bool {
+        let is_damage = !error.is_timeout() && !self.is_revoked();
+        if is_damage {
+            self.set_damaged(true);
+        }
+        is_damage
+    }
+
+    /// The next snapshot would release the WAL or the snapshot that has the only intact copy, so the member restarts first.
+    pub(super) fn rebuild_if_possible(&self, extent: Extent, cause: &StoreError) {
+        if self.note_failure(cause) && !self.is_listed(extent) {
+            (self.shared.options.fail)(cause);
+        }
     }
 
     pub(super) fn set_listed(&self, len: u64) {
@@ -262,31 +315,51 @@ impl OpenFile {
 
     /// Reads bytes without verifying them. They are fewer if the file ends early.
     pub(super) fn read_unchecked(&self, extent: Extent) -> Result<Vec<u8>, StoreError> {
+        let cached = self.shared.options.read_timeout.and_then(|_| self.try_read_unchecked(extent));
+        cached.map_or_else(|| self.read_disk(extent, |file, bytes, offset| file.read_at(bytes, offset)), Ok)
+    }
+
+    pub(super) fn read_disk(&self, extent: Extent, read_at: ReadAt) -> Result<Vec<u8>, StoreError> {
         if let Some(bytes) = self.read_tail(extent) {
             return Ok(bytes);
         }
-        let Some(file) = &self.file else { return Ok(Vec::new()) };
+        let Some(file) = self.file.clone() else { return Ok(Vec::new()) };
         self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
         let mut bytes = vec![0; extent.len as usize];
-        let count = file.read_at(&mut bytes, extent.offset.into()).naming("read", &self.path)?;
-        bytes.truncate(count);
-        Ok(bytes)
+        let read = move || {
+            fail_point::before_value_read()?;
+            let count = read_at(&*file, &mut bytes, extent.offset.into())?;
+            bytes.truncate(count);
+            Ok(bytes)
+        };
+        let read = match self.shared.options.read_timeout {
+            Some(timeout) => self.shared.reads.run(timeout, read),
+            None => read(),
+        };
+        Ok(read.naming("read", &self.path)?)
     }
 
     /// As [`OpenFile::read_unchecked`], unless that would block or fail.
     pub(super) fn try_read_unchecked(&self, extent: Extent) -> Option<Vec<u8>> {
         self.read_tail(extent).or_else(|| {
             let mut bytes = vec![0; extent.len as usize];
-            self.file.as_ref()?.try_read_at(&mut bytes, extent.offset.into()).then(|| {
-                self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
-                bytes
-            })
+            self.file
+                .as_ref()
+                .filter(|_| !fail_point::are_values_cold())?
+                .try_read_at(&mut bytes, extent.offset.into())
+                .then(|| {
+                    self.shared.file_reads.fetch_add(1, Ordering::Relaxed);
+                    bytes
+                })
         })
     }
 
     /// Reads a value past the cache.
     pub(super) fn read_checked(&self, extent: Extent) -> Result<Vec<u8>, StoreError> {
-        let value = self.read_unchecked(extent)?;
+        self.checked(self.read_unchecked(extent)?, extent)
+    }
+
+    pub(super) fn checked(&self, value: Vec<u8>, extent: Extent) -> Result<Vec<u8>, StoreError> {
         if is_intact(&value, extent) { Ok(value) } else { Err(self.damaged(extent)) }
     }
 
@@ -295,7 +368,7 @@ impl OpenFile {
         StoreError::DamagedValues { path: self.path.clone(), offset: extent.offset.into(), reason }
     }
 
-    /// Ends the member for a value that no member can supply. After a failed checksum, the file is renamed. The next start then faults the
+    /// Ends the member for a value that it cannot repair. After a failed checksum, the file is renamed. The next start then faults the
     /// member if its snapshot needs the file, and otherwise rebuilds the values from the WAL.
     pub(super) fn fail(&self, error: &StoreError) -> ! {
         if self.shared.is_writable && matches!(error, StoreError::DamagedValues { .. }) {

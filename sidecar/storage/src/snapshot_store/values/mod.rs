@@ -9,7 +9,9 @@ mod appender;
 mod cache;
 mod file;
 mod options;
+mod pins;
 mod prepare;
+mod reads;
 mod repair;
 mod scratch;
 mod source;
@@ -17,24 +19,24 @@ mod source;
 mod tests;
 mod victims;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use outrigger_core::mvcc::{StoredValue, View};
-use outrigger_core::values::{Extent, Place, ValueFile, ValueFiles, ValueStore};
+use outrigger_core::values::{Extent, NO_FILE, Place, ValueFile, ValueFiles, ValueStore};
 use outrigger_mutants::mutant;
 
 use super::{SnapshotId, StoreError};
 use crate::fs::FileSystem;
-use appender::{Appender, Table};
+use appender::{Appender, Entry, Table};
 use cache::ValueCache;
 pub(super) use file::parse_id;
 use file::{OpenFile, Shared};
 pub use options::{MAX_INLINE_BYTES, ValueOptions};
-use repair::Repairs;
-pub use repair::{NoCopy, Peers};
+use pins::Pins;
+use reads::Reads;
+pub use repair::{NotFetched, Peers};
 pub(super) use scratch::Scratch;
 
 /// How much is written before a sync is due. A WAL sync waits for what is queued on the same disk.
@@ -48,7 +50,7 @@ impl ValueList {
     /// Whether the snapshot may refer to this value.
     #[must_use]
     pub fn covers(&self, file: u64, extent: Extent) -> bool {
-        self.0.get(&file).is_some_and(|len| extent.end() <= *len)
+        file == NO_FILE || self.0.get(&file).is_some_and(|len| extent.end() <= *len)
     }
 }
 
@@ -67,6 +69,8 @@ pub struct ValueStats {
     pub repairs: u64,
     /// The files with damage whose values the next snapshot moves out.
     pub damaged_files: usize,
+    /// How many of this disk's files were found damaged.
+    pub damage_events: u64,
 }
 
 /// The value files of one data directory. All methods may block.
@@ -78,8 +82,9 @@ pub struct ValueLog {
     moved_values: Appender,
     /// The files of each snapshot that may be on the disk.
     pinned: Mutex<BTreeMap<SnapshotId, ValueFiles>>,
-    /// The closed files of which the last snapshot needed no value.
-    emptied: Mutex<BTreeSet<u64>>,
+    pins: Mutex<Pins>,
+    /// The file of the rows whose values a received snapshot did not contain.
+    absent: Entry,
     /// Keeps the files of the snapshot that is being written until it pins them: a repair may move their last value meanwhile.
     prepared: Mutex<Option<(ValueList, Vec<Arc<ValueFile>>)>>,
 }
@@ -106,15 +111,18 @@ impl ValueLog {
             cache: ValueCache::new(options.cache_bytes),
             unsynced_bytes: AtomicU64::new(0),
             file_reads: AtomicU64::new(0),
-            repairs: Repairs::default(),
-            opens_damaged: AtomicBool::new(false),
+            reads: Reads::default(),
+            links: OnceLock::new(),
+            repairs: AtomicU64::new(0),
+            damage_events: AtomicU64::new(0),
         });
         Self {
+            absent: Entry::new(OpenFile::absent(&table.shared)),
             table,
             new_values: Appender::default(),
             moved_values: Appender::default(),
             pinned: Mutex::default(),
-            emptied: Mutex::default(),
+            pins: Mutex::default(),
             prepared: Mutex::default(),
         }
     }
@@ -123,15 +131,6 @@ impl ValueLog {
     #[must_use]
     pub fn options(&self) -> &ValueOptions {
         &self.table.shared.options
-    }
-
-    /// Sets whether a snapshot is restored although a file is missing, truncated or has an invalid header. Reads of its values then need a repair.
-    pub fn open_damaged_files(&self, is_allowed: bool) {
-        self.table.shared.opens_damaged.store(is_allowed, Ordering::Relaxed);
-    }
-
-    pub(super) fn repair_from(self: &Arc<Self>, peers: Weak<dyn Peers>) {
-        self.table.shared.repairs.enable(peers, Arc::downgrade(self));
     }
 
     /// Appends no more to this file.
@@ -165,6 +164,7 @@ impl ValueLog {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take_if(|(prepared, _)| prepared == list);
+        files.insert(NO_FILE, Arc::clone(&self.absent.handle));
         Ok(files)
     }
 
@@ -187,25 +187,6 @@ impl ValueLog {
         let failures: Vec<_> = unused.iter().filter_map(|file| file.delete().err()).collect();
         failures.into_iter().try_for_each(Err)?;
         Ok(unused.len())
-    }
-
-    /// The files that only readers keep: a snapshot has emptied them, and none on the disk lists them.
-    #[must_use]
-    pub fn kept_by_readers(&self) -> BTreeSet<u64> {
-        let mut files = self.emptied.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        files.retain(|id| self.table.entries().contains_key(id));
-        let pinned = self.pinned();
-        files.retain(|id| !pinned.values().any(|listed| listed.contains_key(id)));
-        files
-    }
-
-    /// Moves a reader's value to another file, unless it is damaged or the disk is full.
-    pub fn move_value(&self, value: StoredValue<'_>) {
-        let entry = self.table.entries().get(&value.file).cloned();
-        let bytes = entry.and_then(|entry| entry.file.read_checked(value.extent).ok());
-        if let Some(place) = bytes.and_then(|bytes| self.moved_values.append(&self.table, &bytes)) {
-            value.reference().owner.move_to(place);
-        }
     }
 
     /// The size of the files that no snapshot lists. The WAL or a self-contained snapshot has their values too.
@@ -247,18 +228,10 @@ impl ValueLog {
             file_bytes: entries.values().map(|entry| entry.file.len()).sum(),
             cache_bytes: shared.cache.bytes(),
             file_reads: shared.file_reads.load(Ordering::Relaxed),
-            repairs: shared.repairs.count(),
-            damaged_files: entries.values().filter(|entry| entry.file.is_damaged()).count(),
+            repairs: shared.repairs.load(Ordering::Relaxed),
+            damage_events: shared.damage_events.load(Ordering::Relaxed),
+            damaged_files: entries.values().filter(|entry| entry.file.is_damaged()).count()
+                + usize::from(self.absent.file.is_damaged() && self.has_absent_values()),
         }
-    }
-
-    /// Reads every stored value of the view.
-    ///
-    /// # Errors
-    /// For the first one that is damaged or unreadable.
-    pub fn verify(&self, view: &View) -> Result<(), StoreError> {
-        let entries = self.table.entries().clone();
-        let stored = view.stored_values().filter_map(|value| Some((entries.get(&value.file)?, value.extent)));
-        stored.into_iter().try_for_each(|(entry, extent)| entry.file.read_checked(extent).map(drop))
     }
 }

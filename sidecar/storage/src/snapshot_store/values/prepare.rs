@@ -7,7 +7,7 @@ use outrigger_core::mvcc::View;
 
 use super::super::StoreError;
 use super::file::{OpenFile, Shared};
-use super::repair::NoCopy;
+
 use super::victims::{self, Usage};
 use super::{ValueList, ValueLog};
 use crate::fs::Naming;
@@ -43,8 +43,7 @@ impl ValueLog {
         let mut emptied = self.table.files();
         emptied.retain(|file| victims.contains(&file.id) && !is_live(file));
         emptied.iter().for_each(|file| file.set_damaged(false));
-        *self.emptied.lock().unwrap_or_else(PoisonError::into_inner) =
-            emptied.iter().map(|file| file.id).collect();
+        self.pins().note_emptied(emptied.iter().map(|file| file.id).collect());
         let mut live: Vec<_> = self.table.entries().values().cloned().collect();
         live.retain(|entry| is_live(&entry.file));
         let synced = live.iter().map(|entry| (entry.file.id, entry.file.sync()));
@@ -86,17 +85,13 @@ impl ValueLog {
                 of_file.push(value);
             }
         }
-        // A snapshot waits for unreachable members only once.
-        let mut may_fetch = true;
         for id in victims {
             let Some(entry) = self.table.entries().get(id).cloned() else { continue };
             let mut of_file = values.remove(id).unwrap_or_default();
             of_file.sort_unstable_by_key(|value| value.extent.offset);
             for value in of_file {
                 // The snapshot can still refer to the damaged file, and a later one tries again.
-                let read = entry.file.read_to_move(value.reference(), may_fetch);
-                may_fetch &= !matches!(read, Err(NoCopy::NotNow));
-                let Ok(bytes) = read else { continue };
+                let Some(bytes) = entry.file.read_to_move(value.reference()) else { continue };
                 loop {
                     match self.moved_values.append(&self.table, &bytes) {
                         Some(place) => break value.reference().owner.move_to(place),

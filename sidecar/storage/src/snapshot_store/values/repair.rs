@@ -1,76 +1,80 @@
 //! Replaces a value that cannot be read by another member's copy (ADR 14).
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{OnceLock, Weak};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use outrigger_core::values::{Copies, ValueId, ValueRef};
+use outrigger_core::mvcc::StoredValue;
+use outrigger_core::values::{NoCopy, ValueId, ValueRef};
 
 use super::super::StoreError;
 use super::ValueLog;
 
 /// The other members of the cluster.
 pub trait Peers: Send + Sync + Debug {
-    /// Fetches a value whose read failed with `cause`. Blocks. `view` is that of a waiting applier.
+    /// Fetches a value whose read failed with `cause`, and verifies it. Blocks.
     ///
     /// # Errors
     /// When no member returned bytes that match `id`.
-    fn fetch(&self, id: &ValueId, view: Option<&dyn Copies>, cause: &StoreError) -> Result<Bytes, NoCopy>;
+    fn fetch(&self, id: &ValueId, cause: &StoreError) -> Result<Bytes, NotFetched>;
 }
 
-/// Why a value was not repaired.
+/// Why a value was not fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoCopy {
-    /// No member can supply it. A read then faults the volume, unless its WAL has the value.
-    Lost,
-    /// A member did not respond, or the version was compacted meanwhile. The volume is left as it is.
-    NotNow,
+pub enum NotFetched {
+    /// The reader gets this error.
+    NoCopy(NoCopy),
+    /// Only members of a version without repairs may have it. The volume is faulted, so that its replacement gets their snapshot.
+    Unsupported,
 }
 
-/// The repairs of one data directory.
-#[derive(Debug, Default)]
-pub(super) struct Repairs {
-    /// Weak, because both refer to the files that refer to this.
-    links: OnceLock<(Weak<dyn Peers>, Weak<ValueLog>)>,
-    count: AtomicU64,
+/// Weak, because both refer to the files that refer to this.
+#[derive(Debug)]
+pub(super) struct Links {
+    pub(super) peers: Weak<dyn Peers>,
+    pub(super) log: Weak<ValueLog>,
 }
 
-impl Repairs {
-    pub(super) fn enable(&self, peers: Weak<dyn Peers>, log: Weak<ValueLog>) {
-        self.links.get_or_init(|| (peers, log));
+impl ValueLog {
+    pub(in crate::snapshot_store) fn repair_from(self: &Arc<Self>, peers: Weak<dyn Peers>) {
+        self.table.shared.links.get_or_init(|| Links { peers, log: Arc::downgrade(self) });
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
-        self.links.get().is_some()
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.count.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn fetch(
-        &self,
-        value: ValueRef<'_>,
-        view: Option<&dyn Copies>,
-        cause: &StoreError,
-    ) -> Result<Bytes, NoCopy> {
-        let (peers, _) = self.links.get().ok_or(NoCopy::Lost)?;
-        let id = value.owner.id();
-        let bytes = peers.upgrade().ok_or(NoCopy::NotNow)?.fetch(&id, view, cause)?;
-        if !id.matches(&bytes) {
-            return Err(NoCopy::Lost);
+    /// Points the row to a new copy in another file. Returns false if the disk is full or hangs.
+    pub fn repair(&self, file: u64, value: ValueRef<'_>, bytes: &[u8]) -> bool {
+        if self.are_reads_hung() {
+            return false;
         }
-        self.count.fetch_add(1, Ordering::Relaxed);
-        Ok(bytes)
+        self.close(file);
+        let Some(place) = self.moved_values.append(&self.table, bytes) else { return false };
+        value.owner.move_to(place);
+        self.table.shared.repairs.fetch_add(1, Ordering::Relaxed);
+        true
     }
 
-    /// Points the row to a new copy in another file. On a full disk the next read fetches the value again.
-    pub(super) fn store(&self, file: u64, value: ValueRef<'_>, bytes: &[u8]) {
-        let Some(log) = self.links.get().and_then(|(_, log)| log.upgrade()) else { return };
-        log.close(file);
-        if let Some(place) = log.moved_values.append(&log.table, bytes) {
-            value.owner.move_to(place);
+    /// Ends the member if this value is damaged, and a restart would rebuild it from the WAL or the snapshot.
+    pub fn rebuild_if_possible(&self, value: StoredValue<'_>) {
+        let entry = self.table.entries().get(&value.file).cloned();
+        if let Some(entry) = entry
+            && let Err(cause) = entry.file.read_checked(value.extent)
+        {
+            entry.file.rebuild_if_possible(value.extent, &cause);
         }
+    }
+
+    /// Notes whether the state that was just restored has rows without values.
+    pub fn restored(&self) {
+        self.absent.file.set_damaged(self.has_absent_values());
+    }
+
+    pub(super) fn has_absent_values(&self) -> bool {
+        Arc::strong_count(&self.absent.handle) > 1
+    }
+
+    /// Whether a read has exceeded its timeout, and has not ended yet.
+    #[must_use]
+    pub fn are_reads_hung(&self) -> bool {
+        self.table.shared.reads.are_hung()
     }
 }

@@ -1,53 +1,53 @@
 //! The keyspace's reads of a value file: through the cache, verified, and repaired if they fail.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
-use outrigger_core::values::{Access, CacheSlot, Copies, Extent, Progress, ValueRef, ValueSource};
+use outrigger_core::values::{Access, CacheSlot, Extent, NO_FILE, NoCopy, Progress, ValueRef, ValueSource};
 use outrigger_mutants::mutant;
 
 use super::super::StoreError;
 use super::file::{OpenFile, is_intact};
-use super::repair::NoCopy;
+use super::repair::NotFetched;
 
 /// A value that is sent in parts is first verified in pieces of this size.
 const PIECE_BYTES: u32 = 64 << 10;
 
 impl OpenFile {
-    /// Reads a value that a snapshot moves. If that fails, the value is fetched if `may_fetch`, or else stays where it is.
-    pub(super) fn read_to_move(&self, value: ValueRef<'_>, may_fetch: bool) -> Result<Bytes, NoCopy> {
-        self.read_checked(value.extent).map(Bytes::from).or_else(|cause| {
-            let repairs = &self.shared.repairs;
-            if !repairs.is_enabled() {
-                self.fail(&cause);
-            }
-            self.set_damaged(true);
-            let fetched = if may_fetch { repairs.fetch(value, None, &cause) } else { Err(NoCopy::NotNow) };
-            if fetched.is_err() && !self.is_listed(value.extent) {
-                // This snapshot would release the WAL, which has the only intact copy. A restart rebuilds the value from it.
-                (self.shared.options.fail)(&cause);
-            }
-            fetched
-        })
-    }
-
-    /// Returns `None` if no copy is reachable now.
-    fn try_repair(
-        &self,
-        value: ValueRef<'_>,
-        view: Option<&dyn Copies>,
-        cause: &StoreError,
-    ) -> Option<Bytes> {
-        self.set_damaged(true);
-        let bytes = match self.shared.repairs.fetch(value, view, cause) {
-            Ok(bytes) => bytes,
-            Err(NoCopy::NotNow) => return None,
-            Err(NoCopy::Lost) => self.fail(cause),
+    /// Reads a value that a snapshot moves. A damaged one stays where it is, unless this snapshot would release its intact copy.
+    pub(super) fn read_to_move(&self, value: ValueRef<'_>) -> Option<Bytes> {
+        let cause = match self.read_checked(value.extent) {
+            Ok(bytes) => return Some(bytes.into()),
+            Err(cause) => cause,
         };
-        self.shared.repairs.store(self.id, value, &bytes);
+        if !self.note_failure(&cause) || self.is_listed(value.extent) {
+            return None;
+        }
+        let bytes =
+            self.fetch(value, &cause).inspect_err(|_| self.rebuild_if_possible(value.extent, &cause)).ok()?;
+        self.shared.repairs.fetch_add(1, Ordering::Relaxed);
         Some(bytes)
     }
 
-    fn repair(&self, value: ValueRef<'_>, view: Option<&dyn Copies>, cause: &StoreError) -> Bytes {
-        self.try_repair(value, view, cause).unwrap_or_else(|| (self.shared.options.fail)(cause))
+    fn fetch(&self, value: ValueRef<'_>, cause: &StoreError) -> Result<Bytes, NoCopy> {
+        let is_damage = self.note_failure(cause);
+        let peers = self.shared.links.get().ok_or(NoCopy::Lost)?.peers.upgrade().ok_or(NoCopy::NotNow)?;
+        peers.fetch(&value.owner.id(), cause).map_err(|error| match error {
+            NotFetched::NoCopy(reason) => reason,
+            NotFetched::Unsupported if is_damage => self.fail(cause),
+            NotFetched::Unsupported => NoCopy::NotNow,
+        })
+    }
+
+    /// On a full disk the next read fetches the value again.
+    fn repair(&self, value: ValueRef<'_>, cause: &StoreError) -> Result<Bytes, NoCopy> {
+        let bytes = self.fetch(value, cause)?;
+        if self.note_failure(cause)
+            && let Some(log) = self.shared.links.get().and_then(|links| links.log.upgrade())
+        {
+            log.repair(self.id, value, &bytes);
+        }
+        Ok(bytes)
     }
 
     /// The `len` bytes after `progress`, and the progress after them. The error is `None` if the read would block.
@@ -90,30 +90,31 @@ impl OpenFile {
 }
 
 impl ValueSource for OpenFile {
-    fn read(&self, value: ValueRef<'_>, slot: &mut CacheSlot, view: Option<&dyn Copies>) -> Bytes {
+    fn read(&self, value: ValueRef<'_>, slot: &mut CacheSlot) -> Result<Bytes, NoCopy> {
         let (cache, key) = (&self.shared.cache, (self.id, value.extent.offset));
-        cache.get(key, *slot).unwrap_or_else(|| match self.read_checked(value.extent) {
-            Ok(bytes) => cache.offer(key, bytes, slot),
-            Err(error) => self.repair(value, view, &error),
-        })
+        if let Some(bytes) = cache.get(key, *slot) {
+            return Ok(bytes);
+        }
+        match self.read_checked(value.extent) {
+            Ok(bytes) => Ok(cache.offer(key, bytes, slot)),
+            Err(error) => self.repair(value, &error),
+        }
     }
 
-    fn read_once(&self, value: ValueRef<'_>) -> Bytes {
-        self.read_checked(value.extent).map_or_else(|error| self.repair(value, None, &error), Bytes::from)
-    }
-
-    fn read_unless_unreachable(&self, value: ValueRef<'_>) -> Option<Bytes> {
-        self.read_checked(value.extent)
-            .map_or_else(|error| self.try_repair(value, None, &error), |bytes| Some(bytes.into()))
+    /// Stores no copy, because a transfer's rows are not the keyspace's. The failure starts the repair of the whole file.
+    fn read_once(&self, value: ValueRef<'_>) -> Result<Bytes, NoCopy> {
+        self.read_checked(value.extent).map(Bytes::from).or_else(|error| self.fetch(value, &error))
     }
 
     fn verify(&self, value: ValueRef<'_>) {
-        // The next snapshot repairs a listed value. Any other is repaired now, or rebuilt from the WAL while that still has it.
-        if self.shared.repairs.is_enabled() && self.is_listed(value.extent) {
-            self.read_if_intact(value.extent);
-        } else {
-            self.read_once(value);
+        let read = self.read_disk(value.extent, |file, bytes, offset| file.read_uncached_at(bytes, offset));
+        if let Err(error) = read.and_then(|bytes| self.checked(bytes, value.extent)) {
+            self.note_failure(&error);
         }
+    }
+
+    fn is_suspect(&self) -> bool {
+        self.is_damaged() || self.is_revoked() || self.id == NO_FILE
     }
 
     fn try_read(&self, extent: Extent, slot: &mut CacheSlot) -> Option<Bytes> {
@@ -124,8 +125,10 @@ impl ValueSource for OpenFile {
         })
     }
 
-    fn read_if_intact(&self, extent: Extent) -> Option<Bytes> {
-        self.read_checked(extent).inspect_err(|_| self.set_damaged(true)).ok().map(Bytes::from)
+    fn read_local(&self, extent: Extent) -> Result<Bytes, NoCopy> {
+        self.read_checked(extent).map(Bytes::from).map_err(|error| {
+            if self.note_failure(&error) && self.is_listed(extent) { NoCopy::Lost } else { NoCopy::NotNow }
+        })
     }
 
     fn read_part(
@@ -134,22 +137,23 @@ impl ValueSource for OpenFile {
         progress: &mut Progress,
         len: u32,
         access: Access,
-    ) -> Option<Bytes> {
+    ) -> Result<Option<Bytes>, NoCopy> {
         let error = match self.verified_part(value.extent, *progress, len, access) {
             Ok((bytes, next)) => {
                 *progress = next;
-                return Some(bytes.into());
+                return Ok(Some(bytes.into()));
             }
-            Err(error) => error.filter(|_| access == Access::Blocking)?,
+            Err(Some(error)) if access == Access::Blocking => error,
+            Err(_) => return Ok(None),
         };
-        let (whole, start) = (self.repair(value, None, &error), progress.bytes as usize);
+        let (whole, start) = (self.repair(value, &error)?, progress.bytes as usize);
         if crc32c::crc32c(&whole.slice(..start)) != progress.crc {
-            // The damage is newer than the first part, and was sent. Only the end of the connection takes it back.
-            (self.shared.options.fail)(&error);
+            // The damage is newer than the first part, and was sent. The response must stay incomplete.
+            return Err(NoCopy::NotNow);
         }
         // A copy, so that a slow client does not hold the whole value.
         let part = Bytes::copy_from_slice(&whole.slice(start..start + len as usize));
         *progress = Progress { bytes: progress.bytes + len, crc: crc32c::crc32c_append(progress.crc, &part) };
-        Some(part)
+        Ok(Some(part))
     }
 }

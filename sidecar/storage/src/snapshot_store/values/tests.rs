@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use outrigger_core::level::Level;
 use outrigger_core::log::{SnapshotKind, SnapshotMark};
-use outrigger_core::mvcc::{Command, Compact, KeySpace, KvOp, Put};
+use outrigger_core::mvcc::{Command, Compact, KeySpace, KvOp, Put, View};
 use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::{Index, Term};
 
@@ -36,6 +36,13 @@ fn store(fs: &SimFs) -> SnapshotStore {
     SnapshotStore::new(fs.shared(), &data_dir(), CLUSTER).with_values(options)
 }
 
+/// The digest of a copy, so that every value is read.
+fn read_digest(view: &View) -> u64 {
+    KeySpace::digest(
+        &KeySpace::restore(&mut view.chunks_referring(|_, _| false).map(|chunk| Ok(chunk?))).unwrap().view(),
+    )
+}
+
 impl Member {
     /// An empty keyspace, with snapshot 1.
     fn new() -> Self {
@@ -52,7 +59,7 @@ impl Member {
         store.discard_unmarked(Some(&mark(index)))?;
         let file = store.open(id(index))?;
         let mut chunks = file.chunks().map(|chunk| Ok(chunk?));
-        let space = KeySpace::restore_with(&mut chunks, Level::SECOND, store.values_of(&file)?).unwrap();
+        let space = KeySpace::restore_with(&mut chunks, Level::THIRD, store.values_of(&file)?).unwrap();
         Ok(Self { fs, store, space })
     }
 
@@ -81,12 +88,12 @@ impl Member {
         let list = self.store.prepare_values(&view, 0, || Ok::<_, StoreError>(()))?;
         let mut file = self.store.begin_with(id(index), b"header", &list)?;
         view.chunks_referring(|file, extent| list.covers(file, extent))
-            .try_for_each(|chunk| file.chunk(&chunk))?;
+            .try_for_each(|chunk| file.chunk(&chunk?))?;
         Ok(file.finish()?.len)
     }
 
     fn digest(&self) -> u64 {
-        KeySpace::digest(&self.space.view())
+        read_digest(&self.space.view())
     }
 
     fn files(&self) -> Vec<PathBuf> {
@@ -156,7 +163,7 @@ fn a_sparse_file_is_deleted_once_no_snapshot_view_or_transfer_needs_it() {
     assert_eq!(member.store.values().reclaim().unwrap(), 0);
     drop(transfer);
     assert_eq!(member.store.values().reclaim().unwrap(), 4);
-    assert_eq!((member.files().len(), KeySpace::digest(&view)), (1, digest));
+    assert_eq!((member.files().len(), read_digest(&view)), (1, digest));
     assert_eq!(Member::start(member.fs.crash(|| false), 3).unwrap().digest(), digest);
 
     member.put((0..128).step_by(4));
@@ -164,7 +171,7 @@ fn a_sparse_file_is_deleted_once_no_snapshot_view_or_transfer_needs_it() {
     member.space.apply_command(&Command::new(KvOp::Compact(Compact { revision }))).result.unwrap();
     member.snapshot(4).unwrap();
     member.store.purge(&mark(4)).unwrap();
-    assert_eq!((member.store.values().reclaim().unwrap(), KeySpace::digest(&view)), (0, digest));
+    assert_eq!((member.store.values().reclaim().unwrap(), read_digest(&view)), (0, digest));
     drop(view);
     assert_eq!(member.store.values().reclaim().unwrap(), 1);
 }
@@ -245,34 +252,21 @@ fn a_file_that_refers_to_values_is_not_accepted_from_a_peer() {
 }
 
 #[test]
-fn a_damaged_value_is_never_returned_and_faults_the_next_start() {
-    let member = Member::start(Member::sparse().fs.copy(), 2).unwrap();
-    let file = member.fs.open(&member.files()[1], OpenMode::ReadWrite).unwrap();
-    file.write_at(b"rot", 5000).unwrap();
-    let error = member.store.values().verify(&member.space.view()).unwrap_err();
-    assert!(matches!(error, StoreError::DamagedValues { offset: 4024, .. }), "{error}");
-    assert!(catch_unwind(AssertUnwindSafe(|| member.digest())).is_err());
-    let error = Member::start(member.fs.kill(), 2).err().unwrap().to_string();
-    assert!(
-        error.contains("values-00000000000000000002") && error.contains("failed its checksum"),
-        "{error}"
-    );
-    assert!(error.contains(".damaged") && !error.contains("at byte"), "{error}");
-}
-
-#[test]
-fn a_missing_truncated_or_swapped_file_faults_the_start() {
-    let member = Member::sparse();
-    let files = member.files();
-    let error_after = |damage: &dyn Fn(&SimFs)| {
-        let fs = member.fs.copy();
-        damage(&fs);
-        Member::start(fs, 2).err().unwrap().to_string()
-    };
-    assert!(error_after(&|fs| fs.remove_file(&files[0]).unwrap()).contains("missing"));
-    let truncate = |fs: &SimFs| fs.open(&files[0], OpenMode::ReadWrite).unwrap().set_len(9000).unwrap();
-    assert!(error_after(&truncate).contains("truncated"));
-    assert!(error_after(&|fs| fs.rename(&files[1], &files[0]).unwrap()).contains("header"));
+fn readers_keep_compacted_files_only_up_to_the_limit_and_newer_values_are_never_revoked() {
+    let mut member = Member::sparse();
+    let mut transfer = member.store.outgoing(id(2)).unwrap();
+    member.store.values().seal();
+    let view = member.space.view();
+    member.put(1000..1100);
+    let list = member.store.prepare_values(&view, 0, || Ok::<_, StoreError>(())).unwrap();
+    member.store.begin_with(id(3), b"header", &list).unwrap().finish().unwrap();
+    let (values, digest, before) = (member.store.values(), member.digest(), member.used_bytes());
+    assert_eq!(values.revoke_beyond(0).unwrap(), 0, "snapshot 2 is still the marked one");
+    member.store.purge(&mark(3)).unwrap();
+    assert_eq!([2 * FILE_BYTES, 0].map(|limit| values.revoke_beyond(limit).unwrap()), [2, 1]);
+    assert!(member.used_bytes() < before - 3 * FILE_BYTES as usize);
+    assert!(transfer.read_range(0, usize::MAX).is_err());
+    assert_eq!((member.digest(), values.stats().damage_events), (digest, 0));
 }
 
 #[test]
@@ -304,6 +298,6 @@ fn scratch_files_take_what_exceeds_their_share_of_memory_and_have_no_name() {
     let value = vec![2; 300 << 10];
     let [first, _] = [(); 2].map(|()| scratch.append(&value).unwrap());
     let extent = Extent { offset: first.offset, len: value.len() as u32, crc: crc32c::crc32c(&value) };
-    assert!(first.file.source.read_if_intact(extent).unwrap() == value);
+    assert!(first.file.source.read_local(extent).unwrap() == value);
     assert_eq!(names(), before);
 }
