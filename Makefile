@@ -127,7 +127,7 @@ ci-tools:
 ci-sim:
 	@$(MAKE) sim FIRST=1 SEEDS=70 AT_LEAST=70 ALL_MET=1 BUDGET=3600
 ci-chaos:
-	@$(MAKE) chaos STRIKES=15
+	@$(MAKE) chaos STRIKES=16
 ci-upgrade: override FILTER := rolling_upgrade_from_$(GATE_RELEASE)
 ci-upgrade: deps
 	@bash tests/releases/build.sh $(GATE_RELEASE)

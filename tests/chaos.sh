@@ -6,7 +6,7 @@ source tests/isolate.sh
 usage() {
   cat <<'TEXT'
 usage: tests/chaos.sh, as root, with these in the environment:
-  SEED=n (of all choices; drawn if not given), STRIKES=n (faults, 36; from 15 on each kind comes), MEMBERS=n (3 to 7; 3)
+  SEED=n (of all choices; drawn if not given), STRIKES=n (faults, 36; from 16 on each kind comes), MEMBERS=n (3 to 7; 3)
 TEXT
 }
 me=tests/chaos.sh

@@ -1,5 +1,5 @@
-//! Runs real processes under faults (kills, pauses, packet loss, failing, full, slow and hung disks), and checks the clients' history and
-//! what their watchers saw.
+//! Runs real processes under faults (kills, pauses, packet loss, failing, full, slow and hung disks, damaged values), and checks the
+//! clients' history and what their watchers saw.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -15,6 +15,7 @@ mod members;
 mod network;
 mod plan;
 mod queue;
+mod value_damage;
 
 use crate::availability::Availability;
 use crate::history::{Operation, Outcome};
@@ -48,7 +49,7 @@ pub struct Options {
     /// Number of members.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=7))]
     pub members: u8,
-    /// Faults, one after the other; from 15 on each kind comes.
+    /// Faults, one after the other; from 16 on each kind comes.
     #[arg(
         long,
         default_value_t = 36,
@@ -87,10 +88,11 @@ async fn run_seeded(options: &Options, seed: u64, folder: &Path, out: &mut dyn W
     let program = options.outrigger.clone().map_or_else(binaries::outrigger, Ok)?;
     let watching = options.watchers.clone().map_or_else(binaries::watchers, Ok)?;
     let start = Instant::now();
-    let mut members = Members::start(&program, folder, options.members).await?;
+    let journal = Journal::default();
+    let mut members = Members::start(&program, folder, options.members, journal.clone()).await?;
     let endpoints = members.cluster.endpoints();
     let mut watchers = Watchers::start(&watching, folder, &endpoints, seed).await?;
-    let mut clients = Clients::start(endpoints, seed)?;
+    let mut clients = Clients::start(endpoints, seed, journal)?;
     let mut queue = Queue::start(&members, folder)?;
     let mut met: BTreeMap<&'static str, u32> = BTreeMap::new();
     let mut faults = Vec::new();
@@ -116,6 +118,7 @@ async fn run_seeded(options: &Options, seed: u64, folder: &Path, out: &mut dyn W
     let history = load.finish().await?;
     bundles.finish().await?;
     let jobs = queue.finish().await.context("the queue of the applications beside the members")?;
+    members.damage.check_values(&members.cluster).await?;
     members.sound().await?;
     let mut judged = verdict::demand(&history, &mut members.cluster.member(0)?.etcd()?).await?;
     for place in 1..options.members.into() {
@@ -132,7 +135,7 @@ async fn run_seeded(options: &Options, seed: u64, folder: &Path, out: &mut dyn W
     let seconds = start.elapsed().as_secs();
     let kinds: Vec<String> = met.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
     Ok(format!(
-        "chaos: seed {seed}, {} members, {seconds} s, {} faults ({}), {} operations checked, {} acknowledged writes found, {:.1} s without one at the longest, {} events of {} watchers in {} calls checked, {} of these ended by one of {} compactions, {jobs} jobs of applications done once, 0 violations",
+        "chaos: seed {seed}, {} members, {seconds} s, {} faults ({}), {} operations checked, {} acknowledged writes found, {:.1} s without one at the longest, {} events of {} watchers in {} calls checked, {} of these ended by one of {} compactions, {jobs} jobs of applications done once, {} values repaired, 0 violations",
         options.members,
         options.strikes,
         kinds.join(", "),
@@ -144,6 +147,7 @@ async fn run_seeded(options: &Options, seed: u64, folder: &Path, out: &mut dyn W
         seen.calls.len(),
         seen.compacted,
         truth.compactions.len(),
+        members.damage.repairs,
     ))
 }
 
@@ -156,8 +160,7 @@ struct Clients {
 }
 
 impl Clients {
-    fn start(endpoints: Vec<SocketAddr>, seed: u64) -> Result<Self> {
-        let journal = Journal::default();
+    fn start(endpoints: Vec<SocketAddr>, seed: u64, journal: Journal) -> Result<Self> {
         let chronicle = Chronicle::new(&endpoints, journal.clone())?;
         let bundles = Bundles::start(&endpoints, seed, &journal)?;
         let plan = Plan { pause: PAUSE, ..Plan::contended(endpoints, seed) };

@@ -1,5 +1,7 @@
 //! Values that are large enough to be stored in files, and those files in a data directory.
 
+pub mod copies;
+
 use std::fs;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;

@@ -4,7 +4,9 @@ use anyhow::{Context, Result, ensure};
 
 use super::network::{Network, range};
 use super::plan::{Kind, Strike};
+use super::value_damage::ValueDamage;
 use crate::cluster::{Cluster, ClusterMember, STEP};
+use crate::journal::Journal;
 use crate::process::{Process, Spec};
 use crate::wait;
 
@@ -48,6 +50,7 @@ pub(super) struct Members {
     // Declared before `network`, so that the members end before their network does.
     pub(super) cluster: Cluster,
     network: Network,
+    pub(super) damage: ValueDamage,
 }
 
 impl Members {
@@ -55,11 +58,16 @@ impl Members {
     ///
     /// # Errors
     /// When the network cannot be made or a step of the founding is not seen in time.
-    pub(super) async fn start(program: &std::path::Path, folder: &std::path::Path, size: u8) -> Result<Self> {
+    pub(super) async fn start(
+        program: &std::path::Path,
+        folder: &std::path::Path,
+        size: u8,
+        journal: Journal,
+    ) -> Result<Self> {
         let network = Network::build(size.into(), folder).await?;
         let mut cluster = Cluster::prepare_on(range(), program, folder, size).await?;
         cluster.extra_flags = FLAGS.map(str::to_owned).to_vec();
-        let mut members = Self { cluster, network };
+        let mut members = Self { cluster, network, damage: ValueDamage::new(journal) };
         for place in 0..size.into() {
             members.spawn(place)?;
         }
@@ -90,6 +98,7 @@ impl Members {
             Kind::Pause => self.cluster.member_mut(victim)?.process()?.pause()?,
             Kind::Partition => self.isolate(victim)?,
             Kind::LeftBehind => self.leave_behind(victim).await?,
+            Kind::DamagedValues => self.damage.strike(&self.cluster).await?,
             Kind::OneWay => self.network.cut(victim, (victim + strike.towards) % size)?,
             Kind::LossyNetwork => {
                 (0..size).try_for_each(|place| self.network.lose(place, LOSS_PERCENT))?;
@@ -165,7 +174,7 @@ impl Members {
     }
 
     /// Waits until the fault had an effect: without one it tests nothing.
-    pub(super) async fn felt(&self, kind: Kind, victim: usize, before: Traces) -> Result<()> {
+    pub(super) async fn felt(&mut self, kind: Kind, victim: usize, before: Traces) -> Result<()> {
         let member = self.cluster.member(victim)?;
         match kind {
             Kind::Kill | Kind::KillAll => {
@@ -185,6 +194,7 @@ impl Members {
                 };
                 wait::until_ok(&format!("a slow sync of {}", member.name), STEP, is_felt).await
             }
+            Kind::DamagedValues => self.damage.check_repairs(&self.cluster).await,
             Kind::HungDisk => member.reports_a_stall("wal").await.map(drop),
             Kind::HungApplier => member.reports_a_stall("applier").await.map(drop),
             Kind::Partition | Kind::OneWay | Kind::LossyNetwork | Kind::LeftBehind => {
@@ -207,6 +217,9 @@ impl Members {
     pub(super) async fn heal(&mut self, kind: Kind, victim: usize) -> Result<()> {
         let installed = said(self.cluster.member(victim)?, INSTALLED);
         self.network.heal()?;
+        if kind == Kind::DamagedValues {
+            self.damage.heal(&self.cluster).await?;
+        }
         if kind == Kind::Pause {
             self.cluster.member_mut(victim)?.process()?.resume()?;
         }
@@ -300,6 +313,7 @@ const fn ends_the_process(kind: Kind) -> bool {
         | Kind::FullDisk
         | Kind::SlowDisk
         | Kind::HungDisk
-        | Kind::HungApplier => false,
+        | Kind::HungApplier
+        | Kind::DamagedValues => false,
     }
 }

@@ -41,10 +41,12 @@ pub(super) enum Kind {
     HungDisk,
     /// The applier blocks.
     HungApplier,
+    /// Bytes flip in the value files of all members, in different values.
+    DamagedValues,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Kill,
         Self::KillAll,
         Self::Pause,
@@ -60,6 +62,7 @@ impl Kind {
         Self::SlowDisk,
         Self::HungDisk,
         Self::HungApplier,
+        Self::DamagedValues,
     ];
 
     /// The name in the summary.
@@ -81,6 +84,7 @@ impl Kind {
             Self::SlowDisk => "slow disk",
             Self::HungDisk => "hung disk",
             Self::HungApplier => "hung applier",
+            Self::DamagedValues => "damaged values",
         }
     }
 
@@ -114,7 +118,8 @@ impl Kind {
             | Self::Partition
             | Self::OneWay
             | Self::LossyNetwork
-            | Self::LeftBehind => None,
+            | Self::LeftBehind
+            | Self::DamagedValues => None,
         }
     }
 }
