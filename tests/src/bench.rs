@@ -21,6 +21,7 @@ mod leases;
 mod lifecycle;
 mod listing;
 mod locks;
+mod repair;
 mod saving;
 mod secured;
 mod slow_sync;
@@ -89,12 +90,17 @@ pub enum Group {
     Saving,
     /// Puts with 0, 5 and 20 permanent learners, in a table of its own.
     Learners,
+    /// The repair of damaged values and the cost of a scrub, in a table of its own. Runs only if named.
+    Repair,
 }
 
 impl Group {
     /// Whether it does not measure one system after the other, each on a fresh cluster.
     const fn is_apart(self) -> bool {
-        matches!(self, Self::Restart | Self::Commands | Self::Detection | Self::Saving | Self::Learners)
+        matches!(
+            self,
+            Self::Restart | Self::Commands | Self::Detection | Self::Saving | Self::Learners | Self::Repair
+        )
     }
 
     /// Whether an earlier commit may lack what it needs.
@@ -164,6 +170,9 @@ pub struct Options {
     /// Keys of the group `many-keys`.
     #[arg(long, default_value_t = 1_000_000)]
     pub many_keys: u32,
+    /// Values of 100 KB in the group `repair`.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(2..=15_000))]
+    pub repair_values: u32,
     /// Milliseconds that the group `slow-sync` adds to each sync.
     #[arg(long, default_value_t = 2)]
     pub sync_delay_ms: u64,
@@ -195,6 +204,7 @@ impl Options {
             self.restart_puts = 20_000;
             self.large_values = 2_000;
             self.many_keys = 10_000;
+            self.repair_values = 100;
             self.saved_mib = 8;
             self.kills = 1;
         }
@@ -212,7 +222,7 @@ impl Options {
     fn wants(&self, group: Group) -> bool {
         // A baseline may be too old for these, so they have to be named.
         let is_default = self.baseline.is_none() || !group.needs_recent_commit();
-        (self.only.is_empty() && is_default) || self.only.contains(&group)
+        (self.only.is_empty() && is_default && group != Group::Repair) || self.only.contains(&group)
     }
 
     /// Whether to measure the system at this place. `--previous` may be too old for a group, which then has to be named.
@@ -351,6 +361,10 @@ async fn tables_apart(
         writeln!(progress, "puts with learners")?;
         tables.push(("Learners", learners::learners(run, sides).await?));
     }
+    if wants(Group::Repair) {
+        writeln!(progress, "repair of {} values", options.repair_values)?;
+        tables.push(("Repair and scrub", repair::repair(run, sides).await?));
+    }
     Ok(tables)
 }
 
@@ -381,7 +395,12 @@ async fn measure(run: &mut Run, group: Group, side: &Side, place: usize) -> Resu
         Group::Failover => lifecycle::failover(run, &mut start().await?, place).await?,
         Group::SilentLeader => lifecycle::silent_leader(run, &mut start().await?, place).await?,
         Group::Snapshot => snapshot::snapshot(run, side, &start().await?, place).await?,
-        Group::Restart | Group::Commands | Group::Detection | Group::Saving | Group::Learners => {
+        Group::Restart
+        | Group::Commands
+        | Group::Detection
+        | Group::Saving
+        | Group::Learners
+        | Group::Repair => {
             return Ok(());
         }
     }
