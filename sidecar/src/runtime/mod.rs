@@ -6,8 +6,6 @@ pub mod apply_task;
 pub mod compactor;
 pub mod disk;
 pub mod driver;
-#[cfg(test)]
-pub(crate) mod faulty_fs;
 pub mod healer;
 pub mod log_thread;
 pub mod memory_meter;

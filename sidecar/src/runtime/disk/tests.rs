@@ -1,31 +1,27 @@
 //! The log's thread on a disk that fills up and empties again.
 
-use std::sync::atomic::Ordering;
-
 use bytes::Bytes;
 use outrigger_core::log::EntryKind;
 use outrigger_core::memory_pressure::Pressure;
 use outrigger_core::status::Shortage;
 use outrigger_core::types::{BatchNumber, ClusterId, MemberId, Term};
+use outrigger_storage::testing::SimFs;
 use outrigger_storage::{Wal, WalOptions};
 
 use super::*;
-use crate::runtime::faulty_fs::FaultyFs;
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 const CLUSTER: ClusterId = ClusterId(0xc1);
 
 struct Bench {
-    fs: FaultyFs,
+    fs: SimFs,
     log: WalLog,
     space: Arc<Space>,
     next: u64,
-    _dir: tempfile::TempDir,
 }
 
-/// Opens the log in a folder.
-fn open(fs: &FaultyFs, dir: &std::path::Path, space: &Arc<Space>, metrics: &Arc<Metrics>) -> WalLog {
-    let shared: Arc<dyn outrigger_storage::fs::FileSystem> = Arc::new(fs.clone());
+fn open(fs: &SimFs, space: &Arc<Space>, metrics: &Arc<Metrics>) -> WalLog {
+    let (shared, dir) = (fs.shared(), std::path::Path::new("/data"));
     let options = WalOptions { segment_size_bytes: SEGMENT_BYTES, ..WalOptions::new(CLUSTER, MemberId(1)) };
     let writer = Wal::open(Arc::clone(&shared), dir, options).unwrap().writer;
     let snapshots = SnapshotStore::new(shared, dir, CLUSTER);
@@ -34,20 +30,19 @@ fn open(fs: &FaultyFs, dir: &std::path::Path, space: &Arc<Space>, metrics: &Arc<
 
 #[test]
 fn its_size_is_told_from_the_start() {
-    let Bench { fs, log, space, _dir: dir, .. } = Bench::new();
+    let Bench { fs, log, space, .. } = Bench::new();
     drop(log);
     let metrics = Arc::new(Metrics::new());
-    let _log = open(&fs, dir.path(), &space, &metrics);
+    let _log = open(&fs, &space, &metrics);
     assert!(metrics.wal_bytes() >= SEGMENT_BYTES, "{}", metrics.wal_bytes());
 }
 
 impl Bench {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let fs = FaultyFs::default();
+        let fs = SimFs::default();
         let space = Arc::new(Space::new(u64::MAX));
-        let log = open(&fs, dir.path(), &space, &Arc::new(Metrics::new()));
-        let mut bench = Self { fs, log, space, next: 1, _dir: dir };
+        let log = open(&fs, &space, &Arc::new(Metrics::new()));
+        let mut bench = Self { fs, log, space, next: 1 };
         // The first append uses up a spare segment, too.
         bench.append(1);
         bench
@@ -107,7 +102,7 @@ fn an_idle_log_keeps_two_segments_and_the_room_of_a_snapshot() {
 fn a_full_disk_is_told_while_it_lasts_and_the_reserve_comes_back_by_itself() {
     let mut bench = Bench::new();
     assert_eq!(bench.idle(), Prepared::Done);
-    bench.fs.0.full.store(true, Ordering::Relaxed);
+    bench.fs.with_faults(|faults| faults.allocate = Some(std::io::ErrorKind::StorageFull));
     bench.append(900);
     assert_eq!(bench.space.shortage(), Shortage::default(), "the reserve is whole: nothing is short yet");
     bench.append(900);
@@ -119,7 +114,7 @@ fn a_full_disk_is_told_while_it_lasts_and_the_reserve_comes_back_by_itself() {
     bench.append(900);
     assert_eq!(bench.snapshots_asked_for(), 1);
     assert_eq!(bench.space.shortage(), Shortage { log: true, ..FULL }, "the rest of one segment is left");
-    bench.fs.0.full.store(false, Ordering::Relaxed);
+    bench.fs.with_faults(|faults| faults.allocate = None);
     bench.let_the_retry_come();
     assert_eq!(bench.idle(), Prepared::Done);
     assert_eq!(bench.space.shortage(), Shortage::default());
@@ -130,7 +125,7 @@ fn a_full_disk_is_told_while_it_lasts_and_the_reserve_comes_back_by_itself() {
 fn a_state_that_outgrows_the_snapshots_reserve_is_told_before_a_snapshot_needs_it() {
     let mut bench = Bench::new();
     assert_eq!(bench.idle(), Prepared::Done);
-    bench.fs.0.full.store(true, Ordering::Relaxed);
+    bench.fs.with_faults(|faults| faults.allocate = Some(std::io::ErrorKind::StorageFull));
     bench.space.state_measured(0, 100 << 20);
     bench.append(1);
     assert_eq!(bench.space.shortage(), FULL);
