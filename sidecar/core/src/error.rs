@@ -22,7 +22,7 @@ pub enum Refusal {
     #[error("no space: delete keys and compact, or raise --quota-bytes or the volume")]
     NoSpace,
     /// The state fills the memory limit of this member: only commands that do not grow the state are accepted.
-    #[error("no space: member {:016x} is low on memory: delete keys and compact, or raise its memory limit", .0.0)]
+    #[error("no space: member {:016x} is low on memory: raise its memory limit, or delete keys in batches and compact", .0.0)]
     NoMemory(MemberId),
     /// The command is larger than the limit.
     #[error("request is too large: {size_bytes} bytes, at most {limit_bytes}")]

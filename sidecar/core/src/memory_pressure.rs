@@ -2,8 +2,8 @@
 //!
 //! Pressure only compacts and refuses proposals. It never affects what is applied, so members may have different limits.
 
-/// The percentage of the limit that may be in use. The rest is for writes in flight, buffers and the page cache.
-const USABLE_PERCENT: u64 = 80;
+/// What a follower needs to catch up on large entries while it writes a snapshot, however small its buffers are.
+const MIN_HEADROOM_BYTES: u64 = 48 << 20;
 /// From this percentage of the limit a large keyspace must not grow, whatever uses the memory.
 const CRITICAL_PERCENT: u64 = 90;
 /// Refusals end below this pressure, so that noise in the measurement does not toggle them.
@@ -79,6 +79,11 @@ impl Limit {
         keyspace_bytes >= self.bytes / 16
     }
 
+    /// The limit without a fifth for writes in flight, buffers and the page cache.
+    fn usable_bytes(self) -> u64 {
+        self.bytes - (self.bytes / 5).max(MIN_HEADROOM_BYTES).min(self.bytes / 2)
+    }
+
     /// The pressure that follows `last`.
     #[must_use]
     pub fn pressure(self, usage: Usage, last: Pressure) -> Pressure {
@@ -94,7 +99,7 @@ impl Limit {
             measured_bytes.min(self.idle_bytes + (keyspace_bytes + application_bytes) / 2 * 3);
         // Deleting is the remedy, and takes more memory until the next compaction.
         let delete_bytes = key_bytes + keys * DELETE_OVERHEAD_BYTES;
-        let needed = percent(lasting_bytes + delete_bytes, self.bytes / 100 * USABLE_PERCENT);
+        let needed = percent(lasting_bytes + delete_bytes, self.usable_bytes());
         let pressure = Pressure::from_percent(needed.min(percent(keyspace_bytes, self.promised_bytes)));
         if last.is_full() && pressure.0 >= RELIEVED_PERCENT { last } else { pressure }
     }
@@ -108,19 +113,20 @@ fn percent(part: u64, whole: u64) -> u64 {
 mod tests {
     use super::*;
 
-    const LIMIT: Limit = Limit { bytes: 100_000, idle_bytes: 10_000, promised_bytes: 20_000 };
+    const MB: u64 = 1_000_000;
+    const LIMIT: Limit = Limit { bytes: 1000 * MB, idle_bytes: 100 * MB, promised_bytes: 200 * MB };
 
     #[test]
     fn pressure_follows_the_measurement_as_far_as_the_data_can_explain_it() {
         for (case, measured_bytes, keyspace_bytes, keys, expected) in [
-            ("the estimate alone", 50_000, 90_000, 0, 0),
-            ("history grows", 64_000, 50_000, 0, 80),
-            ("history at the bound", 80_000, 50_000, 0, 100),
-            ("room for deleting the live keys", 40_000, 30_000, 100, 100),
-            ("buffers or freed pages", 89_000, 25_000, 0, 0),
-            ("about to run out", 90_000, 7_000, 0, 100),
-            ("nothing to gain", 99_000, 6_000, 0, 0),
-            ("within the sizing guide", 30_000, 19_000, 150, 95),
+            ("the estimate alone", 500 * MB, 900 * MB, 0, 0),
+            ("history grows", 640 * MB, 500 * MB, 0, 80),
+            ("history at the bound", 800 * MB, 500 * MB, 0, 100),
+            ("room for deleting the live keys", 400 * MB, 300 * MB, 1_000_000, 100),
+            ("buffers or freed pages", 890 * MB, 250 * MB, 0, 0),
+            ("about to run out", 900 * MB, 70 * MB, 0, 100),
+            ("nothing to gain", 990 * MB, 60 * MB, 0, 0),
+            ("within the sizing guide", 300 * MB, 190 * MB, 1_500_000, 95),
         ] {
             let usage =
                 Usage { measured_bytes, keyspace_bytes, keys, key_bytes: 80 * keys, ..Usage::default() };
@@ -131,8 +137,9 @@ mod tests {
     #[test]
     fn refusals_end_only_well_below_the_bound() {
         let mut last = Pressure::NONE;
-        let seen = [79_000, 80_000, 76_000, 75_000, 79_000].map(|measured_bytes| {
-            last = LIMIT.pressure(Usage { measured_bytes, keyspace_bytes: 60_000, ..Usage::default() }, last);
+        let seen = [790 * MB, 800 * MB, 760 * MB, 750 * MB, 790 * MB].map(|measured_bytes| {
+            last =
+                LIMIT.pressure(Usage { measured_bytes, keyspace_bytes: 600 * MB, ..Usage::default() }, last);
             last.percent()
         });
         assert_eq!(seen, [98, 100, 100, 93, 98]);

@@ -214,7 +214,7 @@ settings! {
         "What --auto-compaction-retention counts: periodic for time, revision for revisions";
     AUTO_COMPACTION_RETENTION: "auto-compaction-retention", "TIME|N", Some("1h"), Field("spec.consensus"),
         "History to keep: a duration, 1m to 720h (a bare number is hours), or a number of revisions; 0 keeps all. Compaction runs earlier \
-         once 80% of the quota is used";
+         once 80% of the quota is used or memory is low";
     LOG_LEVEL: "log-level", "LEVEL", Some("info"), Field("spec.sidecar.logLevel"),
         "error, warn, info, debug, trace (the last two for Outrigger's own logs only), or directives such as `info,h2=debug`";
     LOG_FORMAT: "log-format", "FORMAT", Some("text"), Operator,

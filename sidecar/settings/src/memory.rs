@@ -5,6 +5,10 @@ pub const MIN_LIMIT_BYTES: u64 = 128 << 20;
 /// What the full buffers of a member with two peers add up to.
 pub const FULL_BUFFERS_BYTES: u64 = 776 << 20;
 
+/// `StatusResponse.writes_refused` while memory is the cause. Operators of other releases compare it, so it must not change.
+pub const LOW_MEMORY: &str =
+    "a member is low on memory: raise its memory limit, or delete keys in batches and compact; reads go on";
+
 /// What the process and its minimum buffers add up to.
 const MIN_BUFFERS_BYTES: u64 = 120 << 20;
 const DEFAULT_CONNECTIONS: u64 = 16_384;

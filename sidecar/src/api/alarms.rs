@@ -64,9 +64,7 @@ impl Cause {
             Self::Quota => {
                 "the key space has reached --quota-bytes: delete keys and compact, or raise it; reads go on"
             }
-            Self::Memory => {
-                "a member is low on memory: delete keys and compact, or raise its memory limit; reads go on"
-            }
+            Self::Memory => outrigger_settings::memory::LOW_MEMORY,
             Self::Raised(AlarmKind::NoSpace) => {
                 "raised by a client: clear it with `outrigger alarm disarm`; reads, deletes and compactions go on"
             }

@@ -73,7 +73,7 @@ pub(crate) fn admin_status(refusal: &Refusal) -> Status {
 }
 
 /// Metadata key of an etcd error: its cause and remedy. etcd's clients recognize an error by its exact message, so that cannot say more.
-const REMEDY: &str = "outrigger-remedy";
+pub(crate) const REMEDY: &str = "outrigger-remedy";
 
 /// Adds the refusal's own text to an etcd error.
 pub(crate) fn with_remedy(mut status: Status, refusal: &Refusal) -> Status {
@@ -81,6 +81,11 @@ pub(crate) fn with_remedy(mut status: Status, refusal: &Refusal) -> Status {
         status.metadata_mut().insert(REMEDY, text);
     }
     status
+}
+
+/// What [`with_remedy`] has added.
+pub(crate) fn remedy(status: &Status) -> Option<&str> {
+    status.metadata().get(REMEDY)?.to_str().ok()
 }
 
 /// Whether a refusal says that `id` was removed for ever.

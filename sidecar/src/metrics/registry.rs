@@ -160,7 +160,7 @@ fn register_doors(to: &mut Registry, services: &PortMetrics, raft: &RaftMetrics)
     );
     to.register(
         "nospace",
-        "1 while the NOSPACE alarm is active for this cause: the disk, the WAL's reserve, or the quota",
+        "1 while the NOSPACE alarm is active for this cause: the disk, the WAL's reserve, the quota, or memory",
         raft.no_space.clone(),
     );
     to.register(

@@ -119,7 +119,7 @@ impl Meter {
                 used_mib = usage.measured_bytes >> 20,
                 keyspace_mib = usage.keyspace_bytes >> 20,
                 limit_mib = self.limit.bytes >> 20,
-                "memory is low, so writes that grow the keyspace are refused; delete keys and compact, or raise the memory limit"
+                "memory is low, so writes that grow the keyspace are refused; raise the memory limit, or delete keys in batches and compact"
             );
         } else if last.is_full() && !pressure.is_full() {
             tracing::info!("there is enough memory for writes again");

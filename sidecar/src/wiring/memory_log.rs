@@ -32,7 +32,7 @@ pub(super) fn announce(budget: &Budget, capacity: &Capacity) {
 
 /// Warns when the keyspace outgrows the limit, and again whenever it has grown by a quarter. Runs for as long as the process does.
 ///
-/// Writes are not rejected: a member may well run with a keyspace above this estimate, as long as its buffers are not full.
+/// This is only an estimate. Writes are refused by measurement (`runtime::memory_meter`).
 pub(super) async fn watch_keyspace(member: ProcessHandle, limit_bytes: u64) {
     let mut warning = Warning::new(limit_bytes);
     loop {
@@ -43,7 +43,7 @@ pub(super) async fn watch_keyspace(member: ProcessHandle, limit_bytes: u64) {
                 keyspace_mib = summary.memory_bytes >> 20,
                 limit_mib = limit_bytes >> 20,
                 needed_mib = needed_for_keyspace(summary.memory_bytes).div_ceil(1 << 20),
-                "the keyspace has outgrown the memory limit, so this member may be OOM-killed; raise the limit, delete keys, or \
+                "the keyspace has outgrown the memory limit, so writes may soon be refused; raise the limit, delete keys, or \
                  keep less history (--auto-compaction-retention)"
             );
         }

@@ -1,4 +1,4 @@
-//! Members under real memory limits: each runs in a cgroup of its own, where the kernel kills it if it exceeds its budget.
+//! Members under real memory limits: each runs in a cgroup of its own, where the kernel kills it if it exceeds its budget. Others run on volumes of a fixed size.
 //!
 //! Needs root (`make test-memory`). The tests run one at a time.
 
@@ -6,3 +6,6 @@ mod cgroup;
 mod large_restore;
 mod large_values;
 mod overload;
+mod pressure;
+mod volume;
+mod writes;

@@ -44,7 +44,7 @@ const LOW: u64 = 80;
 /// Below this it no longer is.
 const ENOUGH: u64 = 75;
 
-/// Sets the condition `SpaceLow` before writes are refused: for full disks, or else for the quota.
+/// Sets the condition `SpaceLow`: for full disks, or else for memory, or else for the quota.
 pub(super) fn space_low(
     findings: &mut Findings,
     facts: &Facts,
@@ -53,6 +53,9 @@ pub(super) fn space_low(
 ) {
     let full: Vec<_> = facts.all_reports().filter(|(_, report)| report.disk_full).collect();
     let verdict = if full.is_empty() {
+        if let Some(verdict) = memory_low(facts) {
+            return findings.set(conditions::SPACE_LOW, Some(verdict));
+        }
         // Without a leader nobody knows how much is used, and the condition stays as it was.
         let Some(space) = counts.leader.map(|leader| leader.space).filter(|(_, quota)| *quota > 0) else {
             return;
@@ -68,6 +71,20 @@ pub(super) fn space_low(
         Some(Verdict::yes("DiskFull", said))
     };
     findings.set(conditions::SPACE_LOW, verdict);
+}
+
+/// A follower reports its own lack of memory, and the leader that of any member.
+fn memory_low(facts: &Facts) -> Option<Verdict> {
+    let low = facts
+        .all_reports()
+        .filter(|(_, report)| report.writes_refused == outrigger_settings::memory::LOW_MEMORY);
+    let pods: Vec<_> = low.map(|(pod, _)| pod).collect();
+    let message = format!(
+        "keys and history fill a member's memory limit, so writes are refused (reported by {}); raise \
+         spec.sidecar.resources.limits.memory, or delete keys in batches and compact",
+        pods.join(", ")
+    );
+    (!pods.is_empty()).then(|| Verdict::yes("MemoryLow", message))
 }
 
 fn quota_low((used, quota): (u64, u64), was_low: bool) -> Option<Verdict> {

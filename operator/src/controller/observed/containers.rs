@@ -73,7 +73,7 @@ pub(crate) fn tell(
     });
     note(status, conditions::CONTAINERS_FAILING, failing, context);
     let undersized = (!small.is_empty()).then(|| {
-        let fix = "it may be OOM-killed under load or as the data grows: raise spec.sidecar.resources.limits.memory, without which a LimitRange of the \
+        let fix = "it may be OOM-killed under load, or refuse writes as the data grows: raise spec.sidecar.resources.limits.memory, without which a LimitRange of the \
                    namespace may give less";
         Verdict::yes("MemoryLimit", format!("{}; {fix}", small.join("; ")))
     });

@@ -8,6 +8,7 @@ use tonic::codegen::http::{HeaderName, HeaderValue, Response, StatusCode};
 use tonic::{Code, Status};
 
 use crate::api::etcd::unread;
+use crate::api::refusals;
 use crate::net::listener::Requests;
 
 pub(super) const JSON: &str = "application/json";
@@ -67,6 +68,8 @@ impl From<Status> for Reply {
         let reply = Self::new(http_status(status.code()), JSON, error(&status));
         if status.code() == Code::Unauthenticated {
             reply.with(WWW_AUTHENTICATE, status.message())
+        } else if let Some(remedy) = refusals::remedy(&status) {
+            reply.with(HeaderName::from_static(refusals::REMEDY), remedy)
         } else {
             reply
         }

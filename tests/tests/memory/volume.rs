@@ -1,0 +1,164 @@
+//! Members on volumes of an exact size, each a tmpfs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use outrigger_tests::attacks::report;
+use outrigger_tests::binaries;
+use outrigger_tests::cluster::Cluster;
+
+use crate::writes::{NO_COMPACTION, SMALL_FILES, Shape, caught_up, delete_and_compact};
+
+const QUOTA_BYTES: u64 = 192 << 20;
+/// 4 × quota + 512Mi, where the constant is eight WAL segments.
+const MINIMUM_BYTES: u64 = 4 * QUOTA_BYTES + 8 * (6 << 20);
+const VALUES: Shape = Shape { key_bytes: 24, value_bytes: 32 << 10 };
+const KEYS: Shape = Shape { key_bytes: 32 << 10, value_bytes: 0 };
+const FILES_BYTES: &str = "outrigger_value_files_size_bytes";
+
+struct Tmpfs(PathBuf);
+
+impl Tmpfs {
+    fn mount(path: &Path, bytes: u64) -> Result<Self> {
+        fs::create_dir_all(path)?;
+        let status = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"])
+            .arg(path)
+            .status()?;
+        ensure!(status.success(), "cannot mount a tmpfs on {}: run as root", path.display());
+        Ok(Self(path.to_owned()))
+    }
+}
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        // `umount` prints its own error.
+        drop(Command::new("umount").arg("--lazy").arg(&self.0).status());
+    }
+}
+
+/// The fields are dropped in this order.
+struct Fixture {
+    cluster: Cluster,
+    shape: Shape,
+    batches: u64,
+    _volumes: Vec<Tmpfs>,
+    _folder: tempfile::TempDir,
+}
+
+impl Fixture {
+    async fn start(members: u8, volume_bytes: u64, shape: Shape) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), members).await?;
+        let volumes = cluster
+            .members
+            .iter()
+            .map(|member| Tmpfs::mount(&member.data, volume_bytes))
+            .collect::<Result<_>>()?;
+        cluster.extra_flags = vec![format!("--quota-bytes={QUOTA_BYTES}"), NO_COMPACTION.to_owned()];
+        cluster.extra_flags.extend(SMALL_FILES.map(str::to_owned));
+        cluster.spawn_all()?;
+        cluster.found_and_form().await?;
+        Ok(Self { cluster, shape, batches: 0, _volumes: volumes, _folder: folder })
+    }
+
+    /// Writes new keys until one is refused, and returns the keyspace's size. Every value file gets equal shares of 16 prefixes.
+    async fn fill(&mut self) -> Result<u64> {
+        let mut client = self.cluster.member(0)?.etcd()?;
+        self.cluster.put(0, "probe", "").await?;
+        loop {
+            self.batches += 1;
+            let keys = (0..16).map(|prefix| format!("{prefix:02}/{}", self.batches));
+            if self.shape.write(&mut client, keys).await?.is_some() {
+                return Ok(self.cluster.leader_status().await?.db_size_bytes.unsigned_abs());
+            }
+        }
+    }
+
+    /// Fails if a refusal below this size does not end by itself.
+    async fn fill_to(&mut self, bytes: u64) -> Result<()> {
+        while self.fill().await? < bytes {}
+        Ok(())
+    }
+
+    async fn delete_below(&self, prefix: &'static str) -> Result<()> {
+        let mut client = self.cluster.member(0)?.etcd()?;
+        delete_and_compact(&mut client, "00", prefix).await?;
+        // A compaction keeps the tombstones of its own revision.
+        delete_and_compact(&mut client, "probe", "").await
+    }
+
+    /// Replaces the keys below the prefix while a follower is down, until it needs a snapshot. Returns that follower.
+    async fn install_at_the_quota(&mut self, prefix: &'static str) -> Result<usize> {
+        let follower = if self.cluster.leader().await? == 2 { 1 } else { 2 };
+        caught_up(&self.cluster, follower).await?;
+        let last = self.cluster.status(follower).await?.last_index;
+        self.cluster.kill(follower)?;
+        while self.cluster.leader_status().await?.first_index <= last + 2 {
+            self.delete_below(prefix).await?;
+            self.fill_to(QUOTA_BYTES).await?;
+        }
+        self.cluster.spawn(follower)?;
+        caught_up(&self.cluster, follower).await?;
+        for place in 0..3 {
+            self.cluster
+                .until(place, "the quota and a complete reserve", |now| {
+                    now.db_size_bytes.unsigned_abs() >= QUOTA_BYTES && !now.disk_full
+                })
+                .await?;
+        }
+        Ok(follower)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_minimum_volume_holds_sparse_value_files_and_an_install_without_filling_up() -> Result<()> {
+    // Slow readers may keep a quarter of the quota.
+    let mut test = Fixture::start(3, MINIMUM_BYTES - QUOTA_BYTES / 4, VALUES).await?;
+    test.fill_to(QUOTA_BYTES).await?;
+    for _ in 0..3 {
+        // Files that are 11/16 live are just too dense to be rewritten.
+        test.delete_below("05").await?;
+        test.fill_to(QUOTA_BYTES).await?;
+    }
+    let are_sparse = async || {
+        let bytes = test.cluster.member(2)?.metric(FILES_BYTES).await?;
+        ensure!(bytes > QUOTA_BYTES / 10 * 14, "they take {bytes} bytes");
+        Ok(())
+    };
+    test.cluster.seen("sparse value files", are_sparse).await?;
+    // The running members now rewrite every file at once.
+    let follower = test.install_at_the_quota("09").await?;
+    let in_memory = test.cluster.status(follower).await?.keyspace_memory_bytes;
+    ensure!(in_memory < QUOTA_BYTES / 64, "{in_memory} bytes did not fit on the volume");
+    for member in &mut test.cluster.members {
+        let log = member.process()?.log_tail(1000);
+        ensure!(!log.contains("the disk is full"), "{log}");
+    }
+    Ok(())
+}
+
+/// Keys are in every snapshot, and the WAL grows to a snapshot's size, so these members may need their reserve.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_minimum_volume_holds_a_quota_of_keys_and_an_install() -> Result<()> {
+    let mut test = Fixture::start(3, MINIMUM_BYTES, KEYS).await?;
+    test.fill_to(QUOTA_BYTES).await?;
+    for _ in 0..2 {
+        test.install_at_the_quota("16").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_collects_its_sparse_files_in_the_reserve() -> Result<()> {
+    let mut test = Fixture::start(1, QUOTA_BYTES, VALUES).await?;
+    // A reserve with room for the values would take half of the volume.
+    test.fill_to(QUOTA_BYTES / 10 * 6).await?;
+    let bytes = test.cluster.status(0).await?.db_size_bytes.unsigned_abs();
+    report(&format!("full at {} MiB", bytes >> 20))?;
+    // No file becomes empty, and the reserve holds the live values of only a few.
+    test.delete_below("06").await?;
+    test.fill_to(bytes / 10 * 9).await
+}
