@@ -17,13 +17,15 @@ pub struct Garbage {
     file_bytes: u64,
     /// The least garbage since the last request. A snapshot leaves some, which must not cause the next one.
     floor_bytes: u64,
+    /// The garbage at the last request.
+    requested_bytes: u64,
 }
 
 impl Garbage {
     /// For value files of this size.
     #[must_use]
     pub const fn new(file_bytes: u64) -> Self {
-        Self { file_bytes, floor_bytes: 0 }
+        Self { file_bytes, floor_bytes: 0, requested_bytes: 0 }
     }
 
     /// Whether to request a snapshot now.
@@ -31,9 +33,12 @@ impl Garbage {
         let garbage_bytes = space.disk_bytes.saturating_sub(space.live_bytes);
         self.floor_bytes = self.floor_bytes.min(garbage_bytes);
         let is_much = space.is_disk_full || garbage_bytes > space.live_bytes / 2 + 2 * self.file_bytes;
-        let is_due = is_much && garbage_bytes > self.floor_bytes + self.file_bytes / 4;
+        // On a full disk a snapshot moves only what fits in the reserve, so one that gained space is followed by another.
+        let has_gained = garbage_bytes + self.file_bytes / 4 < self.requested_bytes;
+        let is_unfinished = space.is_disk_full && has_gained && garbage_bytes > self.file_bytes;
+        let is_due = is_unfinished || (is_much && garbage_bytes > self.floor_bytes + self.file_bytes / 4);
         if is_due {
-            self.floor_bytes = garbage_bytes;
+            (self.floor_bytes, self.requested_bytes) = (garbage_bytes, garbage_bytes);
         }
         is_due
     }
@@ -77,6 +82,9 @@ mod tests {
             (701, false, true),
             (726, false, false),
             (727, false, true),
+            (600, false, false),
+            (600, true, true),
+            (590, true, false),
             (10, true, false),
             (36, false, false),
             (36, true, true),

@@ -368,7 +368,9 @@ impl CliError {
             | Code::DataLoss
             | Code::Unauthenticated => "",
         };
-        let (text, is_transport) = (status.message().to_owned(), std::error::Error::source(status).is_some());
+        let remedy = crate::api::refusals::remedy(status).map(|remedy| format!(" ({remedy})"));
+        let text = format!("{}{}", status.message(), remedy.unwrap_or_default());
+        let is_transport = std::error::Error::source(status).is_some();
         Self::Refused { endpoint: endpoint.to_owned(), text, code, hint, is_transport }
     }
 }

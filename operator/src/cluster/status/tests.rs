@@ -119,6 +119,18 @@ fn space_is_low_before_it_is_used_up_and_until_there_is_clearly_enough() {
 }
 
 #[test]
+fn low_memory_names_the_field_to_raise_until_writes_resume() {
+    let mut facts = healthy(3);
+    edit(&mut facts, 1, |report| {
+        (report.space, report.writes_refused) = ((1, 100), outrigger_settings::memory::LOW_MEMORY.to_owned());
+    });
+    let low = of(&facts, &RaftClusterStatus::default(), 1);
+    assert!(condition(&low, "SpaceLow").contains("resources.limits.memory") && !holds(&low, "Available"));
+    edit(&mut facts, 1, |report| report.writes_refused.clear());
+    assert!(!holds(&of(&facts, &low, 1), "SpaceLow"));
+}
+
+#[test]
 fn a_full_disk_is_named_with_its_pod_while_writes_go_on() {
     let mut facts = healthy(3);
     edit(&mut facts, 1, |report| report.space = (84, 100));

@@ -80,6 +80,25 @@ fn without_space_only_what_does_not_grow_is_taken_in_wherever_it_enters() {
     assert_eq!(cluster.command(3, KvOp::Put(put_op())), Ok(()));
 }
 
+#[test]
+fn one_follower_that_is_low_on_memory_stops_growth_until_it_recovers_or_is_long_gone() {
+    let mut cluster = Cluster::formed(&["a", "b", "c"]);
+    for (percent, outcome) in [(100, Err(Refusal::NoMemory(MemberId(3)))), (99, Ok(()))] {
+        let memory = Pressure::from_percent(percent);
+        cluster.short(3, Shortage { memory, ..NONE });
+        assert_eq!(cluster.members[&MemberId(1)].node.status().memory_pressure, Some((MemberId(3), memory)));
+        for at in 1..=3 {
+            assert_eq!(cluster.command(at, KvOp::Put(put_op())), outcome);
+            assert_eq!(cluster.command(at, KvOp::DeleteRange(delete_op())), Ok(()));
+        }
+    }
+    cluster.short(3, Shortage { memory: Pressure::FULL, ..NONE });
+    cluster.members.get_mut(&MemberId(3)).unwrap().down = true;
+    assert!(cluster.command(1, KvOp::Put(put_op())).is_err(), "it may only be restarting");
+    cluster
+        .until("writes resume", |c| c.members[&MemberId(1)].node.intake().refuses(&put_command()).is_none());
+}
+
 /// Which of the members' disks are full, as the leader knows it.
 fn full(cluster: &Cluster) -> Vec<bool> {
     let leader = cluster.leader().unwrap();
