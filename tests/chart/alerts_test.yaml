@@ -396,6 +396,45 @@ tests:
         eval_time: 62m
         exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
 
+  - name: OutriggerKeysLost
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_lost_keys{raftcluster="firing"}', values: 1+0x17}
+      - {series: 'outrigger_lost_keys{raftcluster="healthy"}', values: 0+0x17}
+      - {series: 'outrigger_lost_keys{raftcluster="brief"}', values: 0+0x16 1}
+      - {series: 'outrigger_lost_keys{raftcluster="hibernated"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerKeysLost", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerValueAwaited
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_value_awaited{raftcluster="firing"}', values: 1+0x17}
+      - {series: 'outrigger_value_awaited{raftcluster="healthy"}', values: 0+0x17}
+      - {series: 'outrigger_value_awaited{raftcluster="brief"}', values: 0+0x16 1}
+      - {series: 'outrigger_value_awaited{raftcluster="hibernated"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerValueAwaited", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerDamageNotRepaired
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_damaged_files{raftcluster="firing"}', values: 1+0x17}
+      - {series: 'outrigger_damaged_files{raftcluster="healthy"}', values: 0+0x17}
+      - {series: 'outrigger_damaged_files{raftcluster="brief"}', values: 0+0x16 1}
+      - {series: 'outrigger_damaged_files{raftcluster="hibernated"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerDamageNotRepaired", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
   - name: OutriggerMemberNotScraped
     interval: 1m
     input_series:
