@@ -4,7 +4,6 @@ mod episodes;
 mod pass;
 mod repair;
 mod scrubber;
-mod values;
 
 pub use repair::{Finding, Repairs};
 pub use scrubber::{Completed, Load, Report, Scrubber};

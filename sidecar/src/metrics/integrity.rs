@@ -9,6 +9,9 @@ use super::{Metrics, clamp, wall_clock_millis};
 
 #[derive(Debug, Default)]
 pub(super) struct IntegrityMetrics {
+    /// These two are set at a scrape.
+    pub(super) lost_keys: Gauge,
+    pub(super) value_awaited: Gauge,
     damaged_files: Gauge,
     damage_events: Counter,
     damage_episodes: Gauge,
@@ -18,6 +21,12 @@ pub(super) struct IntegrityMetrics {
 
 impl IntegrityMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
+        to.register("lost_keys", "Keys whose current value no member has", self.lost_keys.clone());
+        to.register(
+            "value_awaited",
+            "1 while the applier waits for a copy of a damaged value",
+            self.value_awaited.clone(),
+        );
         to.register(
             "damaged_files",
             "Damaged value files, WAL segments and snapshots that are not repaired yet",

@@ -55,6 +55,10 @@ impl Metrics {
             ])
             .set(1);
         self.raft.kv_quota.set(clamp(facts.quota_bytes));
+        self.integrity.value_awaited.set(facts.node.is_some_and(|node| node.awaited_value.is_some()).into());
+        self.integrity
+            .lost_keys
+            .set(clamp(facts.published.map_or(0, |published| published.lost_keys as u64)));
         match facts.node {
             Some(node) => {
                 self.refresh_raft(node);

@@ -52,6 +52,7 @@ fn run(mut scrubber: Scrubber, node: &NodeHandle, events: &UnboundedSender<Event
         if handle.state().is_stopped {
             return;
         }
+        scrubber.read_board(node.repairs());
         let before = scrubber.report();
         for event in scrubber.poll(handle.now(), applied) {
             // The driver may have ended.
@@ -75,6 +76,9 @@ fn run(mut scrubber: Scrubber, node: &NodeHandle, events: &UnboundedSender<Event
 
 fn log_changes(before: &Report, after: &Report) {
     let repairs = after.repairs;
+    if after.failing_since.is_some() && before.failing_since.is_none() {
+        tracing::error!(episodes = after.episodes, "the volume keeps failing, and should be replaced");
+    }
     if repairs.files > before.repairs.files {
         tracing::info!(
             files = repairs.files - before.repairs.files,

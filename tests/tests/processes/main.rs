@@ -40,6 +40,7 @@ mod operator_users;
 mod range_stream;
 mod restore_options;
 mod scale;
+mod scrub;
 mod snapshot;
 mod snapshot_auth;
 mod stage;

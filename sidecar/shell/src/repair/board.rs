@@ -37,6 +37,8 @@ pub struct Findings {
     pub silent: Vec<MemberId>,
     /// The first current values that are neither repaired nor declared lost.
     pub unrepaired: Vec<ValueId>,
+    /// The count of damage events at the last pass, if that left only lost values and superseded versions.
+    pub beyond_repair: Option<u64>,
     /// The entry whose value a person has given up.
     pub confirmed_entry: Option<Index>,
     /// Whether a person has given up the unrepaired values. The next pass clears it.

@@ -45,6 +45,7 @@ impl Healer {
         let has_work = stats.damaged_files > 0 || lost_keys > 0;
         if !has_work {
             findings.unrepaired.clear();
+            findings.beyond_repair = None;
             findings.are_values_confirmed = false;
         }
         if !has_work || stats.damage_events > self.damage_events || findings.are_values_confirmed {
@@ -67,6 +68,7 @@ impl Healer {
         go_on: impl Fn() -> bool,
     ) -> Healed {
         let is_confirmed = std::mem::take(&mut board.findings().are_values_confirmed);
+        let damage_events = values.stats().damage_events;
         let mut found: Vec<ValueId> =
             view.lost_values(&[]).take_while(|_| go_on()).filter(|id| view.copy_of(id).is_ok()).collect();
         let (mut lost, mut unrepaired, mut has_repaired, mut has_failed) =
@@ -85,6 +87,8 @@ impl Healer {
                 }
             }
         }
+        let is_beyond_repair = has_failed && !has_repaired && unrepaired.is_empty() && go_on();
+        board.findings().beyond_repair = is_beyond_repair.then_some(damage_events);
         board.findings().unrepaired = unrepaired;
         let lost = batches(lost).map(|lost| DeclareLoss { lost, ..DeclareLoss::default() });
         let found = batches(found).map(|found| DeclareLoss { found, ..DeclareLoss::default() });

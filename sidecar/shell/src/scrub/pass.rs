@@ -2,10 +2,9 @@
 
 use outrigger_core::mvcc::View;
 use outrigger_storage::reader::{Marked, WalScan};
-use outrigger_storage::snapshot_store::{Chunks, StoreError};
+use outrigger_storage::snapshot_store::{Chunks, StoreError, ValueScan};
 
 use super::repair::Files;
-use super::values::ValueScan;
 
 const SNAPSHOT_STEP_BYTES: u64 = 1 << 20;
 
@@ -40,11 +39,11 @@ impl Pass {
                         }
                     }
                 }
-                Self::Values(ValueScan::default())
+                Self::Values(ValueScan::new(files.snapshots.store().values()))
             }
             // A snapshot that is newer than the pass is left to the next one, so that a pass ends under any load.
-            Self::Snapshot(..) => Self::Values(ValueScan::default()),
-            Self::Values(scan) => return scan.step(view),
+            Self::Snapshot(..) => Self::Values(ValueScan::new(files.snapshots.store().values())),
+            Self::Values(scan) => return scan.step(files.snapshots.store().values(), view),
         };
         Some(0)
     }

@@ -33,7 +33,7 @@ pub enum Finding {
 pub struct Repairs {
     /// How often a file of this disk was newly found damaged.
     pub damage_events: u64,
-    /// The files that are not durably repaired yet.
+    /// The files that are not durably repaired yet, except those whose only damage is lost values.
     pub damaged_files: u64,
     /// Values that were replaced by an intact copy.
     pub values: u64,
@@ -48,6 +48,8 @@ pub(super) struct Files {
     pub(super) snapshots: Snapshots,
     pub(super) findings: Vec<Finding>,
     pub(super) repairs: Repairs,
+    /// See [`crate::repair::Findings::beyond_repair`].
+    pub(super) beyond_repair: Option<u64>,
     /// The WAL segments and snapshots that were ever found damaged.
     found: u64,
     damaged_snapshot: Option<Marked>,
@@ -80,6 +82,7 @@ impl Files {
             snapshots,
             findings: Vec::new(),
             repairs: Repairs::default(),
+            beyond_repair: None,
             found: 0,
             damaged_snapshot: None,
             before_value_repair: None,
@@ -117,16 +120,19 @@ impl Files {
             marked.filter(|_| values.damaged_files > 0 || self.before_value_repair == marked);
         let awaits_mark = values.damaged_files == 0 && self.before_value_repair.is_some();
         let replaceable = wal.segments as u64 + u64::from(self.damaged_snapshot.is_some());
+        // A file with a lost value stays until that is overwritten and compacted. Nobody should wait for its repair.
+        let is_beyond_repair = self.beyond_repair == Some(values.damage_events);
+        let value_files = if is_beyond_repair { 0 } else { values.damaged_files as u64 };
         self.repairs = Repairs {
-            damage_events: self.found,
-            damaged_files: replaceable + values.damaged_files as u64 + u64::from(awaits_mark),
+            damage_events: self.found + values.damage_events,
+            damaged_files: replaceable + value_files + u64::from(awaits_mark),
             values: values.repairs,
             files: self.found - replaceable,
         };
 
         let mut events = Vec::new();
-        let damage =
-            (self.repairs.damaged_files > 0).then(|| Damage { wal_through: wal.through.unwrap_or_default() });
+        let damage = (replaceable > 0 || self.before_value_repair.is_some())
+            .then(|| Damage { wal_through: wal.through.unwrap_or_default() });
         if std::mem::replace(&mut self.reported, damage) != damage {
             events.push(Event::Damage(damage));
         }
@@ -135,6 +141,9 @@ impl Files {
             Cause { found: self.found, releasable: wal.through.filter(|through| *through <= applied) };
         if replaceable == 0 && !awaits_mark {
             self.request = None;
+        } else if replaceable == 0 && self.request.is_none() {
+            // The snapshot that emptied the value files is probably still being written.
+            self.request = Some(Request { cause, at: now, retry: MIN_RETRY });
         } else if self.is_request_due(now, cause) {
             events.push(Event::SnapshotDue);
         }

@@ -10,6 +10,7 @@ use outrigger_storage::LogReader;
 use super::episodes::Episodes;
 use super::pass::Pass;
 use super::repair::{Files, Finding, Repairs};
+use crate::repair::Board;
 use crate::snapshots::Snapshots;
 
 /// The time from a member's start to its first pass, which leaves the disk to the start.
@@ -160,6 +161,11 @@ impl Scrubber {
         self.next_step = now + share.clamp(least, MAX_PAUSE);
     }
 
+    /// Takes over what the healer has found, so that the report does not count lost values as pending repairs.
+    pub fn read_board(&mut self, board: &Board) {
+        self.files.beyond_repair = board.findings().beyond_repair;
+    }
+
     /// Updates the report, and returns the events that make the node repair its files. Call it about once a second, also
     /// between passes. Does not access the disk.
     pub fn poll(&mut self, now: Duration, applied: Index) -> Vec<Event> {
@@ -191,5 +197,53 @@ impl Scrubber {
 
     const fn is_requested(&self) -> bool {
         self.request > self.report.served_request
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use outrigger_core::log::{Batch, HardState};
+    use outrigger_core::types::{BatchNumber, ClusterId, MemberId};
+    use outrigger_storage::fs::RealFs;
+    use outrigger_storage::snapshot_store::SnapshotStore;
+    use outrigger_storage::{Wal, WalOptions};
+
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(2);
+
+    /// Takes the next step when it is due, and returns the pause after it.
+    fn step(scrubber: &mut Scrubber, load: Load) -> Duration {
+        let now = scrubber.due_at();
+        scrubber.step(now, || Some(View::default()));
+        scrubber.pause(now + STEP, load);
+        assert!(scrubber.poll(now + STEP, Index(0)).is_empty());
+        scrubber.due_at().saturating_sub(now + STEP)
+    }
+
+    #[test]
+    fn a_request_restarts_a_scheduled_pass_at_the_pace_that_the_load_allows() {
+        let dir = tempfile::tempdir().unwrap();
+        let options =
+            WalOptions { segment_size_bytes: 4 << 20, ..WalOptions::new(ClusterId(1), MemberId(1)) };
+        let mut wal = Wal::open(RealFs::shared(), dir.path(), options).unwrap();
+        let batch =
+            Batch { number: BatchNumber(1), hard_state: Some(HardState::default()), ..Batch::default() };
+        wal.writer.append(&[batch]).unwrap();
+        let store = SnapshotStore::new(RealFs::shared(), dir.path(), ClusterId(1));
+        let mut scrubber = Scrubber::new(wal.reader, Snapshots::new(store));
+        assert_eq!((scrubber.due_at(), step(&mut scrubber, Load::Idle)), (FIRST_PASS_AFTER, SCHEDULED_PAUSE));
+
+        scrubber.request(1);
+        assert_eq!(step(&mut scrubber, Load::Idle), Duration::ZERO);
+        assert!(step(&mut scrubber, Load::Busy) >= 19 * STEP);
+        scrubber.request(2);
+        for request in [1, 2] {
+            while scrubber.report().served_request < request {
+                step(&mut scrubber, Load::Idle);
+            }
+            assert_eq!(scrubber.report().last_pass.unwrap().number, request + 1);
+        }
+        assert!(scrubber.due_at() > PASS_EVERY);
     }
 }

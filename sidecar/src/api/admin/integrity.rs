@@ -16,8 +16,8 @@ pub(super) fn status(node: &NodeHandle) -> v1::IntegrityStatus {
         damage_episodes: report.episodes,
         value_repairs: report.repairs.values,
         file_repairs: report.repairs.files,
-        lost_keys: 0,
-        awaited_value_index: None,
+        lost_keys: node.summary().map_or(0, |summary| summary.lost_keys as u64),
+        awaited_value_index: node.status().awaited_value.map(|index| index.0),
         last_scrub: report.last_pass.map(|pass| v1::CompletedScrub {
             ended_ms_ago: millis(node.scrub().now() - pass.ended),
             duration_ms: millis(pass.ended - pass.started),

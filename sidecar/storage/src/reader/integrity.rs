@@ -151,3 +151,6 @@ impl SegmentScan {
         Ok(false)
     }
 }
+
+#[cfg(test)]
+mod tests;

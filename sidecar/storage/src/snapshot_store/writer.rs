@@ -13,7 +13,7 @@ use super::format::{
     CHUNK_HEAD_BYTES, MAX_CHUNK_BYTES, SELF_CONTAINED, WITH_VALUE_FILES, encode_list, put_chunk, put_preface,
     put_trailer,
 };
-use super::{SnapshotId, SnapshotInfo, SnapshotStore, StoreError, ValueList};
+use super::{SnapshotId, SnapshotInfo, SnapshotStore, StoreError, ValueList, ValueLog};
 
 const BUFFER_BYTES: usize = 256 << 10;
 pub(super) const SYNC_EVERY_BYTES: u64 = 8 << 20;
@@ -26,6 +26,8 @@ pub(super) const SYNC_EVERY_BYTES: u64 = 8 << 20;
 pub struct SnapshotWriter {
     fs: Arc<dyn FileSystem>,
     id: SnapshotId,
+    values: Arc<ValueLog>,
+    list: ValueList,
     temporary: PathBuf,
     path: PathBuf,
     file: Arc<dyn File>,
@@ -55,6 +57,8 @@ impl SnapshotWriter {
         let mut writer = Self {
             fs: Arc::clone(&store.fs),
             id,
+            values: Arc::clone(&store.values),
+            list: values.clone(),
             temporary,
             path,
             file,
@@ -122,6 +126,7 @@ impl SnapshotWriter {
         }
         self.fs.rename(&self.temporary, &self.path).naming("rename into place", &self.path)?;
         crate::fs::sync_parent(&*self.fs, &self.path)?;
+        self.values.unpin_replaced(self.id, &self.list);
         Ok(SnapshotInfo { id: self.id, len: self.written, crc })
     }
 

@@ -19,7 +19,7 @@ use super::reads::Reads;
 use super::repair::Links;
 use crate::codec::Fields;
 use crate::fail_point;
-use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode};
+use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode, Uncached};
 
 const PREFIX: &str = "values-";
 /// The extension of a file with a value that only members without repairs could have supplied.
@@ -175,6 +175,13 @@ impl OpenFile {
         };
         this.set_damaged(len.is_none());
         Ok(this)
+    }
+
+    /// Checks what a restart would open. A deleted file stays readable until then.
+    pub(super) fn check_by_name(&self) -> Result<(), StoreError> {
+        let written = self.tail.read().unwrap_or_else(PoisonError::into_inner).start;
+        let file = self.shared.fs.open(&self.path, OpenMode::Read).naming("open", &self.path)?;
+        if written == 0 { Ok(()) } else { check(&Uncached(file), &self.path, self.id, written).map(drop) }
     }
 
     /// Whether a read has failed since the file's values were last moved out.

@@ -13,6 +13,7 @@ mod pins;
 mod prepare;
 mod reads;
 mod repair;
+mod scan;
 mod scratch;
 mod source;
 #[cfg(test)]
@@ -37,6 +38,7 @@ pub use options::{MAX_INLINE_BYTES, ValueOptions};
 use pins::Pins;
 use reads::Reads;
 pub use repair::{NotFetched, Peers};
+pub use scan::ValueScan;
 pub(super) use scratch::Scratch;
 
 /// How much is written before a sync is due. A WAL sync waits for what is queued on the same disk.
@@ -166,6 +168,13 @@ impl ValueLog {
             .take_if(|(prepared, _)| prepared == list);
         files.insert(NO_FILE, Arc::clone(&self.absent.handle));
         Ok(files)
+    }
+
+    /// Releases the files that only an earlier version of this snapshot listed. The new version must be durable.
+    pub(super) fn unpin_replaced(&self, snapshot: SnapshotId, list: &ValueList) {
+        if let Some(files) = self.pinned().get_mut(&snapshot) {
+            files.retain(|id, _| list.0.contains_key(id));
+        }
     }
 
     /// Releases the files of the snapshots before this one, whose mark is durable.

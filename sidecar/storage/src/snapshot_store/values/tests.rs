@@ -1,4 +1,5 @@
 mod repair;
+mod scan;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
