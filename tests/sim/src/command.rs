@@ -11,7 +11,7 @@ use crate::generate::{SEEDS_PER_DATABASE, Shape};
 use crate::input::{BadInput, Many, One, What, asked, make_room};
 use crate::input::{SHRINKING_RUNS, ShapeArgs, chosen};
 use crate::runs::{Plan, Total, note_panics, run, run_seeds};
-use crate::schedule::{DatabaseFault, Kind, Schedule};
+use crate::schedule::{DatabaseFault, Kind, Schedule, ValueFault};
 use crate::shrink::shrink;
 use crate::world::{Outcome, SECOND};
 
@@ -207,7 +207,7 @@ fn replaying(schedule: &Schedule, replicas: Option<u8>) -> String {
 }
 
 fn fault_names() -> Vec<&'static str> {
-    [&Kind::NAMES[..], &DatabaseFault::NAMES].concat()
+    [&Kind::NAMES[..], &ValueFault::NAMES, &DatabaseFault::NAMES].concat()
 }
 
 fn unmet(total: &Total) -> Vec<&'static str> {

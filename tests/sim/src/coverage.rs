@@ -83,15 +83,28 @@ pub const BOUNDARIES: [&str; 17] = [
 ];
 
 /// What happens to value files; every set of runs has to have met each.
-pub const VALUES: [&str; 8] = [
+pub const VALUES: [&str; 21] = [
     "value moved",
     "value file deleted",
     "snapshot requested for garbage",
     "snapshot expanded for a transfer",
     "value file met a full disk",
     "level rose with values in memory",
-    "damaged value file rebuilt",
-    "faulted by a damaged value file",
+    "value file revoked",
+    "value repaired in the background",
+    "value fetched for the applier",
+    "WAL replay blocked",
+    "state replaced",
+    "snapshot installed without some values",
+    "read failed for want of a copy",
+    "watch ended at an unreadable value",
+    "value declared lost",
+    "lost value found",
+    "transaction failed for a lost value",
+    "transaction applied by checksum",
+    "transaction failed by a person",
+    "scrub found a damaged file",
+    "idle cluster damaged",
 ];
 
 /// What happens only while a cluster has two versions; every set of runs has to have met each.

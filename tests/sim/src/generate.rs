@@ -5,6 +5,7 @@
 
 mod database;
 mod learners;
+mod values;
 
 pub use database::{SEEDS_PER_DATABASE, has_database};
 
@@ -86,6 +87,7 @@ pub(crate) fn without_database(seed: u64, shape: Shape) -> Schedule {
     faults.extend(recurring(HUNG_DISK, end_ms, pods, &mut Random::new(seed, OF_HUNG_DISKS)));
     faults.extend(recurring(VALUE_ROT, end_ms, pods, &mut of_values));
     faults.extend(recurring(FAILED_VALUE_CALL, end_ms, pods, &mut of_values));
+    faults.extend(values::faults(seed, end_ms, pods));
     faults.sort_by_key(|fault| fault.at_ms);
     // Drawn apart, so that the other seeds stay as they were.
     let apps = Random::new(seed, OF_APPS).chance(250);

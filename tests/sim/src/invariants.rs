@@ -157,7 +157,7 @@ pub(crate) mod traces {
         Observation::Watched(Watched::Heard {
             stream: StreamId(stream),
             about: vec![1],
-            pairs: crate::observation::EventPairs::of(&response),
+            pairs: crate::observation::EventPairs::of(&response).unwrap(),
             response,
             published: Revision(5),
         })

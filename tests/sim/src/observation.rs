@@ -7,6 +7,7 @@ use outrigger_core::auth::AuthRecord;
 use outrigger_core::log::HardState;
 use outrigger_core::mvcc::{Command, Event, KeyValue, KvRefusal, Pair};
 use outrigger_core::types::{ClusterId, Index, LeaseId, MemberId, Revision, Term};
+use outrigger_core::values::Unreadable;
 use outrigger_core::watch::{Create, Response, StreamId};
 
 /// A fact about a run.
@@ -326,18 +327,18 @@ pub struct EventPairs {
 
 impl EventPairs {
     /// Reads the pairs of all events of a response, without blocking where that is possible.
-    #[must_use]
-    pub fn of(response: &Response) -> Vec<Self> {
-        let Response::Events(heard) = response else { return Vec::new() };
+    ///
+    /// # Errors
+    /// When no member supplies a value.
+    pub fn of(response: &Response) -> Result<Vec<Self>, Unreadable> {
+        let Response::Events(heard) = response else { return Ok(Vec::new()) };
         let read = |pair: Pair<'_>| {
             let _is_loaded = pair.try_load();
-            pair.to_key_value().unwrap_or_default()
+            pair.to_key_value()
         };
-        heard
-            .events
-            .iter()
-            .map(Event::pairs)
-            .map(|(kv, prev_kv)| Self { kv: read(kv), prev_kv: prev_kv.map(read) })
+        let pairs = heard.events.iter().map(Event::pairs);
+        pairs
+            .map(|(kv, prev_kv)| Ok(Self { kv: read(kv)?, prev_kv: prev_kv.map(read).transpose()? }))
             .collect()
     }
 }

@@ -4,12 +4,14 @@
 
 mod database;
 mod validate;
+mod values;
 
 use serde::{Deserialize, Serialize};
 
 pub use database::{Container, DatabaseFault, Target};
 pub use outrigger_storage::testing::ValueCall;
 pub use validate::{REPLICAS, SECONDS};
+pub use values::ValueFault;
 
 /// In a run with learners, this pod is the first learner, and only the pods before it can be voters.
 pub const FIRST_LEARNER: u8 = 3;
@@ -137,7 +139,7 @@ pub enum Kind {
     SlowApplier { pod: u8, ms: u32 },
     /// The state counts as having used up its quota.
     UsedUpQuota { pod: u8, ms: u32 },
-    /// A bit of a stored value flips, and the process keeps running.
+    /// A few stored values are damaged, and the process keeps running.
     ValueRot { pod: u8 },
     /// The next such call to a value file fails, in this process or a later one; with `power`, a power cut follows.
     FailedValueCall {
@@ -146,6 +148,8 @@ pub enum Kind {
         call: ValueCall,
         power: bool,
     },
+    /// Damage to value files.
+    Values(ValueFault),
     /// An edit or a fault in a run with a database.
     Database(DatabaseFault),
 }
@@ -205,6 +209,7 @@ impl Kind {
             Self::UsedUpQuota { .. } => "used-up quota",
             Self::ValueRot { .. } => "bit rot in a value",
             Self::FailedValueCall { .. } => "failed call to a value file",
+            Self::Values(fault) => fault.name(),
             Self::Database(fault) => fault.name(),
         }
     }
@@ -225,6 +230,7 @@ impl Kind {
             | Self::FailedSync { pod }
             | Self::FailedRead { pod }
             | Self::FailedValueCall { pod, .. }
+            | Self::Values(ValueFault::HungReads { pod, .. })
             | Self::ClockDrift { pod, .. }
             | Self::SlowApplier { pod, .. }
             | Self::UsedUpQuota { pod, .. } => Some(*pod),
@@ -250,12 +256,13 @@ impl Kind {
             | Self::FalseAlarm { .. }
             | Self::OperatorCrash
             | Self::ForgetRegister
+            | Self::Values(_)
             | Self::Database(_)
             | Self::Roll => None,
         }
     }
 
-    /// All names but those of [`DatabaseFault`], to check that a set of runs has met each.
+    /// All names but those of [`ValueFault`] and [`DatabaseFault`], to check that a set of runs has met each.
     pub const NAMES: [&'static str; 36] = [
         "kill",
         "power cut",

@@ -30,6 +30,7 @@ mod pods;
 mod probes;
 mod process;
 mod recoveries;
+mod repair;
 mod replay;
 mod report;
 mod restores;
@@ -130,6 +131,7 @@ pub struct World {
     /// Set from a disaster on.
     expected: Option<disaster::Expected>,
     nemesis: nemesis::Nemesis,
+    damage: repair::ValueDamage,
     probes: probes::Probes,
     /// By cluster, as an abandoned one has terms and indexes of its own; id 0 holds what is checked across clusters.
     invariants: BTreeMap<ClusterId, Vec<Box<dyn Invariant>>>,
@@ -201,6 +203,7 @@ impl World {
             recoveries: recoveries::Recoveries::default(),
             expected: None,
             nemesis: nemesis::Nemesis::default(),
+            damage: repair::ValueDamage::new(seed),
             probes: probes::Probes::default(),
             invariants: BTreeMap::from([(ClusterId(0), invariants::all())]),
             violation: None,
@@ -296,6 +299,8 @@ impl World {
         match happening {
             Happening::Fault(fault) => self.fault(fault),
             Happening::FaultEnds(fault) => self.fault_ends(fault),
+            Happening::Scenario(_) if self.nemesis.is_over => {}
+            Happening::Scenario(step) => self.scenario_step(step),
             Happening::Client(client) => self.client_acts(client),
             Happening::ClientGivesUp(client, call) => self.call_lost(client, call),
             Happening::ClientCall(client, call) => self.call_arrives(client, call),

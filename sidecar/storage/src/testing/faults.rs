@@ -32,6 +32,8 @@ pub struct Faults {
     pub failing_value_call: Option<ValueCall>,
     /// Reads of files that were opened under a name with this prefix block, and non-blocking ones fail.
     pub hung_reads: Option<&'static str>,
+    /// Reads of value files fail as hung ones do after their timeout, for a caller without threads.
+    pub value_reads_time_out: bool,
     /// `sync_all` blocks.
     pub hung_syncs: bool,
 }
@@ -68,6 +70,8 @@ pub struct Counts {
     pub failed_value_calls: u64,
     /// Blocking reads that hit a range of [`SimFs::fail_reads`].
     pub unreadable: u64,
+    /// Reads that [`Faults::value_reads_time_out`] failed.
+    pub timed_out: u64,
     /// Calls that exceeded the capacity.
     pub full: u64,
     /// Those of them that wrote to a value file.
@@ -175,6 +179,10 @@ impl State {
     }
 
     pub(super) fn check_read(&mut self, path: &Path) -> io::Result<()> {
+        if self.faults.value_reads_time_out && is_value_file(path) {
+            self.counts.timed_out += 1;
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         self.check_value_call(path, ValueCall::Read)?;
         let fails = self.faults.failing_read && !is_value_file(path);
         self.faults.failing_read &= !fails;

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::{DatabaseFault, FIRST_LEARNER, Kind, MOST_LEARNERS, Schedule, Target};
+use super::{DatabaseFault, FIRST_LEARNER, Kind, MOST_LEARNERS, Schedule, Target, ValueFault};
 
 /// Sizes of a cluster.
 pub const REPLICAS: [u8; 4] = [1, 3, 5, 7];
@@ -101,6 +101,9 @@ impl Kind {
             | Self::FailedValueCall { pod: at, .. }
             | Self::Rot { pod: at }
             | Self::ValueRot { pod: at }
+            | Self::Values(
+                ValueFault::LostFile { pod: at, .. } | ValueFault::TruncatedFile { pod: at, .. },
+            )
             | Self::MisplacedWrite { pod: at }
             | Self::Snapshot { pod: at }
             | Self::Move { pod: at }
@@ -108,6 +111,7 @@ impl Kind {
             Self::Pause { pod: at, ms }
             | Self::SlowDisk { pod: at, ms, .. }
             | Self::HungDisk { pod: at, ms }
+            | Self::Values(ValueFault::HungReads { pod: at, ms })
             | Self::FullDisk { pod: at, ms }
             | Self::SlowApplier { pod: at, ms }
             | Self::UsedUpQuota { pod: at, ms } => pod(at).and_then(|()| duration(ms)),
@@ -150,7 +154,11 @@ impl Kind {
                 Err("the run has a database: edit its template instead".to_owned())
             }
             Self::Database(fault) => fault.validate(),
-            Self::PowerCutAll | Self::OperatorCrash | Self::ForgetRegister | Self::Roll => Ok(()),
+            Self::Values(ValueFault::Scattered | ValueFault::LastCopy | ValueFault::NoCopy)
+            | Self::PowerCutAll
+            | Self::OperatorCrash
+            | Self::ForgetRegister
+            | Self::Roll => Ok(()),
         }
     }
 }

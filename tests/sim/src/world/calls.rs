@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use outrigger_core::mvcc::{
-    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, KvOp, LeaseGrant,
-    LeaseRevoke, Put, Range, Txn, TxnOp, TxnOperation, View,
+    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, KvOp, KvRefusal,
+    LeaseGrant, LeaseRevoke, Put, Range, Txn, TxnOp, TxnOperation, View,
 };
 use outrigger_core::types::{LeaseId, Revision};
 
@@ -60,6 +60,7 @@ fn other(draw: u64) -> KvOp {
     let key = Bytes::from(format!("o{which}"));
     let all = KeyRange { key: Bytes::from_static(b"o2"), end: Bytes::from_static(b"o5") };
     let put = Put { key: key.clone(), value: bytes_of(ValueId(draw)), ..Put::default() };
+    let needs_value = draw >= 1 << 15;
     match kind {
         0 => KvOp::LeaseGrant(LeaseGrant { id: lease, ttl_seconds: 2 + which as i64 }),
         1 => KvOp::LeaseRevoke(LeaseRevoke { id: lease }),
@@ -67,12 +68,17 @@ fn other(draw: u64) -> KvOp {
         3 => KvOp::DeleteRange(DeleteRange { range: all, prev_kv: true }),
         // In the build that has one more feature level, these need it.
         4 if which == 7 => KvOp::Put(Put { key: Bytes::from_static(b"next-level/o"), ..put }),
+        4 if needs_value => KvOp::Put(Put { key, ignore_value: true, ..Put::default() }),
         4 => KvOp::Put(put),
         _ => KvOp::Txn(Txn {
             compare: vec![Compare {
                 range: KeyRange { key, end: Bytes::new() },
                 result: CompareResult::Greater as i32,
-                target: Some(CompareTarget::Version(1)),
+                target: Some(if needs_value {
+                    CompareTarget::Value(put.value.clone())
+                } else {
+                    CompareTarget::Version(1)
+                }),
             }],
             success: vec![TxnOperation {
                 op: Some(TxnOp::DeleteRange(DeleteRange { range: all, prev_kv: false })),
@@ -83,26 +89,28 @@ fn other(draw: u64) -> KvOp {
 }
 
 /// Whether the two keys of [`What::Pair`] hold the same, or are both absent.
-pub(super) fn is_paired(view: &View) -> bool {
+pub(super) fn is_paired(view: &View) -> Result<bool, KvRefusal> {
     let range = KeyRange { key: Bytes::from_static(b"p"), end: Bytes::from_static(b"q") };
-    let Ok(found) = view.range(&Range { range, ..Range::default() }) else { return false };
-    match &found.kvs[..] {
+    Ok(match &view.range(&Range { range, ..Range::default() })?.kvs[..] {
         [] => true,
         [one, two] => one.value == two.value && one.mod_revision == two.mod_revision,
         _ => false,
-    }
+    })
 }
 
 /// What a key holds.
-pub(super) fn read(view: &View, key: usize) -> Option<Stored> {
-    let found = view.range(&Range { range: range(key), ..Range::default() }).ok()?;
-    let kv = found.kvs.first()?;
-    Some(Stored { value: ValueId::from_bytes(&kv.value)?, mod_revision: Revision(kv.mod_revision) })
+pub(super) fn read(view: &View, key: usize) -> Result<Option<Stored>, KvRefusal> {
+    let found = view.range(&Range { range: range(key), ..Range::default() })?;
+    // Nobody writes the value 0, so wrong bytes break linearizability.
+    Ok(found.kvs.first().map(|kv| Stored {
+        value: ValueId::from_bytes(&kv.value).unwrap_or(ValueId(0)),
+        mod_revision: Revision(kv.mod_revision),
+    }))
 }
 
 /// What all keys hold.
 pub(super) fn stored(view: &View) -> impl Iterator<Item = (KeyId, Stored)> + '_ {
-    (0..KEYS).filter_map(|key| Some((KeyId(key as u32), read(view, key)?)))
+    (0..KEYS).filter_map(|key| Some((KeyId(key as u32), read(view, key).ok()??)))
 }
 
 fn put(key: usize, value: ValueId) -> Put {
@@ -173,7 +181,7 @@ mod tests {
             (vec![half.clone()], false),
             (vec![one, half], false),
         ] {
-            assert_eq!(is_paired(&applied(&commands)), whole, "{commands:?}");
+            assert_eq!(is_paired(&applied(&commands)), Ok(whole), "{commands:?}");
         }
     }
 
@@ -190,8 +198,8 @@ mod tests {
             leased += found.kvs.iter().filter(|kv| kv.lease != 0).count();
         }
         let view = space.view();
-        assert_eq!(read(&view, 0).map(|stored| stored.value), Some(ValueId(1)));
-        assert!(is_paired(&view));
+        assert_eq!(read(&view, 0).unwrap().map(|stored| stored.value), Some(ValueId(1)));
+        assert!(is_paired(&view).unwrap());
         assert!(leased > 0);
     }
 }

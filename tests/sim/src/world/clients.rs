@@ -9,13 +9,13 @@ use outrigger_core::applier::Output;
 use outrigger_core::auth::AuthRefusal;
 use outrigger_core::error::Refusal;
 use outrigger_core::lease::LeaseRequest;
-use outrigger_core::mvcc::{Command, KvRefusal, OpAnswer, View};
+use outrigger_core::mvcc::{Command, KvRefusal, OpAnswer};
 use outrigger_core::types::{LeaseId, Revision};
 
 use super::calls::{DELETED_KEY, KEYS, LEASES, What, command, is_paired, read};
 use super::end::Ending;
 use super::event::{Happening, Input};
-use super::process::{Life, NodeInput, Process};
+use super::process::{Life, NodeInput, Process, Running};
 use super::streams::CLIENTS;
 use super::{MS, SECOND, Time, World, apps, users};
 use crate::history::{Call, KeyId, Operation, Outcome, ValueId};
@@ -296,9 +296,10 @@ impl World {
         &mut self,
         pod: u8,
         (client, number): (usize, u64),
-        view: &View,
+        running: &Running,
         outcome: Result<(), Refusal>,
     ) {
+        let view = &running.view;
         if client == apps::CALLER && outcome.is_ok() {
             return self.app_read_indexed(pod, number, view.app_log());
         }
@@ -307,16 +308,23 @@ impl World {
             self.answer(pod, client, number, refused(&refusal));
             return;
         }
-        if matches!(what, What::ReadPair) && !is_paired(view) {
+        let is_whole = if matches!(what, What::ReadPair) { is_paired(view) } else { Ok(true) };
+        if is_whole == Ok(false) {
             let at = view.revision();
             self.broken(
                 "a transaction is whole",
                 format!("orders-{pod} showed half of one at revision {at}"),
             );
         }
-        let stored = read(view, key);
-        let revision = view.revision();
-        self.answer(pod, client, number, Outcome::Read { stored, revision });
+        let outcome = match is_whole.and_then(|_| read(view, key)) {
+            Ok(stored) => Outcome::Read { stored, revision: view.revision() },
+            Err(KvRefusal::Unreadable(error)) => {
+                self.see_failed_read(running, &error);
+                Outcome::Failed
+            }
+            Err(refusal) => return self.broken("a good read is served", format!("refused: {refusal:?}")),
+        };
+        self.answer(pod, client, number, outcome);
     }
 
     /// Sends an answer to the client; if it is lost, the client waits until it gives up.

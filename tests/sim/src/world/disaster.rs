@@ -52,7 +52,9 @@ impl World {
         world.queue.retain(|scheduled| !matches!(scheduled.happening, Happening::Watcher(_)));
         world.run_until(u64::from(BEFORE) * SECOND);
         world.heal();
+        world.cure_lost_key();
         world.wait_for_rest();
+        world.check_repairs();
         if let (None, Founding::Latched(old)) = (&world.violation, world.operator.register.clone()) {
             world.disaster(old, &mut Random::new(seed, PURPOSE));
         }
@@ -96,7 +98,7 @@ impl World {
         let writes = self.clients.history.iter().filter(is_lasting).copied().collect();
         self.run_until(self.now + 2 * SECOND);
         let running = self.process(0).and_then(|process| process.running());
-        let view = running.and_then(|running| running.values.inspect(|| in_memory(&running.view)).ok());
+        let view = running.map(|running| running.values.inspect(|| in_memory(&running.view)));
         self.recoveries.files.extend(view.map(|view| (restores::FILE, view)));
         self.expected = Some(Expected { old, writes, is_checked: false });
         for invariants in self.invariants.values_mut() {
@@ -219,8 +221,7 @@ impl World {
         if running.cluster == expected.old || std::mem::replace(&mut expected.is_checked, true) {
             return;
         }
-        let state: HashMap<_, _> =
-            running.values.inspect(|| stored(&running.view).collect()).unwrap_or_default();
+        let state: HashMap<_, _> = running.values.inspect(|| stored(&running.view).collect());
         if let Err(lost) = acknowledged::check(&expected.writes, &state) {
             return self.broken("a recovered cluster is not empty", lost.to_string());
         }

@@ -71,7 +71,8 @@ impl World {
                 }
             }
             Ending::Crash(boundary) => {
-                let is_damaged = boundary == boundary::DAMAGED_VALUE && self.has_rotten(pod);
+                let is_damaged = [boundary::DAMAGED_VALUE, boundary::READING_VALUE].contains(&boundary)
+                    && self.had_value_damage(pod);
                 if !is_damaged && !process.disk.counts().has_failed_since(&process.counted) {
                     self.broken("a process ends for a reason", format!("orders-{pod}: {boundary}"));
                 }

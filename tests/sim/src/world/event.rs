@@ -13,7 +13,7 @@ use outrigger_core::types::{Boot, ClusterId, FetchId, Index, MemberId, Term};
 use super::Time;
 use super::clients::Asked;
 use super::operator::OperatorEvent;
-use super::watches;
+use super::{repair, watches};
 
 /// A process: its pod, and a number that no other start has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +26,7 @@ pub(super) struct At {
 pub(super) enum Happening {
     Fault(usize),
     FaultEnds(usize),
+    Scenario(repair::Step),
     Client(usize),
     /// A client has waited long enough for the answer to a call.
     ClientGivesUp(usize, u64),
@@ -78,6 +79,8 @@ pub(super) enum Input {
     /// The log has nothing to write, and prepares segments.
     LogIdle,
     ApplyDone,
+    /// A blocked applier tries again.
+    RetryApply,
     /// Applied entries are reported to the node.
     ApplyTold,
     SnapshotWritten,
@@ -162,6 +165,7 @@ impl Happening {
             Self::Apps => of(11, 0),
             Self::Users => of(12, 0),
             Self::Database => of(13, 0),
+            Self::Scenario(_) => of(14, 0),
             Self::Process(process, input) => of(9, at(process)) ^ input.digest().rotate_left(17),
         }
     }
@@ -199,6 +203,7 @@ impl Input {
             Self::WatchTurn => 26,
             Self::LeasesRead(_) => 27,
             Self::KeepValues { .. } => 28,
+            Self::RetryApply => 29,
         }
     }
 }

@@ -44,7 +44,9 @@ impl World {
         self.clients.hurry(&self.operator.pods());
         self.watchers.calm();
         self.wait_for_answers("a healed cluster serves", &[]);
+        self.cure_lost_key();
         self.wait_until_settled(committed);
+        self.check_repairs();
         if self.check_lasting_fault() {
             self.run_until(self.now + GRACE);
             self.wait_until_settled(committed);
@@ -63,6 +65,7 @@ impl World {
         self.check_states();
         self.check_watchers();
         self.check_value_files();
+        self.check_idle_repairs();
     }
 
     /// Waits until every watching client was told that it has everything.
@@ -186,7 +189,7 @@ impl World {
             .pods()
             .into_iter()
             .filter_map(|pod| Some((pod, self.process(pod)?.running()?)))
-            .filter_map(|(pod, running)| Some((pod, running.view_index, digest_of_state(running).ok()?)))
+            .map(|(pod, running)| (pod, running.view_index, digest_of_state(running)))
             .collect();
         let is_one = states
             .windows(2)
@@ -249,7 +252,7 @@ impl World {
             self.pods.iter().filter_map(|pod| pod.process.as_ref()).filter_map(|process| process.running());
         let Some(newest) = nodes.max_by_key(|running| running.view_index) else { return };
         let final_state: HashMap<KeyId, Stored> =
-            newest.values.inspect(|| super::calls::stored(&newest.view).collect()).unwrap_or_default();
+            newest.values.inspect(|| super::calls::stored(&newest.view).collect());
         if let Err(lost) = acknowledged::check(&self.clients.history, &final_state) {
             self.broken("every acknowledged write is there", lost.to_string());
         }

@@ -8,11 +8,7 @@ use std::path::PathBuf;
 use outrigger_core::types::{ClusterId, MemberId};
 use outrigger_plan::founding::Founding;
 use outrigger_storage::identity::DataDir;
-use outrigger_storage::snapshot_store::snapshot_dir;
 
-use super::process::Life;
-use super::value_checks::{value_file, value_files};
-use super::values::Keeper;
 use super::{SECOND, Time, World, pods};
 use crate::disk::{Damage, SimDisk};
 use crate::random::Random;
@@ -39,8 +35,8 @@ impl World {
     ///
     /// It may if a majority of every set of voters, present or next, keeps its disks. Before there is a cluster, it may if the
     /// last loss was a while ago.
-    fn may_lose(&self, pod: u8) -> bool {
-        if self.pod(pod).is_none_or(|pod| !pod.wanted) {
+    fn may_lose(&mut self, pod: u8) -> bool {
+        if self.pod(pod).is_none_or(|pod| !pod.wanted) || self.is_guardian(pod) {
             return false;
         }
         let latched = match self.operator.register {
@@ -109,33 +105,5 @@ impl World {
         self.nemesis.rotten.entry(volume).or_default().insert(path);
         self.nemesis.last_loss = Some(self.now);
         self.crash(pod, false)
-    }
-
-    /// Flips a bit of a stored value. The member learns of it only when it reads that value.
-    pub(super) fn damage_value(&mut self, pod: u8) -> bool {
-        if !matches!(self.operator.register, Founding::Latched(_)) || !self.may_lose(pod) {
-            return false;
-        }
-        let volume = self.disk_number(pod);
-        let life = self.pod_mut(pod).and_then(|pod| pod.process.as_mut()).map(|process| &mut process.life);
-        let Some(Life::Member(running)) = life else { return false };
-        let stored: Vec<_> = running.view.stored_values().map(|value| (value.file, value.extent)).collect();
-        let Keeper { disk, random, .. } = &mut running.values;
-        let Some(&(file, extent)) = random.pick(&stored) else { return false };
-        let (path, offset) = (value_file(file), random.within(extent.offset.into(), extent.end()));
-        if !disk.flip(&path, offset as usize, random.below(8) as u8) {
-            return false;
-        }
-        // The member renames the file when it finds the damage.
-        self.nemesis.rotten.entry(volume).or_default().extend([path.with_extension("damaged"), path]);
-        self.nemesis.last_loss = Some(self.now);
-        true
-    }
-
-    /// Whether any disk has a damaged value file.
-    pub(super) fn has_damaged_values(&self) -> bool {
-        let dir = snapshot_dir(&pods::data_dir());
-        let mut disks = self.pods.iter().map(|pod| &pod.volume.disk);
-        disks.any(|disk| value_files(disk).iter().any(|name| disk.is_damaged(&dir.join(name))))
     }
 }

@@ -15,7 +15,7 @@ use super::streams::{HOSTS, Lossy};
 use super::{MS, SECOND, Time, World, pods};
 use crate::disk::Damage;
 use crate::random::Random;
-use crate::schedule::Kind;
+use crate::schedule::{Kind, ValueCall, ValueFault};
 
 #[derive(Debug, Default)]
 pub(super) struct Nemesis {
@@ -81,6 +81,7 @@ impl World {
         self.coverage.add("value file met a full disk", now.full_for_values - before.full_for_values);
         for (name, is_felt) in [
             ("full disk", now.full > before.full),
+            ("hung reads", now.timed_out > before.timed_out),
             ("failed sync", now.failed_syncs > before.failed_syncs),
             ("failed read", now.failed_reads > before.failed_reads),
             ("failed call to a value file", now.failed_value_calls > before.failed_value_calls),
@@ -117,7 +118,10 @@ impl World {
                 let bit = chance.below(8) as u8;
                 Some((path, offset, Damage::Flip(bit)))
             }),
-            Kind::ValueRot { pod } => self.damage_value(pod),
+            Kind::ValueRot { pod } => self.damage_some_values(pod),
+            Kind::Values(of_values) => self.value_fault(fault, of_values),
+            // For that moment, a value would have no readable copy.
+            Kind::FailedValueCall { pod, call: ValueCall::Read, .. } if self.is_guardian(pod) => false,
             Kind::MisplacedWrite { pod } => self.damage(pod, |disk, chance| {
                 let (path, offset, found) = pods::misplaced_block(disk, chance)?;
                 Some((path, offset, Damage::Holds(found)))
@@ -211,11 +215,12 @@ impl World {
     #[allow(clippy::wildcard_enum_match_arm, reason = "its caller has named the kinds that come here")]
     fn of_the_cluster(&mut self, kind: &Kind) -> bool {
         match kind {
-            // Damage that nobody has noticed yet could end up on a majority.
-            Kind::Scale { replicas } if *replicas < self.operator.replicas && self.has_damaged_values() => {
-                return false;
-            }
+            // The operator cannot wait for damage that nobody has noticed yet.
+            Kind::Scale { replicas } if self.is_guardian(*replicas) => return false,
             Kind::Scale { replicas } => {
+                if self.operator.replicas == 1 {
+                    self.damage.grown_at = Some(self.now);
+                }
                 return std::mem::replace(&mut self.operator.replicas, *replicas) != *replicas;
             }
             Kind::ScaleLearners { learners } => {
@@ -244,7 +249,7 @@ impl World {
 
     /// Carries out a fault that ends by itself, at a time that is set here.
     #[allow(clippy::wildcard_enum_match_arm, reason = "its caller has named the kinds that come here")]
-    fn for_a_while(&mut self, kind: &Kind) -> bool {
+    pub(super) fn for_a_while(&mut self, kind: &Kind) -> bool {
         let now = self.now;
         let until = |ms: &u32| now + u64::from(*ms) * MS;
         match kind {
@@ -303,13 +308,20 @@ impl World {
     }
 
     pub(super) fn fault_ends(&mut self, fault: usize) {
-        let Some(&Kind::FullDisk { pod, .. }) = self.schedule.faults.get(fault).map(|fault| &fault.kind)
+        let Some(kind @ (Kind::FullDisk { pod, .. } | Kind::Values(ValueFault::HungReads { pod, .. }))) =
+            self.schedule.faults.get(fault).map(|fault| fault.kind.clone())
         else {
             return;
         };
         self.feel_disk(pod);
         if let Some(there) = self.pod(pod) {
-            there.volume.disk.with_faults(|faults| faults.capacity = None);
+            there.volume.disk.with_faults(|faults| {
+                if matches!(kind, Kind::FullDisk { .. }) {
+                    faults.capacity = None;
+                } else {
+                    faults.value_reads_time_out = false;
+                }
+            });
         }
     }
 
@@ -368,6 +380,7 @@ impl World {
                 faults.stop_at = None;
                 faults.failing_sync = false;
                 faults.failing_read = false;
+                faults.value_reads_time_out = false;
                 faults.failing_value_call = None;
                 faults.capacity = None;
             });

@@ -9,7 +9,7 @@ use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 
 use super::event::At;
 use super::process::{Running, SEGMENT_BYTES, digest};
-use super::values::ValueFailure;
+
 use super::{World, learners};
 use crate::observation::{Holds, Line, LogChange, Observation};
 
@@ -168,10 +168,9 @@ impl World {
     pub(super) fn see_state(&mut self, running: &Running) {
         let (member, index) = (running.own.id, running.view_index);
         if index.0 > 0 {
-            let digest = match digest_of_state(running) {
-                Ok(digest) => digest,
-                Err(failure) => return self.see_unreadable(running.values.pod, &failure),
-            };
+            self.compare_with_replay(running);
+            self.check_stored_values(running);
+            let digest = digest_of_state(running);
             if !self.known.compared.insert((running.cluster, index)) {
                 self.coverage.note("states compared");
             }
@@ -182,6 +181,8 @@ impl World {
     pub(super) fn see_applied(&mut self, running: &Running) {
         if running.view_index.0.is_multiple_of(COMPARE_EVERY) {
             self.see_state(running);
+        } else {
+            self.compare_with_replay(running);
         }
     }
 
@@ -189,7 +190,7 @@ impl World {
     ///
     /// So members that got their entries in different batches can be compared there.
     pub(super) fn batches(&mut self, items: Vec<ApplyItem>) -> Vec<Vec<ApplyItem>> {
-        if self.chance.chance(200) {
+        if items.is_empty() || self.chance.chance(200) {
             return vec![items];
         }
         let mut batches = vec![Vec::new()];
@@ -240,9 +241,9 @@ pub(super) fn change_of(batch: &Batch) -> LogChange {
 /// A digest of all that a snapshot of this state has to carry: key space, membership, applied proposals.
 ///
 /// The proposals come from the applier: a snapshot's header may lack them by mistake.
-pub(super) fn digest_of_state(running: &Running) -> Result<u64, ValueFailure> {
+pub(super) fn digest_of_state(running: &Running) -> u64 {
     let beside = digest(&running.applier.header().encode()) ^ digest(&running.applier.windows()) << 16;
-    running.values.inspect(|| KeySpace::digest(&running.view).rotate_left(32) ^ beside)
+    KeySpace::digest(&running.view).rotate_left(32) ^ beside
 }
 
 fn digest_of(item: &ApplyItem) -> u64 {

@@ -26,7 +26,7 @@ use outrigger_text::error_chain;
 
 use super::end::{Ending, boundary};
 use super::event::{At, Happening, Input, Stream};
-use super::value_checks::value_files;
+use super::repair::Repairs;
 use super::values::Keeper;
 use super::watches::Watching;
 use super::{ELECTION_TICKS, MS, SECOND, Time, World};
@@ -138,6 +138,7 @@ pub(super) struct Running {
     pub(super) is_snapshot_due: bool,
     pub(super) watching: Watching,
     pub(super) values: Keeper,
+    pub(super) repairs: Repairs,
 }
 
 /// The log thread: batches that are queued, and those on their way to the disk.
@@ -242,16 +243,15 @@ impl World {
         };
         let options = process.options(cluster);
         let values = Keeper::new(self, process, snapshot_every_bytes);
-        let had_damage = value_files(&process.disk).iter().any(|name| name.ends_with(".damaged"));
         match recovery::recover(
             process.disk.shared(),
             &super::pods::data_dir(),
             options,
-            config,
+            config.clone(),
             values.options,
         ) {
             Ok(recovered) => {
-                self.coverage.add("damaged value file rebuilt", had_damage.into());
+                process.disk.undisturbed(|_| self.replay_recovered(&recovered, config));
                 self.run_node(process, own, recovered, values)
             }
             Err(error) if error.is_of_the_disk() => Ending::Crash(boundary::RECOVERY),
@@ -265,7 +265,6 @@ impl World {
     fn faulted(&mut self, process: &mut Process, error: &RecoveryError) -> Ending {
         let (kind, text) = (fault::of_recovery(error), error_chain(error));
         self.coverage.note("faulted disk");
-        self.coverage.add("faulted by a damaged value file", text.contains("value file").into());
         self.tell(Some(process.at), || format!("faulted: {kind:?}: {text}"), 1);
         if !self.has_rotten(process.at.pod) {
             self.broken("a crash leaves a log that opens", format!("orders-{}: {text}", process.at.pod));
@@ -281,7 +280,7 @@ impl World {
         recovered: Recovered,
         values: Keeper,
     ) -> Ending {
-        let Recovered { mut node, applier, writer, reader, store, seeds, report, log, .. } = recovered;
+        let Recovered { mut node, applier, unblocker, writer, reader, store, seeds, report, log } = recovered;
         self.coverage.note("recovered from disk");
         if self.pod(process.at.pod).is_some_and(|pod| pod.volume.has_diverged) {
             let what = format!("orders-{} runs a node again", process.at.pod);
@@ -307,14 +306,16 @@ impl World {
         let waiting = Waiting::new(before_first, Deadlines::new(REQUEST_TICKS));
         let node_loop = NodeLoop::new(node, waiting);
         let published = applier.view().revision();
-        let mut running = Running {
+        let snapshots = Snapshots::new(store);
+        let running = Running {
+            repairs: Repairs::new(self, process.at, unblocker, &reader, &snapshots),
             own,
             cluster,
             view: applier.view(),
             view_index: applier.applied(),
             applier,
             reader,
-            snapshots: Snapshots::new(store),
+            snapshots,
             writer,
             log: LogQueue::default(),
             apply: VecDeque::new(),
@@ -337,6 +338,15 @@ impl World {
             values,
             node_loop,
         };
+        self.start_member(process, running)
+    }
+
+    fn start_member(&mut self, process: &mut Process, mut running: Running) -> Ending {
+        running.repairs.network().publish(&running.view, running.view_index);
+        if running.applier.blocked().is_some() {
+            self.coverage.note("WAL replay blocked");
+            self.retry_apply_after(process.at, &mut running.repairs, 0);
+        }
         self.keep_values_later(process.at, &mut running);
         self.see_recovered_level(&running);
         self.replay_from(&running);

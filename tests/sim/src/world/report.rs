@@ -6,7 +6,7 @@ use std::time::Duration;
 use outrigger_core::status::{MemberStatus, NodeStatus, Role};
 use outrigger_core::types as core;
 use outrigger_plan::facts::{
-    Configuration, FaultKind, MemberPhase, Peer, Progress, RaftRole, Report, Roster, RosterRole,
+    Configuration, FaultKind, Integrity, MemberPhase, Peer, Progress, RaftRole, Report, Roster, RosterRole,
 };
 use outrigger_plan::ids::{ClusterId, ConfigurationIndex, Index, MemberId, Term};
 use outrigger_storage::identity::{self, Fault};
@@ -26,7 +26,15 @@ impl World {
         report.staged = process.dir.staged().map(super::restores::report);
         report.previous = self.recoveries.previous(pod);
         if let Life::Member(running) = &process.life {
-            of_node(&mut report, &running.node().status());
+            let status = running.node().status();
+            of_node(&mut report, &status);
+            // Damage is so frequent here that every volume would count as failing, so that is not reported.
+            report.integrity = Some(Integrity {
+                damaged_files: running.repairs.scrubber.report().repairs.damaged_files,
+                awaited_value: status.awaited_value.map(|index| Index(index.0)),
+                lost_keys: running.view.lost_count() as u64,
+                ..Integrity::default()
+            });
         }
         Some(report)
     }

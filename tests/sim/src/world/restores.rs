@@ -5,6 +5,7 @@
 use outrigger_core::mvcc::{Content, KeyRange, Range, Version, View};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::MemberId;
+use outrigger_core::values::ValueId;
 use outrigger_plan::facts::{self, Restore};
 use outrigger_plan::founding::Founding;
 use outrigger_plan::ids;
@@ -92,15 +93,27 @@ impl World {
         }
         let holds = |key: &str| {
             let range = KeyRange { key: key.to_owned().into(), ..KeyRange::default() };
-            let found = running.view.range(&Range { range, ..Range::default() });
-            found.is_ok_and(|found| found.kvs.first().is_some_and(|kv| kv.value == key.as_bytes()))
+            let read = |keys_only| {
+                running
+                    .view
+                    .range(&Range { range: range.clone(), keys_only, ..Range::default() })
+                    .ok()?
+                    .kvs
+                    .pop()
+            };
+            let Some(kv) = read(true) else { return false };
+            // Reading a stored value would start its repair.
+            match running.view.live_value(&ValueId {
+                key: kv.key,
+                revision: kv.mod_revision,
+                ..ValueId::default()
+            }) {
+                Some(stored) => stored.id().matches(key.as_bytes()),
+                None => read(false).is_some_and(|kv| kv.value == key.as_bytes()),
+            }
         };
         let revision = running.view.revision();
-        let has_keys = match running.values.inspect(|| KEYS.iter().all(|key| holds(key))) {
-            Ok(has_keys) => has_keys,
-            Err(failure) => return self.see_unreadable(running.values.pod, &failure),
-        };
-        if !has_keys || revision.0 < REVISION + BUMP {
+        if !KEYS.into_iter().all(holds) || revision.0 < REVISION + BUMP {
             let what =
                 format!("{} serves without the snapshot's keys, at revision {revision}", running.own.name);
             self.broken("a restored cluster has the snapshot's keys", what);

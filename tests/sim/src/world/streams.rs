@@ -226,6 +226,13 @@ impl World {
         }
     }
 
+    /// The process that responds if this one sends a request to its peer now.
+    pub(super) fn reached(&self, at: At, peer: MemberId) -> Option<&Process> {
+        let to = self.links.streams.get(&(at, peer))?.open?.to;
+        let other = self.process(to.pod).filter(|other| other.at == to && other.member() == peer)?;
+        (self.answers(other) && self.passes(at.pod, to.pod) && self.passes(to.pod, at.pod)).then_some(other)
+    }
+
     /// Whether a process accepts a handshake in time; a paused one does not.
     fn answers(&self, other: &Process) -> bool {
         self.pod(other.at.pod).is_some_and(|pod| pod.paused_until <= self.now)

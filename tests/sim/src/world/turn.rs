@@ -27,6 +27,9 @@ const TURN_LATE_AFTER: u64 = 10 * MS;
 
 impl World {
     pub(super) fn take_input(&mut self, process: &mut Process, input: Input) -> Ending {
+        if !matches!(input, Input::Tick | Input::Message { .. } | Input::LogDone | Input::LogIdle) {
+            self.connect_repairs(process);
+        }
         self.unless_values_fail(process.at, |world| world.dispatch(process, input))
     }
 
@@ -46,6 +49,7 @@ impl World {
             Input::LogDone => self.log_done(process),
             Input::LogIdle => self.log_idle(process),
             Input::ApplyDone => self.apply_done(process),
+            Input::RetryApply => self.retry_apply(process),
             Input::ApplyTold => self.apply_told(process),
             Input::SnapshotWritten => self.snapshot_written(process),
             Input::TakeSnapshot => self.take_snapshot(process),
@@ -196,7 +200,7 @@ impl World {
         }
     }
 
-    fn hand_to_applier(&mut self, process: &mut Process, task: ApplyTask) {
+    pub(super) fn hand_to_applier(&mut self, process: &mut Process, task: ApplyTask) {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return };
         self.see_handed(running, &task);
@@ -235,8 +239,8 @@ impl World {
                     self.see_restored(running);
                     self.observe(running.cluster, &served(running));
                 }
-                let view = running.view.clone();
-                self.read_answered(process.at.pod, call, &view, outcome.map(drop));
+
+                self.read_answered(process.at.pod, call, running, outcome.map(drop));
             }
             Answer::Lease(call, outcome) => {
                 self.lease_answered((process.at.pod, running.cluster), call, outcome);

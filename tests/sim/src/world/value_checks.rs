@@ -83,7 +83,6 @@ impl World {
             let mut members = pods.iter().filter_map(|pod| self.process(*pod)?.running());
             let found = members.find_map(|running| {
                 let found = running.values.inspect(|| check_idle(running));
-                let found = found.unwrap_or_else(|failure| Err(("a stored value can be read", failure.text)));
                 found.err().map(|(rule, what)| (rule, format!("{}: {what}", running.own.name)))
             });
             let Some((rule, what)) = found else { return };

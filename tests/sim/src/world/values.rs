@@ -1,11 +1,7 @@
 //! A member's value files: their settings, the thread that deletes unused ones, and the end of a process whose value file fails.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::time::Duration;
 
-use outrigger_core::mvcc::KeySpace;
-use outrigger_core::state_machine::StateMachine as _;
-use outrigger_shell::scrub::Scrub;
 use outrigger_shell::value_garbage::{Copies, Garbage, ValueSpace};
 use outrigger_storage::snapshot_store::{StoreError, ValueLog, ValueOptions};
 use outrigger_text::error_chain;
@@ -26,8 +22,6 @@ const MIN_FILE_BYTES: u64 = 4 << 10;
 const CACHE_BYTES: [u64; 3] = [256, 4 << 10, 32 << 10];
 /// Half of the clients' values have 16 bytes, and those of a restored cluster have 2.
 const MAX_INLINE_BYTES: [usize; 4] = [0, 0, 16, 256];
-/// How much faster the scrub's clock runs. At the last speed, its daily pass comes every 24 seconds.
-const SCRUB_SPEEDS: [u64; 3] = [1, 60, 3_600];
 
 /// What [`ValueOptions::fail`] unwinds with, where the sidecar would exit.
 #[derive(Debug)]
@@ -66,9 +60,6 @@ pub(super) struct Keeper {
     pub(super) random: Random,
     garbage: Garbage,
     copies: Copies,
-    scrub: Scrub,
-    scrub_speed: u64,
-    started: Time,
     /// Whether the member was at a level that stores values when it was last checked.
     pub(super) has_level: Option<bool>,
 }
@@ -92,25 +83,24 @@ impl Keeper {
             options,
             garbage: Garbage::new(options.file_bytes),
             copies: Copies::default(),
-            scrub: Scrub::default(),
-            scrub_speed: random.pick(&SCRUB_SPEEDS).copied().unwrap_or(1),
-            started: world.now,
             random,
             has_level: None,
         }
     }
 
-    /// Reads values for a check. That neither triggers a fault nor changes the disk, and the process survives a damaged value.
-    pub(super) fn inspect<T>(&self, read: impl FnOnce() -> T) -> Result<T, ValueFailure> {
-        self.disk.read_only(|| catch_failure(read))
+    /// Reads values for a check. That neither triggers a fault nor changes the disk.
+    pub(super) fn inspect<T>(&self, read: impl FnOnce() -> T) -> T {
+        self.disk.read_only(read)
     }
 
-    /// Sometimes syncs, then deletes unused files.
+    /// Sometimes syncs, then deletes unused files and those that slow readers keep.
     pub(super) fn reclaim(&mut self, values: &ValueLog, coverage: &mut Coverage) -> Result<(), StoreError> {
         if self.random.chance(50) {
             values.sync();
         }
         coverage.add("value file deleted", values.reclaim()? as u64);
+        let limit_bytes = if self.random.chance(50) { 0 } else { 2 * self.options.file_bytes };
+        coverage.add("value file revoked", values.revoke_beyond(limit_bytes)? as u64);
         Ok(())
     }
 }
@@ -120,18 +110,11 @@ impl World {
     pub(super) fn unless_values_fail(&mut self, at: At, step: impl FnOnce(&mut Self) -> Ending) -> Ending {
         catch_failure(|| step(self)).unwrap_or_else(|failure| {
             self.tell(Some(at), || failure.text.clone(), 13);
-            if failure.boundary == boundary::DAMAGED_VALUE {
-                self.see_unreadable(at.pod, &failure);
+            if failure.boundary == boundary::DAMAGED_VALUE && !self.had_value_damage(at.pod) {
+                self.broken("a stored value can be read", format!("orders-{}: {}", at.pod, failure.text));
             }
             Ending::Crash(failure.boundary)
         })
-    }
-
-    /// Only bit rot excuses a value that cannot be read.
-    pub(super) fn see_unreadable(&mut self, pod: u8, failure: &ValueFailure) {
-        if !self.has_rotten(pod) {
-            self.broken("a stored value can be read", format!("orders-{pod}: {}", failure.text));
-        }
     }
 
     /// Schedules the next periodic round.
@@ -167,24 +150,10 @@ impl World {
         if keeper.copies.is_snapshot_due(values.unlisted_bytes(), keeper.options.file_bytes) {
             *is_snapshot_due = true;
         }
-        let uptime = Duration::from_micros((self.now - keeper.started) * keeper.scrub_speed);
-        if keeper.scrub.is_due(uptime) {
-            keeper.scrub.step(uptime, view);
-        }
         self.check_level_of_files(running);
-        // Damage must be found before the liveness phase demands that no member ends.
-        if self.nemesis.is_over && self.has_rotten(at.pod) {
-            read_all_values(running);
+        if is_periodic {
+            return self.scrub_and_heal(process);
         }
         Ending::GoesOn
-    }
-}
-
-/// Reads what a backup and a snapshot transfer would.
-fn read_all_values(running: &Running) {
-    KeySpace::snapshot_chunks(&running.view).for_each(drop);
-    let store = running.snapshots.store();
-    for id in store.list().unwrap_or_default() {
-        drop(store.outgoing(id).and_then(|mut file| file.read_range(0, usize::MAX)));
     }
 }

@@ -12,6 +12,7 @@ use outrigger_core::types::{ClusterId, Revision};
 use outrigger_core::watch::{Create, Response, StreamId};
 
 use super::event::{At, Happening, Input};
+use super::repair::LOST_KEY;
 use super::streams::CLIENTS;
 use super::watches::{Connection, Request, Sent};
 use super::{MS, SECOND, Time, World};
@@ -306,6 +307,16 @@ impl World {
         client.stream = Some(stream);
         for _ in 0..client.reads {
             let Some(Sent { response, pairs, published }) = connection.take() else { break };
+            let pairs = match pairs {
+                Ok(pairs) => pairs,
+                Err(error) => {
+                    self.coverage.note("watch ended at an unreadable value");
+                    // Any other value can be read later or elsewhere, unless it is compacted.
+                    client.wanted.retain(|_| error.id.key != LOST_KEY);
+                    client.stream = None;
+                    return self.sends(at, vec![Request::Ended(id)]);
+                }
+            };
             let about = client.hears(&response);
             self.told_of_watch(client, &response);
             self.observe(

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use outrigger_core::mvcc::View;
 use outrigger_core::types::{Index, Revision};
+use outrigger_core::values::Unreadable;
 use outrigger_core::watch::{Changes, Create, Limits, Response, StreamId};
 use outrigger_shell::change_queue::ChangeQueue;
 use outrigger_shell::publishing::Audience;
@@ -41,7 +42,8 @@ const READ_AGAIN_AFTER: [u64; 3] = [20 * MS, 80 * MS, 400 * MS];
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) response: Response,
-    pub(super) pairs: Vec<EventPairs>,
+    /// An error ends the stream.
+    pub(super) pairs: Result<Vec<EventPairs>, Unreadable>,
     /// The revision that the member had published when it sent the response.
     pub(super) published: Revision,
 }

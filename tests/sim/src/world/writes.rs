@@ -6,20 +6,25 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use outrigger_core::applier::{Applied, ApplyTask};
+use outrigger_core::applier::{Applied, ApplyTask, Backlog};
 use outrigger_core::event::Event;
 use outrigger_core::lease::Countdown;
 use outrigger_core::log::Batch;
 use outrigger_core::mvcc::KeySpace;
+use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::status::Shortage;
-use outrigger_core::types::{FetchId, Index};
+use outrigger_core::types::{FetchId, Index, InstallEpoch};
+use outrigger_core::values::NO_FILE;
+use outrigger_shell::snapshots::SnapshotError;
 use outrigger_shell::{publishing, snapshots};
+use outrigger_storage::snapshot_store::StoreError;
 use outrigger_storage::{Preparation, ReadError, WriteError};
 
 use super::end::{Ending, boundary};
 use super::event::{At, Happening, Input};
 use super::observe::change_of;
 use super::process::{Life, Process, Running};
+use super::repair::proposal;
 use super::watches::Readers;
 use super::{MS, SECOND, World};
 use crate::observation::Observation;
@@ -200,7 +205,7 @@ impl World {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
         running.is_applying = false;
-        let mut events = Vec::new();
+        let (mut events, mut decisions) = (Vec::new(), Vec::new());
         while let Some(task) = running.apply.pop_front() {
             if task.is_superseded(running.newest_install) {
                 continue;
@@ -215,35 +220,15 @@ impl World {
                         events.push(Event::Applied(applied));
                         self.see_applied(running);
                     }
+                    decisions.extend(self.unblock(at, running, &mut events));
                 }
-                ApplyTask::Install { epoch, header } => {
-                    match running.snapshots.restore::<KeySpace>(&header) {
-                        Ok(applier) => running.applier = applier,
-                        Err(error) if is_of_the_disk(&error) => return Ending::Crash(boundary::INSTALL),
-                        Err(error) => {
-                            let text = outrigger_text::error_chain(&error);
-                            self.broken(
-                                "a received snapshot can be restored",
-                                format!("orders-{}: {text}", at.pod),
-                            );
-                            return Ending::Stopped;
-                        }
-                    }
-                    self.coverage.note("snapshot installed");
-                    let Running { applier, view, view_index, watching, .. } = &mut **running;
-                    let mut readers = Readers { view, view_index, watching };
-                    readers.install();
-                    publishing::installed(applier, &mut readers);
-                    let index = running.view_index;
-                    self.tell(Some(at), || format!("installed the snapshot at {index}"), index.0);
-                    self.see_state(running);
-                    events.push(Event::Applied(Applied {
-                        epoch,
-                        index,
-                        results: Vec::new(),
-                        leases: Vec::new(),
-                    }));
-                }
+                // The value that the state was requested for has turned up since.
+                ApplyTask::Install { epoch, header }
+                    if epoch == running.repairs.epoch && header.index <= running.applier.applied() => {}
+                ApplyTask::Install { epoch, header } => match self.install(at, running, epoch, &header) {
+                    Ok(applied) => events.push(Event::Applied(applied)),
+                    Err(ending) => return ending,
+                },
                 ApplyTask::ReadLeases { term, ticks_per_second, extension } => {
                     let index = running.applier.applied();
                     let countdown =
@@ -261,6 +246,7 @@ impl World {
         while running.applier.tidy() {}
         // The published view would keep the files of swept rows.
         running.view = running.applier.view();
+        running.repairs.network().publish(&running.view, running.view_index);
         if running.applied.is_empty() && !events.is_empty() {
             let longest = if self.chance.chance(50) { APPLIED_LATE_AFTER } else { APPLIED_AFTER };
             let delay = self.chance.within(0, longest);
@@ -268,7 +254,41 @@ impl World {
         }
         running.applied.extend(events);
         self.wake_watches(process);
-        Ending::GoesOn
+        self.node_inputs(process, decisions.into_iter().map(proposal))
+    }
+
+    fn install(
+        &mut self,
+        at: At,
+        running: &mut Running,
+        epoch: InstallEpoch,
+        header: &SnapshotHeader,
+    ) -> Result<Applied, Ending> {
+        running.snapshot = None;
+        let backlog = running.applier.replace_backlog(Backlog::default());
+        running.applier = running.snapshots.restore::<KeySpace>(header).map_err(|error| {
+            if is_of_the_disk(&error) {
+                return Ending::Crash(boundary::INSTALL);
+            }
+            let text = outrigger_text::error_chain(&error);
+            self.broken("a received snapshot can be restored", format!("orders-{}: {text}", at.pod));
+            Ending::Stopped
+        })?;
+        let Running { applier, view, view_index, watching, repairs, .. } = running;
+        applier.replace_backlog(backlog);
+        let what = if epoch == repairs.epoch { "state replaced" } else { "snapshot installed" };
+        self.coverage.note(what);
+        repairs.epoch = epoch;
+        self.retry_apply_after(at, repairs, 0);
+        let mut readers = Readers { view, view_index, watching };
+        readers.install();
+        publishing::installed(applier, &mut readers);
+        let (index, absent) =
+            (*view_index, view.stored_values().filter(|value| value.file == NO_FILE).count());
+        self.coverage.add("snapshot installed without some values", (absent > 0).into());
+        self.tell(Some(at), || format!("{what} at {index}, without {absent} values"), index.0);
+        self.see_state(running);
+        Ok(Applied { epoch, index, results: Vec::new(), leases: Vec::new() })
     }
 
     /// Reports applied entries to the node, which may have given the applier more in the meantime.
@@ -283,6 +303,7 @@ impl World {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
         if running.snapshot.is_none() {
+            running.snapshots.store().values().seal();
             running.snapshot = Some((running.applier.header(), running.applier.view()));
             let delay = self.sync_time(at.pod) * 3 + self.chance.within(0, 50 * MS);
             self.after(delay, Happening::Process(at, Input::SnapshotWritten));
@@ -316,7 +337,10 @@ impl World {
                 events.push(Event::SnapshotTaken { header, size_bytes });
                 self.node_events(process, events)
             }
-            Err(error) if error.is_no_space() => {
+            Err(error)
+                if error.is_no_space()
+                    || matches!(error, SnapshotError::Store(StoreError::Unreadable(_))) =>
+            {
                 running.reserve.was_used();
                 self.after(snapshots::RETRY.as_micros() as u64, Happening::Process(at, Input::TakeSnapshot));
                 Ending::GoesOn
