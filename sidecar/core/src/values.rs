@@ -152,11 +152,6 @@ pub trait ValueSource: Send + Sync + Debug {
         self.read_local(value.extent)
     }
 
-    /// Looks for damage in a value that nobody has asked for, past the page cache. May block.
-    fn verify(&self, value: ValueRef<'_>) {
-        drop(self.read_local(value.extent));
-    }
-
     /// Whether reads of this file are known to fail.
     fn is_suspect(&self) -> bool {
         false

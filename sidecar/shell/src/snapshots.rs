@@ -8,6 +8,7 @@ use outrigger_core::applier::Applier;
 use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::{HeaderError, SnapshotHeader};
 use outrigger_core::state_machine::{RestoreError, StateMachine};
+use outrigger_core::types::MemberId;
 use outrigger_core::values::Unreadable;
 use outrigger_storage::snapshot_store::{
     Outgoing, SnapshotId, SnapshotStore, SnapshotWriter, StoreError, ValueList,
@@ -218,14 +219,14 @@ impl Snapshots {
     ///
     /// # Errors
     /// When it is not there or damaged.
-    pub fn outgoing(&self, id: SnapshotId) -> Result<Outgoing, StoreError> {
+    pub fn outgoing(&self, id: SnapshotId, to: MemberId) -> Result<Outgoing, StoreError> {
         let verify = || self.store.open(id)?.chunks().try_for_each(|chunk| chunk.map(drop));
         if let Err(error) = verify() {
             *self.damaged.lock().unwrap_or_else(PoisonError::into_inner) = Some((id, error));
             // A repair may have rewritten the file meanwhile.
             verify()?;
         }
-        self.store.outgoing(id)
+        self.store.outgoing(id, to)
     }
 
     pub(crate) fn take_damaged(&self) -> Option<(SnapshotId, StoreError)> {

@@ -77,7 +77,9 @@ pub async fn hand_out(
     });
     let written = written.await.map_err(io::Error::from).flatten();
     drop(caller);
-    let (file, total_bytes, place) = written.map_err(LifecycleRefusal::Disk)?;
+    let (file, total_bytes, place) = written.map_err(|error| {
+        error.downcast().map_or_else(LifecycleRefusal::Disk, LifecycleRefusal::Unreadable)
+    })?;
     let (pieces, chunks) = mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
         let _place = place;

@@ -176,6 +176,9 @@ pub enum LifecycleRefusal {
     /// The file is no snapshot that a cluster can begin with.
     #[error("the snapshot cannot be used")]
     Snapshot(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The snapshot needs a value that no member has supplied.
+    #[error(transparent)]
+    Unreadable(outrigger_core::values::Unreadable),
     /// The disk failed.
     #[error("the data directory could not be read or written")]
     Disk(#[source] std::io::Error),

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use outrigger_core::snapshot::SnapshotHeader;
-use outrigger_core::types::{Index, Term};
+use outrigger_core::types::MemberId;
 pub use outrigger_shell::snapshots::{SnapshotError, Snapshots, id_of};
 use outrigger_storage::snapshot_store::{Incoming, Outgoing, SnapshotId, StoreError, Transfer};
 
@@ -29,9 +29,9 @@ impl From<StoreError> for AccessError {
 ///
 /// # Errors
 /// When the file is missing or damaged.
-pub async fn open(files: &Snapshots, index: Index, term: Term) -> Result<OpenSnapshot, AccessError> {
+pub async fn open(files: &Snapshots, id: SnapshotId, to: MemberId) -> Result<OpenSnapshot, AccessError> {
     let files = files.clone();
-    let open = tokio::task::spawn_blocking(move || files.outgoing(SnapshotId { index, term }));
+    let open = tokio::task::spawn_blocking(move || files.outgoing(id, to));
     let file = open.await??;
     Ok(OpenSnapshot { transfer: file.info().into(), file: Arc::new(Mutex::new(file)) })
 }
@@ -126,7 +126,7 @@ impl Receiving {
 pub(crate) mod tests {
     use std::path::Path;
 
-    use outrigger_core::types::ClusterId;
+    use outrigger_core::types::{ClusterId, Index, Term};
     use outrigger_storage::fs::RealFs;
     use outrigger_storage::snapshot_store::SnapshotStore;
 

@@ -20,7 +20,7 @@ use crate::value_repair::{VALUES, all_values, comparing, filled, snapshot};
 
 /// The standard output, or the standard error as the error.
 async fn run(command: &mut Command) -> Result<String> {
-    let output = command.kill_on_drop(true).output().await?;
+    let output = tokio::time::timeout(3 * STEP, command.kill_on_drop(true).output()).await??;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }

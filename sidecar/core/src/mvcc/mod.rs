@@ -41,7 +41,6 @@ pub use response::*;
 pub use snapshot::ExpandedChunk;
 pub use state::alarms::{Alarms, MAX_ALARMS};
 pub(crate) use state::row::Mark;
-pub use state::scan::Scan;
 pub use state::view::View;
 pub use stored::StoredValue;
 pub use values::value_reader::ValueReader;

@@ -22,6 +22,8 @@ pub struct Response {
     pub copy: Result<Bytes, NoCopy>,
     /// Its applied index.
     pub applied: Index,
+    /// The revision of its keyspace.
+    pub revision: i64,
     /// Set if its applier waits for a value.
     pub waiting: Option<Waiting>,
 }
@@ -32,7 +34,7 @@ impl Response {
     pub fn of(view: &View, applied: Index, board: &Board, id: Option<&ValueId>) -> Self {
         // A member without a state may be waiting for the very snapshot that needs the value.
         let copy = id.filter(|_| applied > Index(0)).map_or(Err(NoCopy::Lost), |id| view.copy_of(id));
-        Self { copy, applied, waiting: board.findings().waiting }
+        Self { copy, applied, revision: view.revision().0, waiting: board.findings().waiting }
     }
 }
 
@@ -145,6 +147,13 @@ impl<N: Network> Fetcher<N> {
 }
 
 impl<N: Network> Peers for Fetcher<N> {
+    fn has_copy(&self, member: MemberId, id: &ValueId) -> Option<bool> {
+        let Reply::Responded(Response { copy, revision, .. }) = self.0.ask(member, Some(id)) else {
+            return None;
+        };
+        (copy != Err(NoCopy::NotNow) || revision < id.revision).then_some(copy.is_ok())
+    }
+
     fn fetch(&self, id: &ValueId, cause: &StoreError) -> Result<Bytes, NotFetched> {
         let mut fetched = self.attempt(id);
         // On a hung disk every read gets here, and waiting would hold up the requests that need no disk.

@@ -4,19 +4,20 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use outrigger_core::auth::Auth;
+use outrigger_core::values::NoCopy;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_text::error_chain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::answer::patience;
 use super::caller::Caller;
 use super::context::ClientContext;
 use crate::etcd_file::{CHECKSUM_BYTES, STORAGE_VERSION};
-use crate::handle::lifecycle_commands::{self, LifecycleCommand, SnapshotFile};
+use crate::handle::lifecycle_commands::{self, LifecycleCommand, LifecycleRefusal, SnapshotFile};
 
 /// As etcd's.
 const BLOB_BYTES: usize = 32 << 10;
@@ -34,9 +35,8 @@ impl ClientContext {
         let node = self.serving()?;
         let who = self.authorize(&node, caller, Auth::check_admin).await?;
         let command = |reply| LifecycleCommand::Snapshot { reply };
-        let file = lifecycle_commands::ask(&self.lifecycle, command)
-            .await
-            .map_err(|refusal| Status::unavailable(format!("etcdserver: {}", error_chain(&refusal))))?;
+        let file =
+            lifecycle_commands::ask(&self.lifecycle, command).await.map_err(|refusal| refused(&refusal))?;
         // The file may be newer than the state that was checked.
         self.authorize(&node, &caller.lasting(who.as_ref()), Auth::check_admin).await?;
         let (answers, taken) = mpsc::channel(BLOBS_AHEAD);
@@ -46,6 +46,13 @@ impl ClientContext {
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(taken))))
     }
+}
+
+/// etcd's client retries `UNAVAILABLE` without a message, so a failure that lasts must have another code.
+fn refused(refusal: &LifecycleRefusal) -> Status {
+    let is_lost = matches!(refusal, LifecycleRefusal::Unreadable(error) if error.cause == NoCopy::Lost);
+    let code = if is_lost { Code::DataLoss } else { Code::Unavailable };
+    Status::new(code, format!("etcdserver: {}", error_chain(refusal)))
 }
 
 /// The client has disconnected or reads too slowly, or was told of an error.

@@ -78,7 +78,7 @@ pub(super) async fn respond(
     tokio::task::spawn_blocking(read).await.map(encode).map_err(|_| Status::unavailable("this member stops"))
 }
 
-fn encode(Response { copy, applied, waiting }: Response) -> FetchValueResponse {
+fn encode(Response { copy, applied, revision, waiting }: Response) -> FetchValueResponse {
     let standing = match waiting.map(|waiting| waiting.standing) {
         None => pb::Standing::NotWaiting,
         Some(Standing::Unapplied) => pb::Standing::Unapplied,
@@ -96,6 +96,7 @@ fn encode(Response { copy, applied, waiting }: Response) -> FetchValueResponse {
         value: copy.unwrap_or_default(),
         copy: state.into(),
         applied_index: applied.0,
+        revision,
         waiting_index: waiting.map_or(0, |waiting| waiting.index.0),
         standing: standing.into(),
     }
@@ -116,7 +117,7 @@ fn decode(response: FetchValueResponse) -> Response {
         pb::Copy::NotNow => Err(NoCopy::NotNow),
     };
     let waiting = standing.map(|standing| Waiting { index: Index(response.waiting_index), standing });
-    Response { copy, applied: Index(response.applied_index), waiting }
+    Response { copy, applied: Index(response.applied_index), revision: response.revision, waiting }
 }
 
 /// The peers, for threads that are not the runtime's.

@@ -126,7 +126,8 @@ struct Job {
 impl Job {
     async fn run(&self, route: Option<Route>) -> Result<(), TransferError> {
         let route = route.ok_or(TransferError::NoAddress)?;
-        let file = snapshots::open(&self.snapshots, self.send.header.index, self.send.header.term).await?;
+        let file =
+            snapshots::open(&self.snapshots, snapshots::id_of(&self.send.header), self.send.to).await?;
         let mut idle_attempts = 0;
         let mut reached = 0;
         loop {

@@ -26,6 +26,7 @@ use super::*;
 use crate::handle::inbox::Input;
 use crate::net::discovery::{Discovery, InMemory};
 use crate::net::tls::Caller;
+use crate::runtime::snapshots::id_of;
 
 const CLUSTER: ClusterId = ClusterId(0xC1);
 /// Far beyond what any of this takes; only a hang reaches it.
@@ -396,8 +397,7 @@ async fn a_snapshot_is_durable_before_its_message_reaches_the_node() {
     let receiving = crate::runtime::snapshots::tests::in_dir(to.path(), CLUSTER);
     let snapshot = written(&sending);
     // The bytes that an earlier stream delivered are not sent again.
-    let file =
-        crate::runtime::snapshots::open(&sending, snapshot.header.index, snapshot.header.term).await.unwrap();
+    let file = crate::runtime::snapshots::open(&sending, id_of(&snapshot.header), MemberId(2)).await.unwrap();
     let first = file.read(0, 300_000).await.unwrap();
     let begun = crate::runtime::snapshots::receive(&receiving, file.transfer()).await.unwrap();
     let checksum = crc32c::crc32c(&first);
@@ -418,7 +418,7 @@ async fn a_snapshot_is_durable_before_its_message_reaches_the_node() {
     assert_eq!(header, snapshot.header);
     assert_eq!(receiver.until(peer_bytes).await, "announce");
     assert_eq!(sender.until(sent).await, Delivery::Delivered);
-    let there = crate::runtime::snapshots::open(&receiving, header.index, header.term).await.unwrap();
+    let there = crate::runtime::snapshots::open(&receiving, id_of(&header), MemberId(2)).await.unwrap();
     assert_eq!(there.transfer(), file.transfer());
 }
 
@@ -428,7 +428,7 @@ async fn a_snapshot_reaches_the_node_if_its_stream_breaks_during_final_verificat
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let sending = snapshots::tests::in_dir(from.path(), CLUSTER);
     let outrigger_core::effects::SendSnapshot { header, message, .. } = written(&sending);
-    let file = snapshots::open(&sending, header.index, header.term).await.unwrap();
+    let file = snapshots::open(&sending, id_of(&header), MemberId(2)).await.unwrap();
     let target = SnapshotTarget {
         cluster_id: CLUSTER.0,
         from: 1,
@@ -462,7 +462,7 @@ async fn a_snapshot_reaches_the_node_if_its_stream_breaks_during_final_verificat
 
     assert!(matches!(receiver.next().await, Event::SnapshotReceived { header: got } if got == header));
     assert_eq!(receiver.until(peer_bytes).await, "announce");
-    let there = snapshots::open(&receiving, header.index, header.term).await.unwrap();
+    let there = snapshots::open(&receiving, id_of(&header), MemberId(2)).await.unwrap();
     assert_eq!(there.transfer(), file.transfer());
 }
 

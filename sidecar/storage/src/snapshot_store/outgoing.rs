@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use outrigger_core::mvcc::{ExpandedChunk, StoredValue};
+use outrigger_core::types::MemberId;
 use outrigger_core::values::{NO_FILE, NoCopy, ValueFile, ValueFiles, ValueId};
 
 use super::format::{self, CHUNK_HEAD_BYTES, TRAILER_BYTES};
@@ -123,7 +124,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// When there is none, or it does not validate.
-    pub fn outgoing(&self, id: SnapshotId) -> Result<Outgoing, StoreError> {
+    pub fn outgoing(&self, id: SnapshotId, to: MemberId) -> Result<Outgoing, StoreError> {
         let reader = self.open(id)?;
         let mut files = self.values_of(&reader)?.files;
         // The references to the shared handle tell whether the keyspace has rows without values.
@@ -137,7 +138,7 @@ impl SnapshotStore {
         format::put_preface(&mut preface, format::SELF_CONTAINED, self.cluster, id, reader.header());
         let mut len = (preface.len() + TRAILER_BYTES) as u64;
         let mut expanded = Expanded::new(&reader, files);
-        let may_omit =
+        let mut may_omit =
             reader.chunks().next().transpose()?.is_some_and(|header| ExpandedChunk::may_omit(&header));
         let mut may_fetch = true;
         let mut omits = |value: StoredValue<'_>| {
@@ -147,7 +148,13 @@ impl SnapshotStore {
             let read = if may_fetch { value.check() } else { value.read_local().map(drop) };
             // A transfer waits for unreachable members only once.
             may_fetch &= read != Err(NoCopy::NotNow);
-            read.is_err()
+            if read.is_ok() {
+                return false;
+            }
+            // The install discards the receiver's copy, which may be the last one.
+            let has_copy = self.values().peers().and_then(|peers| peers.has_copy(to, &value.id()));
+            may_omit = has_copy.is_some();
+            has_copy == Some(false)
         };
         while let Some(chunk) = expanded.next(&mut omits)? {
             len += (CHUNK_HEAD_BYTES + chunk.bytes()) as u64;

@@ -23,7 +23,7 @@ impl World {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return };
         let to = send.to;
-        let file = running.snapshots.outgoing(id_of(&send.header));
+        let file = running.snapshots.outgoing(id_of(&send.header), to);
         let file = file.and_then(|mut file| Ok((file.info(), file.read_range(0, file.info().len as usize)?)));
         let (info, bytes) = match file {
             Ok(file) => file,

@@ -7,7 +7,7 @@ use super::view::{Keys, View};
 
 /// The position of a pass.
 #[derive(Debug)]
-pub struct Scan(Cursor);
+pub(in crate::mvcc) struct Scan(Cursor);
 
 /// The log comes first, because a compaction takes rows out of it, and leaves them with their keys.
 #[derive(Debug)]
@@ -26,8 +26,7 @@ impl Default for Scan {
 
 impl Scan {
     /// Whether the pass is complete.
-    #[must_use]
-    pub const fn is_over(&self) -> bool {
+    pub(in crate::mvcc) const fn is_over(&self) -> bool {
         matches!(self.0, Cursor::End)
     }
 
@@ -56,12 +55,5 @@ impl Scan {
         };
         self.0 = next;
         row
-    }
-
-    /// Takes one step, and reads the value that it finds, which verifies its checksum. Returns the bytes read from a file. May block.
-    pub fn verify_next(&mut self, view: &View) -> usize {
-        let Some((file, value)) = self.step(view).and_then(Row::file) else { return 0 };
-        file.source.verify(value);
-        value.extent.len as usize
     }
 }

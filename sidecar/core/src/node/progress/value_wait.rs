@@ -120,6 +120,7 @@ impl Node {
             self.raw.raft.become_follower(term, raft::INVALID_ID);
             self.leader_may_have_changed();
         }
+        self.space.installed();
         self.mark_snapshot(header);
     }
 }

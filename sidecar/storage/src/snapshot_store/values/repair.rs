@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use outrigger_core::mvcc::StoredValue;
+use outrigger_core::types::MemberId;
 use outrigger_core::values::{NoCopy, ValueId, ValueRef};
 
 use super::super::StoreError;
@@ -18,6 +19,9 @@ pub trait Peers: Send + Sync + Debug {
     /// # Errors
     /// When no member returned bytes that match `id`.
     fn fetch(&self, id: &ValueId, cause: &StoreError) -> Result<Bytes, NotFetched>;
+
+    /// Whether one member has an intact copy, or `None` if it cannot tell. Blocks.
+    fn has_copy(&self, member: MemberId, id: &ValueId) -> Option<bool>;
 }
 
 /// Why a value was not fetched.
@@ -39,6 +43,10 @@ pub(super) struct Links {
 impl ValueLog {
     pub(in crate::snapshot_store) fn repair_from(self: &Arc<Self>, peers: Weak<dyn Peers>) {
         self.table.shared.links.get_or_init(|| Links { peers, log: Arc::downgrade(self) });
+    }
+
+    pub(in crate::snapshot_store) fn peers(&self) -> Option<Arc<dyn Peers>> {
+        self.table.shared.links.get()?.peers.upgrade()
     }
 
     /// Points the row to a new copy in another file. Returns false if the disk is full or hangs.

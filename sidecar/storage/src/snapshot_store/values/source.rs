@@ -106,13 +106,6 @@ impl ValueSource for OpenFile {
         self.read_checked(value.extent).map(Bytes::from).or_else(|error| self.fetch(value, &error))
     }
 
-    fn verify(&self, value: ValueRef<'_>) {
-        let read = self.read_disk(value.extent, |file, bytes, offset| file.read_uncached_at(bytes, offset));
-        if let Err(error) = read.and_then(|bytes| self.checked(bytes, value.extent)) {
-            self.note_failure(&error);
-        }
-    }
-
     fn is_suspect(&self) -> bool {
         self.is_damaged() || self.is_revoked() || self.id == NO_FILE
     }

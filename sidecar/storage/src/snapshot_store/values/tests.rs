@@ -8,7 +8,7 @@ use outrigger_core::level::Level;
 use outrigger_core::log::{SnapshotKind, SnapshotMark};
 use outrigger_core::mvcc::{Command, Compact, KeySpace, KvOp, Put, View};
 use outrigger_core::state_machine::StateMachine;
-use outrigger_core::types::{Index, Term};
+use outrigger_core::types::{Index, MemberId, Term};
 
 use super::super::{SnapshotStore, Transfer, snapshot_dir};
 use super::*;
@@ -159,7 +159,7 @@ fn a_sparse_file_is_deleted_once_no_snapshot_view_or_transfer_needs_it() {
     let (view, digest) = (member.space.view(), member.digest());
     member.snapshot(3).unwrap();
     assert_eq!(member.store.values().reclaim().unwrap(), 0, "snapshot 2 is still the marked one");
-    let transfer = member.store.outgoing(id(2)).unwrap();
+    let transfer = member.store.outgoing(id(2), MemberId(2)).unwrap();
     member.store.purge(&mark(3)).unwrap();
     assert_eq!(member.store.values().reclaim().unwrap(), 0);
     drop(transfer);
@@ -226,7 +226,7 @@ fn a_peer_gets_a_self_contained_file_from_any_offset() {
     let mut member = Member::new();
     member.put(0..600);
     member.snapshot(2).unwrap();
-    let mut outgoing = member.store.outgoing(id(2)).unwrap();
+    let mut outgoing = member.store.outgoing(id(2), MemberId(2)).unwrap();
     let other = SimFs::new();
     let mut incoming = store(&other).incoming(Transfer::from(outgoing.info())).unwrap();
     while incoming.offset() < outgoing.info().len {
@@ -255,7 +255,7 @@ fn a_file_that_refers_to_values_is_not_accepted_from_a_peer() {
 #[test]
 fn readers_keep_compacted_files_only_up_to_the_limit_and_newer_values_are_never_revoked() {
     let mut member = Member::sparse();
-    let mut transfer = member.store.outgoing(id(2)).unwrap();
+    let mut transfer = member.store.outgoing(id(2), MemberId(2)).unwrap();
     member.store.values().seal();
     let view = member.space.view();
     member.put(1000..1100);

@@ -1,6 +1,6 @@
 //! A member whose values cannot be read gets them from a peer.
 
-use outrigger_core::mvcc::{KeyRange, KvRefusal, Range, Scan};
+use outrigger_core::mvcc::{KeyRange, KvRefusal, Range};
 use outrigger_core::values::{Access, NoCopy, Progress, ValueId};
 
 use super::*;
@@ -14,6 +14,11 @@ struct Peer {
 }
 
 impl Peers for Peer {
+    /// Member 2 is new, member 3 has every value, and the others are unreachable.
+    fn has_copy(&self, member: MemberId, _: &ValueId) -> Option<bool> {
+        matches!(member.0, 2 | 3).then_some(member.0 == 3)
+    }
+
     fn fetch(&self, id: &ValueId, _: &StoreError) -> Result<Bytes, NotFetched> {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.response.lock().unwrap().map_or_else(|| self.view.copy_of(id).map_err(NotFetched::NoCopy), Err)
@@ -47,7 +52,7 @@ fn read_all(member: &Member) -> Result<usize, KvRefusal> {
 
 /// A new member that has received snapshot 2.
 fn transferred(member: &Member) -> Member {
-    let (mut outgoing, other) = (member.store.outgoing(id(2)).unwrap(), SimFs::new());
+    let (mut outgoing, other) = (member.store.outgoing(id(2), MemberId(2)).unwrap(), SimFs::new());
     let mut incoming = store(&other).incoming(outgoing.info().into()).unwrap();
     let bytes = outgoing.read_range(0, usize::MAX).unwrap();
     incoming.write_at(0, &bytes, crc32c::crc32c(&bytes)).unwrap();
@@ -174,24 +179,21 @@ fn a_snapshot_never_releases_the_wal_that_has_the_only_intact_copy() {
 }
 
 #[test]
-fn the_scrub_notes_a_lost_value_without_ending_the_member() {
-    let (member, peer) = damaged(flip);
-    *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::Lost));
-    let (mut scan, view) = (Scan::default(), member.space.view());
-    while !scan.is_over() {
-        scan.verify_next(&view);
-    }
-    assert_eq!(member.store.values().stats().damaged_files, 1);
+fn a_transfer_leaves_out_no_value_whose_last_copy_the_receiver_may_have() {
+    let (member, peer) = damaged(remove);
+    *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::NotNow));
+    let is_sent = |to| member.store.outgoing(id(2), MemberId(to)).unwrap().read_range(0, usize::MAX).is_ok();
+    assert_eq!([2, 3, 4].map(is_sent), [true, false, false]);
 }
 
 #[test]
 fn a_transfer_fails_while_no_copy_is_reachable_and_resumes_whole() {
     let (member, peer) = damaged(flip);
-    let mut outgoing = member.store.outgoing(id(2)).unwrap();
+    let mut outgoing = member.store.outgoing(id(2), MemberId(2)).unwrap();
     *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::NotNow));
     assert!(outgoing.read_range(0, usize::MAX).is_err());
     *peer.response.lock().unwrap() = None;
-    let whole = member.store.outgoing(id(2)).unwrap().read_range(0, usize::MAX).unwrap();
+    let whole = member.store.outgoing(id(2), MemberId(2)).unwrap().read_range(0, usize::MAX).unwrap();
     assert!(outgoing.read_range(500, usize::MAX).unwrap() == whole[500..]);
 }
 
