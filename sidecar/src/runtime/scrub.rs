@@ -44,9 +44,11 @@ fn run(mut scrubber: Scrubber, node: &NodeHandle, events: &UnboundedSender<Event
     let mut meter = LoadMeter::default();
     loop {
         let applied = node.summary().unwrap_or_default().applied;
+        // Also between passes, or the first steps would go by the average of a whole day.
+        let load = meter.load(handle.now(), applied);
         if handle.now() >= scrubber.due_at() {
             scrubber.step(handle.now(), || node.try_view().map(|published| published.kv.clone()));
-            scrubber.pause(handle.now(), meter.load(handle.now(), applied));
+            scrubber.pause(handle.now(), load);
         }
         // The files of a stopped member may have been moved away, which is no damage.
         if handle.state().is_stopped {

@@ -101,9 +101,6 @@ impl Kind {
             | Self::FailedValueCall { pod: at, .. }
             | Self::Rot { pod: at }
             | Self::ValueRot { pod: at }
-            | Self::Values(
-                ValueFault::LostFile { pod: at, .. } | ValueFault::TruncatedFile { pod: at, .. },
-            )
             | Self::MisplacedWrite { pod: at }
             | Self::Snapshot { pod: at }
             | Self::Move { pod: at }
@@ -111,7 +108,6 @@ impl Kind {
             Self::Pause { pod: at, ms }
             | Self::SlowDisk { pod: at, ms, .. }
             | Self::HungDisk { pod: at, ms }
-            | Self::Values(ValueFault::HungReads { pod: at, ms })
             | Self::FullDisk { pod: at, ms }
             | Self::SlowApplier { pod: at, ms }
             | Self::UsedUpQuota { pod: at, ms } => pod(at).and_then(|()| duration(ms)),
@@ -154,11 +150,20 @@ impl Kind {
                 Err("the run has a database: edit its template instead".to_owned())
             }
             Self::Database(fault) => fault.validate(),
-            Self::Values(ValueFault::Scattered | ValueFault::LastCopy | ValueFault::NoCopy)
-            | Self::PowerCutAll
-            | Self::OperatorCrash
-            | Self::ForgetRegister
-            | Self::Roll => Ok(()),
+            Self::Values(fault) => fault.validate(),
+            Self::PowerCutAll | Self::OperatorCrash | Self::ForgetRegister | Self::Roll => Ok(()),
+        }
+    }
+}
+
+impl ValueFault {
+    fn validate(self) -> Result<(), String> {
+        match self {
+            Self::LostFile { pod, .. } | Self::TruncatedFile { pod, .. } => check("pod", pod.into(), &PODS),
+            Self::HungReads { pod, ms } => {
+                check("pod", pod.into(), &PODS).and(check("ms", ms.into(), &DURATION_MS))
+            }
+            Self::Scattered | Self::LastCopy | Self::NoCopy => Ok(()),
         }
     }
 }

@@ -154,7 +154,8 @@ impl World {
         let Some(running) = self.member_at(pod) else { return false };
         let (view, disk, mut has_damaged) = (running.view.clone(), running.values.disk.clone(), false);
         for value in view.stored_values() {
-            let is_allowed = value.id().key == LOST_KEY || self.is_guarded_elsewhere(pod, value);
+            let is_allowed = (value.id().key == LOST_KEY && !self.nemesis.is_over)
+                || self.is_guarded_elsewhere(pod, value);
             let random = &mut self.damage.random;
             if !is_allowed || !is_chosen(value, random) {
                 continue;

@@ -82,7 +82,13 @@ impl World {
         let (key, value) = (if is_lost { LOST_KEY } else { GUARDED_KEY }, ValueId(self.now));
         let (random, pods) = (&mut self.damage.random, self.pods.len());
         let mut steps = vec![(0, Step::Write(key, value)), (1_500, Step::Damage(key))];
-        steps.extend(random.chance(900).then_some((400, Step::SnapshotAll)));
+        if random.chance(800) {
+            steps.push((400, Step::SnapshotAll));
+        } else {
+            // The later values push this one out of its file's buffer, while the WAL still has it.
+            steps.push((1_400, Step::Write(key, value)));
+            steps.extend([(1_430, Step::Write(RESULT_KEY, value)); 3]);
+        }
         steps.extend((!is_lost && random.chance(400)).then_some((1_501, Step::IsolateGuardian)));
         if random.chance(400) {
             // The WAL replay needs the value, which the peers may have compacted.
