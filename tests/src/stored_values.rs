@@ -68,14 +68,22 @@ impl Values {
     /// # Errors
     /// When no value file has it.
     pub fn damage(&self, cluster: &Cluster, place: usize, number: usize) -> Result<PathBuf> {
+        self.damage_in(&cluster.member(place)?.data, number)
+    }
+
+    /// The same in a data directory.
+    ///
+    /// # Errors
+    /// When no value file has it.
+    pub fn damage_in(&self, data: &Path, number: usize) -> Result<PathBuf> {
         let value = self.value(number).into_bytes();
-        for path in files(&cluster.member(place)?.data)? {
+        for path in files(data)? {
             if let Some(offset) = fs::read(&path)?.windows(8).position(|bytes| value.starts_with(bytes)) {
                 fs::OpenOptions::new().write(true).open(&path)?.write_all_at(b"!", offset as u64)?;
                 return Ok(path);
             }
         }
-        bail!("member {place} has value {number} in no file")
+        bail!("{} has value {number} in no file", data.display())
     }
 }
 

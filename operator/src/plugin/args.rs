@@ -220,6 +220,9 @@ pub(super) struct Export {
     /// The file on this machine.
     #[arg(short, long, value_name = "FILE")]
     pub(super) output: PathBuf,
+    /// Leave out the keys whose values are damaged, and list them.
+    #[arg(long)]
+    pub(super) skip_damaged: bool,
 }
 
 /// `kubectl outrigger report`.

@@ -11,7 +11,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{AttachParams, DeleteParams, PostParams};
 use kube::{Api, ResourceExt as _};
-use outrigger_text::Progress;
+use outrigger_text::{Progress, printable};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
@@ -44,7 +44,7 @@ const WAIT_ARGUMENTS: [&str; 1] = ["txn"];
 const EXPORT_COMMAND: [&str; 7] = [PROGRAM, "snapshot", "export", DATA_DIR, "-", "--work-dir", WORK_PATH];
 
 pub(super) async fn export(reader: &ClusterReader<'_>, how: &Export) -> Result<(), PluginError> {
-    let Export { name, member, output: file } = how;
+    let Export { name, member, output: file, .. } = how;
     let is_hibernated = reader.cluster().await?.spec.hibernated;
     let api = reader.pods();
     if !has_ended(&api, member, is_hibernated).await? {
@@ -72,7 +72,7 @@ pub(super) async fn export(reader: &ClusterReader<'_>, how: &Export) -> Result<(
     let what = || format!("creating pod {}/{worker}", reader.namespace);
     api.create(&PostParams::default(), &pod).await.map_err(api_error(what))?;
     let late = |_| Err(PluginError::Late { pod: worker.clone(), seconds: EXPORT_DEADLINE.as_secs() });
-    let received = timeout(EXPORT_DEADLINE, receive(&api, &worker, file)).await.unwrap_or_else(late);
+    let received = timeout(EXPORT_DEADLINE, receive(&api, &worker, how)).await.unwrap_or_else(late);
     // It holds the volume: the member could not start again.
     let deleted = api.delete(&worker, &DeleteParams::default()).await;
     let bytes = received?;
@@ -153,12 +153,13 @@ fn pod(name: &str, claim: &str, template: &Value) -> Value {
 }
 
 /// Waits for the pod, runs the export in it, and writes the file beside its final name until it is whole.
-async fn receive(api: &Api<Pod>, worker: &str, file: &Path) -> Result<u64, PluginError> {
+async fn receive(api: &Api<Pod>, worker: &str, export: &Export) -> Result<u64, PluginError> {
     let progress = Progress::start("Waiting for the export pod");
     started(api, worker).await?;
     drop(progress);
     let how = AttachParams::default().container(WORKER).stdin(false).stdout(true).stderr(true);
-    let mut process = match api.exec(worker, EXPORT_COMMAND, &how).await {
+    let command = EXPORT_COMMAND.into_iter().chain(export.skip_damaged.then_some("--skip-damaged"));
+    let mut process = match api.exec(worker, command, &how).await {
         Ok(process) => process,
         Err(error) => {
             let ended = api.get_opt(worker).await.ok().flatten().and_then(|pod| last_words(&pod));
@@ -176,11 +177,16 @@ async fn receive(api: &Api<Pod>, worker: &str, file: &Path) -> Result<u64, Plugi
     };
     let saved = async {
         match &mut out {
-            Some(out) => save(out, worker, file).await,
+            Some(out) => save(out, worker, &export.output).await,
             None => Ok(None),
         }
     };
     let ((), saved) = tokio::try_join!(said, saved)?;
+    if saved.is_some() {
+        for skipped in complaint.lines().filter(|line| line.starts_with("skipped")) {
+            output::line(&mut io::stdout(), &printable(skipped)).ok();
+        }
+    }
     saved.ok_or_else(|| {
         let said = complaint.trim();
         let said = if said.is_empty() { "the download is incomplete: try again" } else { said };

@@ -12,6 +12,8 @@ const RELIEVED_PERCENT: u8 = 95;
 const NOTABLE_PERCENT: u64 = 70;
 /// What a delete allocates for each key besides a copy of it: the tombstone, the key's history, tree entries and a watch event.
 const DELETE_OVERHEAD_BYTES: u64 = 320;
+/// A request may always delete this many keys, because deleting is the remedy.
+const MIN_DELETABLE_KEYS: u64 = 1000;
 
 /// The memory that a member needs, as a percentage of what it may use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +63,13 @@ pub struct Usage {
     pub key_bytes: u64,
 }
 
+impl Usage {
+    /// What deleting every key would allocate.
+    const fn delete_bytes(self) -> u64 {
+        self.key_bytes + self.keys * DELETE_OVERHEAD_BYTES
+    }
+}
+
 /// A member's memory limit.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
@@ -84,22 +93,31 @@ impl Limit {
         self.bytes - (self.bytes / 5).max(MIN_HEADROOM_BYTES).min(self.bytes / 2)
     }
 
+    /// More than the data can explain is in client buffers, which drain, or is free memory that the allocator will reuse.
+    fn lasting_bytes(self, usage: Usage) -> u64 {
+        usage.measured_bytes.min(self.idle_bytes + (usage.keyspace_bytes + usage.application_bytes) / 2 * 3)
+    }
+
+    /// The most keys that one request may delete, or `None` if all fit. A larger delete would exceed the limit in every WAL replay too.
+    #[must_use]
+    pub fn deletable_keys(self, usage: Usage) -> Option<u64> {
+        let room = (self.bytes / 100 * CRITICAL_PERCENT).saturating_sub(self.lasting_bytes(usage));
+        let keys = (room / usage.delete_bytes().checked_div(usage.keys)?).max(MIN_DELETABLE_KEYS);
+        (keys < usage.keys).then_some(keys)
+    }
+
     /// The pressure that follows `last`.
     #[must_use]
     pub fn pressure(self, usage: Usage, last: Pressure) -> Pressure {
-        let Usage { measured_bytes, keyspace_bytes, application_bytes, keys, key_bytes } = usage;
+        let Usage { measured_bytes, keyspace_bytes, .. } = usage;
         if !self.is_large(keyspace_bytes) {
             return Pressure::NONE;
         }
         if percent(measured_bytes, self.bytes) >= CRITICAL_PERCENT {
             return Pressure::FULL;
         }
-        // More than the data can explain is in client buffers, which drain, or is free memory that the allocator will reuse.
-        let lasting_bytes =
-            measured_bytes.min(self.idle_bytes + (keyspace_bytes + application_bytes) / 2 * 3);
         // Deleting is the remedy, and takes more memory until the next compaction.
-        let delete_bytes = key_bytes + keys * DELETE_OVERHEAD_BYTES;
-        let needed = percent(lasting_bytes + delete_bytes, self.usable_bytes());
+        let needed = percent(self.lasting_bytes(usage) + usage.delete_bytes(), self.usable_bytes());
         let pressure = Pressure::from_percent(needed.min(percent(keyspace_bytes, self.promised_bytes)));
         if last.is_full() && pressure.0 >= RELIEVED_PERCENT { last } else { pressure }
     }

@@ -34,24 +34,6 @@ pub(super) async fn run(endpoints: &Endpoints, wait: bool, output: &mut Output) 
     if problems.is_empty() { Ok(()) } else { Err(CliError::Unrepaired { name: before.name, problems }) }
 }
 
-/// The lines of `outrigger status`.
-pub(super) fn status_lines(integrity: &IntegrityJson) -> Vec<(&'static str, String)> {
-    let IntegrityJson { damage_events, damage_episodes, value_repairs, file_repairs, .. } = *integrity;
-    let last = integrity.last_scrub.map_or_else(
-        || "none completed since the start".to_owned(),
-        |scrub| format!("completed {} s ago, {} bytes", scrub.ended_ms_ago / 1000, scrub.bytes),
-    );
-    let mut lines = vec![("scrub", if integrity.scrub_pending { format!("running; {last}") } else { last })];
-    if damage_events + value_repairs > 0 {
-        let repairs = format!(
-            "values {value_repairs}, WAL and snapshot files {file_repairs}, episodes of damage {damage_episodes}"
-        );
-        lines.push(("repairs", repairs));
-    }
-    lines.extend(integrity.problems().into_iter().map(|problem| ("damage", problem)));
-    lines
-}
-
 /// Waits for the scrub, and then for the repairs.
 async fn completion(
     endpoints: &Endpoints,

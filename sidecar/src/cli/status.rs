@@ -1,6 +1,7 @@
 //! `status`: shows a member's state, and what it knows of the others.
 
 use outrigger_proto::higher_level::HigherLevel;
+use outrigger_proto::integrity::IntegrityJson;
 use outrigger_proto::status_json::{ApplicationJson, LeaderJson, MemberJson, StatusJson};
 use outrigger_proto::v1;
 
@@ -12,6 +13,23 @@ pub(super) async fn fetch(endpoints: &Endpoints) -> Result<v1::StatusResponse, C
     let mut asked = endpoints.admin().await?;
     let answer = asked.within.answer(asked.client.status(v1::StatusRequest {})).await;
     Ok(answer.map_err(|status| asked.refused_read(&status))?.into_inner())
+}
+
+fn integrity_lines(integrity: &IntegrityJson) -> Vec<(&'static str, String)> {
+    let IntegrityJson { damage_events, damage_episodes, value_repairs, file_repairs, .. } = *integrity;
+    let last = integrity.last_scrub.map_or_else(
+        || "none completed since the start".to_owned(),
+        |scrub| format!("completed {} s ago, {} bytes", scrub.ended_ms_ago / 1000, scrub.bytes),
+    );
+    let mut lines = vec![("scrub", if integrity.scrub_pending { format!("running; {last}") } else { last })];
+    if damage_events + value_repairs > 0 {
+        let repairs = format!(
+            "values {value_repairs}, WAL and snapshot files {file_repairs}, episodes of damage {damage_episodes}"
+        );
+        lines.push(("repairs", repairs));
+    }
+    lines.extend(integrity.problems().into_iter().map(|problem| ("damage", problem)));
+    lines
 }
 
 pub(super) async fn show(endpoints: &Endpoints, output: &mut Output) -> Result<(), CliError> {
@@ -109,7 +127,7 @@ fn of_node(status: &StatusJson) -> Vec<(&'static str, String)> {
         lines.push(("application", said));
         lines.extend(application.divergence.iter().map(|found| ("diverged", found.message.clone())));
     }
-    lines.extend(status.integrity.iter().flat_map(super::scrub::status_lines));
+    lines.extend(status.integrity.iter().flat_map(integrity_lines));
     if status.draining {
         lines.push(("draining", "yes: never campaigns again in this run".to_owned()));
     }

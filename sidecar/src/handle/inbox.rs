@@ -190,6 +190,12 @@ impl NodeHandle {
         &self.scrub
     }
 
+    /// See [`Publication::deletable_keys`].
+    #[must_use]
+    pub fn deletable_keys(&self) -> Option<u64> {
+        self.published.deletable_keys()
+    }
+
     /// What the repairs of values wait for.
     #[must_use]
     pub fn repairs(&self) -> &Board {

@@ -7,7 +7,7 @@
 
 mod feed;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwapOption;
@@ -86,6 +86,8 @@ pub struct Publication {
     feed: Feed,
     unsent: Unsent,
     repairs: Board,
+    /// 0 without a limit.
+    deletable_keys: AtomicU64,
     watch_buffers: WatchBuffers,
     /// The application's commands. Apart from the view, so that an application that reads them does not keep it published.
     app_log: watch::Sender<AppLog>,
@@ -116,6 +118,7 @@ impl Publication {
             feed: Feed::new(watch_buffers.feed_bytes),
             unsent: Unsent::default(),
             repairs: Board::default(),
+            deletable_keys: AtomicU64::new(0),
             watch_buffers,
         }
     }
@@ -124,6 +127,17 @@ impl Publication {
     #[must_use]
     pub const fn unsent(&self) -> &Unsent {
         &self.unsent
+    }
+
+    /// The most keys that one request may delete, if memory limits that.
+    #[must_use]
+    pub fn deletable_keys(&self) -> Option<u64> {
+        Some(self.deletable_keys.load(Ordering::Relaxed)).filter(|keys| *keys > 0)
+    }
+
+    /// Records the memory meter's result.
+    pub fn set_deletable_keys(&self, keys: Option<u64>) {
+        self.deletable_keys.store(keys.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// What the repairs of values wait for.

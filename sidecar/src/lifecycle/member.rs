@@ -221,7 +221,8 @@ impl Lifecycle {
             .map_err(LifecycleError::Thread)?;
         let handle = NodeHandle::new(inputs, Arc::clone(&published), statuses).with_watches(watches);
         let snapshots = Snapshots::new(store.clone());
-        let space = memory_meter::measured_space(&self.config, &published).map_err(LifecycleError::Thread)?;
+        let space = memory_meter::measured_space(self.config.quota_bytes, &self.config.memory, &published)
+            .map_err(LifecycleError::Thread)?;
         let (metrics, segment_bytes) = (Arc::clone(&self.metrics), self.config.wal_segment_bytes);
         let log = WalLog::new(writer, store, segment_bytes, metrics, Arc::clone(&space));
         let (log_thread, log) =

@@ -9,9 +9,8 @@ use outrigger_core::memory_pressure::{Limit, Pressure, Usage};
 use outrigger_core::mvcc::{KeyRange, Range};
 use outrigger_settings::memory::keyspace_for_limit;
 
-use crate::config::Config;
 use crate::handle::publication::{Publication, Summary};
-use crate::memory::{Cgroup, UsageFile};
+use crate::memory::{Budget, Cgroup, UsageFile};
 use crate::runtime::space::Space;
 
 /// The time between measurements of a large keyspace. A fast writer adds a few MiB in it.
@@ -27,10 +26,14 @@ const PROCESS_BYTES: u64 = 24 << 20;
 ///
 /// # Errors
 /// When the system cannot start a thread.
-pub fn measured_space(config: &Config, published: &Arc<Publication>) -> io::Result<Arc<Space>> {
-    let space = Space::new(config.quota_bytes);
-    let Some(bytes) = config.memory.limit_bytes else { return Ok(Arc::new(space)) };
-    let idle_bytes = PROCESS_BYTES + config.memory.value_cache_bytes as u64;
+pub fn measured_space(
+    quota_bytes: u64,
+    memory: &Budget,
+    published: &Arc<Publication>,
+) -> io::Result<Arc<Space>> {
+    let space = Space::new(quota_bytes);
+    let Some(bytes) = memory.limit_bytes else { return Ok(Arc::new(space)) };
+    let idle_bytes = PROCESS_BYTES + memory.value_cache_bytes as u64;
     let limit = Limit { bytes, idle_bytes, promised_bytes: keyspace_for_limit(bytes) };
     let space = Arc::new(space.with_memory_limit(limit));
     let file = UsageFile::for_limit(bytes, Cgroup::own().as_ref());
@@ -71,6 +74,7 @@ impl Meter {
             // A read fails while the process has no free file descriptor. The last pressure then stays.
             let usage = if is_large { self.measure(&published, summary) } else { Ok(Usage::default()) };
             if let Ok(usage) = usage {
+                published.set_deletable_keys(self.limit.deletable_keys(usage));
                 self.report(usage, &space);
             }
         }

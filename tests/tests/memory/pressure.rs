@@ -18,10 +18,11 @@ const LONG_KEYS: Shape = Shape { key_bytes: 2000, value_bytes: 60 };
 const SHORT_KEYS: Shape = Shape { key_bytes: 24, value_bytes: 0 };
 
 async fn with_cluster(
+    limit_bytes: usize,
     flags: &[&str],
     exercise: impl AsyncFnOnce(&mut Cluster, &Limited) -> Result<()>,
 ) -> Result<()> {
-    let cgroup = Limited::new(LIMIT_BYTES as u64)?;
+    let cgroup = Limited::new(limit_bytes as u64)?;
     // Not the system's temporary directory: a tmpfs would count as memory.
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), 3).await?;
@@ -67,7 +68,7 @@ async fn restart(cluster: &mut Cluster, cgroup: &Limited) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_is_compacted_early_and_its_wal_is_replayed_within_the_limit() -> Result<()> {
-    with_cluster(&["--snapshot-every-bytes=1GiB"], async |cluster, cgroup| {
+    with_cluster(LIMIT_BYTES, &["--snapshot-every-bytes=1GiB"], async |cluster, cgroup| {
         // A writer may outrun a compaction, but the refusal then ends by itself.
         for _ in 0..4 {
             if fill(cluster, Shape { key_bytes: 1000, ..LONG_KEYS }, BATCH).await?.is_none() {
@@ -84,7 +85,7 @@ async fn history_is_compacted_early_and_its_wal_is_replayed_within_the_limit() -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_compaction_growth_is_refused_and_a_member_at_the_bound_installs_a_snapshot() -> Result<()> {
-    with_cluster(&[&SMALL_FILES[..], &[NO_COMPACTION]].concat(), async |cluster, cgroup| {
+    with_cluster(LIMIT_BYTES, &[&SMALL_FILES[..], &[NO_COMPACTION]].concat(), async |cluster, cgroup| {
         let refusal = fill(cluster, LONG_KEYS, BATCH).await?.context("no write was refused")?;
         let remedy = refusal.metadata().get("outrigger-remedy").context("no remedy")?.to_str()?;
         let limited = cluster.status(LIMITED).await?;
@@ -127,7 +128,7 @@ async fn release_log(cluster: &Cluster, last: u64) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_keys_at_the_bound_can_all_be_deleted_while_watched() -> Result<()> {
     for shape in [SHORT_KEYS, LONG_KEYS] {
-        with_cluster(&[NO_COMPACTION], async |cluster, cgroup| {
+        with_cluster(LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
             fill(cluster, shape, usize::MAX).await?.context("no write was refused")?;
             report(&format!("refused at {} keys", cluster.leader_status().await?.keys))?;
             let mut client = cluster.member(LIMITED)?.etcd()?;
@@ -142,4 +143,32 @@ async fn live_keys_at_the_bound_can_all_be_deleted_while_watched() -> Result<()>
         .await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delete_beyond_the_limit_is_refused_and_batches_of_the_advised_size_fit() -> Result<()> {
+    with_cluster(4 * LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
+        fill(cluster, SHORT_KEYS, usize::MAX).await?.context("no write was refused")?;
+        caught_up(cluster, LIMITED).await?;
+        let (mut client, mut deleted) = (cluster.member(LIMITED)?.etcd()?, 0);
+        while let Err(refusal) = delete_and_compact(&mut client, "k", "l").await {
+            let text = refusal.to_string();
+            report(&text)?;
+            let most: usize = text
+                .split("at most ")
+                .nth(1)
+                .and_then(|rest| rest.split(' ').next())
+                .ok_or(refusal)?
+                .parse()?;
+            // The measurement may have changed since.
+            let end = deleted + most / 10 * 9;
+            if delete_and_compact(&mut client, "k", format!("k{end:09}").leak()).await.is_ok() {
+                deleted = end;
+            }
+        }
+        ensure!(deleted > 0, "no delete was refused");
+        cluster.put(LIMITED, "probe", "").await?;
+        restart(cluster, cgroup).await
+    })
+    .await
 }

@@ -55,7 +55,8 @@ async fn value_files_and_their_snapshot_open() -> Result<()> {
     let (folder, expected) = unpack(THIRD, "keys")?;
     let store = snapshot_store(&folder, &expected)?;
     let files = store.values_of(&store.open(store.list()?.pop().context("no snapshot")?)?)?.files;
-    ensure!(files.len() == 2, "the snapshot refers to {} value files", files.len());
+    let count = files.keys().filter(|id| **id != outrigger_core::values::NO_FILE).count();
+    ensure!(count == 2, "the snapshot refers to {count} value files");
     let mut cluster = prepare(&folder, 1).await?;
     start(&mut cluster).await?;
     check_members(&cluster, &expected).await?;

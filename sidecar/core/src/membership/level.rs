@@ -189,9 +189,9 @@ mod tests {
         let put = Put { key: "next-level/a".into(), ..Put::default() };
         let command = Command::new(KvOp::Put(put)).encode_to_bytes();
         assert!(matches!(
-            refuses(&members(2, &[3, 2]), Level(3), &command),
-            Some(Refusal::LevelTooLow { needed: Level(3), level: Level(2), .. })
+            refuses(&members(3, &[4, 3]), Level(4), &command),
+            Some(Refusal::LevelTooLow { needed: Level(4), level: Level(3), .. })
         ));
-        assert_eq!(refuses(&members(3, &[3, 3]), Level(3), &command), None);
+        assert_eq!(refuses(&members(4, &[4, 4]), Level(4), &command), None);
     }
 }

@@ -1,8 +1,8 @@
 //! A number by which members compare what they hold.
 
-use super::snapshot::rows_since;
 use super::state::row::{Meta, Row};
 use super::state::view::View;
+use super::stored::rows_since;
 use crate::app_log::{AppLog, Position};
 
 /// A digest of everything that can be read from the view: equal states give equal digests, whatever their history.

@@ -2,10 +2,22 @@
 
 use bytes::Bytes;
 
-use super::snapshot::{rows_before, rows_since};
 use super::state::row::{Mark, Row};
 use super::state::view::View;
 use crate::values::{Extent, NoCopy, Owner, ValueId, ValueRef};
+
+/// The rows that stood at the compacted revision and were written before it; there is one for each key, so their order does not
+/// matter.
+pub(super) fn rows_before(view: &View) -> impl Iterator<Item = &Row> + Send + '_ {
+    let keys = view.current.iter().chain(view.gone.iter());
+    let ended = keys.flat_map(|key| key.history.iter()).filter(|old| old.end.revision > view.compacted);
+    let living = view.current.iter().map(|current| &current.row);
+    ended.map(|old| &old.row).chain(living).filter(|row| row.mark().revision < view.compacted)
+}
+
+pub(super) fn rows_since(view: &View) -> impl Iterator<Item = &Row> + Send + '_ {
+    view.log_from(Mark::start_of(view.compacted))
+}
 
 /// A value that is stored in a file.
 #[derive(Clone, Copy, Debug)]

@@ -63,9 +63,9 @@ impl View {
     /// Every version that can still be read, and every write since the compacted revision, in the order of the writes. May block.
     pub fn versions(&self) -> impl Iterator<Item = Result<Version<'_>, Unreadable>> + Send {
         // The marks beside the rows, which are all over the memory.
-        let mut before: Vec<_> = super::snapshot::rows_before(self).map(|row| (row.mark(), row)).collect();
+        let mut before: Vec<_> = super::stored::rows_before(self).map(|row| (row.mark(), row)).collect();
         before.sort_unstable_by_key(|(mark, _)| *mark);
-        before.into_iter().map(|(_, row)| row).chain(super::snapshot::rows_since(self)).map(version)
+        before.into_iter().map(|(_, row)| row).chain(super::stored::rows_since(self)).map(version)
     }
 
     /// A key space of living keys alone, whose past is compacted; it stands at `revision`, which no version may exceed.

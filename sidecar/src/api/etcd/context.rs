@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_core::error::Refusal;
-use outrigger_core::mvcc::{Answer, Command};
+use outrigger_core::mvcc::{Answer, Command, KeyRange, Range};
 use outrigger_core::roster::Route;
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::MemberId;
@@ -95,10 +95,29 @@ impl ClientContext {
     /// # Errors
     /// Why the node does not take it.
     pub(super) async fn submit(&self, node: &NodeHandle, command: Command) -> Result<Answer, ClientError> {
+        if let Some(most) = node.deletable_keys()
+            && command.deleted_keys(&|range| u64::from(!range.end.is_empty())) > 0
+        {
+            Box::pin(self.check_delete(node, &command, most)).await?;
+        }
         node.propose(command).await.map_err(|refusal| {
             self.metrics.etcd().proposal_failed();
             self.refused(refusal)
         })
+    }
+
+    async fn check_delete(&self, node: &NodeHandle, command: &Command, most: u64) -> Result<(), ClientError> {
+        let view = self.view(node, true).await?;
+        let count = |range: &KeyRange| {
+            let request = Range { range: range.clone(), count_only: true, ..Range::default() };
+            view.kv.range(&request).map_or(0, |found| found.count.unsigned_abs())
+        };
+        let keys = command.deleted_keys(&count);
+        if keys > most {
+            self.metrics.refused("no_space");
+            return Err(ClientError::DeletesTooMany { keys, most });
+        }
+        Ok(())
     }
 
     /// The published view; unless `serializable`, it has every write that was acknowledged before the call.

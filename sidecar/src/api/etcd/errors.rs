@@ -26,6 +26,13 @@ pub(crate) enum ClientError {
     TooLarge,
     /// The answer is longer than gRPC allows; if the request was a write, it was applied.
     AnswerTooLarge,
+    /// The tombstones would exceed this member's memory limit.
+    DeletesTooMany {
+        /// The keys that the request would delete.
+        keys: u64,
+        /// How many fit.
+        most: u64,
+    },
     /// An enumeration holds a number that the protocol does not know.
     UnknownEnum {
         /// The field.
@@ -97,6 +104,13 @@ impl ClientError {
             status
         }
     }
+}
+
+fn deletes_too_many(keys: u64, most: u64) -> Status {
+    Status::resource_exhausted(format!(
+        "etcdserver: deleting {keys} keys at once would exceed this member's memory limit: \
+         delete at most {most} keys in a request and compact in between, or raise the limit"
+    ))
 }
 
 // The text of `ComparesTooMuch` says the number.
@@ -256,6 +270,7 @@ impl From<ClientError> for Status {
             // `Unavailable` makes a client with other endpoints try the next one.
             ClientError::Faulted(fault) => return Status::unavailable(format!("{FAULTED}{fault}")),
             ClientError::TooLarge => (Code::InvalidArgument, "request is too large"),
+            ClientError::DeletesTooMany { keys, most } => return deletes_too_many(*keys, *most),
             ClientError::AnswerTooLarge => (
                 Code::ResourceExhausted,
                 "the response is larger than 4 GiB: request fewer keys with a limit (any writes in the request were applied)",

@@ -140,10 +140,18 @@ async fn kv_requests_wait_for_the_disk_only_in_the_blocking_pool() {
         let one = pb::RangeRequest { key: key(number), ..Default::default() };
         assert!(member.range(one).await == [value.clone()]);
         member.has_read_in_the_pool();
-        for (given, holds) in [(value.clone(), true), (vec![0; value.len()].into(), false)] {
-            assert_eq!(member.kv.txn(compare(number, given)).await.unwrap().into_inner().succeeded, holds);
-            member.has_read_in_the_pool();
-        }
+        assert!(member.kv.txn(compare(number, value.clone())).await.unwrap().into_inner().succeeded);
+        member.has_read_in_the_pool();
+        assert!(
+            !member
+                .kv
+                .txn(compare(number, vec![0; value.len()].into()))
+                .await
+                .unwrap()
+                .into_inner()
+                .succeeded
+        );
+        assert_eq!(member.disk.blocking_reads.load(SeqCst), 0, "the checksums differ");
     }
     assert!(member.range(all()).await == written);
     member.has_read_in_the_pool();

@@ -87,13 +87,18 @@ fn summary(steps: &BTreeMap<String, u32>) -> String {
     steps.iter().map(|(step, count)| format!("{step} ×{count}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Flips a bit in a member's log and kills its process: the member comes back as `Faulted`.
-async fn rot(kubectl: &Kubectl, pod: &str) -> Result<()> {
+/// A pod's data directory on this machine.
+pub(crate) async fn data_dir(kubectl: &Kubectl, pod: &str) -> Result<PathBuf> {
     let claim = kubectl.get(&["pvc", &format!("outrigger-data-{pod}")]).await?;
     let volume =
         claim.pointer("/spec/volumeName").and_then(Value::as_str).context("the claim has no volume")?;
     let path = kubectl.run(&["get", "pv", volume, "-o", "jsonpath={.spec.local.path}"]).await?;
-    let data = PathBuf::from(path).join("data");
+    Ok(PathBuf::from(path).join("data"))
+}
+
+/// Flips a bit in a member's log and kills its process: the member comes back as `Faulted`.
+async fn rot(kubectl: &Kubectl, pod: &str) -> Result<()> {
+    let data = data_dir(kubectl, pod).await?;
     tokio::task::spawn_blocking(move || wal_damage::flip_a_bit_in_the_middle(&data)).await??;
     kill_the_process(kubectl, pod).await
 }

@@ -6,6 +6,7 @@ mod bad_input;
 mod bad_rollout;
 mod certificates;
 mod crashes;
+mod damage;
 mod election;
 mod from_release;
 mod in_place;
@@ -146,6 +147,11 @@ pub(crate) const ALL: &[Scenario] = &[
         recreate,
         "recreate",
         "one manifest starts empty and later restores; recreated RaftBackups do not run; Jobs have their own settings"
+    ),
+    scenario!(
+        damage,
+        "damage",
+        "a scrub repairs all members; a lost key is reported, survives a replaced volume, and is cured"
     ),
     scenario!(
         quorum_lost,

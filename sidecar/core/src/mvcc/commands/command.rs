@@ -413,6 +413,17 @@ impl Command {
     pub fn grows(&self) -> bool {
         self.op.as_ref().is_none_or(KvOp::grows)
     }
+
+    /// The most keys that its deletes can remove, given the number of keys in each range.
+    pub fn deleted_keys(&self, count: &impl Fn(&KeyRange) -> u64) -> u64 {
+        if let Some(KvOp::DeleteRange(delete)) = &self.op {
+            count(&delete.range)
+        } else if let Some(KvOp::Txn(txn)) = &self.op {
+            txn.deleted_keys(count)
+        } else {
+            0
+        }
+    }
 }
 
 impl Range {
@@ -447,6 +458,15 @@ impl Txn {
             Some(TxnOp::Range(_) | TxnOp::Put(_) | TxnOp::DeleteRange(_)) | None => None,
         });
         own + nested.sum::<usize>()
+    }
+
+    fn deleted_keys(&self, count: &impl Fn(&KeyRange) -> u64) -> u64 {
+        let deleted = |operation: &TxnOperation| match &operation.op {
+            Some(TxnOp::DeleteRange(delete)) => count(&delete.range),
+            Some(TxnOp::Txn(inner)) => inner.deleted_keys(count),
+            Some(TxnOp::Range(_) | TxnOp::Put(_)) | None => 0,
+        };
+        u64::max(self.success.iter().map(deleted).sum(), self.failure.iter().map(deleted).sum())
     }
 
     /// Whether a list is longer than `limit`, less the longest list of each transaction around it.

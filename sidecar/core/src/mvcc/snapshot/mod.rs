@@ -68,7 +68,6 @@ mod write;
 
 pub use expand::ExpandedChunk;
 pub(super) use read::restore;
-pub(super) use write::{rows_before, rows_since};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {

@@ -7,8 +7,9 @@ use outrigger_mutants::mutant;
 
 use super::super::commands::alarm_command::AlarmKind;
 use super::super::commands::auto_compact_command::HistorySummary;
-use super::super::state::row::{Mark, PLACE_BYTES, Row};
+use super::super::state::row::{PLACE_BYTES, Row};
 use super::super::state::view::View;
+use super::super::stored::{rows_before, rows_since};
 use super::{Counts, Kind, Layout};
 use crate::app_log::{AppLog, AppSnapshot, Applied, Blocked};
 use crate::auth::AuthRecord;
@@ -40,19 +41,6 @@ enum Record<'a> {
     AppBlocked(&'a Blocked),
     Lost(&'a Bytes),
     End,
-}
-
-/// The rows that stood at the compacted revision and were written before it; there is one for each key, so their order does not
-/// matter.
-pub(in crate::mvcc) fn rows_before(view: &View) -> impl Iterator<Item = &Row> + Send + '_ {
-    let keys = view.current.iter().chain(view.gone.iter());
-    let ended = keys.flat_map(|key| key.history.iter()).filter(|old| old.end.revision > view.compacted);
-    let living = view.current.iter().map(|current| &current.row);
-    ended.map(|old| &old.row).chain(living).filter(|row| row.mark().revision < view.compacted)
-}
-
-pub(in crate::mvcc) fn rows_since(view: &View) -> impl Iterator<Item = &Row> + Send + '_ {
-    view.log_from(Mark::start_of(view.compacted))
 }
 
 fn kept_commands(view: &View) -> impl Iterator<Item = &Applied> + Send + '_ {
