@@ -35,7 +35,7 @@ pub(super) async fn run(endpoints: &Endpoints, confirm: bool, output: &mut Outpu
     } else {
         let names = found.unreachable_members.join(", ");
         format!(
-            "{names} may have applied entry {}: start or remove each of these members, and run this again",
+            "{names} may have applied entry {}: start each of these members, or replace its volume if its data is gone, and run this again",
             found.waiting_index
         )
     }))

@@ -299,7 +299,8 @@ impl World {
         match happening {
             Happening::Fault(fault) => self.fault(fault),
             Happening::FaultEnds(fault) => self.fault_ends(fault),
-            Happening::Scenario(_) if self.nemesis.is_over => {}
+            Happening::Scenario(step)
+                if self.nemesis.is_over && !matches!(step, repair::Step::ReplaceFaulted) => {}
             Happening::Scenario(step) => self.scenario_step(step),
             Happening::Client(client) => self.client_acts(client),
             Happening::ClientGivesUp(client, call) => self.call_lost(client, call),

@@ -173,6 +173,25 @@ async fn a_transaction_waits_for_the_member_with_the_last_copy() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_transaction_that_waits_for_a_dead_member_is_decided_once_its_volume_is_replaced() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = filled(&folder, 3).await?;
+    let old_id = cluster.status(2).await?.member_id;
+    cluster.kill(2)?;
+    cluster.put(0, "with", "two members").await?;
+    damage_all(&cluster, 0)?;
+    let mut client = cluster.member(0)?.etcd()?;
+    tokio::spawn(async move { client.txn(comparing(CompareResult::Greater, 0..1), STEP).await });
+    waits(&cluster).await?;
+    cluster.wipe(2)?;
+    cluster.spawn(2)?;
+    cluster.seen("a confirmed loss", async || outrigger(&cluster, &["lost", "confirm"]).await).await?;
+    cluster.back_as_a_new_voter(2, old_id).await?;
+    ensure!(cluster.get(2, "decided").await?.is_none());
+    Values { numbers: 1..6, ..VALUES }.check(&cluster, 2).await
+}
+
+#[tokio::test]
 async fn a_person_confirms_a_loss_for_an_absent_member_and_its_replacement_joins() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut cluster = filled(&folder, 3).await?;

@@ -26,6 +26,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) caught_up: &'a [MemberId],
     /// A higher feature level that all members have understood for long enough.
     pub(crate) next_level: Option<Level>,
+    /// The leader's applier waits for a value, so it cannot take the snapshot that a new member needs.
+    pub(crate) awaits_value: bool,
 }
 
 /// What to do next.
@@ -121,19 +123,26 @@ fn promotions(facts: &Facts<'_>, dropped: &[MemberId]) -> Promotions {
     let mut replaced = Vec::new();
     let mut fresh = Vec::new();
     let mut complete = true;
+    let is_live_learner = |id: MemberId| conf_state.learners.contains(&id) && liveness.is_alive(id);
     for (name, role) in &membership.roster {
         if role.is_learner() && !mutant!(LearnerPromoted) {
             continue;
         }
         let voter =
             membership.holders(name).find(|id| conf_state.voters.contains(id) && !dropped.contains(id));
-        let ready = membership
-            .holders(name)
-            .find(|id| conf_state.learners.contains(id) && caught_up.contains(id) && liveness.is_alive(*id));
+        let ready = membership.holders(name).find(|id| is_live_learner(*id) && caught_up.contains(id));
         match (voter, ready) {
             (Some(old), Some(new)) if liveness.is_gone(old) => {
                 swaps.push(new);
                 replaced.push(old);
+            }
+            // The waiting entry may be undecidable until this voter is removed, and its replacement cannot catch up before that.
+            (Some(old), None)
+                if facts.awaits_value
+                    && liveness.is_gone(old)
+                    && membership.holders(name).any(is_live_learner) =>
+            {
+                replaced.push(old)
             }
             (Some(_), _) => {}
             (None, Some(new)) => fresh.push(new),

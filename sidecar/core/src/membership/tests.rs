@@ -59,6 +59,7 @@ impl World {
             change_pending: false,
             settled: true,
             next_level: None,
+            awaits_value: false,
             caught_up: &caught_up,
         })
     }

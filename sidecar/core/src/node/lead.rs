@@ -265,6 +265,7 @@ impl Node {
             settled: self.is_settled(),
             caught_up: &self.peers.caught_up(now, patience),
             next_level,
+            awaits_value: self.waits.index().is_some(),
         };
         let change = match reconcile::next_step(&facts) {
             Some(Step::Leave) => ConfChangeV2::default(),

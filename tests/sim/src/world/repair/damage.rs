@@ -139,10 +139,17 @@ impl World {
         (value.extent.crc % u32::from(self.damage.guardians.max(1))) as u8
     }
 
-    fn is_guarded_elsewhere(&self, pod: u8, value: StoredValue<'_>) -> bool {
+    /// The revision of each guardian's snapshot. A later value is no safe copy: after a restart, an install may discard its entry unapplied.
+    fn guarded_revisions(&self) -> Vec<i64> {
+        let revision = |it: &Running| {
+            it.values.disk.undisturbed(|disk| marked_view(it, disk)).map_or(0, |view| view.revision().0)
+        };
+        (0..self.damage.guardians).map(|pod| self.member_at(pod).map_or(0, revision)).collect()
+    }
+
+    fn is_guarded_elsewhere(&self, pod: u8, value: StoredValue<'_>, revisions: &[i64]) -> bool {
         let guardian = self.guardian_of(value);
-        guardian != pod
-            && self.member_at(guardian).is_some_and(|it| it.view.revision().0 >= value.id().revision)
+        guardian != pod && revisions.get(usize::from(guardian)) >= Some(&value.id().revision)
     }
 
     /// Damages each chosen value of a member, by a flipped bit or by `EIO`. The member learns of it only from a read.
@@ -153,9 +160,10 @@ impl World {
     ) -> bool {
         let Some(running) = self.member_at(pod) else { return false };
         let (view, disk, mut has_damaged) = (running.view.clone(), running.values.disk.clone(), false);
+        let revisions = self.guarded_revisions();
         for value in view.stored_values() {
             let is_allowed = (value.id().key == LOST_KEY && !self.nemesis.is_over)
-                || self.is_guarded_elsewhere(pod, value);
+                || self.is_guarded_elsewhere(pod, value, &revisions);
             let random = &mut self.damage.random;
             if !is_allowed || !is_chosen(value, random) {
                 continue;
@@ -200,7 +208,10 @@ impl World {
         let values: Vec<_> = view.stored_values().collect();
         let Some(&StoredValue { file, extent, .. }) = self.damage.random.pick(&values) else { return false };
         let len = self.damage.random.within(0, extent.end()) as usize;
-        let is_done = values.iter().all(|value| self.is_guarded_elsewhere(pod, *value))
+        let revisions = self.guarded_revisions();
+        let is_done = values
+            .iter()
+            .all(|value| value.file != file || self.is_guarded_elsewhere(pod, *value, &revisions))
             && if is_lost { disk.lose(&value_file(file)) } else { disk.truncate(&value_file(file), len) };
         if is_done {
             self.damage.files.insert((self.disk_number(pod), file));

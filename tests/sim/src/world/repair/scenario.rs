@@ -13,7 +13,7 @@ use super::proposal;
 use crate::history::ValueId;
 use crate::schedule::Kind;
 use crate::world::event::Happening;
-use crate::world::process::Running;
+use crate::world::process::{Life, Running};
 use crate::world::value_checks::value_file;
 use crate::world::{MS, SECOND, World};
 
@@ -40,6 +40,8 @@ pub(in crate::world) enum Step {
     Kill(u8),
     /// The pod's reads no longer fail with `EIO`.
     Recover(u8),
+    /// A person replaces the volumes that the operator keeps for their copies.
+    ReplaceFaulted,
 }
 
 /// Whether a command's outcome may depend on the value of [`LOST_KEY`].
@@ -137,6 +139,9 @@ impl World {
         };
         if is_due && blocked.value.as_ref().is_none_or(|id| id.key == LOST_KEY) {
             board.confirm();
+            if self.nemesis.is_over && !blocked.is_decided_by_checksums {
+                self.after(0, Happening::Scenario(Step::ReplaceFaulted));
+            }
             // The person does not give up a value that an unreachable guardian has.
             board.findings().are_values_confirmed &= self.damage.guardians == 0;
             self.damage.confirmed.insert(blocked.index.0);
@@ -173,6 +178,7 @@ impl World {
                 }
             }
             Step::Damage(_) => {}
+            Step::ReplaceFaulted => pods.for_each(|pod| self.replace_if_faulted(pod)),
             Step::IsolateGuardian => {
                 let value = self
                     .member_at(0)
@@ -193,6 +199,14 @@ impl World {
                     volume.disk.heal(&value_file(*file));
                 }
             }
+        }
+    }
+
+    fn replace_if_faulted(&mut self, pod: u8) {
+        if self.pod(pod).is_some_and(|it| it.unreadable.is_some())
+            || self.process(pod).is_some_and(|it| matches!(it.life, Life::Faulted { .. }))
+        {
+            self.replace_volume(pod);
         }
     }
 
