@@ -93,6 +93,8 @@ pub(crate) struct LogIndex {
     pub(crate) segments: VecDeque<SegmentSlots>,
     pub(crate) last: Index,
     pub(crate) marked: Option<Marked>,
+    /// The segments whose header was invalid at the start. A crash can leave that, so it is no sign of a failing disk.
+    pub(crate) headerless: Vec<PathBuf>,
 }
 
 impl LogIndex {

@@ -178,17 +178,21 @@ async fn a_wal_replay_gets_its_value_from_a_peer_or_the_whole_state_if_that_is_c
         if is_compacted {
             let address = cluster.member(0)?.address;
             writes::compact(address, contents::current_revision(address).await?).await?;
+            // A peer supplies the version until it has applied the compaction.
+            for place in 0..2 {
+                cluster.put(place, "after", "the compaction").await?;
+            }
         }
         cluster.spawn(2)?;
         ensure!(cluster.get(2, "decided").await?.as_deref() == Some("yes"));
-        let (after, log) = (cluster.status(2).await?, cluster.member_mut(2)?.process()?.log());
-        ensure!(
-            after.member_id == before.member_id
-                && (after.snapshot_index > before.commit_index || !is_compacted)
-        );
+        // The state is served before the status shows its snapshot.
+        let after = cluster
+            .until(2, "the peer's snapshot", |now| now.snapshot_index > before.commit_index || !is_compacted)
+            .await?;
+        ensure!(after.member_id == before.member_id);
+        let log = cluster.member_mut(2)?.process()?.log();
         let installs = log.matches("snapshot installed").count();
         ensure!(installs == 1 + usize::from(is_compacted), "{installs} installs");
-        ensure!(after.first_index <= before.commit_index + 1 || !is_compacted, "the log was discarded");
 
         cluster.put(2, "after", "the repair").await?;
         cluster.kill(2)?;

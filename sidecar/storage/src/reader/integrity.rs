@@ -130,7 +130,7 @@ impl SegmentScan {
         let corrupt = |offset| ReadError::Corruption { path: path.clone(), offset };
         let file = Uncached(wal.fs.open(path, OpenMode::Read).naming("open", path)?);
         let len = file.len().naming("measure", path)?;
-        if self.offset == FIRST_FRAME_OFFSET {
+        if self.offset == FIRST_FRAME_OFFSET && !wal.shared.lock().headerless.contains(path) {
             let mut block = [0; BLOCK_BYTES as usize];
             file.read_at(&mut block, 0).naming("read", path)?;
             if SegmentHeader::decode(&block).ok_or_else(|| corrupt(0))?.file_bytes > len {

@@ -74,6 +74,7 @@ pub(crate) fn recover(
     }
     drop(rests);
     let mut writer = writer_at_end(setup, &chain.segments, replay, next_segment)?;
+    writer.shared.lock().headerless.clone_from(&report.rotten_headers);
     // Before the seal: on a full disk, the segments that never began are the only ones that it can be written in.
     set_aside(&mut writer, chain.void.into_iter().chain(chain.after))?;
     let is_torn = is_torn && !mutant!(AppendBehindCut);

@@ -4,6 +4,7 @@ use outrigger_core::error::Refusal;
 use outrigger_core::types::{ClusterId, MemberId};
 use outrigger_shell::callers::Answer;
 use outrigger_shell::recovery;
+use outrigger_storage::identity::DataDir;
 use outrigger_storage::identity::{Fault, FaultKind};
 
 use super::event::{At, Happening, Input};
@@ -185,7 +186,9 @@ impl World {
         if process.dir.abandon(cluster, fresh).is_err() {
             return Ending::Crash(boundary::ASIDE);
         }
-        let abandoned = process.dir.identity().abandoned.clone();
+        // From the disk, because a restart before the identity's next write is rare.
+        let stored = process.disk.undisturbed(|disk| DataDir::load(disk, &super::pods::data_dir()));
+        let abandoned = stored.ok().flatten().unwrap_or_else(|| process.dir.identity().clone()).abandoned;
         self.observe(ClusterId(0), &Observation::Abandoned { disk, cluster });
         self.coverage.note("abandoned");
         self.tell(Some(process.at), || format!("abandons {cluster}"), cluster.0);

@@ -76,3 +76,12 @@ fn a_release_during_a_scan_is_no_damage_and_tolerates_a_missing_file() {
     snapshot(&fs, &mut wal, 30);
     assert_eq!((finish(scan, &wal).new.len(), segments(&fs)), (0, vec![3]));
 }
+
+#[test]
+fn a_header_that_the_start_has_accepted_is_no_damage() {
+    let fs = SimFs::new();
+    drop(filled(&fs));
+    assert!(fs.flip(&segment_path(3), 20, 0));
+    let wal = open(&fs.crash(|| false)).unwrap();
+    assert_eq!(finish(WalScan::new(&wal.reader), &wal).segments, 0);
+}
