@@ -937,7 +937,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }} tolerates fewer failures than its size promises"
-            description: "The member that is not in sync: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            description: "A member is out of sync, or data is damaged. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook: docs/reference/conditions.md#member-status
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#member-status
         - alert: OutriggerRolloutStuck
@@ -1075,6 +1075,39 @@ spec:
             description: "Check the member's volume and node. The other members serve while they have a quorum."
             runbook: docs/operating/troubleshooting.md#stalled-member
             runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#stalled-member
+        - alert: OutriggerKeysLost
+          expr: |
+            max by (namespace, raftcluster) (outrigger_lost_keys) > 0
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} has keys whose value no member has"
+            description: "Reads of them fail. Overwrite or delete the keys that `outrigger lost list` names."
+            runbook: docs/operating/troubleshooting.md#a-value-is-lost
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#a-value-is-lost
+        - alert: OutriggerValueAwaited
+          expr: |
+            max by (namespace, raftcluster) (outrigger_value_awaited) > 0
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 2m
+          labels: {severity: critical}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} has a member that cannot apply writes without a damaged value"
+            description: "Start the missing members, or run `outrigger lost confirm` if their data is gone."
+            runbook: docs/operating/troubleshooting.md#a-value-is-lost
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#a-value-is-lost
+        - alert: OutriggerDamageNotRepaired
+          expr: |
+            max by (namespace, raftcluster) (outrigger_damaged_files) > 0
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} has damaged files that are not repaired"
+            description: "Do not restart the member. To find it, run: kubectl outrigger status {{ $labels.raftcluster }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/troubleshooting.md#a-file-is-damaged
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#a-file-is-damaged
         - alert: OutriggerSlowFsync
           expr: |
             histogram_quantile(0.99, rate(outrigger_wal_fsync_seconds_bucket[5m])) > 0.1
