@@ -47,7 +47,10 @@ fn flip_snapshot(data: &Path) -> Result<()> {
     let path = snapshot_file(data)?;
     let bytes = fs::read(&path)?;
     let offset = bytes.len() - 40;
-    Ok(fs::OpenOptions::new().write(true).open(path)?.write_all_at(&[bytes[offset] ^ 1], offset as u64)?)
+    Ok(fs::OpenOptions::new()
+        .write(true)
+        .open(path)?
+        .write_all_at(&[bytes.get(offset).context("no such byte")? ^ 1], offset as u64)?)
 }
 
 fn truncate(path: &Path) -> Result<()> {

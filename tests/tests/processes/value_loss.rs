@@ -35,7 +35,12 @@ async fn outrigger(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
 async fn lists(cluster: &Cluster, state: &str, numbers: &[usize]) -> Result<()> {
     let is_listed = async || {
         let list = outrigger(cluster, &["lost", "list"]).await?;
-        let keys = list[state].as_array().context("no list")?.iter().map(|value| value["key"].clone());
+        let keys = list
+            .get(state)
+            .and_then(Value::as_array)
+            .context("no list")?
+            .iter()
+            .map(|value| value["key"].clone());
         ensure!(keys.eq(numbers.iter().map(|number| Values::key(*number))), "{list}");
         Ok(())
     };
@@ -45,7 +50,7 @@ async fn lists(cluster: &Cluster, state: &str, numbers: &[usize]) -> Result<()> 
 async fn waits(cluster: &Cluster) -> Result<()> {
     let is_waiting = async || {
         let list = outrigger(cluster, &["lost", "list"]).await?;
-        ensure!(list["waiting"]["value"]["key"] == Values::key(0), "{list}");
+        ensure!(list.pointer("/waiting/value/key") == Some(&Values::key(0).into()), "{list}");
         Ok(())
     };
     cluster.seen("a waiting applier", is_waiting).await

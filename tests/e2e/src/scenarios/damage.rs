@@ -45,7 +45,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     cluster
         .until("a new member", |status| {
             ensure!(ids(status).get("rot-2").is_some_and(|id| Some(id) != members.get("rot-2")));
-            ensure!(condition(status, "Progressing").is_some_and(|(holds, _)| !holds));
+            ensure!(condition(status, "Ready").is_some_and(|(holds, _)| holds));
             Ok(())
         })
         .await?;
