@@ -93,7 +93,7 @@ impl Limit {
         self.bytes - (self.bytes / 5).max(MIN_HEADROOM_BYTES).min(self.bytes / 2)
     }
 
-    /// More than the data can explain is in client buffers, which drain, or is free memory that the allocator will reuse.
+    /// The measured memory, capped at an estimate for the data. The excess is in client buffers, or is free memory that the allocator will reuse.
     fn lasting_bytes(self, usage: Usage) -> u64 {
         usage.measured_bytes.min(self.idle_bytes + (usage.keyspace_bytes + usage.application_bytes) / 2 * 3)
     }

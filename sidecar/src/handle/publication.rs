@@ -86,7 +86,7 @@ pub struct Publication {
     feed: Feed,
     unsent: Unsent,
     repairs: Board,
-    /// 0 without a limit.
+    /// The most keys that one request may delete; 0 means no limit.
     deletable_keys: AtomicU64,
     watch_buffers: WatchBuffers,
     /// The application's commands. Apart from the view, so that an application that reads them does not keep it published.

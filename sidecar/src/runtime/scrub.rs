@@ -44,7 +44,7 @@ fn run(mut scrubber: Scrubber, node: &NodeHandle, events: &UnboundedSender<Event
     let mut meter = LoadMeter::default();
     loop {
         let applied = node.summary().unwrap_or_default().applied;
-        // Also between passes, or the first steps would go by the average of a whole day.
+        // The load is also measured between passes. Otherwise a pass would start with the average load since the last one.
         let load = meter.load(handle.now(), applied);
         if handle.now() >= scrubber.due_at() {
             scrubber.step(handle.now(), || node.try_view().map(|published| published.kv.clone()));

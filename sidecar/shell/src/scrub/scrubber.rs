@@ -161,7 +161,7 @@ impl Scrubber {
         self.next_step = now + share.clamp(least, MAX_PAUSE);
     }
 
-    /// Takes over what the healer has found, so that the report does not count lost values as pending repairs.
+    /// Copies the healer's findings, so that the report does not count lost values as pending repairs.
     pub fn read_board(&mut self, board: &Board) {
         self.files.beyond_repair = board.findings().beyond_repair;
     }
