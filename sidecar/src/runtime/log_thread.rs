@@ -19,6 +19,10 @@ use tokio::sync::mpsc::UnboundedSender;
 
 /// Syncs whose times are kept for the p99.
 const WINDOW: usize = 128;
+/// An append waits for a running step of preparation. So a busy log pauses this many times a step's duration before the next one.
+const PAUSE_FACTOR: u32 = 20;
+/// A log that gets no request for this long is not busy.
+const IDLE_AFTER: Duration = Duration::from_millis(10);
 
 /// An error of the disk, from any layer.
 pub type DiskError = Box<dyn Error + Send + Sync>;
@@ -157,7 +161,7 @@ impl LogThread {
         let p99_micros = Arc::new(AtomicU64::new(0));
         let latencies =
             Latencies { window: Vec::with_capacity(WINDOW), next: 0, p99: Arc::clone(&p99_micros) };
-        let worker = Worker { log, queue, answers, observer, latencies };
+        let worker = Worker { log, queue, answers, observer, latencies, prepare_at: Instant::now() };
         let thread = std::thread::Builder::new().name("log".to_string()).spawn(move || worker.run())?;
         let handle = LogHandle {
             requests: requests.clone(),
@@ -181,6 +185,8 @@ struct Worker<L, O> {
     answers: UnboundedSender<Event>,
     observer: O,
     latencies: Latencies,
+    /// When a busy log takes its next step of preparation.
+    prepare_at: Instant,
 }
 
 impl<L: DurableLog, O: ObserveSync> Worker<L, O> {
@@ -211,14 +217,22 @@ impl<L: DurableLog, O: ObserveSync> Worker<L, O> {
 
     /// The next request; while there is none, a spare segment is prepared step by step.
     fn next(&mut self) -> Option<Request> {
+        if let Some(pause) = self.prepare_at.checked_duration_since(Instant::now())
+            && let Ok(request) = self.queue.recv_timeout(pause.min(IDLE_AFTER))
+        {
+            return Some(request);
+        }
         loop {
             match self.queue.try_recv() {
                 Ok(request) => return Some(request),
                 Err(mpsc::TryRecvError::Disconnected) => return None,
                 Err(mpsc::TryRecvError::Empty) => {}
             }
+            let started = Instant::now();
             match self.log.prepare_spare() {
-                Ok(Prepared::More) => {}
+                Ok(Prepared::More) => {
+                    self.prepare_at = Instant::now() + started.elapsed() * PAUSE_FACTOR;
+                }
                 Ok(Prepared::Done) => return self.queue.recv().ok(),
                 Ok(Prepared::Later(wait)) => match self.queue.recv_timeout(wait) {
                     Ok(request) => return Some(request),
@@ -343,6 +357,42 @@ mod tests {
         }
         assert_eq!(persisted, [1, 9]);
         assert!(!log.is_writing());
+    }
+
+    /// Each step of preparation waits until the test has received it.
+    struct Unprepared(mpsc::SyncSender<()>);
+
+    impl DurableLog for Unprepared {
+        fn append(&mut self, _batches: &[Batch]) -> Result<Appended, DiskError> {
+            Err("unused".into())
+        }
+
+        fn prepare_spare(&mut self) -> Result<Prepared, DiskError> {
+            Ok(self.0.send(()).map_or(Prepared::Done, |()| Prepared::More))
+        }
+
+        fn release_below(&mut self, _index: Index) -> Result<(), DiskError> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn an_idle_log_is_prepared_although_its_pause_is_not_over() {
+        let ((requests, queue), (step, steps)) = (mpsc::channel(), mpsc::sync_channel(0));
+        let started = Instant::now();
+        let worker = Worker {
+            log: Unprepared(step),
+            queue,
+            answers: tokio::sync::mpsc::unbounded_channel().0,
+            observer: Unobserved,
+            latencies: Latencies { window: Vec::new(), next: 0, p99: Arc::default() },
+            prepare_at: started + Duration::from_secs(3600),
+        };
+        let thread = std::thread::spawn(move || worker.run());
+        steps.recv_timeout(Duration::from_secs(60)).unwrap();
+        assert!(started.elapsed() >= IDLE_AFTER, "it waits for an append first");
+        drop((requests, steps));
+        thread.join().unwrap();
     }
 
     #[test]
