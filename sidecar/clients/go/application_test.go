@@ -300,3 +300,40 @@ func TestASecondStateMachineIsToldAndTakesOver(t *testing.T) {
 		})
 	}
 }
+
+// keeper keeps each command, and returns all of them.
+type keeper struct {
+	nothing
+	commands [][]byte
+}
+
+func (k *keeper) Apply(command []byte) []byte {
+	k.commands = append(k.commands, command)
+	return bytes.Join(k.commands, nil)
+}
+
+func TestLaterMessagesChangeNeitherKeptCommandsNorSessions(t *testing.T) {
+	m := startMember(t)
+	m.start(&keeper{})
+	stream := m.accept(0)
+	stream.giveCommands(commandAt(1, "a"), commandAt(2, "b"))
+	stream.take()
+	// A message of an unknown kind gets no response, and a skipped command must not inherit the bytes of an earlier one.
+	stream.give(&wire.ApplyResponse{})
+	if got := stream.apply(&wire.Command{Number: 3, Skipped: true}); got != "" {
+		t.Errorf("the skipped command returned %q", got)
+	}
+	if got := stream.apply(commandAt(4, "c")); got != "abc" {
+		t.Errorf("the state machine has %q", got)
+	}
+	stream.askToSave()
+	var saved wire.SessionState
+	check(t, saved.UnmarshalVT(receive(t, m.uploads)))
+	var names []byte
+	for _, session := range saved.Sessions {
+		names = append(names, session.Session...)
+	}
+	if !bytes.Equal(names, []byte{1, 2, 4}) {
+		t.Errorf("the sessions are %v", names)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,9 @@ import (
 
 // answersBytes of results go into one message.
 const answersBytes = 1 << 20
+
+// maxReusedBytes is the largest buffer of a command that a stream keeps. A message has at most 1,024 commands.
+const maxReusedBytes = 2 << 10
 
 // unsupportedPause follows a refusal of the replica's versions, which usually lasts until a person acts.
 const unsupportedPause = 500 * time.Millisecond
@@ -77,8 +81,9 @@ func (a *Application) applyAll(ctx context.Context) error {
 	}
 	var loading spool
 	defer loading.clear()
+	var commands wire.Commands
 	for {
-		given, err := stream.Recv()
+		given, err := receiveReusing(stream, &commands)
 		if status.Code(err) == codes.AlreadyExists {
 			return &refusal{machine: strings.Join(stream.Trailer().Get("outrigger-machine-bin"), ""), message: status.Convert(err).Message()}
 		}
@@ -103,6 +108,21 @@ func (a *Application) applyAll(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// receiveReusing returns the next message. It decodes commands into reused, so they are valid until the next call.
+func receiveReusing(stream wire.Consensus_ApplyClient, reused *wire.Commands) (*wire.ApplyResponse, error) {
+	if slices.ContainsFunc(reused.Commands, func(command *wire.Command) bool { return cap(command.Data) > maxReusedBytes }) {
+		reused.Commands = nil
+	}
+	reused.ResetVT()
+	given := &wire.ApplyResponse{Kind: &wire.ApplyResponse_Commands{Commands: reused}}
+	err := stream.RecvMsg(given)
+	if given.GetCommands() != nil && len(reused.Commands) == 0 {
+		// The message is of a kind that this version does not know.
+		given.Kind = nil
+	}
+	return given, err
 }
 
 func (a *Application) hello() *wire.AppHello {

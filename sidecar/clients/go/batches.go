@@ -134,20 +134,33 @@ func (b *batches) run() error {
 
 func (b *batches) send(ctx context.Context, stream wire.Batching_ProposeClient) {
 	for {
+		select {
+		case <-b.changed:
+		case <-ctx.Done():
+			return
+		}
+		b.yieldToCallers()
 		for batch := b.take(); batch != nil; batch = b.take() {
 			if stream.Send(batch) != nil {
 				// Recv returns the cause.
 				return
 			}
-		}
-		select {
-		case <-b.changed:
-			// Go runs a woken goroutine next, ahead of the other callers that are ready to propose.
-			runtime.Gosched()
-		case <-ctx.Done():
-			return
+			b.yieldToCallers()
 		}
 	}
+}
+
+// yieldToCallers lets the callers that are ready add their proposals. Go runs a woken sender ahead of them, which would make batches small.
+func (b *batches) yieldToCallers() {
+	for before, queued := -1, b.queued(); before < queued && 0 < queued && queued < maxInFlight; before, queued = queued, b.queued() {
+		runtime.Gosched()
+	}
+}
+
+func (b *batches) queued() int {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	return b.unsent.Len()
 }
 
 // take returns the next message, or nil. Its proposals count as sent from now on.

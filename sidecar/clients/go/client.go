@@ -101,6 +101,10 @@ func dial(address string) (*grpc.ClientConn, error) {
 		// Fixed HTTP/2 windows. By default they grow with the sender's speed, and then hold much of a saved state that is loaded slowly.
 		grpc.WithStaticStreamWindowSize(2<<20),
 		grpc.WithStaticConnWindowSize(4<<20),
+		// Most batches then take one system call.
+		grpc.WithReadBufferSize(128<<10),
+		grpc.WithWriteBufferSize(128<<10),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpcCodec{})),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: pause, Multiplier: 1.6, MaxDelay: time.Second}, MinConnectTimeout: time.Second}),
 	)
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"outrigger.dev/client/wire"
 )
@@ -122,7 +121,7 @@ func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionComm
 		return nil, err
 	}
 	command.Begun = c.begun.Load()
-	encoded, err := proto.Marshal(command)
+	encoded, err := command.MarshalVT()
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +142,7 @@ func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionComm
 		return nil, ErrResultLost
 	}
 	var result wire.SessionResult
-	if err := proto.Unmarshal(response.Result, &result); err != nil {
+	if err := result.UnmarshalVT(response.Result); err != nil {
 		return nil, fmt.Errorf("%w: the pod's state machine does not use a client library: %w", ErrResultLost, err)
 	}
 	if result.Status == wire.SessionResult_EXPIRED {

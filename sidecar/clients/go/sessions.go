@@ -35,7 +35,7 @@ type sessions struct {
 	// Both have *known: in the order in which they began, and, if their results are kept, in the order of their last commands.
 	order, withResult *list.List
 	resultsBytes      int
-	// changed are the names whose records are not those of the last call of records.
+	// changed are the names whose records are not those of the last call of records. It is nil if no records are needed.
 	changed map[string]struct{}
 }
 
@@ -58,35 +58,42 @@ func (s *sessions) isKeyReused(command *wire.SessionCommand) bool {
 	return isKnown && command.Sequence == one.Sequence && one.Digest != 0 && one.Digest != command.Digest
 }
 
-func (s *sessions) apply(command *wire.SessionCommand, apply func([]byte) []byte) *wire.SessionResult {
+func (s *sessions) apply(command *wire.SessionCommand, apply func([]byte) []byte) wire.SessionResult {
 	one, isKnown := s.byName[string(command.Session)]
 	if isKnown && command.Sequence <= one.Sequence {
 		if command.Sequence < one.Sequence || one.Result == nil {
-			return &wire.SessionResult{Status: wire.SessionResult_RESULT_GONE}
+			return wire.SessionResult{Status: wire.SessionResult_RESULT_GONE}
 		}
-		return &wire.SessionResult{Status: wire.SessionResult_APPLIED, Data: one.Result}
+		return wire.SessionResult{Status: wire.SessionResult_APPLIED, Data: one.Result}
 	}
 	mayBeForgotten := command.Sequence > 1 || s.begun >= maxSessions && command.Begun <= s.begun-maxSessions
 	if !isKnown && (mayBeForgotten || len(command.Session) == 0 || len(command.Session) > maxNameBytes) {
-		return &wire.SessionResult{Status: wire.SessionResult_EXPIRED}
+		return wire.SessionResult{Status: wire.SessionResult_EXPIRED}
 	}
 	data := apply(command.Data)
 	if !isKnown {
 		s.begun++
-		one = &known{Session: &wire.Session{Session: command.Session, Begun: s.begun}}
+		one = &known{Session: &wire.Session{Session: slices.Clone(command.Session), Begun: s.begun}}
 		s.add(one)
 		if len(s.byName) > maxSessions {
 			s.forget(s.order.Front().Value.(*known))
 		}
 	}
-	s.forgetResult(one)
 	s.applied++
 	one.Sequence, one.Applied, one.Digest = command.Sequence, s.applied, command.Digest
-	s.changed[one.name] = struct{}{}
+	s.markChanged(one)
 	if len(data) <= maxResultBytes {
 		s.keepResult(one, append([]byte{}, data...))
+	} else {
+		s.forgetResult(one)
 	}
-	return &wire.SessionResult{Status: wire.SessionResult_APPLIED, Data: data}
+	return wire.SessionResult{Status: wire.SessionResult_APPLIED, Data: data}
+}
+
+func (s *sessions) markChanged(one *known) {
+	if s.changed != nil {
+		s.changed[one.name] = struct{}{}
+	}
 }
 
 func (s *sessions) add(one *known) {
@@ -99,12 +106,17 @@ func (s *sessions) forget(one *known) {
 	s.forgetResult(one)
 	s.order.Remove(one.element)
 	delete(s.byName, one.name)
-	s.changed[one.name] = struct{}{}
+	s.markChanged(one)
 }
 
 func (s *sessions) keepResult(one *known, result []byte) {
+	if one.withResult == nil {
+		one.withResult = s.withResult.PushBack(one)
+	} else {
+		s.withResult.MoveToBack(one.withResult)
+		s.resultsBytes -= len(one.Result)
+	}
 	one.Result = result
-	one.withResult = s.withResult.PushBack(one)
 	s.resultsBytes += len(result)
 	for s.resultsBytes > maxResultsBytes {
 		s.forgetResult(s.withResult.Front().Value.(*known))
@@ -116,7 +128,7 @@ func (s *sessions) forgetResult(one *known) {
 		s.withResult.Remove(one.withResult)
 		s.resultsBytes -= len(one.Result)
 		one.Result, one.withResult = nil, nil
-		s.changed[one.name] = struct{}{}
+		s.markChanged(one)
 	}
 }
 

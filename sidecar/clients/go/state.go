@@ -8,8 +8,6 @@ import (
 	"io"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"outrigger.dev/client/internal/appversion"
 	"outrigger.dev/client/wire"
 )
@@ -83,17 +81,18 @@ func (s *state) isReplayed() bool {
 func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 	contextual, takesContext := optional[ContextApplier](s.machine)
 	versioned, takesVersion := optional[VersionApplier](s.machine)
-	answers := make([]*wire.Answer, 0, len(commands))
-	// Unmarshal resets it and allocates new bytes, so the state machine may keep those of an earlier command.
+	answers, storage := make([]*wire.Answer, len(commands)), make([]wire.Answer, len(commands))
 	var command wire.SessionCommand
-	for _, given := range commands {
-		if proto.Unmarshal(given.Data, &command) != nil {
+	for i, given := range commands {
+		// Data is allocated anew, because the state machine may keep it.
+		command = wire.SessionCommand{Session: command.Session[:0]}
+		if command.UnmarshalVT(given.Data) != nil {
 			// A command that no client library made is refused like one without a session. So is a skipped one, whose data is empty.
 			command = wire.SessionCommand{}
 		}
 		s.applying = given.Number
 		isKeyReused := s.sessions.isKeyReused(&command)
-		result, err := proto.Marshal(s.sessions.apply(&command, func(data []byte) []byte {
+		outcome := s.sessions.apply(&command, func(data []byte) []byte {
 			if takesVersion && s.supported.Max > 0 {
 				return versioned.ApplyVersion(contextOf(given), data, given.Version)
 			}
@@ -101,12 +100,14 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 				return contextual.ApplyWithContext(contextOf(given), data)
 			}
 			return s.machine.Apply(data)
-		}))
+		})
+		result, err := outcome.MarshalVT()
 		if err != nil {
 			return nil, err
 		}
 		s.position, s.term, s.version = given.Number, given.Term, given.Version
-		answers = append(answers, &wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused})
+		storage[i] = wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused}
+		answers[i] = &storage[i]
 	}
 	return answers, s.commit(false)
 }
@@ -174,7 +175,7 @@ func (s *state) reset() error {
 func (s *state) commit(isNew bool) error {
 	durable, isDurable := s.machine.(Durable)
 	if !isDurable {
-		clear(s.sessions.changed)
+		s.sessions.changed = nil
 		return nil
 	}
 	records, err := s.sessions.records()
