@@ -1,6 +1,6 @@
 //! The benchmark: etcd and Outrigger, interleaved in one run, driven by one load generator, printed as one table.
 //!
-//! A repetition runs each group of measurements on every system, each on a fresh cluster, in rotating order. Only
+//! A repetition runs a group of measurements on every system, each on a fresh cluster, in rotating order. Only
 //! ratios within one run are meaningful. A measurement is repeated up to `--retries` times while other processes use
 //! more than `NOISE_LIMIT` of a core, and marked if that does not help.
 
@@ -15,6 +15,7 @@ mod applications;
 mod c_tools;
 mod commands;
 mod detection;
+mod group;
 mod large;
 mod learners;
 mod leases;
@@ -35,6 +36,7 @@ mod watch;
 mod watchers;
 
 pub use commands::Way;
+pub use group::Group;
 pub use system::{Kind, Side, System, Tls};
 pub use table::{Better, Table};
 
@@ -43,87 +45,6 @@ pub const NOISE_LIMIT: f64 = 0.25;
 
 /// The place of `--previous` among the systems.
 const PREVIOUS: usize = 1;
-
-/// What can be measured.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Group {
-    /// Puts at each number of clients.
-    Puts,
-    /// Puts of 64 clients over TLS, as a user with a prefix permission.
-    Secured,
-    /// Puts of 64 clients as JSON over HTTP/1.1, with a connection each.
-    Gateway,
-    /// Linearizable and serializable reads at each number of clients.
-    Reads,
-    /// 64 clients, of whose requests 90 % are linearizable reads and the others puts.
-    Mixed,
-    /// Puts and linearizable reads at each number of clients, spread over the followers.
-    Followers,
-    /// Puts and linearizable reads on each kind of member, with 2 and 20 ms between the members.
-    RoundTrips,
-    /// Puts at each number of clients, with a delay added to each sync.
-    SlowSync,
-    /// All keys, by `RangeStream` and by pages.
-    Listing,
-    /// Events at a fixed rate, and as many as can be delivered.
-    Watch,
-    /// A watcher that starts far back.
-    CatchUp,
-    /// Keepalives, and many leases that end at once.
-    Leases,
-    /// Locks that clients own one after the other, and locks of their own.
-    Locks,
-    /// Idle memory and CPU, then memory with many keys.
-    Memory,
-    /// Values of 10 KB: the time to write them, memory, and cold reads.
-    LargeValues,
-    /// Many keys: the time to write them, memory, and a restart.
-    ManyKeys,
-    /// `kill -9` of the leader until the first write is accepted.
-    Failover,
-    /// SIGSTOP of the leader until the first write is accepted.
-    SilentLeader,
-    /// All keys as a file, and a new cluster that begins with it.
-    Snapshot,
-    /// Start after many puts.
-    Restart,
-    /// Commands of an application's own state machine beside puts and beside dragonboat, in a table of its own.
-    Commands,
-    /// Server CPU a command with divergence detection off and on, in a table of its own.
-    Detection,
-    /// Puts without and during a save of an application's large state, in a table of its own.
-    Saving,
-    /// Puts with 0, 5 and 20 permanent learners, in a table of its own.
-    Learners,
-    /// Puts with TLS and authentication with the audit log off and on, in a table of its own.
-    Audit,
-    /// The repair of damaged values and the cost of a scrub, in a table of its own. Runs only if named.
-    Repair,
-    /// Elections under a CPU limit, for each election timeout, in a table of its own. Needs root, and runs only if named.
-    Throttled,
-}
-
-impl Group {
-    /// Whether it does not measure one system after the other, each on a fresh cluster.
-    const fn is_apart(self) -> bool {
-        matches!(
-            self,
-            Self::Restart
-                | Self::Commands
-                | Self::Detection
-                | Self::Saving
-                | Self::Learners
-                | Self::Audit
-                | Self::Repair
-                | Self::Throttled
-        )
-    }
-
-    /// Whether an earlier commit may lack what it needs.
-    const fn needs_recent_commit(self) -> bool {
-        matches!(self, Self::Secured | Self::Gateway | Self::Saving)
-    }
-}
 
 /// Compares Outrigger with the real etcd on this machine.
 #[derive(Clone, Debug, Parser)]
@@ -148,16 +69,16 @@ pub struct Options {
     #[arg(long, value_enum, value_delimiter = ',')]
     pub only: Vec<Group>,
     /// The columns of the group `commands`. The ratio is the last one's over the first one's.
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Way::value_variants().to_vec())]
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Way::Dragonboat, Way::Python, Way::Go, Way::Rust])]
     pub command_columns: Vec<Way>,
-    /// Repetitions of everything.
-    #[arg(long, default_value_t = 3)]
-    pub repetitions: u32,
+    /// Repetitions of every group. By default a group has 5, 3 or 1, so that a run takes less than 30 minutes.
+    #[arg(long)]
+    pub repetitions: Option<u32>,
     /// How often a measurement that others disturbed is taken again.
-    #[arg(long, default_value_t = 2)]
+    #[arg(long, default_value_t = 0)]
     pub retries: u32,
     /// Numbers of clients.
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256])]
     pub clients: Vec<u32>,
     /// Clients that share one HTTP/2 connection.
     #[arg(long, default_value_t = 64)]
@@ -169,13 +90,13 @@ pub struct Options {
     #[arg(long, default_value_t = 256)]
     pub value_size: usize,
     /// Seconds of each measurement.
-    #[arg(long, default_value_t = 5.0)]
+    #[arg(long, default_value_t = 2.0)]
     pub seconds: f64,
     /// Seconds before each measurement.
-    #[arg(long, default_value_t = 1.5)]
+    #[arg(long, default_value_t = 0.5)]
     pub warm_up: f64,
     /// Seconds over which idle CPU is taken.
-    #[arg(long, default_value_t = 30.0)]
+    #[arg(long, default_value_t = 5.0)]
     pub idle_seconds: f64,
     /// Keys for the memory measurement, and the key set of puts and reads.
     #[arg(long, default_value_t = 100_000)]
@@ -199,7 +120,7 @@ pub struct Options {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(4..=128))]
     pub saved_mib: u64,
     /// Leader kills in each repetition.
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 1)]
     pub kills: u32,
     /// Where the clusters' data goes; a temporary folder beside the system's if not given. Must be a real disk.
     #[arg(long, value_name = "DIR")]
@@ -214,7 +135,7 @@ impl Options {
     #[must_use]
     pub fn resolved(mut self) -> Self {
         if self.quick {
-            self.repetitions = 1;
+            self.repetitions = Some(1);
             self.retries = 0;
             self.seconds = 1.0;
             self.warm_up = 0.5;
@@ -230,6 +151,10 @@ impl Options {
         self
     }
 
+    fn repetitions(&self, group: Group) -> u32 {
+        self.repetitions.unwrap_or(group.repetitions())
+    }
+
     fn measured(&self) -> Duration {
         Duration::from_secs_f64(self.seconds.clamp(0.1, 3600.0))
     }
@@ -241,8 +166,7 @@ impl Options {
     fn wants(&self, group: Group) -> bool {
         // A baseline may be too old for these, so they have to be named.
         let is_default = self.baseline.is_none() || !group.needs_recent_commit();
-        (self.only.is_empty() && is_default && !matches!(group, Group::Repair | Group::Throttled))
-            || self.only.contains(&group)
+        (self.only.is_empty() && is_default && !group.is_optional()) || self.only.contains(&group)
     }
 
     /// Whether to measure the system at this place. `--previous` may be too old for a group, which then has to be named.
@@ -325,9 +249,9 @@ pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write
     let mut run =
         Run { table: Table::against_each(names), folder: folder.path().to_owned(), clusters: 0, options };
 
-    let repetitions = run.options.repetitions;
-    for repetition in 0..repetitions {
-        for group in Group::value_variants().iter().filter(|group| !group.is_apart()) {
+    for group in Group::value_variants().iter().filter(|group| !group.is_apart()) {
+        let repetitions = run.options.repetitions(*group);
+        for repetition in 0..repetitions {
             for place in order(repetition, sides.len()) {
                 let Some(side) = sides.get(place).filter(|_| run.options.wants_at(*group, place)) else {
                     continue;

@@ -10,7 +10,7 @@ use super::lifecycle::kills;
 use super::system::MEMBERS;
 use super::table::{Better, Table};
 use super::throughput::{label, measured};
-use super::{Kind, NOISE_LIMIT, Run, Side, System};
+use super::{Group, Kind, NOISE_LIMIT, Run, Side, System};
 use crate::addresses::AddressRange;
 use crate::binaries;
 use crate::load::{Action, Meters};
@@ -52,10 +52,9 @@ pub(super) async fn commands(run: &Run, sides: &[Side]) -> Result<Table> {
     let ways = &run.options.command_columns;
     let names = ways.iter().map(|way| way.title().to_owned()).collect();
     let mut run = run.apart("commands", names);
-    let flags = ["--app-limit-bytes=128MiB".to_owned()];
     let side = |kind| sides.iter().rfind(|side| side.kind == kind).context("this needs etcd and outrigger");
     let (etcd, outrigger) = (side(Kind::Etcd)?, side(Kind::Outrigger)?);
-    for repetition in 0..run.options.repetitions as usize {
+    for repetition in 0..run.options.repetitions(Group::Commands) as usize {
         for turn in 0..ways.len() {
             let place = (turn + repetition) % ways.len();
             let folder = run.fresh_folder();
@@ -63,18 +62,17 @@ pub(super) async fn commands(run: &Run, sides: &[Side]) -> Result<Table> {
                 Way::EtcdPut => puts(&mut run, &System::start(etcd, &folder).await?, place).await?,
                 Way::Put => puts(&mut run, &System::start(outrigger, &folder).await?, place).await?,
                 Way::Rust => {
-                    let (mut system, mut apps) =
-                        with_apps(outrigger, &folder, Language::Rust, &flags).await?;
+                    let (mut system, mut apps) = with_apps(outrigger, &folder, Language::Rust, &[]).await?;
                     through_library(&mut run, &system, &mut apps, place).await?;
                     let label = "kill -9 of the leader → next answer";
                     kills(&mut run, &mut system, place, (Action::Command, label)).await?;
                 }
                 Way::Go => {
-                    let (system, mut apps) = with_apps(outrigger, &folder, Language::Go, &flags).await?;
+                    let (system, mut apps) = with_apps(outrigger, &folder, Language::Go, &[]).await?;
                     through_library(&mut run, &system, &mut apps, place).await?;
                 }
                 Way::Python => {
-                    let (system, mut apps) = with_apps(outrigger, &folder, Language::Python, &flags).await?;
+                    let (system, mut apps) = with_apps(outrigger, &folder, Language::Python, &[]).await?;
                     through_library(&mut run, &system, &mut apps, place).await?;
                 }
                 Way::Dragonboat => dragonboat(&mut run, &folder, place).await?,

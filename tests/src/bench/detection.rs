@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::applications::{Applications, Language, with_apps};
 use super::table::{Better, Table};
 use super::throughput::{label, plan};
-use super::{Kind, NOISE_LIMIT, Run, Side, System};
+use super::{Group, Kind, NOISE_LIMIT, Run, Side, System};
 use crate::load::{Action, Batches, Meters};
 
 const CLIENTS: u32 = 64;
@@ -40,7 +40,8 @@ pub(super) async fn detection(run: &Run, sides: &[Side]) -> Result<Table> {
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("detection is measured on outrigger: add it to --systems")?;
     let mut percents = Vec::new();
-    let pairs = if run.options.quick { 2 } else { PAIRS_PER_REPETITION * run.options.repetitions };
+    let pairs =
+        if run.options.quick { 2 } else { PAIRS_PER_REPETITION * run.options.repetitions(Group::Detection) };
     for pair in 0..pairs {
         // Which one starts first and has the first turn alternates.
         let detects = pair.is_multiple_of(2);

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 
 use super::system::MEMBERS;
 use super::throughput::{label, noise, plan};
-use super::{Better, Kind, NOISE_LIMIT, Run, Side, System, Table};
+use super::{Better, Group, Kind, NOISE_LIMIT, Run, Side, System, Table};
 use crate::cluster::Cluster;
 use crate::load::{self, Action};
 use crate::proc_stat::Usage;
@@ -18,7 +18,7 @@ pub(super) async fn learners(run: &Run, sides: &[Side]) -> Result<Table> {
     let mut run = run.apart("learners", LEARNERS.map(|count| format!("{count} learners")).into());
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("learners are measured on outrigger: add it to --systems")?;
-    for repetition in 0..run.options.repetitions as usize {
+    for repetition in 0..run.options.repetitions(Group::Learners) as usize {
         for (place, count) in LEARNERS.into_iter().enumerate().cycle().skip(repetition).take(LEARNERS.len()) {
             let folder = run.fresh_folder();
             let mut cluster = Cluster::start(&side.program, &folder, MEMBERS).await?;

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::table::Better;
 use super::throughput::plan;
-use super::{NOISE_LIMIT, Run, Side, System, leases, order};
+use super::{Group, NOISE_LIMIT, Run, Side, System, leases, order};
 use crate::load::{self, Action, Caller, Meters};
 use crate::proc_stat::Usage;
 use crate::survivors::Clients;
@@ -210,7 +210,7 @@ pub(super) async fn restart(run: &mut Run, sides: &[Side]) -> Result<()> {
         stopped.push((folder, Some(system.stop().await?)));
     }
     let label = format!("restart of all after {} puts → all serve", run.options.restart_puts);
-    for repetition in 0..run.options.repetitions {
+    for repetition in 0..run.options.repetitions(Group::Restart) {
         for place in order(repetition, sides.len()) {
             let (Some(side), Some((loaded, range))) = (sides.get(place), stopped.get_mut(place)) else {
                 continue;

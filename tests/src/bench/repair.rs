@@ -11,7 +11,7 @@ use tokio::process::Command;
 use super::lifecycle::synced;
 use super::system::MEMBERS;
 use super::throughput::{label, plan_at, record};
-use super::{Better, Kind, Run, Side, Table, order};
+use super::{Better, Group, Kind, Run, Side, Table, order};
 use crate::cluster::{Cluster, ClusterMember, STEP};
 use crate::load::{self, Action, Measurement, Plan};
 use crate::stored_values::Values;
@@ -40,7 +40,7 @@ pub(super) async fn repair(run: &Run, sides: &[Side]) -> Result<Table> {
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("repair is measured on outrigger: add it to --systems")?;
     let values = Values { numbers: 0..run.options.repair_values as usize, value_bytes: VALUE_BYTES };
-    for _ in 0..run.options.repetitions {
+    for _ in 0..run.options.repetitions(Group::Repair) {
         let folder = run.fresh_folder();
         let cluster = Cluster::start(&side.program, &folder, MEMBERS).await?;
         fill(&cluster, &values).await?;

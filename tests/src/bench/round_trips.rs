@@ -15,13 +15,13 @@ use crate::delay::Relay;
 use crate::etcd_cluster::{EtcdCluster, Settings};
 use crate::load::{self, Action, Plan};
 
-const CLIENTS: [u32; 2] = [1, 8];
 const KEYS: u32 = 64;
 /// The length of a measurement. The network sets the latency, so a short one is enough.
-const MEASURED: Duration = Duration::from_secs(1);
+const MEASURED: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 struct Network {
+    clients: &'static [u32],
     round_trip: Duration,
     voters: u8,
     learners: u8,
@@ -29,6 +29,7 @@ struct Network {
 
 /// The member whose clients are measured.
 struct Seat {
+    clients: Vec<u32>,
     name: String,
     endpoint: SocketAddr,
     /// Another follower, on which the concurrent writes are made.
@@ -36,10 +37,11 @@ struct Seat {
 }
 
 pub(super) async fn round_trips(run: &mut Run, side: &Side, folder: &Path, place: usize) -> Result<()> {
-    let far = Network { round_trip: Duration::from_millis(20), voters: MEMBERS, learners: 0 };
-    let mut networks = vec![Network { round_trip: Duration::from_millis(2), ..far }, far];
+    let far =
+        Network { round_trip: Duration::from_millis(20), voters: MEMBERS, learners: 0, clients: &[1, 8] };
+    let mut networks = vec![Network { round_trip: Duration::from_millis(2), clients: &[8], ..far }, far];
     if side.kind == Kind::Outrigger {
-        networks.push(Network { voters: 5, learners: 1, ..far });
+        networks.push(Network { voters: 5, learners: 1, clients: &[8], ..far });
     }
     for (number, network) in networks.into_iter().enumerate() {
         let (system, _relays) = start(side, &folder.join(number.to_string()), network).await?;
@@ -81,6 +83,7 @@ async fn seats(system: &System, network: Network) -> Result<Vec<Seat>> {
     };
     let seat = |(role, ordinal)| {
         Ok(Seat {
+            clients: network.clients.to_vec(),
             name: format!("{:?} apart, {role}", network.round_trip),
             endpoint: endpoint(ordinal)?,
             writers,
@@ -104,7 +107,7 @@ async fn measure(
     for (name, action, has_writers) in
         [("put", Action::Put, false), ("read", Action::Read, false), ("read beside puts", Action::Read, true)]
     {
-        for clients in CLIENTS {
+        for &clients in &seat.clients {
             let own = plan(run, seat.endpoint, action, clients);
             let result = if has_writers {
                 let writes = plan(run, seat.writers, Action::Put, 8);

@@ -24,7 +24,7 @@ const DEADLINE: Duration = Duration::from_secs(300);
 /// Measures every Outrigger executable, each repetition on a fresh cluster.
 pub(super) async fn saving(run: &Run, sides: &[Side]) -> Result<Table> {
     let mut run = run.apart("saving", ["without a save", "during a save"].map(String::from).into());
-    for repetition in 0..run.options.repetitions {
+    for repetition in 0..run.options.repetitions(Group::Saving) {
         for place in order(repetition, sides.len()) {
             let is_wanted =
                 |side: &&Side| side.kind == Kind::Outrigger && run.options.wants_at(Group::Saving, place);

@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 
 use super::system::MEMBERS;
 use super::throughput::{measure_plan, plan_at};
-use super::{Better, Kind, Run, Side, System, Table, Tls, order};
+use super::{Better, Group, Kind, Run, Side, System, Table, Tls, order};
 use crate::client_pki::ClientPki;
 use crate::cluster::{Cluster, STEP};
 use crate::etcd_wire::{Client, is_leader, prefix_end};
@@ -40,7 +40,9 @@ pub(super) async fn audited(run: &Run, sides: &[Side]) -> Result<Table> {
     let mut run = run.apart("audit", titles.map(str::to_owned).into());
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("the audit log is measured on outrigger: add it to --systems")?;
-    for place in (0..run.options.repetitions).flat_map(|repetition| order(repetition, titles.len())) {
+    for place in
+        (0..run.options.repetitions(Group::Audit)).flat_map(|repetition| order(repetition, titles.len()))
+    {
         let folder = run.fresh_folder();
         let mut cluster = Cluster::prepare(&side.program, &folder, MEMBERS).await?;
         let pki = cluster.enable_client_tls()?;

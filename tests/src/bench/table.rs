@@ -91,7 +91,7 @@ impl Table {
                 super::system::MEMBERS,
                 options.value_size,
                 options.keys,
-                options.repetitions,
+                options.repetitions.map_or_else(|| "1 to 5".to_owned(), |count| count.to_string()),
                 options.clients_per_connection,
                 options.client_threads,
             )?;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::system::MEMBERS;
 use super::throughput::plan_at;
-use super::{Better, Kind, Run, Side, Table, order};
+use super::{Better, Group, Kind, Run, Side, Table, order};
 use crate::addresses::AddressRange;
 use crate::cluster::Cluster;
 use crate::delay::Relay;
@@ -26,8 +26,8 @@ pub(super) async fn elections(run: &Run, sides: &[Side]) -> Result<Table> {
     let mut run = run.apart("throttled", ELECTION_TIMEOUTS.map(str::to_owned).into());
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("elections are counted on outrigger: add it to --systems")?;
-    for place in
-        (0..run.options.repetitions).flat_map(|repetition| order(repetition, ELECTION_TIMEOUTS.len()))
+    for place in (0..run.options.repetitions(Group::Throttled))
+        .flat_map(|repetition| order(repetition, ELECTION_TIMEOUTS.len()))
     {
         let folder = run.fresh_folder();
         measure(&mut run, side, &folder, place).await?;
