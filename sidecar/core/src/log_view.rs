@@ -66,7 +66,7 @@ pub(crate) struct LogView {
     snapshot: Option<SnapshotHeader>,
     fetches: RefCell<Fetches>,
     /// The entries of a fetch, while raft-rs reads them.
-    fetched: Vec<Entry>,
+    fetched: VecDeque<Entry>,
 }
 
 impl LogView {
@@ -91,7 +91,7 @@ impl LogView {
             initial,
             snapshot: None,
             fetches: RefCell::default(),
-            fetched: Vec::new(),
+            fetched: VecDeque::new(),
         }
     }
 
@@ -247,25 +247,17 @@ impl LogView {
     }
 
     fn held(&self, range: Range<Index>, max_bytes: u64) -> Option<Vec<eraftpb::Entry>> {
-        let slice = |first: Index, get: &dyn Fn(usize) -> Option<Entry>| -> Option<Vec<eraftpb::Entry>> {
-            let mut at = usize::try_from(range.start.0.checked_sub(first.0)?).ok()?;
-            let mut found = Vec::new();
-            let mut bytes = 0;
-            while let Some(entry) = get(at).filter(|entry| entry.index < range.end) {
-                bytes += entry.weight() as u64;
-                if !found.is_empty() && bytes > max_bytes {
-                    break;
-                }
-                found.push(raft_types::entry_to_raft(&entry));
-                at += 1;
+        let entries = if range.start >= self.window_first() { &self.window } else { &self.fetched };
+        let skipped = usize::try_from(range.start.0.checked_sub(entries.front()?.index.0)?).ok()?;
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for entry in entries.iter().skip(skipped).take_while(|entry| entry.index < range.end) {
+            bytes += entry.weight() as u64;
+            if !found.is_empty() && bytes > max_bytes {
+                break;
             }
-            (!found.is_empty()).then_some(found)
-        };
-        if range.start >= self.window_first() {
-            return slice(self.window_first(), &|at| self.window.get(at).cloned());
+            found.push(raft_types::entry_to_raft(entry));
         }
-        let first = self.fetched.first()?.index;
-        slice(first, &|at| self.fetched.get(at).cloned())
+        (!found.is_empty()).then_some(found)
     }
 
     fn want(&self, range: Range<Index>, max_bytes: u64, context: GetEntriesContext) {
@@ -314,12 +306,12 @@ impl LogView {
         let (_, contexts) = fetches.waiting.swap_remove(at);
         // Entries that were overwritten during the fetch are useless; raft-rs asks again at the next heartbeat.
         let holds = entries.iter().all(|entry| self.matches(entry.index, entry.term));
-        self.fetched = if holds { entries } else { Vec::new() };
+        self.fetched = if holds { entries.into() } else { VecDeque::new() };
         if self.fetched.is_empty() { Vec::new() } else { contexts }
     }
 
     pub(crate) fn forget_fetched(&mut self) {
-        self.fetched = Vec::new();
+        self.fetched = VecDeque::new();
     }
 }
 

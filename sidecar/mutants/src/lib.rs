@@ -160,6 +160,8 @@ mutants! {
     AppDroppedEarly = "app-dropped-early",
     /// an application's commands are kept beyond their limit
     AppLimitUnchecked = "app-limit-unchecked",
+    /// a batch of commands that does not fit is accepted in part
+    AppBatchUnchecked = "app-batch-unchecked",
     /// a result goes to the caller of the next command
     AppWrongCaller = "app-wrong-caller",
     /// a read of an application's memory waits for the member, but not for the application

@@ -47,6 +47,8 @@ const APP_CONNECTIONS: usize = 64;
 /// A state that is being saved fills the window of its stream: the answers to commands need room beside it.
 const APP_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const APP_STREAMS_PER_CONNECTION: u32 = 1024;
+/// Most batches fit one HTTP/2 frame, which saves system calls.
+const APP_FRAME_BYTES: u32 = 128 << 10;
 /// An application that stands still for twice this long makes room for another one.
 const APP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -109,6 +111,7 @@ impl Services {
             .http2_keepalive_interval(Some(APP_KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(APP_KEEPALIVE_INTERVAL))
             .initial_connection_window_size(APP_CONNECTION_WINDOW_BYTES)
+            .max_frame_size(APP_FRAME_BYTES)
             .add_service(consensus::batching_service(context.clone()))
             .add_service(consensus::service(context));
         let (incoming, stopped) = (listener::grpc(listener, limits), self.stop.clone().cancelled_owned());

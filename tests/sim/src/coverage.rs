@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 55] = [
+pub const STEPS: [&str; 56] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -58,6 +58,7 @@ pub const STEPS: [&str; 55] = [
     "application was absent",
     "application's commands filled their space",
     "application's commands used the reserve",
+    "batch of commands accepted",
     "command proposed with an earlier time",
     "command skipped",
     "held command released",

@@ -147,3 +147,44 @@ async fn streams_and_their_proposals_are_limited_and_end_with_the_member() -> Re
     ensure!(status.message().contains("has stopped"), "{status}");
     Ok(())
 }
+
+#[tokio::test]
+async fn proposals_share_log_entries_and_a_full_log_refuses_only_those_that_do_not_fit() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (cluster, mut replica, channel) = start(&folder).await?;
+    let mut batches = Batches::open(&channel).await?;
+    let before = cluster.status(0).await?.applied_index;
+    batches.send(1..501, &[7; 256], 0..0).await?;
+    let status = until(&cluster, 0, |status| status.last_command == 500).await?;
+    let entries = cluster.status(0).await?.applied_index - before;
+    ensure!(entries < 10, "500 commands took {entries} entries");
+    let Kind::Commands(v1::Commands { commands }) = replica.next().await? else {
+        anyhow::bail!("no commands")
+    };
+    let answers =
+        commands.iter().map(|command| v1::Answer { number: command.number, ..Default::default() }).collect();
+    replica.send(v1::Answers { answers, sessions_begun: None }).await?;
+    let mut outcomes = Vec::new();
+    while outcomes.len() < commands.len() {
+        outcomes.extend(batches.next().await?);
+    }
+    ensure!(
+        outcomes.iter().all(|one| one.response.as_ref().is_some_and(|response| response.number == one.id)),
+        "{outcomes:?}"
+    );
+
+    // Leaves room for two commands of 8 KiB.
+    let (mut last, mut room) = (500, status.limit_bytes - 500 * (256 + 128));
+    while room > 21 << 10 {
+        let size = (room - (20 << 10)).min(1 << 20);
+        (last, room) = (last + 1, room - size - 128);
+        batches.send(last..last + 1, &vec![7; usize::try_from(size)?], 0..0).await?;
+        until(&cluster, 0, |status| status.last_command == last).await?;
+    }
+    batches.send(1000..1003, &[7; 8 << 10], 0..0).await?;
+    let [refused] = &batches.next().await?[..] else { anyhow::bail!("more than one command was refused") };
+    let error = refused.error.as_ref().context("no error")?;
+    assert_eq!((Code::from(error.code), error.outcome.as_str()), (Code::ResourceExhausted, "not-proposed"));
+    until(&cluster, 0, |status| status.last_command == last + 2).await?;
+    Ok(())
+}

@@ -51,12 +51,35 @@ impl AppLog {
     /// Whether this command may come next.
     #[must_use]
     pub fn has_room(&self, command: &[u8], reserve: ReserveUse) -> bool {
+        self.fits(cost_bytes(command), reserve)
+    }
+
+    fn fits(&self, cost_bytes: u64, reserve: ReserveUse) -> bool {
         let extra = match reserve {
             ReserveUse::Nothing => 0,
             ReserveUse::FirstHalf => self.reserve_bytes() / 2,
             ReserveUse::All => self.reserve_bytes(),
         };
-        self.size_bytes() + cost_bytes(command) <= self.limit_bytes.saturating_add(extra)
+        self.size_bytes() + cost_bytes <= self.limit_bytes.saturating_add(extra)
+    }
+
+    /// Accepts all of these commands or none, and returns the position of the last.
+    pub(crate) fn accept_all<'a>(
+        &mut self,
+        term: Term,
+        mut proposals: impl Iterator<Item = Proposal<'a>> + Clone,
+    ) -> Result<Position, Rejected> {
+        let mut total_bytes = 0;
+        for Proposal { command, stamp, reserve, caller: _ } in proposals.clone() {
+            total_bytes += cost_bytes(command);
+            if self.is_blocked(command, stamp.time_millis.max(self.time_millis)) {
+                return Err(Rejected::Blocked);
+            }
+            if !self.fits(total_bytes, reserve) && !mutant!(AppBatchUnchecked) {
+                return Err(Rejected::Full);
+            }
+        }
+        proposals.try_fold(self.last, |_, proposal| self.accept(term, proposal))
     }
 
     /// Gives a command the next number, and a time that is not earlier than the last command's.

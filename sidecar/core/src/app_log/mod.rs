@@ -8,11 +8,11 @@
 //! dropped, and whoever lacks them begins with that state.
 
 mod admission;
+mod commands;
 mod saved;
 mod skip;
 mod versions;
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,11 +20,11 @@ use outrigger_mutants::mutant;
 
 pub use self::admission::{MAX_RESERVE_BYTES, ReserveUse};
 pub(crate) use self::admission::{Proposal, Rejected};
+use self::commands::{Commands, Kept};
 pub use self::saved::AppSnapshot;
 pub(crate) use self::skip::Blocked;
 pub use self::skip::{Hold, SkipRefusal};
 pub use self::versions::Versions;
-use crate::tree::Tree;
 use crate::types::{MemberId, Term};
 
 /// What a command costs beside its bytes.
@@ -88,34 +88,6 @@ impl From<Bytes> for Applied {
     }
 }
 
-/// A command in the log.
-#[derive(Clone, Debug)]
-struct Kept {
-    applied: Applied,
-    /// What all commands up to this one have cost, also those that were dropped since.
-    end_bytes: u64,
-}
-
-impl Ord for Kept {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.applied.at.number.cmp(&other.applied.at.number)
-    }
-}
-
-impl PartialOrd for Kept {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Kept {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for Kept {}
-
 /// Why a step of saving the application's state is not done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaveRefusal {
@@ -140,7 +112,7 @@ pub struct SaveProgress {
 #[derive(Clone, Debug, Default)]
 pub struct AppLog {
     /// Those up to `before` are dropped, though some may not be swept yet.
-    commands: Tree<Kept>,
+    commands: Commands,
     before: Position,
     last: Position,
     /// What the commands up to `before` have cost.
@@ -304,7 +276,7 @@ impl AppLog {
             self.needs_level_two |= applied.stamp != Stamp::default() || applied.skipped;
             self.last = applied.at;
             self.end_bytes += cost_bytes(&applied.command);
-            self.commands.insert(Kept { applied, end_bytes: self.end_bytes });
+            self.commands.push(Kept { applied, end_bytes: self.end_bytes });
         }
         follows
     }
@@ -402,19 +374,18 @@ impl AppLog {
     }
 
     fn drop_up_to(&mut self, number: u64) {
-        let last = self.commands.get(|kept| kept.applied.at.number.cmp(&number));
-        if let Some(last) = last.filter(|_| number > self.before.number) {
+        let last = self.kept_after(number.saturating_sub(1)).next();
+        if let Some(last) = last.filter(|last| last.applied.at.number == number) {
             (self.before, self.dropped_bytes) = (last.applied.at, last.end_bytes);
         }
     }
 
-    /// Frees up to `budget` of the dropped commands, about 1 µs each, and says whether more remain.
+    /// Frees up to `budget` of the dropped commands, and says whether more remain.
     pub(crate) fn sweep(&mut self, budget: usize) -> bool {
-        let mut dropped = self.first_in_memory()..=self.before.number;
-        for number in dropped.by_ref().take(budget) {
-            self.commands.remove(|kept| kept.applied.at.number.cmp(&number));
-        }
-        !dropped.is_empty()
+        let dropped = self.before.number.saturating_add(1).saturating_sub(self.first_in_memory());
+        let dropped = usize::try_from(dropped).unwrap_or(usize::MAX);
+        self.commands.remove_oldest(dropped.min(budget));
+        dropped > budget
     }
 
     /// Every log entry causes a sweep, so this avoids a search: the numbers have no gaps.

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::{AppLog, Applied, Kept};
+use super::{AppLog, Applied};
 
 /// How long new copies of a skipped command are rejected, so that a client that still retries it cannot crash the replicas again.
 const BLOCK_SECONDS: u64 = 600;
@@ -115,8 +115,8 @@ impl AppLog {
         let Hold { number, .. } = self.hold.take_if(|hold| hold.id == id).ok_or(SkipRefusal::NotHeld)?;
         let command = self.command(number).ok_or(SkipRefusal::NoSuchCommand)?.command.clone();
         for number in std::iter::once(number).chain(self.copies(number)) {
-            if let Some(kept) = self.commands.get(|kept| kept.applied.at.number.cmp(&number)).cloned() {
-                self.commands.insert(Kept { applied: Applied { skipped: true, ..kept.applied }, ..kept });
+            if let Some(kept) = self.commands.get_mut(number) {
+                kept.applied.skipped = true;
             }
         }
         let until_millis = time_millis.max(self.time_millis).saturating_add(BLOCK_SECONDS * 1000);

@@ -142,6 +142,7 @@ impl KeySpace {
             }
             KvOp::SetAlarm(change) => state.alarms.set(change).map(|()| OpAnswer::Done),
             KvOp::AppCommand(command) => command.apply(self.term, &mut state.app_log).map(OpAnswer::Accepted),
+            KvOp::AppBatch(batch) => batch.apply(self.term, &mut state.app_log).map(OpAnswer::Accepted),
             KvOp::SkipApp(step) => step.apply(&mut state.app_log).map(|()| OpAnswer::Done),
             KvOp::DeclareLoss(loss) => {
                 state.declare(loss);

@@ -14,6 +14,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::coop::unconstrained;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::proposal::{Proposal, share_entries};
 use super::{ConsensusContext, OUTCOME, session};
 use crate::net::listener::{Accepted, Requests};
 
@@ -96,11 +97,15 @@ impl Batches {
             )));
         }
         self.context.metrics.application().batched(proposals.len() as u64);
-        for proposal in proposals {
-            let id = proposal.id;
+        let admit = |v1::BatchedProposal { id, command, shrinks }| {
+            (id, Proposal::admit(&self.context, v1::ProposeRequest { command, shrinks }))
+        };
+        let mut proposals: Vec<_> = proposals.into_iter().map(admit).collect();
+        share_entries(proposals.iter_mut().filter_map(|(_, proposal)| proposal.as_mut().ok()));
+        for (id, proposal) in proposals {
             // Tokio's budget would split the outcomes into batches of 128. `MAX_IN_FLIGHT` bounds the work instead.
             let (running, handle) =
-                abortable(unconstrained(run(Arc::clone(&self.context), proposal)).boxed());
+                abortable(unconstrained(run(Arc::clone(&self.context), id, proposal)).boxed());
             if self.in_flight.insert(id, handle).is_some() {
                 return Err(Status::invalid_argument(format!(
                     "proposal {id} is already in flight: use a new id for each attempt"
@@ -126,9 +131,12 @@ impl Batches {
     }
 }
 
-async fn run(context: Arc<ConsensusContext>, proposal: v1::BatchedProposal) -> v1::BatchedOutcome {
-    let v1::BatchedProposal { id, command, shrinks } = proposal;
-    match context.replicate(v1::ProposeRequest { command, shrinks }).await {
+async fn run(
+    context: Arc<ConsensusContext>,
+    id: u64,
+    proposal: Result<Proposal, Status>,
+) -> v1::BatchedOutcome {
+    match async { proposal?.replicate(&context).await }.await {
         Ok(response) => v1::BatchedOutcome { id, response: Some(response), error: None },
         Err(status) => {
             let outcome = status.metadata().get(OUTCOME).and_then(|outcome| outcome.to_str().ok());

@@ -1,7 +1,7 @@
 //! Who waits at this member for what its application makes of a command.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use outrigger_core::app_log::Caller;
 use outrigger_core::types::MemberId;
@@ -45,8 +45,8 @@ pub(super) struct Calls(Mutex<Table>);
 
 /// One of them; it waits for as long as this lives.
 #[derive(Debug)]
-pub(super) struct Call<'a> {
-    calls: &'a Calls,
+pub(super) struct Call {
+    calls: Arc<Calls>,
     pub(super) number: u64,
     outcome: oneshot::Receiver<Outcome>,
 }
@@ -63,7 +63,7 @@ impl Calls {
     }
 
     /// Adds a call for a command of this member; `None` if too many wait already.
-    pub(super) fn begin(&self, member: MemberId) -> Option<Call<'_>> {
+    pub(super) fn begin(self: &Arc<Self>, member: MemberId) -> Option<Call> {
         let (caller, outcome) = oneshot::channel();
         let mut table = self.table();
         if table.waiting.len() >= MAX_CALLS {
@@ -73,7 +73,11 @@ impl Calls {
         let number = table.last;
         table.waiting.insert(number, Waiting { caller, member, number: None });
         drop(table);
-        Some(Call { calls: self, number, outcome })
+        Some(Call { calls: Arc::clone(self), number, outcome })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.table().waiting.is_empty()
     }
 
     /// Tells a caller the outcome, if it waits here.
@@ -107,7 +111,7 @@ impl Calls {
     }
 }
 
-impl Call<'_> {
+impl Call {
     /// Waits for the result of the command, which was committed under this number.
     pub(super) async fn outcome(mut self, number: u64) -> Outcome {
         self.calls.committed(self.number, number);
@@ -115,7 +119,7 @@ impl Call<'_> {
     }
 }
 
-impl Drop for Call<'_> {
+impl Drop for Call {
     fn drop(&mut self) {
         self.calls.table().waiting.remove(&self.number);
     }
@@ -137,7 +141,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_result_finds_its_call_whichever_comes_first() {
-        let calls = Calls::new(u64::MAX);
+        let calls = Arc::new(Calls::new(u64::MAX));
         let (early, late) = (calls.begin(OWN).unwrap(), calls.begin(OWN).unwrap());
         calls.answer(Caller { member: MemberId(6), ..caller(early.number) }, Outcome::Lost);
         calls.answer(caller(early.number), answered(1));
@@ -151,7 +155,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_former_stream_has_applied_is_lost_for_its_caller_only() {
-        let calls = Calls::new(1);
+        let calls = Arc::new(Calls::new(1));
         let [before, after, later] = [(); 3].map(|()| calls.begin(OWN).unwrap());
         let number = after.number;
         let resume = async {
@@ -165,7 +169,7 @@ mod tests {
 
     #[tokio::test]
     async fn nobody_answers_for_a_former_member() {
-        let calls = Calls::new(1);
+        let calls = Arc::new(Calls::new(1));
         let call = calls.begin(OWN).unwrap();
         let resume = async { calls.resumed(MemberId(6), 0) };
         let (outcome, ()) = tokio::join!(call.outcome(9), resume);
@@ -174,7 +178,7 @@ mod tests {
 
     #[test]
     fn calls_are_bounded_and_forgotten_with_their_callers() {
-        let calls = Calls::new(1);
+        let calls = Arc::new(Calls::new(1));
         let waiting: Vec<_> = (0..MAX_CALLS).map(|_| calls.begin(OWN).unwrap()).collect();
         assert!(calls.begin(OWN).is_none());
         drop(waiting);

@@ -7,6 +7,8 @@ mod demand;
 mod digests;
 mod hello;
 mod outgoing;
+mod pacing;
+mod proposal;
 mod replica;
 mod save;
 mod session;
@@ -15,19 +17,19 @@ mod watch;
 use std::sync::Arc;
 
 use outrigger_core::error::Refusal;
-use outrigger_core::mvcc::{AppCommand, Command, KvOp, KvRefusal, OpAnswer};
 use outrigger_proto::v1;
 use outrigger_proto::v1::batching_server::BatchingServer;
 use outrigger_proto::v1::consensus_server::{Consensus, ConsensusServer};
 use outrigger_proto::v1::report_failure_request::Operation;
 use outrigger_shell::app_feed::ReadBarrier;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use self::admission::Admission;
-use self::calls::{Calls, Outcome};
+use self::calls::Calls;
+use self::proposal::Proposal;
 pub use self::replica::Replica;
 use self::save::Asked;
 use super::{NO_STATE, refusals};
@@ -36,8 +38,6 @@ use crate::handle::process_state::ProcessHandle;
 use crate::metrics::Metrics;
 use crate::net::listener::Accepted;
 
-/// The largest command, in bytes.
-const MAX_COMMAND_BYTES: usize = 1 << 20;
 /// The largest message: many results of at most 512 KiB, or a command.
 const MAX_MESSAGE_BYTES: usize = 2 << 20;
 /// What became of a command whose call fails.
@@ -50,6 +50,8 @@ pub struct ConsensusContext {
     metrics: Arc<Metrics>,
     name: Arc<str>,
     calls: Arc<Calls>,
+    /// Notified when a proposal or a read begins to wait for the replica.
+    has_waiter: Arc<Notify>,
     /// Limits the streams of proposals, and so the results that clients can leave unread.
     batch_slots: Arc<Semaphore>,
     /// One application at a time: two would each see a part of the commands answered.
@@ -80,6 +82,7 @@ impl ConsensusContext {
             metrics,
             name: name.into(),
             calls,
+            has_waiter: Arc::default(),
             batch_slots: Arc::new(Semaphore::new(batches::MAX_STREAMS)),
             place,
             position: Arc::default(),
@@ -101,53 +104,6 @@ impl ConsensusContext {
     #[must_use]
     pub fn with_early_save(self, save_after_commands: u32) -> Self {
         Self { save_after_commands, ..self }
-    }
-
-    /// Proposes one command, and waits for the result from this member's replica.
-    async fn replicate(&self, request: v1::ProposeRequest) -> Result<v1::ProposeResponse, Status> {
-        let size = request.command.len();
-        if size == 0 || size > MAX_COMMAND_BYTES {
-            let said = format!("the command has {size} bytes: 1 to {MAX_COMMAND_BYTES} are allowed");
-            return Err(not_proposed(Status::invalid_argument(said)));
-        }
-        let node = self.serving().map_err(not_proposed)?;
-        let command = admission::admit(self, &node, request).map_err(not_proposed)?;
-        let too_many = || not_proposed(self.refused(&Refusal::TooManyRequests));
-        let member = node.status().member;
-        let call = self.calls.begin(member).ok_or_else(too_many)?;
-        let command = AppCommand { member: member.0, call: call.number, ..command };
-        let answer = node.propose(Command::new(KvOp::AppCommand(command))).await;
-        let answer = answer.map_err(|refusal| {
-            let outcome = if is_open(&refusal) { "unknown" } else { "not-proposed" };
-            with_outcome(self.refused(&refusal), outcome)
-        })?;
-        let at = match answer.result {
-            Ok(OpAnswer::Accepted(at)) => at,
-            Err(KvRefusal::AppLogFull) => {
-                let level = node.status().level;
-                return Err(not_proposed(admission::log_full(&node.app_log().borrow(), level)));
-            }
-            Err(KvRefusal::AppCommandSkipped) => return Err(not_proposed(admission::blocked())),
-            Err(refusal) => {
-                return Err(not_proposed(Status::failed_precondition(refusal.to_string())));
-            }
-            Ok(other) => return Err(Status::internal(format!("the answer to a command is {other:?}"))),
-        };
-        match call.outcome(at.number).await {
-            Outcome::Answered(response) => Ok(response),
-            Outcome::Skipped => Err(not_proposed(admission::skipped(at.number))),
-            Outcome::Lost => {
-                if node.app_log().borrow().command(at.number).is_some_and(|command| command.skipped) {
-                    return Err(not_proposed(admission::skipped(at.number)));
-                }
-                self.metrics.application().result_lost();
-                let said = format!(
-                    "command {} was applied, and its result was lost when the application connected anew",
-                    at.number
-                );
-                Err(with_outcome(Status::new(Code::Aborted, said), "applied"))
-            }
-        }
     }
 
     /// Takes an error of the state machine.
@@ -202,11 +158,6 @@ fn not_proposed(status: Status) -> Status {
     with_outcome(status, "not-proposed")
 }
 
-/// Whether a refusal leaves open what became of the command: a node that stops may have proposed it.
-const fn is_open(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Timeout | Refusal::OutcomeUnknown | Refusal::Stopped)
-}
-
 fn no_application() -> Status {
     Status::unavailable(
         "no application is connected here: commands are proposed where a state machine applies them (Consensus.Apply)",
@@ -222,7 +173,7 @@ impl Consensus for ConsensusContext {
         &self,
         request: Request<v1::ProposeRequest>,
     ) -> Result<Response<v1::ProposeResponse>, Status> {
-        self.replicate(request.into_inner()).await.map(Response::new)
+        Proposal::admit(self, request.into_inner())?.replicate(self).await.map(Response::new)
     }
 
     async fn apply(
@@ -275,6 +226,7 @@ impl Consensus for ConsensusContext {
         node.read_barrier().await.map_err(|refusal| self.refused(&refusal))?;
         let barrier = ReadBarrier::after(&node.app_log().borrow());
         let version = node.app_log().borrow().versions().at(barrier.number);
+        self.has_waiter.notify_one();
         let mut position = self.position.subscribe();
         let reached =
             position.wait_for(|position| position.is_none_or(|answered| barrier.is_passed(answered))).await;

@@ -17,6 +17,7 @@ use tonic::{Status, Streaming};
 use super::calls::Outcome;
 use super::digests::Digests;
 use super::outgoing::Outgoing;
+use super::pacing::Pacing;
 use super::{ConsensusContext, hello};
 use crate::net::listener::Requests;
 
@@ -46,6 +47,25 @@ impl<'a> Present<'a> {
         feed.one_by_one(context.metrics.application().connected(hello));
         tracing::info!(instance = hello.instance, position = feed.position(), "an application is connected");
         Self(context)
+    }
+
+    /// As [`Outgoing::refill`], unless delivery is paused.
+    fn refill(
+        &self,
+        outgoing: &mut Outgoing,
+        feed: &mut AppFeed,
+        log: &AppLog,
+        pacing: &mut Pacing,
+    ) -> Option<u64> {
+        if pacing.is_paused() {
+            return None;
+        }
+        let before = feed.sent();
+        let loaded = outgoing.refill(feed, log);
+        if loaded.is_none() && feed.sent() == log.last().number && self.0.calls.is_empty() {
+            pacing.caught_up(feed.sent() - before);
+        }
+        loaded
     }
 
     /// Publishes how far the replica is. It is fed from `log` or a later one from now on.
@@ -98,8 +118,10 @@ pub(super) async fn run(
 
     // This process may run another node afterwards, of another member.
     let mut ended = std::pin::pin!(ended(node.status_changes()));
+    let mut pacing = Pacing::default();
     loop {
-        if let Some(number) = outgoing.refill(&mut feed, &log.borrow_and_update()) {
+        if let Some(number) = present.refill(&mut outgoing, &mut feed, &log.borrow_and_update(), &mut pacing)
+        {
             tracing::info!(number, "the application gets a saved state");
             context.calls.resumed(status.member, number);
             digests.loading(number);
@@ -115,7 +137,8 @@ pub(super) async fn run(
                 let place = place.map_err(|_| Status::cancelled("the application has gone"))?;
                 place.send(Ok(v1::ApplyResponse { kind: outgoing.pop() }));
             }
-            changed = log.changed(), if outgoing.is_empty() => {
+            () = pacing.resume(&context.has_waiter), if pacing.is_paused() => {}
+            changed = log.changed(), if outgoing.is_empty() && !pacing.is_paused() => {
                 changed.map_err(|_| Status::unavailable("this member has stopped: connect again"))?;
             }
             _ = looks.tick() => {

@@ -140,6 +140,7 @@ impl Permitted {
         match op {
             KvOp::AutoCompact(_)
             | KvOp::AppCommand(_)
+            | KvOp::AppBatch(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SaveApp(_)
             | KvOp::SkipApp(_)

@@ -73,6 +73,7 @@ impl Rights<'_> {
             KvOp::Auth(AuthCommand { op: Some(AuthOp::AddToken(_)) })
             | KvOp::AutoCompact(_)
             | KvOp::AppCommand(_)
+            | KvOp::AppBatch(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SkipApp(_)
             | KvOp::DeclareLoss(_)

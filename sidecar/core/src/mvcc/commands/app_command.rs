@@ -30,6 +30,16 @@ pub struct AppCommand {
     pub reserve: i32,
 }
 
+/// Commands that share a log entry. It needs feature level 3.
+///
+/// Either all get consecutive numbers, and the response has the last one's position, or none is accepted.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct AppBatch {
+    /// The commands, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub commands: Vec<AppCommand>,
+}
+
 /// A step of skipping a command. It needs feature level 2.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct SkipApp {
@@ -124,18 +134,33 @@ pub struct SavePiece {
     pub data: Bytes,
 }
 
+const fn refusal(rejected: Rejected) -> KvRefusal {
+    match rejected {
+        Rejected::Full => KvRefusal::AppLogFull,
+        Rejected::Blocked => KvRefusal::AppCommandSkipped,
+    }
+}
+
+impl AppBatch {
+    pub(in crate::mvcc) fn apply(&self, term: Term, log: &mut AppLog) -> Result<Position, KvRefusal> {
+        // The sweep after each entry would not keep up with batches.
+        log.sweep(4 * self.commands.len());
+        log.accept_all(term, self.commands.iter().map(AppCommand::proposal)).map_err(refusal)
+    }
+}
+
 impl AppCommand {
     pub(in crate::mvcc) fn apply(&self, term: Term, log: &mut AppLog) -> Result<Position, KvRefusal> {
-        let proposal = Proposal {
+        log.accept(term, self.proposal()).map_err(refusal)
+    }
+
+    fn proposal(&self) -> Proposal<'_> {
+        Proposal {
             command: &self.command,
             caller: Caller { member: MemberId(self.member), call: self.call },
             stamp: Stamp { time_millis: self.time_millis, seed: self.seed },
             reserve: self.reserve(),
-        };
-        log.accept(term, proposal).map_err(|rejected| match rejected {
-            Rejected::Full => KvRefusal::AppLogFull,
-            Rejected::Blocked => KvRefusal::AppCommandSkipped,
-        })
+        }
     }
 
     pub(in crate::mvcc) const fn needs(&self) -> Level {

@@ -62,6 +62,7 @@ pub fn validate_within(command: &Command, max_txn_ops: usize) -> Result<(), KvRe
             | KvOp::LeaseRevoke(_)
             | KvOp::SetAlarm(_)
             | KvOp::AppCommand(_)
+            | KvOp::AppBatch(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SkipApp(_)
             | KvOp::DeclareLoss(_)

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::alarm_command::SetAlarm;
-use super::app_command::{AppCommand, SaveApp, SetAppLimit, SetAppVersion, SkipApp, SkipStep};
+use super::app_command::{AppBatch, AppCommand, SaveApp, SetAppLimit, SetAppVersion, SkipApp, SkipStep};
 use super::auto_compact_command::AutoCompact;
 use super::loss_command::DeclareLoss;
 use crate::auth::{AuthCommand, AuthOp, Principal};
@@ -293,6 +293,9 @@ pub enum KvOp {
     /// The application's first version, or a rise.
     #[prost(message, tag = "16")]
     SetAppVersion(SetAppVersion),
+    /// Several commands of the application.
+    #[prost(message, tag = "17")]
+    AppBatch(AppBatch),
 }
 
 impl SkipApp {
@@ -343,7 +346,7 @@ impl KvOp {
     /// Whether the operation may grow the state: see [`Command::grows`].
     pub(in crate::mvcc) fn grows(&self) -> bool {
         match self {
-            Self::Put(_) | Self::LeaseGrant(_) | Self::AppCommand(_) => true,
+            Self::Put(_) | Self::LeaseGrant(_) | Self::AppCommand(_) | Self::AppBatch(_) => true,
             Self::Txn(txn) => txn.grows(),
             Self::SaveApp(save) => save.grows(),
             // Alarms, users and tokens have their own limits, and are needed to recover from a lack of space.
@@ -365,7 +368,7 @@ impl KvOp {
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct Command {
     /// The operation; `None` only if a newer version wrote one that this version does not know.
-    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16")]
+    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17")]
     pub op: Option<KvOp>,
     /// The sender. A client's command without one is anonymous, and is refused if auth is enabled when it is applied.
     #[prost(message, optional, tag = "15")]
@@ -419,7 +422,7 @@ impl Command {
             | None => Level::FIRST,
             Some(KvOp::AppCommand(command)) => command.needs(),
             Some(KvOp::AutoCompact(_) | KvOp::Auth(_) | KvOp::SkipApp(_)) => Level::SECOND,
-            Some(KvOp::DeclareLoss(_) | KvOp::SetAppVersion(_)) => Level::THIRD,
+            Some(KvOp::DeclareLoss(_) | KvOp::SetAppVersion(_) | KvOp::AppBatch(_)) => Level::THIRD,
         }
     }
 

@@ -59,6 +59,7 @@ impl Alarms {
             | KvOp::LeaseGrant(_)
             | KvOp::LeaseRevoke(_)
             | KvOp::AppCommand(_)
+            | KvOp::AppBatch(_)
             | KvOp::SaveApp(_) => false,
         };
         if is_harmless {

@@ -1,9 +1,10 @@
 use bytes::Bytes;
 
-use crate::app_log::Position;
+use crate::app_log::{COMMAND_BYTES, Position};
+use crate::level::Level;
 use crate::mvcc::{
-    AppCommand, Command, KeySpace, KvOp, KvRefusal, OpAnswer, SaveApp, SaveBegin, SavePiece, SaveStep,
-    SetAppLimit,
+    AppBatch, AppCommand, Command, KeySpace, KvOp, KvRefusal, OpAnswer, SaveApp, SaveBegin, SavePiece,
+    SaveStep, SetAppLimit, SkipApp,
 };
 use crate::state_machine::StateMachine;
 use crate::types::{Index, Term};
@@ -67,4 +68,32 @@ fn the_applications_commands_are_a_part_of_the_state_and_of_its_snapshots() {
             "without chunk {lost}"
         );
     }
+}
+
+fn batch(commands: &[&'static str]) -> Command {
+    let commands =
+        commands.iter().map(|&command| AppCommand { command: command.into(), ..AppCommand::default() });
+    Command::new(KvOp::AppBatch(AppBatch { commands: commands.collect() }))
+}
+
+#[test]
+fn a_batch_is_accepted_whole_or_not_at_all() {
+    let mut space = KeySpace::default();
+    space.run_op(KvOp::SetAppLimit(SetAppLimit { bytes: 4 * (COMMAND_BYTES + 1) }));
+    let mut apply = |command| space.apply_command(&command).result;
+    assert!(matches!(apply(batch(&["a", "b"])), Ok(OpAnswer::Accepted(Position { number: 2, .. }))));
+    assert_eq!(apply(batch(&["x", "y", "z"])).err(), Some(KvRefusal::AppLogFull));
+    apply(SkipApp::hold(1, 2)).unwrap();
+    apply(SkipApp::skip(1, 0)).unwrap();
+    assert_eq!(apply(batch(&["x", "b"])).err(), Some(KvRefusal::AppCommandSkipped));
+    apply(batch(&["c", "d"])).unwrap();
+    let kept: Vec<_> = space.view().app_log().after(0).map(|applied| applied.delivered()).collect();
+    assert_eq!(kept, ["a", "", "c", "d"]);
+}
+
+#[test]
+fn a_stored_batch_decodes_and_needs_level_three() {
+    let stored = Command::from_bytes(b"\x8a\x01\x0a\x0a\x03\x0a\x01a\x0a\x03\x0a\x01b").unwrap();
+    assert_eq!((stored.needs(), stored.grows()), (Level::THIRD, true));
+    assert_eq!(stored, batch(&["a", "b"]));
 }

@@ -177,6 +177,7 @@ fn may_be_large(op: &KvOp) -> bool {
         | KvOp::LeaseRevoke(_)
         | KvOp::SetAlarm(_)
         | KvOp::AppCommand(_)
+        | KvOp::AppBatch(_)
         | KvOp::SetAppLimit(_)
         | KvOp::Auth(_)
         | KvOp::SkipApp(_)

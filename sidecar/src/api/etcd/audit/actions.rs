@@ -82,6 +82,7 @@ impl Actions {
             KvOp::Auth(command) => command.op.as_ref().and_then(auth).map(Action::Admin),
             KvOp::LeaseGrant(_)
             | KvOp::AppCommand(_)
+            | KvOp::AppBatch(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SaveApp(_)
             | KvOp::AutoCompact(_)

@@ -14,7 +14,7 @@ use outrigger_core::app_log::{AppLog, Applied, COMMAND_BYTES, Position, ReserveU
 use outrigger_core::applier::Output;
 use outrigger_core::error::Refusal;
 use outrigger_core::level::Level;
-use outrigger_core::mvcc::{AppCommand, Command, KvOp, KvRefusal, OpAnswer, SetAppLimit};
+use outrigger_core::mvcc::{AppBatch, AppCommand, Command, KvOp, KvRefusal, OpAnswer, SetAppLimit};
 use outrigger_core::status::Role;
 use outrigger_core::types::ClusterId;
 use outrigger_shell::app_admission::ReserveGate;
@@ -67,6 +67,8 @@ pub(super) struct Apps {
     /// By command, the number that its proposer was told.
     accepted: BTreeMap<u64, u64>,
     highest_accepted: u64,
+    /// By the last call of each batch, its first one.
+    batches: BTreeMap<u64, u64>,
     refused: BTreeSet<u64>,
     /// Saves that name a progress which the log never had.
     stale_saves: BTreeSet<u64>,
@@ -101,6 +103,7 @@ impl Apps {
         // A run has more than 500 commands, so that they have to be dropped; 40 fill up while nobody saves.
         let limit_bytes = COST_BYTES * if random.chance(500) { 500 } else { 40 };
         Self {
+            batches: BTreeMap::new(),
             random,
             limit_bytes,
             all: BTreeMap::new(),
@@ -305,16 +308,31 @@ impl World {
         if log.limit_bytes() == 0 {
             return self.propose_op(pod, KvOp::SetAppLimit(SetAppLimit { bytes: self.apps.limit_bytes }));
         }
-        let call = self.apps.last + 1;
-        let command = call.to_le_bytes().to_vec().into();
-        let command = AppCommand { command, member: 1, call, ..AppCommand::default() };
+        let first = self.apps.last + 1;
+        let plain = |call: u64| AppCommand {
+            command: call.to_le_bytes().to_vec().into(),
+            member: 1,
+            call,
+            ..AppCommand::default()
+        };
         let level = self.process(pod).and_then(|process| Some(process.running()?.node().status().level));
         if level < Some(Level::SECOND) {
-            return self.propose_op(pod, KvOp::AppCommand(command));
+            return self.propose_op(pod, KvOp::AppCommand(plain(first)));
         }
-        let Stamp { time_millis, seed } = self.stamp(pod, call);
-        let reserve = self.reserve_use(app, log, call).into();
-        self.propose_op(pod, KvOp::AppCommand(AppCommand { time_millis, seed, reserve, ..command }));
+        let is_batch = level >= Some(Level::THIRD) && self.apps.random.chance(100);
+        let mut stamped = |call| {
+            let Stamp { time_millis, seed } = self.stamp(pod, call);
+            AppCommand { time_millis, seed, reserve: self.reserve_use(app, log, call).into(), ..plain(call) }
+        };
+        let op = if is_batch {
+            let commands = (first..=first + 2).map(stamped).collect();
+            self.apps.last += 2;
+            self.apps.batches.insert(first + 2, first);
+            KvOp::AppBatch(AppBatch { commands })
+        } else {
+            KvOp::AppCommand(stamped(first))
+        };
+        self.propose_op(pod, op);
         self.maybe_hold(pod, log);
     }
 
@@ -333,10 +351,14 @@ impl World {
 
     /// Notes what the proposer of a command is told.
     pub(super) fn app_answered(&mut self, call: u64, outcome: Result<Output, Refusal>) {
+        let first = self.apps.batches.remove(&call).unwrap_or(call);
         match outcome {
             Ok(Output::Kv(answer)) => match answer.result {
                 Ok(OpAnswer::Accepted(at)) => {
-                    self.apps.accepted.insert(call, at.number);
+                    if first < call {
+                        self.coverage.note("batch of commands accepted");
+                    }
+                    self.apps.accepted.extend((first..=call).map(|one| (one, at.number - (call - one))));
                     self.apps.highest_accepted = self.apps.highest_accepted.max(at.number);
                 }
                 Ok(_) => {}
@@ -344,12 +366,12 @@ impl World {
                     if refusal == KvRefusal::AppLogFull {
                         self.coverage.note("application's commands filled their space");
                     }
-                    self.apps.refused.insert(call);
+                    self.apps.refused.extend(first..=call);
                 }
             },
             Ok(Output::Duplicate | Output::Opaque(_))
             | Err(Refusal::Timeout | Refusal::OutcomeUnknown | Refusal::Stopped) => {}
-            Err(_) => drop(self.apps.refused.insert(call)),
+            Err(_) => self.apps.refused.extend(first..=call),
         }
     }
 
