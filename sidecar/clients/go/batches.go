@@ -5,6 +5,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -27,11 +28,13 @@ const (
 )
 
 // batches sends proposals on one stream, which opens on first use and ends with the connection. A batch is whatever is queued, so no proposal waits
-// for another.
+// for a timer or for the outcome of another.
 type batches struct {
 	service wire.BatchingClient
 	// changed tells the sender that there may be something to send.
 	changed chan struct{}
+	// waking counts the callers that have an outcome and have not run yet. Many will propose again at once, so the sender lets them go first.
+	waking atomic.Int64
 
 	mutex       sync.Mutex
 	isRunning   bool
@@ -45,11 +48,12 @@ type batches struct {
 
 // batched is a proposal whose caller waits for done.
 type batched struct {
-	proposal wire.BatchedProposal
-	element  *list.Element
-	isSent   bool
-	outcome  proposalOutcome
-	done     chan struct{}
+	proposal    wire.BatchedProposal
+	element     *list.Element
+	isSent      bool
+	isDelivered bool
+	outcome     proposalOutcome
+	done        chan struct{}
 }
 
 func newBatches(service wire.BatchingClient) *batches {
@@ -67,6 +71,7 @@ func (b *batches) propose(ctx context.Context, command []byte, shrinks bool) (ou
 	}
 	select {
 	case <-p.done:
+		b.woke(p)
 		return p.outcome, p.isSent
 	case <-ctx.Done():
 		return proposalOutcome{err: status.FromContextError(ctx.Err()).Err(), mayBeApplied: b.cancel(p)}, true
@@ -85,13 +90,16 @@ func (b *batches) push(p *batched) bool {
 	}
 	b.lastID++
 	p.proposal.Id, p.element = b.lastID, b.unsent.PushBack(p)
-	b.wake()
+	if b.waking.Load() == 0 {
+		b.wake()
+	}
 	return true
 }
 
 func (b *batches) cancel(p *batched) (isSent bool) {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
+	b.woke(p)
 	b.unsent.Remove(p.element)
 	if b.inFlight[p.proposal.Id] != nil {
 		delete(b.inFlight, p.proposal.Id)
@@ -99,6 +107,13 @@ func (b *batches) cancel(p *batched) (isSent bool) {
 		b.wake()
 	}
 	return p.isSent
+}
+
+// woke records that the caller of p has stopped waiting.
+func (b *batches) woke(p *batched) {
+	if p.isDelivered && b.waking.Add(-1) == 0 {
+		b.wake()
+	}
 }
 
 func (b *batches) wake() {
@@ -139,28 +154,15 @@ func (b *batches) send(ctx context.Context, stream wire.Batching_ProposeClient) 
 		case <-ctx.Done():
 			return
 		}
-		b.yieldToCallers()
+		// Go runs a woken goroutine next, ahead of the other callers that are ready to propose.
+		runtime.Gosched()
 		for batch := b.take(); batch != nil; batch = b.take() {
 			if stream.Send(batch) != nil {
 				// Recv returns the cause.
 				return
 			}
-			b.yieldToCallers()
 		}
 	}
-}
-
-// yieldToCallers lets the callers that are ready add their proposals. Go runs a woken sender ahead of them, which would make batches small.
-func (b *batches) yieldToCallers() {
-	for before, queued := -1, b.queued(); before < queued && 0 < queued && queued < maxInFlight; before, queued = queued, b.queued() {
-		runtime.Gosched()
-	}
-}
-
-func (b *batches) queued() int {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
-	return b.unsent.Len()
 }
 
 // take returns the next message, or nil. Its proposals count as sent from now on.
@@ -168,7 +170,7 @@ func (b *batches) take() *wire.ProposalBatch {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
 	count := min(b.unsent.Len(), maxInFlight-len(b.inFlight))
-	if count == 0 && len(b.cancelled) == 0 {
+	if b.waking.Load() > 0 || count == 0 && len(b.cancelled) == 0 {
 		return nil
 	}
 	batch := &wire.ProposalBatch{Proposals: make([]*wire.BatchedProposal, 0, count), Cancelled: b.cancelled}
@@ -183,8 +185,17 @@ func (b *batches) take() *wire.ProposalBatch {
 }
 
 func (b *batches) deliver(outcomes []*wire.BatchedOutcome) {
+	// The callers are released without the mutex, which their next proposals need.
+	for _, p := range b.record(outcomes) {
+		close(p.done)
+	}
+}
+
+// record stores the outcomes, and returns the proposals that were waiting for them.
+func (b *batches) record(outcomes []*wire.BatchedOutcome) []*batched {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
+	delivered := make([]*batched, 0, len(outcomes))
 	for _, outcome := range outcomes {
 		p := b.inFlight[outcome.Id]
 		if p == nil {
@@ -195,11 +206,10 @@ func (b *batches) deliver(outcomes []*wire.BatchedOutcome) {
 			p.outcome.err = status.Error(codes.Code(outcome.Error.GetCode()), outcome.Error.GetMessage())
 			p.outcome.mayBeApplied = outcome.Error.GetOutcome() != notProposed
 		}
-		close(p.done)
+		p.isDelivered, delivered = true, append(delivered, p)
 	}
-	if b.unsent.Len() > 0 {
-		b.wake()
-	}
+	b.waking.Add(int64(len(delivered)))
+	return delivered
 }
 
 // pause releases all callers after the stream has ended. Its status code says nothing about any one proposal.
