@@ -34,14 +34,15 @@ pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decisio
     let silent = |pod: &Ordinal| facts.report(*pod).is_none();
     let dead = |fact: &Pod, after: Duration| !fact.serves && fact.unhealthy_for >= after;
     let knows_leader = voting.reports().any(|(_, report)| report.leader.is_some());
+    let should_be_ready = knows_leader && !protect::is_down(voting);
     let doubt = |(pod, fact): (&Ordinal, &Pod)| {
         let killed_sidecar = silent(pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none();
         let is_unready = fact.serves && !readiness::works(facts, *pod);
         let crashes = facts.rollout.down.get(pod) == Some(&Down::Crashing);
-        if killed_sidecar || (is_unready && (knows_leader || crashes)) {
+        if killed_sidecar || (is_unready && (should_be_ready || crashes)) {
             COMES_BACK_WITHIN
         } else if is_unready {
-            // The application may only lack the quorum that this restart brings back.
+            // The application may only lack the quorum or the leader that this restart brings back.
             protect::FAILOVER_WITHIN
         } else {
             DEAD_AFTER

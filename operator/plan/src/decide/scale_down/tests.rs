@@ -4,7 +4,7 @@ use super::*;
 use crate::decide::fixture::*;
 use crate::decide::tests::{act, wait};
 use crate::decide::{Decision, Step, are_voters_settled, plan};
-use crate::rollout::Leader;
+use crate::rollout::{Down, Leader};
 
 fn shrinking(from: u8, to: u8, leader: &str) -> Facts {
     Facts { replicas: to, ..led_by(healthy(from), leader) }
@@ -176,4 +176,19 @@ fn the_plan_is_not_settled_while_a_pvc_that_is_due_may_be_needed() {
     assert_eq!(plan(&facts), Decision::Settled);
     learners(&mut facts).rollout.scaled_down_claims = [Ordinal(1)].into();
     assert_eq!(wait(&facts).reason(), "NoApplicationLeader");
+}
+
+#[test]
+fn dead_pods_that_may_lead_get_a_reverted_template_while_the_application_is_down() {
+    let mut facts = shrinking(5, 3, "orders-4");
+    facts.rollout.leader = Leader::Nobody;
+    facts.rollout.no_endpoint_for = Some(Duration::from_secs(70));
+    for (pod, fact) in &mut facts.pods {
+        (fact.outdated, fact.containers_ready) = (pod.0 >= 3, false);
+    }
+    kill(&mut facts, 3, 70);
+    kill(&mut facts, 4, 70);
+    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(3) });
+    facts.rollout.down.insert(Ordinal(0), Down::Crashing);
+    assert!(!matches!(plan(&facts), Decision::Act(Step::RestartPod { .. })), "this template may be worse");
 }
