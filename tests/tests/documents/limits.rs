@@ -24,11 +24,11 @@ fn documented_limits_equal_their_constants() -> Result<()> {
     Ok(())
 }
 
-/// Converts `1,024`, `64 MiB` or `30 s` to a count, bytes or seconds.
+/// Converts `1,024`, `64 MiB` or `30 s` to a count, bytes or seconds. Milliseconds stay as they are.
 fn quantity(text: &str) -> Result<u64> {
     let (number, unit) = text.split_once(' ').unwrap_or((text, ""));
     let factor = match unit {
-        "" | "bytes" | "s" => 1,
+        "" | "bytes" | "ms" | "s" => 1,
         "min" => 60,
         "KiB" => 1 << 10,
         "MiB" => 1 << 20,
@@ -43,7 +43,7 @@ fn constant(source: &str, name: &str) -> Result<u64> {
     let definitions: Vec<&str> = source.split(&declaration).skip(1).collect();
     let [definition] = definitions.as_slice() else { bail!("{name} is defined {} times", definitions.len()) };
     let value = definition.split(['=', ';']).nth(1).context("constant without a value")?;
-    evaluate(&value.replace("Duration::from_secs", ""))
+    evaluate(&value.replace("Duration::from_secs", "").replace("Duration::from_millis", ""))
 }
 
 /// Evaluates integers, the sidecar's constants, parentheses, `<<`, `+` and `*`.
