@@ -92,7 +92,7 @@ func TestEveryKeyStepOfTheCommonExamples(t *testing.T) {
 			return command
 		})
 		if result.Status.String() != step.Status || string(result.Data) != step.Result || applied != step.Applied || isKeyReused != step.KeyReused {
-			t.Fatalf("%s: %v, applied %v, key reused %v", step.Says, result, applied, isKeyReused)
+			t.Fatalf("%s: %v, applied %v, key reused %v", step.Says, &result, applied, isKeyReused)
 		}
 		all = reloaded(t, all, records)
 		var kept uint64
