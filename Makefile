@@ -12,7 +12,7 @@ CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e soak images cluster-parts cluster-up cluster-down cluster-status
-.PHONY: advisories test-arm64 deploy dist test-dist test-docker test-build test-integration test-upgrades test-packages test-cluster test-memory test-vm msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
+.PHONY: advisories test-arm64 deploy dist test-dist test-docker test-build test-integration test-upgrades test-packages test-stores test-cluster test-memory test-vm msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -93,6 +93,11 @@ test-upgrades: deps ## Build each release from git, and upgrade a cluster from i
 	@$(call test-processes,upgrades)
 	@$(call test-libraries,release)
 
+test-stores: deps ## Back up to Azurite and fake-gcs-server, and restore from them (needs Go and Node.js)
+	@bash tests/deps.sh integration
+	@$(call test-processes,stores)
+	CGO_ENABLED=0 go vet -C tests/stores/gcs -trimpath -gcflags 'all=-N -l -dwarf=false' .
+
 test-packages: deps ## Install each state machine library from a package and from git, and run its example (needs Go)
 	@$(call test-libraries,packages)
 
@@ -145,7 +150,7 @@ ci-upgrade: deps
 ci-e2e:
 	@$(MAKE) e2e E2E_FLAGS="story replace backup roll secure network rest"
 
-STAGES ?= build test-dist test-docker test-arm64 test-upgrades test-packages test-cluster test-memory test-vm e2e soak scale compat mutants msrv
+STAGES ?= build test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm e2e soak scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages $(STAGES)
 
@@ -190,7 +195,7 @@ lint: ## Lint the shell, Python and Go files, and the workflows
 verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	$(CARGO) clippy --workspace --test processes --test determinism --test recoveries --test stable --test upgrades --test memory --test power --test patroni --test arm64 --test record_release --locked -- -D warnings
+	$(CARGO) clippy --workspace --test processes --test determinism --test recoveries --test stable --test upgrades --test stores --test memory --test power --test patroni --test arm64 --test record_release --locked -- -D warnings
 	@# With fail-points the dependencies have the features that clippy has already checked them with.
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
 	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check

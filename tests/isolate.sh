@@ -15,7 +15,7 @@ unset_ambient_variables() {
     OUTRIGGER_* | ETCD* | PATRONI* | PG*) unset "$name" ;;
     KUBE* | HELM_* | KWOK_*) unset "$name" ;;
     DOCKER_* | BUILDKIT_* | BUILDX_* | CONTAINER_CONNECTION | CONTAINERD_* | REGISTRY_AUTH_FILE) unset "$name" ;;
-    AWS_* | AZURE_* | GOOGLE_APPLICATION_CREDENTIALS) unset "$name" ;;
+    AWS_* | AZURE_* | GOOGLE_APPLICATION_CREDENTIALS | GOOGLE_SERVICE_ACCOUNT* | GCE_METADATA_*) unset "$name" ;;
     esac
   done
 }
@@ -25,6 +25,8 @@ unset_ambient_variables
 export KUBECONFIG=/dev/null KUBERNETES_MASTER=isolated://no-cluster
 export DOCKER_HOST=unix:///dev/null CONTAINER_HOST=unix:///dev/null
 export AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null AWS_EC2_METADATA_DISABLED=true
+# Not a host name, so that nothing is dialed.
+export GCE_METADATA_HOST='[isolated' GCE_METADATA_IP='[isolated'
 export OUTRIGGER_TEST_ISOLATED=1
 
 if [[ ${BASH_SOURCE[0]} == "$0" ]]; then exec "${@:?usage: tests/isolate.sh PROGRAM [ARGUMENT...]}"; fi

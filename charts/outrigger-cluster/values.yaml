@@ -49,6 +49,7 @@ backup: {}
 #  schedule: "@hourly"
 #  to:
 #    s3: {endpoint: "https://s3.us-east-1.amazonaws.com", bucket: my-backups, credentialsSecret: s3}
+#  continuous: {windowDays: 7}
 
 restore:
   # The data of a new cluster. It never replaces existing data, and on a running cluster it can change only to None or LatestOrEmpty.

@@ -219,6 +219,31 @@ tests:
         eval_time: 32m
         exp_samples: [{labels: '{name="firing"}', value: 1}, {labels: '{name="firing-2"}', value: 1}]
 
+  - name: OutriggerArchiveBehind
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_archive_lag_seconds{name="firing"}', values: 20+60x8}
+      - {series: 'outrigger_operator_condition_reason{name="firing-2", condition="BackedUp", reason="NoBaseBackup"}', values: 1+0x8}
+      - {series: 'outrigger_operator_archive_lag_seconds{name="healthy"}', values: 0+0x8}
+      - {series: 'outrigger_operator_archive_lag_seconds{name="brief"}', values: 0+0x4 20+60x3}
+      - {series: 'outrigger_operator_archive_lag_seconds{name="hibernated"}', values: 20+60x8}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x8}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerArchiveBehind", alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{name="firing"}', value: 1}, {labels: '{name="firing-2"}', value: 1}]
+
+  - name: OutriggerBackupVerificationFailed
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_condition_reason{name="firing", condition="BackedUp", reason="VerificationFailed"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="healthy", condition="BackedUp", reason="Archiving"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="brief", condition="BackedUp", reason="VerificationFailed"}', values: _x5 1+0x12}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerBackupVerificationFailed", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
   - name: OutriggerClientCertificate
     interval: 1m
     input_series:

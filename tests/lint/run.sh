@@ -37,6 +37,8 @@ for file in "${go[@]}"; do
   if gofmt -l "$file" | grep .; then failed=1; fi
   # `make ci-tools` vets this module, once it has compiled client-go.
   [[ $file != tests/cluster/modules/netpol/* ]] || continue
+  # `make test-stores` vets this one, for the same reason.
+  [[ $file != tests/stores/gcs/* ]] || continue
   # go vet checks whole packages, so the findings in exempt files are filtered out.
   directory=$(dirname "$file")
   if ! findings=$(cd "$directory" && CGO_ENABLED=0 go vet -trimpath . 2>&1); then

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 
 mod applications;
+mod archive;
 mod c_tools;
 mod commands;
 mod detection;
@@ -301,6 +302,11 @@ async fn tables_apart(
         writeln!(progress, "puts while {} MiB are saved", options.saved_mib)?;
         tables.push(("Saving an application's state", saving::saving(run, sides).await?));
     }
+    if wants(Group::Archive) {
+        writeln!(progress, "continuous backup")?;
+        tables.push(("Archiving", archive::cost(run, sides).await?));
+        tables.push(("Replay", archive::replay(run, sides).await?));
+    }
     if wants(Group::Learners) {
         writeln!(progress, "puts with learners")?;
         tables.push(("Learners", learners::learners(run, sides).await?));
@@ -354,6 +360,7 @@ async fn measure(run: &mut Run, group: Group, side: &Side, place: usize) -> Resu
         | Group::Saving
         | Group::Learners
         | Group::Audit
+        | Group::Archive
         | Group::Repair
         | Group::Throttled => {
             return Ok(());

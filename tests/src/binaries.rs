@@ -83,6 +83,14 @@ pub fn s3() -> Result<PathBuf> {
     Ok(built("cluster", &["where", "s3"])?.join("versitygw"))
 }
 
+/// The directory with Azurite and fake-gcs-server.
+///
+/// # Errors
+/// As for [`etcd`].
+pub fn stores() -> Result<PathBuf> {
+    built("stores", &[])
+}
+
 /// The watchers that use etcd's Go client, from `tests/etcd/watchers`; built each time.
 ///
 /// # Errors

@@ -3,6 +3,7 @@
 //! Each test starts the servers that it needs.
 
 pub mod addresses;
+pub mod archiver;
 pub mod attacks;
 pub mod availability;
 pub mod bench;

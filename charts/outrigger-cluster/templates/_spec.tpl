@@ -45,7 +45,7 @@ template: {{ toJson . }}
 
 {{- define "outrigger-cluster.latestBackup" }}
 {{- $to := .Values.backup.to }}
-{{- $prefix := dig "s3" "prefix" "" $to | default (dig "persistentVolumeClaim" "path" "" $to) | trimAll "/" }}
+{{- $prefix := dig "prefix" "" ($to.s3 | default $to.azure | default $to.gcs | default dict) | default (dig "persistentVolumeClaim" "path" "" $to) | trimAll "/" }}
 {{- $folder := list $prefix .Release.Namespace (include "outrigger-cluster.fullname" .) | compact | join "/" }}
 {{- $from := merge (dict "latest" (.Values.restore.folder | default $folder)) $to (pick .Values.backup "serviceAccountName") }}
 {{- if eq .Values.restore.mode "LatestOrEmpty" }}

@@ -2,6 +2,7 @@
 //!
 //! This is plain data. The caller gathers it, from an API server's objects or from processes on this machine, and measures the ages.
 
+mod archive;
 mod integrity;
 mod previous;
 mod restore;
@@ -9,6 +10,7 @@ mod restore;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use self::archive::Archive;
 pub use self::integrity::{Integrity, Scrub};
 pub use self::previous::{Previous, Survivor, backup_founder};
 pub use self::restore::{Restore, Staged, Staging};
@@ -320,6 +322,8 @@ pub struct Report {
     pub staged: Option<Staged>,
     /// Whether the sidecar can exclude keys from a restore.
     pub can_exclude_keys: bool,
+    /// What an archiver has recently reported to it.
+    pub archive: Option<Archive>,
     /// How many keys it excluded, if this process bootstrapped the cluster with exclusions.
     pub excluded_keys: Option<u64>,
     /// What its volume holds of the cluster that was retired last; `None` until it has read that.

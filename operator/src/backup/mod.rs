@@ -2,6 +2,7 @@
 //!
 //! Pure: `controller/backups` and `controller/jobs` read and write the objects.
 
+pub mod archive;
 mod exclusions;
 mod measure;
 mod report;
@@ -14,4 +15,4 @@ pub use self::measure::measure;
 pub use self::report::{Report, Saved};
 pub use self::review::{Review, review};
 pub use self::slot::{Admission, SCHEDULED_LABEL, admission, is_scheduled, slot};
-pub use self::source::{File, Source, Stored, UPLOADED, own_folder, source, staged_for};
+pub use self::source::{File, Source, Stored, UPLOADED, home, own_folder, source, staged_for};

@@ -14,6 +14,11 @@ pub enum Report {
         #[serde(rename = "none")]
         folder: String,
     },
+    /// A verification has passed.
+    Verified {
+        /// What it covered.
+        verified: String,
+    },
     /// It failed.
     Failed {
         /// Why, with what to do.
@@ -53,7 +58,7 @@ impl Report {
     #[must_use]
     pub fn problem(&self) -> Option<&str> {
         match self {
-            Self::Saved(_) | Self::NoBackup { .. } => None,
+            Self::Saved(_) | Self::NoBackup { .. } | Self::Verified { .. } => None,
             Self::Failed { error } => Some(error),
         }
     }

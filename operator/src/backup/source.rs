@@ -1,6 +1,7 @@
 //! The snapshot that a new cluster begins with, as its spec names it.
 
 use crate::crd::RaftCluster;
+use crate::crd::archive::RestorePoint;
 use crate::crd::backup::{BackupPhase, BackupTarget, RaftBackup};
 use crate::crd::bootstrap::RestoreSource;
 
@@ -38,6 +39,22 @@ pub struct Stored {
     pub sha256: Option<String>,
     /// Whether the cluster starts empty if the store has no backup.
     pub is_optional: bool,
+    /// Where the replay of an archive stops.
+    pub point: RestorePoint,
+    /// The Secret with the private key, if the source names one.
+    pub identity: Option<String>,
+}
+
+impl Stored {
+    /// The sidecar's flags that select it.
+    #[must_use]
+    pub fn flags(&self) -> Vec<String> {
+        let file = match &self.file {
+            File::Key(key) => format!("--key={key}"),
+            File::Latest(prefix) => format!("--latest={prefix}"),
+        };
+        [file].into_iter().chain(self.point.flags()).collect()
+    }
 }
 
 /// Which file.
@@ -63,20 +80,31 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
             (None, latest) => File::Latest(latest.clone().unwrap_or_default()),
         };
         // The name is stored with a staged file and hashed into the Job's name, so its words must not change.
-        let place = match (&from.s3, &from.persistent_volume_claim) {
-            (Some(s3), _) => format!("the bucket {}", s3.bucket),
-            (None, claim) => format!(
-                "the claim {}",
-                claim.as_ref().map(|claim| claim.claim_name.as_str()).unwrap_or_default()
-            ),
+        let kind = if from.persistent_volume_claim.is_some() { "claim" } else { "bucket" };
+        let place = format!("the {kind} {}", from.target().settings().name);
+        let point = RestorePoint {
+            time: from.to_time.clone(),
+            revision: from.to_revision,
+            allow_partial: from.allow_partial,
         };
         let name = match &file {
             File::Key(key) => format!("{key} in {place}"),
+            File::Latest(prefix) if point != RestorePoint::default() => {
+                format!("{prefix} in {place}, {point}")
+            }
             File::Latest(prefix) => format!("the newest below {prefix} in {place}"),
         };
         let account = from.service_account_name.clone();
         let is_optional = from.start_empty_if_none == Some(true) && from.key.is_none();
-        let stored = Stored { at: from.target(), account, file, sha256: None, is_optional };
+        let stored = Stored {
+            at: from.target(),
+            account,
+            file,
+            sha256: None,
+            is_optional,
+            point,
+            identity: of.identity_secret.clone(),
+        };
         return Ok(Source { name, stored: Some(stored) });
     }
     let wanted = of.backup.as_deref().unwrap_or_default();
@@ -87,7 +115,15 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
     match (status.phase, status.to, status.key) {
         (Some(BackupPhase::Complete), Some(at), Some(key)) => {
             let (account, sha256) = (status.service_account_name, status.sha256);
-            let stored = Stored { at, account, file: File::Key(key), sha256, is_optional: false };
+            let stored = Stored {
+                at,
+                account,
+                file: File::Key(key),
+                sha256,
+                is_optional: false,
+                point: RestorePoint::default(),
+                identity: of.identity_secret.clone(),
+            };
             Ok(Source { name: format!("the backup {wanted}"), stored: Some(stored) })
         }
         (Some(BackupPhase::Failed), _, _) => {
@@ -106,18 +142,19 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
 #[must_use]
 pub fn own_folder(cluster: &RaftCluster, stored: &Stored) -> Option<String> {
     let backup = cluster.spec.backup.as_ref()?;
-    let prefix = if let (Some(to), Some(from)) = (&backup.to.s3, &stored.at.s3) {
-        let is_same = (&to.endpoint, &to.bucket) == (&from.endpoint, &from.bucket)
-            && to.credentials_secret == from.credentials_secret
-            && backup.service_account_name == stored.account;
-        is_same.then_some(&to.prefix)?
-    } else {
-        let (to, from) =
-            (backup.to.persistent_volume_claim.as_ref()?, stored.at.persistent_volume_claim.as_ref()?);
-        (to.claim_name == from.claim_name).then_some(&to.path)?
-    };
-    let parts = [prefix, &cluster.metadata.namespace, &cluster.metadata.name];
-    Some(parts.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join("/"))
+    let (to, from) = (backup.to.settings(), stored.at.settings());
+    let is_same = (to.server, to.name, to.credentials_secret)
+        == (from.server, from.name, from.credentials_secret)
+        && (to.server.is_none() || backup.service_account_name == stored.account);
+    is_same.then(|| home(cluster, &backup.to))
+}
+
+/// The folder of a cluster's backups in a store.
+#[must_use]
+pub fn home(cluster: &RaftCluster, store: &BackupTarget) -> String {
+    let parts =
+        [store.settings().prefix, cluster.metadata.namespace.as_deref(), cluster.metadata.name.as_deref()];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("/")
 }
 
 #[cfg(test)]

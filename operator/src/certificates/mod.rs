@@ -132,11 +132,19 @@ const JOB_LIFETIME: i64 = 6 * 3600;
 /// # Errors
 /// [`IssueError`]: no randomness, or a name that no certificate can hold.
 pub fn for_job(authority: Files, identity: Identity, now: i64) -> Result<Option<Files>, IssueError> {
+    for_worker(authority, identity, Window { now, lifetime: JOB_LIFETIME })
+}
+
+/// As [`for_job`], with another lifetime.
+///
+/// # Errors
+/// As [`for_job`].
+pub fn for_worker(authority: Files, identity: Identity, window: Window) -> Result<Option<Files>, IssueError> {
     let kept = Certificates { authority, ..Certificates::default() };
-    let authorities = Authorities::read(&kept, &identity.cluster, now);
+    let authorities = Authorities::read(&kept, &identity.cluster, window.now);
     let Some(signer) = authorities.present_signer() else { return Ok(None) };
     let leaf = Leaf { identity, dns_names: Vec::new() };
-    let issued = signer.issue(&leaf, Window { now, lifetime: JOB_LIFETIME })?;
+    let issued = signer.issue(&leaf, window)?;
     let files = [("tls.crt", issued.certificate), ("tls.key", issued.key), (BUNDLE, authorities.bundle())];
     Ok(Some(files.map(|(file, text)| (file.to_owned(), text)).into()))
 }

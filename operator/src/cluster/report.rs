@@ -8,8 +8,8 @@ use outrigger_proto::v1;
 use outrigger_proto::v1::application_status::State;
 
 use super::facts::{
-    Application, Configuration, Divergence, FaultKind, Integrity, MemberPhase, NextVersion, Peer, Progress,
-    RaftRole, Report, Roster, RosterRole, Scrub, Side, Staged, StateMachine,
+    Application, Archive, Configuration, Divergence, FaultKind, Integrity, MemberPhase, NextVersion, Peer,
+    Progress, RaftRole, Report, Roster, RosterRole, Scrub, Side, Staged, StateMachine,
 };
 use super::ids::{ClusterId, ConfigurationIndex, Index, MemberId, Sha256, Term};
 use super::recovery::{Previous, Survivor};
@@ -112,9 +112,22 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         tls_problem: status.client_tls.map(|tls| tls.problem).unwrap_or_default(),
         staged: status.staged.and_then(staged),
         previous: status.previous.and_then(previous),
+        archive: status.archive.as_ref().map(archive),
         can_exclude_keys: status.can_exclude_keys,
         excluded_keys: status.excluded_keys,
     })
+}
+
+fn archive(status: &v1::ArchiveStatus) -> Archive {
+    Archive {
+        window_start: status.window_start_millis,
+        window_end: status.window_end_millis,
+        revision: status.revision,
+        lag: Duration::from_millis(status.lag_millis),
+        needs_base: status.needs_base,
+        gap_after: status.gap_after_millis,
+        problem: outrigger_text::printable(&status.problem),
+    }
 }
 
 fn integrity(status: v1::IntegrityStatus) -> Integrity {

@@ -33,11 +33,21 @@ impl Schedule {
     /// Parses `schedule` and `timeZone`; `None` if there is no schedule. An error names the field and its value.
     #[must_use]
     pub fn of(spec: &BackupSpec) -> Option<Result<Self, ScheduleError>> {
-        let line = spec.schedule.as_deref()?;
+        Self::of_field(spec, "schedule", spec.schedule.as_deref())
+    }
+
+    /// The same for `verifySchedule`.
+    #[must_use]
+    pub fn of_verification(spec: &BackupSpec) -> Option<Result<Self, ScheduleError>> {
+        Self::of_field(spec, "verifySchedule", spec.verify_schedule.as_deref())
+    }
+
+    fn of_field(spec: &BackupSpec, field: &str, line: Option<&str>) -> Option<Result<Self, ScheduleError>> {
+        let line = line?;
         let schedule = Self::read(line).map_err(|problem| {
             let fix = "use CronJob's syntax, such as \"0 */6 * * *\" or \"@daily\"; the fields are \
                        minute (0-59), hour (0-23), day of the month (1-31), month (1-12) and day of the week (0-6)";
-            ScheduleError(format!("spec.backup.schedule {line:?} is invalid ({problem}): {fix}"))
+            ScheduleError(format!("spec.backup.{field} {line:?} is invalid ({problem}): {fix}"))
         });
         Some(schedule.and_then(|schedule| Ok(Self { zone: zone(spec.time_zone.as_deref())?, ..schedule })))
     }

@@ -9,7 +9,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::archive::{ArchiveSummary, ContinuousSpec, EncryptionSpec, VerificationSummary};
 use super::meta_schema::{ConditionSchema, TimeSchema};
+pub use super::store::{AzureTarget, BackupTarget, ClaimTarget, GcsTarget, S3Target};
 
 /// The annotation by which a person confirms that a cluster replaces the others that back up under its name.
 ///
@@ -39,6 +41,16 @@ pub struct BackupSpec {
     /// Retention of scheduled backups.
     #[serde(default)]
     pub keep: KeepSpec,
+    /// Archives every commit, for point-in-time restores. `{}` turns it on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuous: Option<ContinuousSpec>,
+    /// Encrypts new backups and the archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<EncryptionSpec>,
+    /// When a Job test-restores the newest backup and the archive, in the syntax and time zone of `schedule`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub verify_schedule: Option<String>,
     /// The ServiceAccount of the backup pods, for workload identity instead of an access key. Defaults to the namespace's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
@@ -66,86 +78,6 @@ impl Default for KeepSpec {
     fn default() -> Self {
         Self { last: default_last(), days: 0, prune_replaced_clusters: false }
     }
-}
-
-/// Where files are stored: one of the two.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = Rule::new("has(self.s3) != has(self.persistentVolumeClaim)")
-        .message("must have one of s3 and persistentVolumeClaim")
-        .reason(Reason::FieldValueInvalid)
-)]
-pub struct BackupTarget {
-    /// A bucket of S3 or an S3-compatible server.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub s3: Option<S3Target>,
-    /// A PVC in this namespace.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub persistent_volume_claim: Option<ClaimTarget>,
-}
-
-/// A bucket.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = Rule::new("self.endpoint.startsWith('https://') || (self.allowPlaintext && self.endpoint.startsWith('http://'))")
-        .message("must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted")
-        .field_path(".endpoint")
-        .reason(Reason::FieldValueInvalid)
-)]
-pub struct S3Target {
-    /// The server, such as `https://s3.eu-central-1.amazonaws.com`.
-    #[schemars(length(max = 512))]
-    pub endpoint: String,
-    /// The region that requests are signed for.
-    #[serde(default = "default_region")]
-    #[schemars(length(max = 64))]
-    pub region: String,
-    /// The bucket. It must exist.
-    #[schemars(length(max = 63))]
-    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')")
-        .message("must be a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens")
-        .reason(Reason::FieldValueInvalid))]
-    pub bucket: String,
-    /// The prefix of all object keys, such as `prod`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 256))]
-    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')")
-        .message("must be a relative path, such as prod/clusters, without . or .. segments")
-        .reason(Reason::FieldValueInvalid))]
-    pub prefix: Option<String>,
-    /// Whether to use path-style instead of virtual-hosted-style URLs, as most servers other than Amazon's require.
-    #[serde(default)]
-    pub path_style: bool,
-    /// The Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Absent: the identity of
-    /// serviceAccountName.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 253))]
-    pub credentials_secret: Option<String>,
-    /// A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 253))]
-    pub ca_config_map: Option<String>,
-    /// Whether to allow an endpoint without TLS.
-    #[serde(default)]
-    pub allow_plaintext: bool,
-}
-
-/// A volume.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct ClaimTarget {
-    /// The PersistentVolumeClaim. The pods that make backups mount it, wherever they run.
-    #[schemars(length(max = 253))]
-    pub claim_name: String,
-    /// A directory on the volume.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 256))]
-    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')")
-        .message("must be a relative path, such as prod/clusters, without . or .. segments")
-        .reason(Reason::FieldValueInvalid))]
-    pub path: Option<String>,
 }
 
 /// One backup of a cluster: created manually or by the schedule.
@@ -310,11 +242,14 @@ pub struct BackupSummary {
     /// Why that backup failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// The state of `spec.backup.continuous`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveSummary>,
+    /// The last run of `spec.backup.verifySchedule`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<VerificationSummary>,
 }
 
 fn default_last() -> i32 {
     14
-}
-fn default_region() -> String {
-    "us-east-1".to_owned()
 }

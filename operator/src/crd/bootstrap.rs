@@ -11,7 +11,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backup::{BackupTarget, ClaimTarget, S3Target};
+use super::backup::{AzureTarget, BackupTarget, ClaimTarget, GcsTarget, S3Target};
 use super::meta_schema::TimeSchema;
 
 /// What a new cluster begins with. It does nothing once the cluster exists.
@@ -54,17 +54,24 @@ pub struct RestoreSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_099_511_627_776_i64))]
     pub revision_bump: Option<i64>,
+    /// A Secret whose key `identity` has the private key of an encrypted backup. Defaults to spec.backup.encryption.identitySecret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub identity_secret: Option<String>,
 }
 
 /// A snapshot file, wherever it is stored.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("has(self.s3) != has(self.persistentVolumeClaim)")
-        .message("must have one of s3 and persistentVolumeClaim")
+    validation = Rule::new("[has(self.s3), has(self.persistentVolumeClaim), has(self.azure), has(self.gcs)].exists_one(given, given)")
+        .message("must have one of s3, azure, gcs and persistentVolumeClaim")
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("has(self.key) != has(self.latest)")
         .message("must have one of key and latest")
+        .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!(has(self.toTime) || has(self.toRevision)) || (has(self.latest) && has(self.toTime) != has(self.toRevision))")
+        .message("toTime and toRevision require latest, and exclude each other")
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)")
         .message("startEmptyIfNone requires latest")
@@ -74,6 +81,12 @@ pub struct SnapshotLocation {
     /// In a bucket of S3 or an S3-compatible server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Target>,
+    /// A container of Azure Blob Storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub azure: Option<AzureTarget>,
+    /// A bucket of Google Cloud Storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gcs: Option<GcsTarget>,
     /// On a PVC in this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ClaimTarget>,
@@ -81,10 +94,21 @@ pub struct SnapshotLocation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 700))]
     pub key: Option<String>,
-    /// Instead of `key`, the prefix of a cluster's backups, such as `prod/shop/orders`: the newest is restored.
+    /// Instead of `key`, the prefix of a cluster's backups, such as `prod/shop/orders`: the newest state is restored, including the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 700))]
     pub latest: Option<String>,
+    /// With `latest`: replay the archive up to this time, such as `2026-11-29T12:00:00Z`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 40), extend("format" = "date-time"))]
+    pub to_time: Option<String>,
+    /// With `latest`: replay the archive up to and including this revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub to_revision: Option<i64>,
+    /// With `latest`: if the archive does not reach the point, restore the last reachable one and lose the writes after it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_partial: bool,
     /// With `latest`: start empty if the store responds that there is no backup. An error never starts an empty cluster. A source with this
     /// field can be added to a running cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -99,7 +123,12 @@ impl SnapshotLocation {
     /// Where the file is stored.
     #[must_use]
     pub fn target(&self) -> BackupTarget {
-        BackupTarget { s3: self.s3.clone(), persistent_volume_claim: self.persistent_volume_claim.clone() }
+        BackupTarget {
+            s3: self.s3.clone(),
+            azure: self.azure.clone(),
+            gcs: self.gcs.clone(),
+            persistent_volume_claim: self.persistent_volume_claim.clone(),
+        }
     }
 }
 

@@ -23,7 +23,7 @@ pub const DIVERGED: &str = "Diverged";
 pub const VOLUMES_TERMINATING: &str = "VolumesTerminating";
 /// Disks are full, or the keys and their history take most of the quota: writes are refused later.
 pub const SPACE_LOW: &str = "SpaceLow";
-/// The schedule's newest backup is complete.
+/// The schedule's newest backup is complete, the archive keeps up, and the last verification passed.
 pub const BACKED_UP: &str = "BackedUp";
 /// The spec names a snapshot to begin with, and an existing cluster was taken up instead.
 pub const RESTORE_SKIPPED: &str = "RestoreSkipped";

@@ -1,4 +1,4 @@
-//! `spec.jobs`: settings for the backup and restore Jobs.
+//! `spec.jobs`: settings for the backup and restore Jobs, and the archiver.
 #![allow(
     unreachable_pub,
     reason = "KubeSchema repeats each struct inside a function, where `pub` reaches nobody"
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::quantity;
 
-/// Settings for the backup and restore Jobs.
+/// Settings for the backup and restore Jobs, and the archiver.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct JobsSpec {

@@ -5,6 +5,7 @@
 
 pub mod access;
 mod application;
+pub mod archive;
 pub mod backup;
 pub mod bootstrap;
 mod clients;
@@ -23,6 +24,7 @@ mod security;
 mod services;
 pub mod spec;
 pub mod status;
+pub mod store;
 pub mod user;
 pub mod volume_claims;
 

@@ -24,7 +24,7 @@ pub struct RecoveryRequest {
     pub cluster_id: String,
     /// `status.recovery.attempt` plus one.
     pub attempt: i32,
-    /// The RaftBackup to start from.
+    /// The RaftBackup to start from, or a [`super::archive::RestorePoint`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// Instead of `backup`, the key of a file in `spec.backup.to`.
@@ -73,7 +73,7 @@ pub struct RecoveryStatus {
     /// The cluster that is replaced.
     #[serde(rename = "clusterID")]
     pub cluster_id: String,
-    /// The RaftBackup that the new cluster starts from, or with a slash, the key of a file in `spec.backup.to`. Absent if it starts from the most up-to-date member.
+    /// The RaftBackup that the new cluster starts from, or with a slash, the key of a file in `spec.backup.to`, or `archive:` and a point of the archive. Absent if it starts from the most up-to-date member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// Pods whose data was given up.

@@ -281,7 +281,7 @@ pub struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_restore: Option<super::restore::OnRestore>,
 
-    /// Settings for the backup and restore Jobs.
+    /// Settings for the backup and restore Jobs, and the archiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobsSpec>,
 }

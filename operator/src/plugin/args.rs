@@ -225,8 +225,20 @@ pub(super) struct Recover {
     #[arg(value_parser = name)]
     pub(super) name: String,
     /// Start from this RaftBackup, or from the file with this key in spec.backup.to, even if there is a quorum. The file is verified first.
-    #[arg(long, value_name = "BACKUP")]
+    #[arg(long, value_name = "BACKUP", conflicts_with = "point")]
     pub(super) from_backup: Option<String>,
+    /// Start from the archive as of this time, such as 2026-11-29T12:00:00Z. The replay is verified first.
+    #[arg(long, value_name = "TIME", group = "point")]
+    pub(super) to_time: Option<k8s_openapi::jiff::Timestamp>,
+    /// Start from the archive up to and including this revision.
+    #[arg(long, value_name = "N", group = "point", value_parser = clap::value_parser!(i64).range(1..))]
+    pub(super) to_revision: Option<i64>,
+    /// Start from the end of the archive, or from the last backup if that is newer.
+    #[arg(long, group = "point")]
+    pub(super) to_end: bool,
+    /// If the archive does not reach that point, use the last reachable one.
+    #[arg(long, requires = "point")]
+    pub(super) allow_partial: bool,
     /// Pods whose volumes are permanently gone, although their PVCs exist.
     #[arg(long, value_name = "POD,...", value_delimiter = ',')]
     pub(super) lost: Vec<String>,
@@ -237,7 +249,7 @@ pub(super) struct Recover {
     #[arg(short, long)]
     pub(super) yes: bool,
     /// Stop the recovery in progress, or undo one whose status was lost, and start the old cluster again.
-    #[arg(long, conflicts_with_all = ["from_backup", "lost", "exclude_leased_keys", "exclude_prefix", "keep_all_keys"])]
+    #[arg(long, conflicts_with_all = ["from_backup", "point", "lost", "exclude_leased_keys", "exclude_prefix", "keep_all_keys"])]
     pub(super) cancel: bool,
 }
 

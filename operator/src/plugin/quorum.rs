@@ -96,7 +96,13 @@ impl Found {
 
     /// The backup's name and revision.
     fn named_backup(&self) -> Option<(&str, i64)> {
-        self.backup.as_ref().and_then(|backup| Some((backup.name.as_deref()?, backup.revision?)))
+        let backup = self.backup.as_ref()?;
+        let archived = backup
+            .archive
+            .as_ref()
+            .and_then(|archive| archive.revision)
+            .filter(|end| Some(*end) >= backup.revision);
+        archived.map(|revision| ("archive:end", revision)).or(backup.name.as_deref().zip(backup.revision))
     }
 
     /// The member with the most up-to-date log.

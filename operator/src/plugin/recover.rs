@@ -22,6 +22,7 @@ use super::recover_refusal::Refusal;
 use crate::backup::{ExclusionArgs, stale_lock_risk};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::recovery;
+use crate::crd::archive::RestorePoint;
 use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, file_key};
 use crate::crd::restore::OnRestore;
 use crate::crd::{RaftCluster, conditions};
@@ -42,6 +43,14 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     let mut how = how.clone();
     if let Some(given) = &how.from_backup {
         how.from_backup = Some(source::normalized(reader, given).await?);
+    }
+    let point = RestorePoint {
+        time: how.to_time.map(|time| time.to_string()),
+        revision: how.to_revision,
+        allow_partial: how.allow_partial,
+    };
+    if how.to_end || !point.is_end() {
+        how.from_backup = Some(point.to_string());
     }
     if let Some(attempt) = earlier_run(&cluster, &how)? {
         say("Following the recovery that was requested earlier.");

@@ -4,6 +4,7 @@ use outrigger_text::table;
 
 use super::view::{BackupView, DataView, MemberView, View};
 use crate::crd::Phase;
+use crate::crd::archive::ArchiveSummary;
 use crate::output::{add_column, age, line_of, role};
 
 /// Everything on one screen.
@@ -33,6 +34,11 @@ pub(super) fn render(view: &View) -> String {
         let uncounted =
             if has_application { "; later commands of the application are not in it" } else { "" };
         line_of(&mut text, "Backup", &(newest_backup(backup) + uncounted));
+    }
+    if let Some(ArchiveSummary { from: Some(from), to: Some(to), revision: Some(revision), .. }) =
+        &view.archive
+    {
+        line_of(&mut text, "Archive", &format!("from {from} to {to} (revision {revision})"));
     }
     if let Some(higher) = &view.higher_level {
         line_of(&mut text, "Level", &higher.to_string());

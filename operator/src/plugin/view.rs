@@ -55,6 +55,9 @@ pub(super) struct View {
     pub(super) application_version: Option<ApplicationVersionStatus>,
     /// The newest backup.
     pub(super) backup: Option<BackupView>,
+    /// The recovery window of continuous backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) archive: Option<crate::crd::archive::ArchiveSummary>,
     /// How much there is, by the leader's own status.
     pub(super) data: Option<DataView>,
     pub(super) members: Vec<MemberView>,
@@ -153,6 +156,9 @@ impl View {
             higher.in_ms = None;
         }
         lasting.data = None;
+        if let Some(archive) = &mut lasting.archive {
+            (archive.to, archive.revision) = (None, None);
+        }
         if let Some(backup) = &mut lasting.backup {
             (backup.seconds_ago, backup.revisions_since) = (0, None);
         }
@@ -204,6 +210,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         higher_level: said.and_then(HigherLevel::of),
         application_version: status.application_version.clone(),
         backup: backup(status, said, now),
+        archive: status.backup.as_ref().and_then(|backup| backup.archive.clone()),
         data: said.map(|said| DataView { keys: said.keys, leases: said.leases, bytes: said.db_size_bytes }),
         members: members(seen, status, said),
         trouble: trouble(status, now),

@@ -20,7 +20,7 @@ use outrigger_text::error_chain;
 use crate::dial::{Dialer, Line};
 use crate::trouble::Trouble;
 use crate::upload_headers::UploadHeaders;
-use crate::url::is_tls;
+use crate::url::{host, is_tls};
 
 /// What is read of a refusal to find its code.
 const REFUSAL_BYTES: usize = 64 << 10;
@@ -29,8 +29,10 @@ const REFUSAL_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
     pub(crate) dialer: Dialer,
-    /// `None` for a credential service.
+    /// Only for a bucket of S3.
     pub(crate) uploads: Option<UploadHeaders>,
+    /// For a credential service: the only server that is dialed. `object_store` would fall back to a metadata address.
+    pub(crate) only: Option<Uri>,
 }
 
 impl HttpConnector for Connector {
@@ -57,6 +59,10 @@ where
     C: hyper_util::client::legacy::connect::Connect + Clone + Send + Sync + std::fmt::Debug + 'static,
 {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_other = |only: &&Uri| !host(only).eq_ignore_ascii_case(host(request.uri()));
+        if let Some(only) = self.connector.only.as_ref().filter(is_other) {
+            return Err(Trouble::Unreachable(format!("{} issued no token", host(only))).into());
+        }
         if let Some(uploads) = &self.connector.uploads {
             uploads.add(&mut request).await?;
         }

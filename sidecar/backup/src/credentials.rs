@@ -134,7 +134,7 @@ fn agent_url(text: &str) -> Result<Uri, StoreError> {
     Err(StoreError::Settings(format!("{AGENT_URL} is {text:?}, which has no TLS: {fix}")))
 }
 
-fn read_token(variable: &str, path: &str) -> Result<String, StoreError> {
+pub(crate) fn read_token(variable: &str, path: &str) -> Result<String, StoreError> {
     std::fs::read_to_string(path)
         .map_err(|error| StoreError::Settings(format!("cannot read {variable} {path:?}: {error}")))
 }

@@ -139,6 +139,18 @@ pub enum StoreError {
         /// The store's URL.
         endpoint: String,
     },
+    /// A request to Azure Blob Storage or Google Cloud Storage failed.
+    #[error("{store}: {problem}; {fix}")]
+    Cloud {
+        /// The container or bucket, and its endpoint.
+        store: String,
+        /// The store's error code, or the connection error.
+        problem: String,
+        /// What to do about it.
+        fix: String,
+        /// Whether a retry may succeed.
+        is_temporary: bool,
+    },
     /// There is no such file.
     #[error("there is no file {0:?} in the store: `outrigger backup list` shows those that are there")]
     Missing(String),
@@ -190,7 +202,7 @@ impl StoreError {
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Stalled { .. } | Self::Busy { .. } => true,
-            Self::Role { is_temporary, .. } => *is_temporary,
+            Self::Role { is_temporary, .. } | Self::Cloud { is_temporary, .. } => *is_temporary,
             Self::Endpoint { .. }
             | Self::Authorities { .. }
             | Self::Settings(_)

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::{
     AtFlags, Dir, FileType, Mode, OFlags, RenameFlags, mkdirat, openat, renameat, renameat_with, statat,
@@ -32,6 +33,8 @@ const FOLDER: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOF
 pub(crate) struct Folder {
     path: PathBuf,
     root: OwnedFd,
+    /// The folder of the last upload. An archive has too many files to search it for drafts at each one.
+    cleared: Mutex<Option<String>>,
 }
 
 impl Folder {
@@ -41,7 +44,7 @@ impl Folder {
         let root = rustix::fs::open(path, flags, Mode::empty());
         let failed =
             |error: Errno| StoreError::Folder { path: path.to_owned(), done: "opened", source: error.into() };
-        Ok(Self { path: path.to_owned(), root: root.map_err(failed)? })
+        Ok(Self { path: path.to_owned(), root: root.map_err(failed)?, cleared: Mutex::default() })
     }
 
     pub(crate) fn put(&self, key: &str, from: &Path) -> Result<(), StoreError> {
@@ -49,8 +52,11 @@ impl Folder {
         let mut from = File::open(from).map_err(local)?;
         let (folder, name) = self.folder_of(key, true)?;
         let draft = format!("{name}{DRAFT}");
+        let path = key.strip_suffix(name).unwrap_or_default();
+        let cleared = self.cleared.lock().unwrap_or_else(PoisonError::into_inner).replace(path.to_owned());
+        let clears = name.ends_with(".db") || cleared.as_deref() != Some(path);
         let written =
-            self.write(&folder, &draft, &mut from).and_then(|()| self.publish(&folder, &draft, key));
+            self.write(&folder, &draft, &mut from, clears).and_then(|()| self.publish(&folder, &draft, key));
         if written.is_err() {
             // The first error is the one to report.
             unlinkat(&folder, &draft, AtFlags::empty()).unwrap_or_default();
@@ -58,7 +64,7 @@ impl Folder {
         written
     }
 
-    fn write(&self, folder: &OwnedFd, draft: &str, from: &mut File) -> Result<(), StoreError> {
+    fn write(&self, folder: &OwnedFd, draft: &str, from: &mut File, clears: bool) -> Result<(), StoreError> {
         let failed = |source: io::Error| self.failed(draft, "written", source);
         // An attempt that was killed may have left one.
         unlinkat(folder, draft, AtFlags::empty()).unwrap_or_default();
@@ -66,7 +72,9 @@ impl Folder {
         let file = openat(folder, draft, flags, FILE_MODE).map_err(|error| failed(error.into()))?;
         let mut file = File::from(file);
         // Each attempt has a name of its own, so nobody else would delete them.
-        clear_drafts(folder, &file);
+        if clears {
+            clear_drafts(folder, &file);
+        }
         io::copy(from, &mut file).map_err(failed)?;
         file.flush().and_then(|()| file.sync_all()).map_err(failed)
     }
@@ -117,20 +125,18 @@ impl Folder {
         }
     }
 
-    pub(crate) fn list(&self, folder: &str) -> Result<Vec<Stored>, StoreError> {
+    pub(crate) fn each(&self, folder: &str, visit: &mut impl FnMut(Stored)) -> Result<(), StoreError> {
         let folder = folder.trim_matches('/');
         let opened = if folder.is_empty() {
             self.root.try_clone().map_err(|source| self.failed(folder, "listed", source))
         } else {
             self.walk(&parts(folder)?, false)
         };
-        let mut found = Vec::new();
         match opened {
-            Ok(opened) => self.list_in(&opened, folder, MAX_DEPTH, &mut found)?,
-            Err(StoreError::Missing(_)) => {}
-            Err(error) => return Err(error),
+            Ok(opened) => self.list_in(&opened, folder, MAX_DEPTH, visit),
+            Err(StoreError::Missing(_)) => Ok(()),
+            Err(error) => Err(error),
         }
-        Ok(found)
     }
 
     fn list_in(
@@ -138,7 +144,7 @@ impl Folder {
         folder: &OwnedFd,
         path: &str,
         depth: usize,
-        found: &mut Vec<Stored>,
+        visit: &mut impl FnMut(Stored),
     ) -> Result<(), StoreError> {
         let failed = |error: Errno| self.failed(path, "listed", error.into());
         for entry in Dir::read_from(folder).map_err(failed)? {
@@ -156,7 +162,7 @@ impl Folder {
                 Err(error) => return Err(failed(error)),
             };
             match FileType::from_raw_mode(about.st_mode) {
-                FileType::RegularFile => found.push(Stored {
+                FileType::RegularFile => visit(Stored {
                     key,
                     bytes: u64::try_from(about.st_size).unwrap_or(0),
                     modified: about.st_mtime,
@@ -164,7 +170,7 @@ impl Folder {
                 // A disk's own `lost+found` may not be read.
                 FileType::Directory if depth > 0 && name != "lost+found" => {
                     let below = openat(folder, name, FOLDER, Mode::empty()).map_err(failed)?;
-                    self.list_in(&below, &key, depth - 1, found)?;
+                    self.list_in(&below, &key, depth - 1, visit)?;
                 }
                 FileType::Directory
                 | FileType::Symlink
@@ -247,6 +253,13 @@ fn is_link(folder: &OwnedFd, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    impl Folder {
+        fn list(&self, folder: &str) -> Result<Vec<Stored>, StoreError> {
+            let mut found = Vec::new();
+            self.each(folder, &mut |file| found.push(file)).map(|()| found)
+        }
+    }
+
     use std::os::unix::fs::symlink;
 
     use super::*;

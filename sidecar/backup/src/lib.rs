@@ -1,11 +1,15 @@
-//! Where backups are kept: a bucket of S3, or a folder as of a mounted claim.
+//! Where backups are kept: S3, Azure Blob Storage, Google Cloud Storage, or a folder such as a mounted PVC.
 //!
 //! A store has whole files by their keys. A file that is there is never written again, and one that could not be written whole is not there. What is
 //! in a file is nothing that this crate knows.
 
+pub mod archive;
+mod bucket;
+mod cloud;
 mod connection;
 mod credentials;
 mod dial;
+pub mod encryption;
 mod error;
 mod folder;
 pub mod name;
@@ -18,18 +22,20 @@ pub mod succession;
 #[cfg(test)]
 mod tests;
 mod trouble;
+mod upload;
 mod upload_headers;
 mod url;
 
 use std::io;
 use std::path::Path;
 
+use bucket::Bucket;
+pub use cloud::{Cloud, Provider};
 pub use credentials::Credentials;
 pub use error::StoreError;
 use folder::Folder;
 pub use proxy::Proxies;
 pub use retry::ConnectRetry;
-use s3::Bucket;
 pub use s3::S3;
 
 /// A file in a store.
@@ -60,6 +66,14 @@ impl Store {
     /// When the settings cannot be used.
     pub fn bucket(settings: &S3, credentials: Credentials) -> Result<Self, StoreError> {
         Ok(Self(Kind::Bucket(Bucket::new(settings, credentials)?)))
+    }
+
+    /// A container of Azure or a bucket of GCS, with credentials from these environment variables. Sends no request.
+    ///
+    /// # Errors
+    /// When the settings are invalid, or there are no credentials.
+    pub fn cloud(settings: &Cloud, variable: impl Fn(&str) -> Option<String>) -> Result<Self, StoreError> {
+        Ok(Self(Kind::Bucket(settings.open(&variable)?)))
     }
 
     /// A folder, which must be there.
@@ -101,9 +115,30 @@ impl Store {
     /// # Errors
     /// As [`StoreError`] says.
     pub async fn list(&self, folder: &str) -> Result<Vec<Stored>, StoreError> {
+        let mut found = Vec::new();
+        self.each(folder, "", |file| found.push(file)).await?;
+        Ok(found)
+    }
+
+    /// As [`Store::list`], for the keys that sort after `after`, in any order, and without holding the listing in memory.
+    ///
+    /// # Errors
+    /// As [`StoreError`] says.
+    pub async fn each(
+        &self,
+        folder: &str,
+        after: &str,
+        mut visit: impl FnMut(Stored),
+    ) -> Result<(), StoreError> {
+        // Not every server honors the offset.
+        let mut visit = |file: Stored| {
+            if file.key.as_str() > after {
+                visit(file);
+            }
+        };
         match &self.0 {
-            Kind::Bucket(bucket) => bucket.list(folder).await,
-            Kind::Folder(store) => store.list(folder),
+            Kind::Bucket(bucket) => bucket.each(folder, after, visit).await,
+            Kind::Folder(store) => store.each(folder, &mut visit),
         }
     }
 

@@ -15,6 +15,7 @@ const MAX_PART_BYTES: usize = 253;
 const STAMP: &[BorrowedFormatItem<'_>] = format_description!("[year][month][day]T[hour][minute][second]Z");
 const STAMP_BYTES: usize = 16;
 const SITE: &str = ".site-";
+const CHECKSUM: &str = ".sha256-";
 const UNCONFIRMED: &str = ".unconfirmed";
 const MAX_SITE_BYTES: usize = 32;
 
@@ -47,7 +48,8 @@ impl<'a> Mark<'a> {
     /// The mark in a key, if it has one.
     #[must_use]
     pub fn of(key: &'a str) -> Option<Self> {
-        let name = key.rsplit('/').next()?.strip_suffix(".db")?;
+        let name = key.rsplit('/').next()?;
+        let name = name.strip_suffix(".db").or_else(|| name.strip_suffix(".base"))?;
         let unconfirmed = name.strip_suffix(UNCONFIRMED);
         let (_, site) = unconfirmed.unwrap_or(name).rsplit_once(SITE)?;
         is_site(site).then_some(Self { site, is_confirmed: unconfirmed.is_none() })
@@ -57,6 +59,32 @@ impl<'a> Mark<'a> {
     #[must_use]
     pub fn after(self, attempt: &str) -> String {
         format!("{attempt}{SITE}{}{}", self.site, if self.is_confirmed { "" } else { UNCONFIRMED })
+    }
+}
+
+/// The first half of a stored file's SHA-256. In a file's name, it lets anyone verify the file without decrypting it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Checksum(u128);
+
+impl Checksum {
+    /// Shortens a SHA-256.
+    #[must_use]
+    pub fn new(sha256: &[u8]) -> Self {
+        Self(u128::from_be_bytes(sha256.first_chunk().copied().unwrap_or_default()))
+    }
+
+    /// The checksum in a key, if it has one.
+    #[must_use]
+    pub fn of(key: &str) -> Option<Self> {
+        let (_, rest) = key.rsplit('/').next()?.rsplit_once(CHECKSUM)?;
+        let digits = rest.split('.').next().filter(|digits| digits.len() == 32)?;
+        u128::from_str_radix(digits, 16).ok().map(Self)
+    }
+
+    /// The start of a file's name, followed by this checksum.
+    #[must_use]
+    pub fn after(self, start: &str) -> String {
+        format!("{start}{CHECKSUM}{:032x}", self.0)
     }
 }
 

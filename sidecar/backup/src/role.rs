@@ -1,10 +1,12 @@
-//! Temporary credentials from STS or the EKS Pod Identity Agent, with errors that are told apart from the bucket's.
+//! Temporary credentials from an identity service, with errors that are told apart from the bucket's.
 
 use std::sync::Arc;
 
 use http::Uri;
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
+use object_store::azure::AzureCredential;
+use object_store::gcp::GcpCredential;
 
 use crate::connection::Connector;
 use crate::dial::Dialer;
@@ -15,17 +17,19 @@ use crate::{StoreError, url};
 pub(crate) enum Service {
     Sts,
     PodIdentity,
+    Entra,
+    GkeMetadata,
 }
 
 /// Wraps a provider of `object_store`, which caches and refreshes the credentials.
 #[derive(Debug)]
-pub(crate) struct Role {
-    provider: AwsCredentialProvider,
+pub(crate) struct Role<C> {
+    provider: Provider<C>,
     service: Service,
     address: String,
 }
 
-impl Role {
+impl Role<AwsCredential> {
     /// `builder` must be configured for the service.
     pub(crate) fn provider(
         service: Service,
@@ -33,22 +37,50 @@ impl Role {
         builder: AmazonS3Builder,
         dialer: Dialer,
     ) -> Result<AwsCredentialProvider, StoreError> {
-        let store = builder.with_http_connector(Connector { dialer, uploads: None }).build();
+        let store = builder.with_http_connector(Connector { dialer, uploads: None, only: None }).build();
         let store = store.map_err(|error| StoreError::Settings(error.to_string()))?;
+        Ok(Self::wrap(service, at, store.credentials()))
+    }
+}
+
+type Provider<C> = Arc<dyn CredentialProvider<Credential = C>>;
+
+impl<C: Credential> Role<C> {
+    pub(crate) fn wrap(service: Service, at: &Uri, provider: &Provider<C>) -> Provider<C> {
         let address = format!("{}:{}", url::host(at), url::port(at));
-        Ok(Arc::new(Self { provider: Arc::clone(store.credentials()), service, address }))
+        Arc::new(Self { provider: Arc::clone(provider), service, address })
+    }
+}
+
+pub(crate) trait Credential: std::fmt::Debug + Send + Sync + 'static {
+    fn is_valid(&self) -> bool;
+}
+
+impl Credential for AwsCredential {
+    fn is_valid(&self) -> bool {
+        fits_in_header(&self.key_id) && self.token.as_deref().is_none_or(fits_in_header)
+    }
+}
+
+impl Credential for AzureCredential {
+    fn is_valid(&self) -> bool {
+        matches!(self, Self::BearerToken(token) if fits_in_header(token))
+    }
+}
+
+impl Credential for GcpCredential {
+    fn is_valid(&self) -> bool {
+        fits_in_header(&self.bearer)
     }
 }
 
 #[async_trait::async_trait]
-impl CredentialProvider for Role {
-    type Credential = AwsCredential;
+impl<C: Credential> CredentialProvider for Role<C> {
+    type Credential = C;
 
-    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+    async fn get_credential(&self) -> object_store::Result<Arc<C>> {
         let trouble = match self.provider.get_credential().await {
-            Ok(found)
-                if fits_in_header(&found.key_id) && found.token.as_deref().is_none_or(fits_in_header) =>
-            {
+            Ok(found) if found.is_valid() => {
                 return Ok(found);
             }
             Ok(_) => None,
@@ -80,6 +112,16 @@ impl RoleError {
                 "STS",
                 "check AWS_ROLE_ARN, and that the role's trust policy allows this service account",
                 "check the network, and --s3-region (s3.region) or AWS_ENDPOINT_URL_STS",
+            ),
+            Service::Entra => (
+                "Microsoft Entra ID",
+                "check AZURE_CLIENT_ID, and that its federated credential names this service account",
+                "check the network and AZURE_AUTHORITY_HOST",
+            ),
+            Service::GkeMetadata => (
+                "the GKE metadata server",
+                "check the service account's IAM binding",
+                "check that the node pool uses Workload Identity, and the service account's IAM binding",
             ),
             Service::PodIdentity => (
                 "the EKS Pod Identity Agent",

@@ -1,32 +1,24 @@
 //! A bucket of S3.
 
-mod upload;
-
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::url::Url;
-use futures::TryStreamExt;
+
 use http::Uri;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::path::Path as ObjectPath;
-use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::aws::AmazonS3Builder;
 use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
+use crate::bucket::{Bucket, Explain, retries};
 use crate::connection::Connector;
 use crate::dial::Dialer;
-use crate::role::RoleError;
-use crate::trouble::{Trouble, cause, is_transient};
+use crate::trouble::{Trouble, is_transient};
 use crate::upload_headers::UploadHeaders;
-use crate::{ConnectRetry, Credentials, Proxies, StoreError, Stored, parts, url};
-
-/// Bytes that are sent at once, and in memory: larger files go in parts. S3 takes 10,000 parts, of at least 5 MiB.
-pub(crate) const PART_BYTES: u64 = 8 << 20;
+use crate::{ConnectRetry, Credentials, Proxies, StoreError, url};
 
 /// Where a bucket is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,17 +43,6 @@ pub struct S3 {
     pub proxies: Proxies,
 }
 
-#[derive(Debug)]
-pub(crate) struct Bucket {
-    store: AmazonS3,
-    /// The same, with `If-None-Match: *` on every request.
-    conditional: AmazonS3,
-    endpoint: String,
-    region: String,
-    name: String,
-    patience: Duration,
-}
-
 impl Bucket {
     pub(crate) fn new(settings: &S3, credentials: Credentials) -> Result<Self, StoreError> {
         let S3 { region, bucket, patience, .. } = settings;
@@ -81,15 +62,7 @@ impl Bucket {
             .with_bucket_name(bucket)
             // Some stores have no deletion of many at once.
             .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig {
-                backoff: BackoffConfig {
-                    init_backoff: Duration::from_millis(200),
-                    max_backoff: Duration::from_secs(5),
-                    base: 2.0,
-                },
-                max_retries: 3,
-                retry_timeout: Duration::from_secs(60),
-            });
+            .with_retry(retries());
         let tls = tls(settings.authorities.as_deref())?;
         let direct = Dialer { tls, proxy: None, retry: settings.connect_retry, patience: *patience };
         let credentials = credentials.provider(settings, builder.clone(), direct.clone())?;
@@ -101,68 +74,34 @@ impl Bucket {
                 region: region.clone(),
                 is_conditional,
             };
-            let connector = Connector { dialer: dialer.clone(), uploads: Some(uploads) };
+            let connector = Connector { dialer: dialer.clone(), uploads: Some(uploads), only: None };
             let builder = builder.clone().with_credentials(Arc::clone(&credentials));
             builder
                 .with_http_connector(connector)
                 .build()
                 .map_err(|error| StoreError::Settings(error.to_string()))
         };
-        let (store, conditional) = (client(false)?, client(true)?);
+        let errors = Errors { endpoint, region: region.clone(), name: bucket.clone(), patience: *patience };
         Ok(Self {
-            store,
-            conditional,
-            endpoint,
-            region: region.clone(),
-            name: bucket.clone(),
-            patience: *patience,
+            store: Box::new(client(false)?),
+            conditional: Some(Box::new(client(true)?)),
+            errors: Box::new(errors),
         })
     }
+}
 
-    pub(crate) async fn read(
-        &self,
-        key: &str,
-        take: &mut impl FnMut(&[u8]) -> io::Result<()>,
-    ) -> Result<(), StoreError> {
-        let failed = |error| self.failed(key, &error);
-        let mut pieces = self.store.get(&path(key)?).await.map_err(failed)?.into_stream();
-        while let Some(piece) = pieces.try_next().await.map_err(failed)? {
-            take(&piece).map_err(StoreError::Kept)?;
-        }
-        Ok(())
-    }
+#[derive(Debug)]
+struct Errors {
+    endpoint: String,
+    region: String,
+    name: String,
+    patience: Duration,
+}
 
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Stored>, StoreError> {
-        let folder = folder.trim_matches('/');
-        let path = if folder.is_empty() { None } else { Some(path(folder)?) };
-        let found = self.store.list(path.as_ref()).map_ok(|found| Stored {
-            key: found.location.to_string(),
-            bytes: found.size,
-            modified: found.last_modified.timestamp(),
-        });
-        found.try_collect().await.map_err(|error| self.failed(folder, &error))
-    }
-
-    pub(crate) async fn ensure_missing(&self, key: &str) -> Result<(), StoreError> {
-        let not_s3 = StoreError::Answer { endpoint: self.endpoint.clone() };
-        let Err(error) = self.store.get(&path(key)?).await else { return Err(not_s3) };
-        if matches!(cause::<Trouble>(&error), Some(Trouble::Refused { code, .. }) if code == "NoSuchKey") {
-            return Ok(());
-        }
-        let error = self.failed(key, &error);
-        Err(if matches!(error, StoreError::Missing(_)) { not_s3 } else { error })
-    }
-
-    pub(crate) async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.store.delete(&path(key)?).await.map_err(|error| self.failed(key, &error))
-    }
-
-    fn failed(&self, key: &str, error: &object_store::Error) -> StoreError {
-        if let Some(error) = cause::<RoleError>(error) {
-            return error.explain();
-        }
+impl Explain for Errors {
+    fn explain(&self, key: &str, trouble: Option<&Trouble>) -> StoreError {
         let endpoint = self.endpoint.clone();
-        match cause::<Trouble>(error) {
+        match trouble {
             None => StoreError::Answer { endpoint },
             Some(Trouble::Unreachable(problem)) => {
                 StoreError::Unreachable { endpoint, problem: problem.clone() }
@@ -181,7 +120,9 @@ impl Bucket {
             Some(Trouble::Refused { status, code }) => self.refused(key, *status, code.clone()),
         }
     }
+}
 
+impl Errors {
     fn refused(&self, key: &str, status: u16, code: String) -> StoreError {
         let (endpoint, bucket) = (self.endpoint.clone(), self.name.clone());
         match (code.as_str(), status) {
@@ -210,16 +151,11 @@ impl Bucket {
 }
 
 /// Regions and bucket names go into URLs and headers unescaped.
-fn check_name(setting: &str, name: &str) -> Result<(), StoreError> {
+pub(crate) fn check_name(setting: &str, name: &str) -> Result<(), StoreError> {
     if name.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}".contains(&byte)) {
         return Ok(());
     }
     Err(StoreError::Settings(format!("{setting} is {name:?}: remove the whitespace or special characters")))
-}
-
-fn path(key: &str) -> Result<ObjectPath, StoreError> {
-    parts(key)?;
-    ObjectPath::parse(key).map_err(|_| StoreError::Key(key.to_owned()))
 }
 
 /// The endpoint's host, with its port.
@@ -344,7 +280,8 @@ mod tests {
             ("RequestTimeout", 400, "try again later", true),
             ("NotImplemented", 501, "NotImplemented", false),
         ] {
-            let refused = bucket.refused("a", status, code.to_owned());
+            let refused =
+                bucket.errors.explain("a", Some(&Trouble::Refused { status, code: code.to_owned() }));
             assert!(refused.to_string().contains(words), "{refused}");
             assert_eq!(refused.is_temporary(), is_temporary, "{code}");
         }

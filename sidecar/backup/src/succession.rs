@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::Stored;
+use crate::archive::Base;
 use crate::name::{self, Home, Mark};
 
 /// The cluster that is about to write a backup.
@@ -50,8 +51,9 @@ impl<'a> Succession<'a> {
     #[must_use]
     pub fn new(home: &Home, files: &'a [Stored], writer: Writer<'a>) -> Self {
         let backup = |file: &'a Stored| {
-            let (cluster_id, taken) =
-                (home.cluster_of(&file.key)?, name::taken(&file.key)?.min(file.modified));
+            // A base may outlive the backups of its cluster.
+            let taken = name::taken(&file.key).or_else(|| Some(Base::parse(file)?.point.millis / 1000))?;
+            let (cluster_id, taken) = (home.cluster_of(&file.key)?, taken.min(file.modified));
             Some(Backup { cluster_id, taken, mark: Mark::of(&file.key) })
         };
         let mut backups: Vec<_> = files.iter().filter_map(backup).collect();
@@ -110,14 +112,19 @@ pub struct Ambiguous {
     pub copy: String,
 }
 
+/// The folder of a file's cluster ID: a key ends with CLUSTER-ID/KIND/FILE.
+#[must_use]
+pub fn cluster_folder(key: &str) -> &str {
+    key.rsplitn(3, '/').last().unwrap_or_default()
+}
+
 /// The backup that `latest` selects among these keys, which are sorted newest first.
 ///
 /// # Errors
 /// [`Ambiguous`].
 pub fn latest<'a>(mut keys: impl Iterator<Item = &'a str>) -> Result<Option<&'a str>, Ambiguous> {
     let is_confirmed = |key: &&str| Mark::of(key).is_none_or(|mark| mark.is_confirmed);
-    // A key ends with CLUSTER-ID/KIND/FILE.
-    let folder = |key: &str| key.rsplitn(3, '/').last().unwrap_or_default().to_owned();
+    let folder = |key: &str| cluster_folder(key).to_owned();
     let Some(newest) = keys.next() else { return Ok(None) };
     match keys.find(is_confirmed).filter(|other| !is_confirmed(&newest) && folder(other) != folder(newest)) {
         Some(other) => Err(Ambiguous { original: folder(other), copy: folder(newest) }),

@@ -391,6 +391,12 @@ impl<S: StateMachine> Applier<S> {
         self.index
     }
 
+    /// The term of the last applied entry.
+    #[must_use]
+    pub fn applied_term(&self) -> Term {
+        self.term
+    }
+
     /// The header of a snapshot of the present state; its chunks come from [`Applier::view`].
     #[must_use]
     pub fn header(&self) -> SnapshotHeader {

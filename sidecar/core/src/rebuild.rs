@@ -12,6 +12,7 @@ use crate::error::Fatal;
 use crate::log::{Entry, EntryKind, Recovered};
 use crate::log_view::LogView;
 use crate::membership::{Membership, level};
+use crate::mvcc::DeclareLoss;
 use crate::node::progress::committed::{self, Change};
 use crate::node::{Node, NodeConfig, Start};
 use crate::snapshot::SnapshotHeader;
@@ -31,6 +32,13 @@ pub fn forms(entry: &Entry) -> bool {
         Some(Payload::Membership(_) | Payload::Command { .. } | Payload::Expiry(_) | Payload::Empty)
         | None => false,
     }
+}
+
+/// The declaration in this entry, if it decides an earlier entry (ADR 15).
+#[must_use]
+pub fn decision(entry: &Entry) -> Option<DeclareLoss> {
+    let command = wire::command_in(&entry.data).filter(|_| entry.kind == EntryKind::Normal)?;
+    DeclareLoss::of(command).filter(|loss| loss.entry > 0)
 }
 
 /// A node that is being rebuilt from its disk.

@@ -104,6 +104,8 @@ mutants! {
     HoldIgnored = "hold-ignored",
     /// a restart forgets that an entry is held
     HoldNotDurable = "hold-not-durable",
+    /// the replay of an archive applies a transaction that failed for a lost value
+    ArchivedDecisionIgnored = "archived-decision-ignored",
     /// values go to files while a rollback to feature level 1 is still possible
     ValuesStoredBelowLevel = "values-stored-below-level",
     /// a vote is not written down

@@ -12,6 +12,7 @@ pub mod app_health;
 pub mod app_rise;
 pub mod app_saver;
 pub mod app_version;
+pub mod archive;
 pub mod callers;
 pub mod change_queue;
 pub mod cluster_time;

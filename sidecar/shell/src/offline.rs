@@ -9,7 +9,7 @@ use outrigger_core::log::Recovered as RecoveredLog;
 use outrigger_core::mvcc::{DeclareLoss, KeySpace};
 use outrigger_core::node::{Buffers, NodeConfig};
 use outrigger_core::roster::Route;
-use outrigger_core::types::{Index, InstallEpoch};
+use outrigger_core::types::{ClusterId, Index, InstallEpoch, MemberId};
 use outrigger_core::values::ValueId;
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::snapshot_store::SnapshotStore;
@@ -79,10 +79,22 @@ fn salvage(
     mut opened: Opened,
 ) -> Result<Salvaged, RecoveryError> {
     let cluster = options.cluster;
-    // No node is made of it: of these settings, only the cluster and the level are looked at.
-    let config = NodeConfig {
+    let restored = restore(&opened, store, cluster)?;
+    let (_, mut applier) = replay(&mut opened, restored, config(cluster, options.member))?;
+    let mut undecided = Vec::new();
+    while let Some(blocked) = applier.blocked() {
+        undecided.extend((!blocked.is_decided_by_checksums).then_some(blocked.index));
+        applier.decide(DeclareLoss { entry: blocked.index.0, by_checksum: true, ..DeclareLoss::default() });
+        applier.apply(InstallEpoch(0), Vec::new());
+    }
+    Ok(Salvaged { damaged: applier.view().damaged_values(), applier, undecided })
+}
+
+/// Settings for a replay that starts no node: only the cluster and the level matter.
+pub(crate) fn config(cluster: ClusterId, member: MemberId) -> NodeConfig {
+    NodeConfig {
         cluster,
-        own: Route { id: options.member, ..Route::default() },
+        own: Route { id: member, ..Route::default() },
         nonce: 1,
         boot: 1,
         election_ticks: 1,
@@ -95,14 +107,5 @@ fn salvage(
         raise_level_after_ticks: 0,
         trailing_bytes: 0,
         buffers: Buffers::FULL,
-    };
-    let restored = restore(&opened, store, cluster)?;
-    let (_, mut applier) = replay(&mut opened, restored, config)?;
-    let mut undecided = Vec::new();
-    while let Some(blocked) = applier.blocked() {
-        undecided.extend((!blocked.is_decided_by_checksums).then_some(blocked.index));
-        applier.decide(DeclareLoss { entry: blocked.index.0, by_checksum: true, ..DeclareLoss::default() });
-        applier.apply(InstallEpoch(0), Vec::new());
     }
-    Ok(Salvaged { damaged: applier.view().damaged_values(), applier, undecided })
 }

@@ -1,9 +1,11 @@
 //! What the command line can say.
 
 pub(super) mod app;
+pub(super) mod archive;
 pub(super) mod backup;
 pub(super) mod client;
 pub(super) mod endpoints;
+pub(super) mod store;
 
 use std::path::PathBuf;
 
@@ -88,7 +90,11 @@ pub(super) enum AskVerb {
     /// Snapshots, in etcd's format: save, status, export
     #[command(subcommand)]
     Snapshot(SnapshotVerb),
-    /// Backups in an S3 bucket or a folder: save, list, fetch, stage
+    /// Put back the keys that `outrigger backup extract` has written
+    ///
+    /// Each key is a request of its own, and gets a new revision. No key is deleted, and one whose lease has ended is skipped.
+    Import(archive::ImportArgs),
+    /// Backups and the log archive, in an object store or a folder
     #[command(subcommand, arg = client::without_key_flag())]
     Backup(Box<BackupVerb>),
     /// Transfer leadership and stop campaigning until restart, but keep serving: for a pod's preStop hook
@@ -129,6 +135,7 @@ impl AskVerb {
             Self::Get(_)
                 | Self::Watch(_)
                 | Self::Put(_)
+                | Self::Import(_)
                 | Self::Del(_)
                 | Self::Txn(_)
                 | Self::Compaction { .. }

@@ -134,6 +134,11 @@ impl Endpoints {
         Self { timeout: self.timeout.max(at_least), ..self.clone() }
     }
 
+    /// The same endpoints, for a caller that turns to another member after this time.
+    pub(super) fn with_timeout_at_most(&self, limit: Duration) -> Self {
+        Self { timeout: self.timeout.min(limit), ..self.clone() }
+    }
+
     /// Runs a command for the client port. If that denies a command without credentials, it is repeated on the admin socket, if one is in use.
     ///
     /// The client port comes first, so that a command acts as the local user wherever that is enough.

@@ -21,6 +21,19 @@ pub(super) enum CliError {
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
+    /// A stored file cannot be decrypted with the given keys.
+    #[error("cannot read {key}")]
+    Key {
+        key: String,
+        #[source]
+        source: outrigger_backup::encryption::KeyError,
+    },
+    /// A stored file is missing or invalid.
+    #[error("cannot use {key}: {problem}")]
+    Unusable { key: String, problem: String },
+    /// An archive or an extract does not have what was asked for.
+    #[error("{0}")]
+    Incomplete(String),
     /// The settings are invalid.
     #[error("the configuration is refused:\n{0}")]
     Config(ConfigErrors),
@@ -233,6 +246,9 @@ impl CliError {
             | Self::NoSnapshot { .. }
             | Self::Altered { .. }
             | Self::OtherFile { .. }
+            | Self::Key { .. }
+            | Self::Unusable { .. }
+            | Self::Incomplete(_)
             | Self::Unbelieved { .. }
             | Self::Certificates { .. }
             | Self::ClientTls(_)
@@ -286,6 +302,9 @@ impl CliError {
             | Self::Config(_)
             | Self::Name(_)
             | Self::OtherFile { .. }
+            | Self::Key { .. }
+            | Self::Unusable { .. }
+            | Self::Incomplete(_)
             | Self::Certificates { .. }
             | Self::ClientTls(_)
             | Self::Compacted { .. }

@@ -38,7 +38,7 @@ pub(super) fn key_range(args: &KeyArgs) -> Result<(Bytes, Bytes), CliError> {
 
 /// The first key after all keys that begin with `prefix`: its last byte below 255 is incremented, and the rest is cut
 /// off.
-fn prefix_end(prefix: &[u8]) -> Bytes {
+pub(super) fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
         if last < u8::MAX {

@@ -12,6 +12,7 @@ mod connect;
 mod error;
 mod export;
 mod failover;
+mod import;
 mod kv;
 mod lease;
 mod lost;
@@ -115,6 +116,7 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         AskVerb::Del(args) => {
             endpoints.or_socket(async || kv::del(endpoints, args.clone(), output).await).await
         }
+        AskVerb::Import(args) => import::import(endpoints, &args, output).await,
         AskVerb::Watch(args) => watch::watch(endpoints, args, output).await,
         AskVerb::Txn(args) => txn::run(endpoints, args, output).await,
         AskVerb::Compaction { revision } => {

@@ -30,7 +30,7 @@ use crate::lifecycle::draw;
 
 pub(super) async fn save(endpoints: &Endpoints, path: &Path, output: &mut Output) -> Result<(), CliError> {
     let mut asked = endpoints.admin().await?;
-    let written = receive(&mut asked, v1::SnapshotRequest::default(), path).await?;
+    let written = receive(&mut asked, Content::Snapshot, v1::SnapshotRequest::default(), path).await?;
     match output.format() {
         Format::Json => output.json(&json!({ "file": path, "bytes": written }))?,
         Format::Table => output.line(&format!("{written} bytes saved at {}", path.display()))?,
@@ -38,14 +38,25 @@ pub(super) async fn save(endpoints: &Endpoints, path: &Path, output: &mut Output
     Ok(())
 }
 
+/// The form in which a member sends its state.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Content {
+    Snapshot,
+    Base,
+}
+
 /// Streams a member's snapshot into a file, and returns its length.
 pub(super) async fn receive(
     asked: &mut Asked<AdminClient<Channel>>,
+    content: Content,
     request: v1::SnapshotRequest,
     path: &Path,
 ) -> Result<u64, CliError> {
     let progress = Progress::start("Saving the snapshot");
-    let answer = asked.within.answer(asked.client.snapshot(request)).await;
+    let answer = match content {
+        Content::Snapshot => asked.within.answer(asked.client.snapshot(request)).await,
+        Content::Base => asked.within.answer(asked.client.base(request)).await,
+    };
     let mut stream = answer.map_err(|status| asked.refused_read(&status))?.into_inner();
     let mut draft = Draft::create(path)?;
     let mut total = 0;
@@ -88,9 +99,7 @@ pub(super) fn export(
     let origin = Origin { applied: state.applied(), term: header.term, ..owner };
     let saved = SavedState { view, metadata: header.metadata() };
     let mut draft = Draft::create(path)?;
-    draft.written =
-        etcd_file::save(&saved, origin, &mut draft.file).map_err(|source| draft.failed(source))?;
-    let written = draft.written;
+    let written = draft.fill(|file| etcd_file::save(&saved, origin, file))?;
     draft.finish(written)?;
     drop(opened);
     drop(progress);
@@ -230,6 +239,15 @@ impl Draft {
         self.file.write_all(chunk)?;
         self.written += chunk.len() as u64;
         Ok(())
+    }
+
+    /// Lets `write` fill the empty file; it returns the length.
+    pub(super) fn fill(
+        &mut self,
+        write: impl FnOnce(&mut File) -> std::io::Result<u64>,
+    ) -> Result<u64, CliError> {
+        self.written = write(&mut self.file).map_err(|source| self.failed(source))?;
+        Ok(self.written)
     }
 
     /// Where it is until it is finished.

@@ -22,6 +22,7 @@ pub(super) struct Extras {
     /// The metadata, with an empty view.
     saved: SavedState,
     pub(super) taken: Option<u64>,
+    pub(super) index: Option<u64>,
     /// Whether the file names members of an etcd.
     pub(super) has_members: bool,
     pub(super) commands: usize,
@@ -100,6 +101,9 @@ impl Extras {
         if key == APP_STATE_AT {
             self.state_at =
                 Some(number.filter(|number| (1..u64::MAX / 2).contains(number)).ok_or(NO_COMMAND)?);
+        }
+        if key == super::INDEX {
+            self.index = number;
         }
         if key == TAKEN {
             self.taken = number;

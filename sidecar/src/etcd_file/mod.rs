@@ -29,7 +29,7 @@ use ring::digest;
 pub use crate::exclusions::Exclusions;
 pub use errors::FileError;
 pub use read::{Found, Verified, empty_state, read, read_within, restore, restore_in};
-pub use write::{Origin, hand_out, save};
+pub use write::{Origin, hand_out, hand_out_base, save, save_as_of};
 
 /// Length of the SHA-256 after the pages.
 pub const CHECKSUM_BYTES: u64 = 32;
@@ -62,6 +62,7 @@ const OTHERS: [&str; 4] = ["alarm", "cluster", MEMBERS, "members_removed"];
 
 const COMPACTED: &[u8] = b"finishedCompactRev";
 const COMPACTION_BEGUN: &[u8] = b"scheduledCompactRev";
+const INDEX: &[u8] = b"index";
 const TAKEN: &[u8] = b"taken";
 /// The number of the last command that is in the application's saved state.
 const APP_STATE_AT: &[u8] = b"state";

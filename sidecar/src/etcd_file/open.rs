@@ -34,6 +34,9 @@ impl<'a> Opened<'a> {
         let bytes = file.metadata().map_err(failed)?.len();
         let head = head(&mut file).map_err(failed)?;
         file.rewind().map_err(failed)?;
+        if head.starts_with(outrigger_backup::encryption::MAGIC) {
+            return Err(Problem::Content("it is encrypted; decrypt it with `age --decrypt` first").at(path));
+        }
         let mut unpacked_bytes = None;
         if !outrigger_bolt::begins_as_one(&head) {
             let unknown = Problem::Content("it does not begin as one; `etcdctl snapshot save` writes them");

@@ -54,6 +54,8 @@ pub struct Found {
     pub has_checksum: bool,
     /// When it was taken, in seconds since 1970; `None` if another program wrote it.
     pub taken: Option<u64>,
+    /// The last log entry in it; `None` if another program wrote it.
+    pub index: Option<u64>,
     /// Whether auth is enabled.
     pub has_users: bool,
     /// The number of users.
@@ -234,6 +236,7 @@ fn scan(opened: &Opened<'_>) -> Result<(Found, LiveKeys, Extras), Problem> {
         min_quota_bytes: min_quota(keyspace_bytes, opened.bytes.max(opened.unpacked_bytes.unwrap_or(0))),
         has_checksum: opened.has_checksum,
         taken: extras.taken,
+        index: extras.index,
         has_users: auth.is_enabled(),
         users: auth.user_count(),
         roles: auth.role_count(),

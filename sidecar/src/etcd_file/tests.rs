@@ -51,7 +51,9 @@ fn state() -> SavedState {
 }
 
 fn pages() -> Vec<u8> {
-    write::write(&state(), ORIGIN, Cursor::new(Vec::new())).unwrap().into_inner()
+    write::write(&state(), ORIGIN, std::time::SystemTime::now(), Cursor::new(Vec::new()))
+        .unwrap()
+        .into_inner()
 }
 
 fn with_checksum(pages: &[u8]) -> NamedTempFile {
@@ -181,9 +183,14 @@ fn excluded_keys_and_leases_are_not_restored() {
             Exclusions { leased_keys, prefixes: prefixes.iter().map(|prefix| (*prefix).into()).collect() };
         let mut verified = Verified::open(file.path(), None, QUOTA, &std::env::temp_dir()).unwrap();
         assert_eq!(verified.exclude(&exclusions).unwrap(), excluded as u64);
-        let restored = write::write(&verified.load(None).unwrap(), ORIGIN, Cursor::new(Vec::new()))
-            .unwrap()
-            .into_inner();
+        let restored = write::write(
+            &verified.load(None).unwrap(),
+            ORIGIN,
+            std::time::SystemTime::now(),
+            Cursor::new(Vec::new()),
+        )
+        .unwrap()
+        .into_inner();
         let found = read(with_checksum(&restored).path()).unwrap();
         assert_eq!((found.keys, found.leases), (499 - excluded, usize::from(!leased_keys)), "{exclusions:?}");
         let has = |key: &[u8]| restored.windows(key.len()).any(|bytes| bytes == key);

@@ -9,9 +9,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use outrigger_bolt::{WriteError, Writer};
 use outrigger_core::mvcc::{Version, View};
-use outrigger_core::snapshot::SavedState;
+use outrigger_core::snapshot::{SavedState, SnapshotHeader};
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_proto::Message;
+use outrigger_shell::archive::base;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use ring::digest;
 use tokio::sync::{Semaphore, mpsc};
@@ -63,13 +64,39 @@ pub async fn hand_out(
     origin: Origin,
     folder: &Path,
 ) -> Result<SnapshotFile, LifecycleRefusal> {
+    let bytes = expected_bytes(&state);
+    hand_out_with(folder, bytes, move |out| {
+        write(&state, origin, SystemTime::now(), out).map(drop).map_err(into_io)
+    })
+    .await
+}
+
+/// As [`hand_out`], for the base of a log archive.
+///
+/// # Errors
+/// As [`hand_out`].
+pub async fn hand_out_base(
+    header: SnapshotHeader,
+    view: View,
+    folder: &Path,
+) -> Result<SnapshotFile, LifecycleRefusal> {
+    let bytes = view.size_bytes().saturating_add(view.app_log().total_bytes());
+    hand_out_with(folder, bytes, move |out| base::write(&header, &view, out)).await
+}
+
+async fn hand_out_with(
+    folder: &Path,
+    expected_bytes: u64,
+    fill: impl FnOnce(&mut BufWriter<Draft>) -> io::Result<()> + Send + 'static,
+) -> Result<SnapshotFile, LifecycleRefusal> {
     let place = PLACES.try_acquire().map_err(|_| LifecycleRefusal::ManySnapshots)?;
     let folder = folder.to_owned();
     let caller = Arc::new(());
     let wanted = Arc::downgrade(&caller);
     let written = tokio::task::spawn_blocking(move || {
-        let draft = Draft::create(&folder, expected_bytes(&state), wanted)?;
-        let draft = write(&state, origin, BufWriter::with_capacity(PIECE_BYTES, draft)).map_err(into_io)?;
+        let mut draft =
+            BufWriter::with_capacity(PIECE_BYTES, Draft::create(&folder, expected_bytes, wanted)?);
+        fill(&mut draft)?;
         let mut file = draft.into_inner().map_err(io::IntoInnerError::into_error)?.file;
         let bytes = file.stream_position()?;
         file.seek(SeekFrom::Start(0))?;
@@ -99,7 +126,16 @@ pub(super) fn expected_bytes(state: &SavedState) -> u64 {
 /// # Errors
 /// When the disk fails.
 pub fn save(state: &SavedState, origin: Origin, file: &mut File) -> io::Result<u64> {
-    let pages = write(state, origin, BufWriter::with_capacity(PIECE_BYTES, &mut *file)).map_err(into_io)?;
+    save_as_of(state, origin, SystemTime::now(), file)
+}
+
+/// As [`save`], for the state that a cluster had at an earlier time.
+///
+/// # Errors
+/// When the disk fails.
+pub fn save_as_of(state: &SavedState, origin: Origin, taken: SystemTime, file: &mut File) -> io::Result<u64> {
+    let pages =
+        write(state, origin, taken, BufWriter::with_capacity(PIECE_BYTES, &mut *file)).map_err(into_io)?;
     pages.into_inner().map_err(io::IntoInnerError::into_error)?;
     let bytes = file.stream_position()?;
     file.seek(SeekFrom::Start(0))?;
@@ -128,7 +164,12 @@ fn send(mut file: impl Read, pieces: &mpsc::Sender<io::Result<Bytes>>) {
 }
 
 /// Writes the whole file; what is written to is at its end afterwards.
-pub(super) fn write<W: Write + Seek>(state: &SavedState, origin: Origin, out: W) -> Result<W, WriteError> {
+pub(super) fn write<W: Write + Seek>(
+    state: &SavedState,
+    origin: Origin,
+    taken: SystemTime,
+    out: W,
+) -> Result<W, WriteError> {
     let view = &state.view;
     let mut file = Writer::new(out)?;
     let compacted = revision_key(write_keys(view, &mut file)?, 0, false);
@@ -153,12 +194,12 @@ pub(super) fn write<W: Write + Seek>(state: &SavedState, origin: Origin, out: W)
             (b"term", origin.term.0.max(1).to_be_bytes().to_vec()),
         ]),
     )?;
-    let taken = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let taken = taken.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let metadata =
         state.metadata.iter().map(|(key, value)| ([METADATA, key.as_bytes()].concat(), value.to_vec()));
     let mut own: Vec<_> = metadata.collect();
     own.push((b"cluster".to_vec(), origin.cluster.0.to_be_bytes().to_vec()));
-    own.push((b"index".to_vec(), origin.applied.0.to_be_bytes().to_vec()));
+    own.push((super::INDEX.to_vec(), origin.applied.0.to_be_bytes().to_vec()));
     own.push((TAKEN.to_vec(), taken.to_be_bytes().to_vec()));
     let app_state = view.app_log().snapshot();
     let after = app_state.map_or(0, |state| state.at.number);

@@ -1,6 +1,6 @@
 //! The bounded queue to the driver, through which the services and the transport reach a running node.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use outrigger_core::admin::{AdminReply, AdminRequest};
 use outrigger_core::app_log::AppLog;
@@ -16,6 +16,7 @@ use outrigger_shell::callers::{self, Callers};
 use outrigger_shell::repair::Board;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::archive::ArchiveSource;
 use super::delete_budget::DeleteBudget;
 use crate::handle::publication::{Publication, Published, Summary};
 use crate::handle::scrub::ScrubHandle;
@@ -57,6 +58,7 @@ pub struct NodeHandle {
     status: watch::Receiver<Arc<NodeStatus>>,
     watches: Option<Watches>,
     scrub: Arc<ScrubHandle>,
+    archive: Weak<ArchiveSource>,
 }
 
 impl NodeHandle {
@@ -68,13 +70,38 @@ impl NodeHandle {
         status: watch::Receiver<Arc<NodeStatus>>,
     ) -> Self {
         let app_log = published.app_log();
-        Self { inputs, published, app_log, status, watches: None, scrub: Arc::default() }
+        Self {
+            inputs,
+            published,
+            app_log,
+            status,
+            watches: None,
+            scrub: Arc::default(),
+            archive: Weak::new(),
+        }
     }
 
     /// The handle with the node's watches; without them, nothing can be watched.
     #[must_use]
     pub fn with_watches(self, watches: Watches) -> Self {
         Self { watches: Some(watches), ..self }
+    }
+
+    /// The handle with what an archiver reads. It does not keep the WAL's files open after the node has stopped.
+    #[must_use]
+    pub fn with_archive(self, source: &Arc<ArchiveSource>) -> Self {
+        Self { archive: Arc::downgrade(source), ..self }
+    }
+
+    /// What an archiver reads; `None` once the node has stopped.
+    #[must_use]
+    pub fn archive(&self) -> Option<Arc<ArchiveSource>> {
+        self.archive.upgrade()
+    }
+
+    /// See [`Publication::applied_beyond`].
+    pub async fn applied_beyond(&self, index: Index) {
+        self.published.applied_beyond(index).await;
     }
 
     /// Proposes a command and waits for its applied result.

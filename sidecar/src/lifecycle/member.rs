@@ -26,7 +26,8 @@ use tokio_util::sync::CancellationToken;
 use super::empty::answer;
 use super::hand_over::hand_over;
 use super::{Commands, Lifecycle, LifecycleError, Next, by_hand, data_dir_care, draw, snapshot};
-use crate::handle::inbox::{INBOX_CAPACITY, NodeHandle};
+use crate::handle::archive::ArchiveSource;
+use crate::handle::inbox::{INBOX_CAPACITY, NodeHandle, Replies};
 use crate::handle::lifecycle_commands::{LifecycleCommand, LifecycleRefusal};
 use crate::handle::process_state::Phase;
 use crate::handle::publication::Publication;
@@ -68,6 +69,7 @@ struct Running {
     watches: WatchThread,
     volume: VolumeWatch,
     healer: HealerThread,
+    _archive: Arc<ArchiveSource>,
 }
 
 /// Why a running node is stopped.
@@ -237,9 +239,7 @@ impl Lifecycle {
         };
         let (apply_thread, applier) =
             ApplyThread::start(applier, wiring.clone()).map_err(LifecycleError::Thread)?;
-        let before_first =
-            ProposalId { member: own.id, boot: self.identity().boot, nonce: self.boot_nonce, sequence: 0 };
-        let waiting = Waiting::new(before_first, Deadlines::new(self.config.request_ticks()));
+        let waiting = self.waiting(own.id);
         let local = self.local(cluster, own, handle.clone());
         let transport =
             Transport::new(local.clone(), self.dialer.clone(), SnapshotSender::new(snapshots.clone()));
@@ -249,6 +249,7 @@ impl Lifecycle {
         let scrubber = Scrubber::new(reader.clone(), snapshots.clone());
         scrub::start(scrubber, handle.clone(), answers.clone(), Arc::clone(&self.metrics))
             .map_err(LifecycleError::Thread)?;
+        let archive = Arc::new(ArchiveSource::new(reader.clone(), self.path(), applier.queries()));
         let driver = Driver {
             node: NodeLoop::new(node, waiting),
             inputs: inbox,
@@ -264,7 +265,7 @@ impl Lifecycle {
             space,
             last_glance: None,
         };
-        let handle = Arc::new(handle);
+        let handle = Arc::new(handle.with_archive(&archive));
         self.peers
             .set(Some(Arc::new(Acceptor { local, snapshots: SnapshotReceiver::new(snapshots.clone()) })));
         self.node.store(Some(Arc::clone(&handle)));
@@ -276,8 +277,15 @@ impl Lifecycle {
             applier: apply_thread,
             watches: watch_thread,
             volume: self.watch_volume()?,
+            _archive: archive,
             healer: HealerThread::start(wiring, network).map_err(LifecycleError::Thread)?,
         })
+    }
+
+    fn waiting(&self, member: MemberId) -> Waiting<Replies> {
+        let before_first =
+            ProposalId { member, boot: self.identity().boot, nonce: self.boot_nonce, sequence: 0 };
+        Waiting::new(before_first, Deadlines::new(self.config.request_ticks()))
     }
 
     fn local(&self, cluster: ClusterId, own: Route, node: NodeHandle) -> Local {

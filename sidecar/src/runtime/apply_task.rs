@@ -22,10 +22,12 @@ use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::{Index, InstallEpoch, Term};
 use outrigger_core::watch::Changes;
+use outrigger_shell::archive::Position;
 use outrigger_shell::publishing::{self, Audience};
 use outrigger_shell::repair::{self, Next, Unblocker};
 use tokio::sync::mpsc::UnboundedSender;
 
+use crate::handle::archive::{StateQueries, StateQuery};
 use crate::handle::publication::{Publication, Published};
 use crate::metrics::Metrics;
 use crate::runtime::snapshots::Snapshots;
@@ -56,7 +58,14 @@ enum Request {
     /// A snapshot that could not be taken yet, and the delay before the next attempt.
     SnapshotAfter(Duration),
     RepairWith(Box<Repairs>),
+    Query(StateQuery),
     Stop,
+}
+
+impl StateQueries for mpsc::Sender<Request> {
+    fn send(&self, query: StateQuery) {
+        drop(Self::send(self, Request::Query(query)));
+    }
 }
 
 #[derive(Debug)]
@@ -98,6 +107,12 @@ impl ApplyHandle {
     /// Lets the applier ask the peers for what it cannot read.
     pub fn repair_with(&self, unblocker: Unblocker, network: PeerNetwork) {
         drop(self.requests.send(Request::RepairWith(Box::new(Repairs { unblocker, network }))));
+    }
+
+    /// The queue for requests about the state.
+    #[must_use]
+    pub fn queries(&self) -> Box<dyn StateQueries> {
+        Box::new(self.requests.clone())
     }
 
     /// Queues a task.
@@ -219,6 +234,12 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                         self.repairs = Some(repairs);
                         self.unblock();
                     }
+                    Request::Query(StateQuery::Position(reply)) => {
+                        reply.send(Position::of(&self.applier)).unwrap_or_default()
+                    }
+                    Request::Query(StateQuery::Snapshot(reply)) => {
+                        drop(reply.send((self.applier.header(), self.applier.view())))
+                    }
                     Request::Stop => {
                         self.snapshots.cancel();
                         return self.values.stop();
@@ -279,6 +300,7 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                 other @ (Request::Task(_)
                 | Request::SnapshotAfter(_)
                 | Request::RepairWith(_)
+                | Request::Query(_)
                 | Request::Stop) => {
                     next = Some(other);
                     break;

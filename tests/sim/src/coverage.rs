@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 56] = [
+pub const STEPS: [&str; 57] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -30,6 +30,7 @@ pub const STEPS: [&str; 56] = [
     "unreadable directory",
     "wrong target refused",
     "states compared",
+    "archived state restored",
     "follower committed before its leader",
     "fail-over without a timeout",
     "watch resumed at another connection",

@@ -8,6 +8,7 @@
 //! schedule has one run.
 
 mod apps;
+mod archive;
 mod calls;
 mod claims;
 mod clients;
@@ -120,6 +121,7 @@ pub struct World {
     pods: Vec<pods::Pod>,
     addresses: pods::Addresses,
     apps: apps::Apps,
+    archives: archive::Archives,
     database: database::Database,
     links: streams::Links,
     clients: clients::Clients,
@@ -195,6 +197,7 @@ impl World {
             pods: Vec::new(),
             addresses: pods::Addresses::default(),
             apps: apps::Apps::new(seed),
+            archives: archive::Archives::default(),
             database: database::Database::new(seed),
             links: streams::Links::default(),
             clients: clients::Clients::new(seed, schedule.clients),
@@ -245,6 +248,7 @@ impl World {
         self.heal();
         self.check_liveness();
         self.judge();
+        self.check_archives();
         self.outcome()
     }
 

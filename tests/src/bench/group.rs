@@ -55,6 +55,8 @@ pub enum Group {
     Learners,
     /// Puts with TLS and authentication with the audit log off and on, in a table of its own.
     Audit,
+    /// Puts with and without an archiver, and the replay of an archive, in tables of their own. Runs only if named.
+    Archive,
     /// The repair of damaged values and the cost of a scrub, in a table of its own. Runs only if named.
     Repair,
     /// Elections under a CPU limit, for each election timeout, in a table of its own. Needs root, and runs only if named.
@@ -66,13 +68,19 @@ impl Group {
     pub(super) const fn is_optional(self) -> bool {
         matches!(
             self,
-            Self::CatchUp | Self::Leases | Self::Locks | Self::Restart | Self::Repair | Self::Throttled
+            Self::CatchUp
+                | Self::Leases
+                | Self::Locks
+                | Self::Restart
+                | Self::Archive
+                | Self::Repair
+                | Self::Throttled
         )
     }
 
     /// The default. The main comparisons get the most.
     pub(super) const fn repetitions(self) -> u32 {
-        if matches!(self, Self::Puts | Self::RoundTrips | Self::Commands) {
+        if matches!(self, Self::Puts | Self::RoundTrips | Self::Archive | Self::Commands) {
             5
         } else if matches!(
             self,
@@ -94,6 +102,7 @@ impl Group {
                 | Self::Saving
                 | Self::Learners
                 | Self::Audit
+                | Self::Archive
                 | Self::Repair
                 | Self::Throttled
         )

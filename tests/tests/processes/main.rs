@@ -9,6 +9,7 @@ mod app_log;
 mod app_skip;
 mod app_snapshot;
 mod application;
+mod archive;
 mod audit;
 mod auth;
 mod backup;

@@ -4,6 +4,7 @@
 //! process tests are in the target `processes`.
 
 mod admin_socket;
+mod archive;
 mod backup_retry;
 mod certificates;
 mod command_line;

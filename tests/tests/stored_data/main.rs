@@ -3,6 +3,8 @@
 //! `tests/releases/record` wrote the fixtures. A failure here means that an upgrade breaks: fix the code, and never
 //! record a fixture again to make a test pass.
 
+mod archive;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;

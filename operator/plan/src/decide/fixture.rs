@@ -73,6 +73,7 @@ pub fn empty(ordinal: u8) -> Report {
         fault: String::new(),
         fault_kind: FaultKind::Unknown,
         staged: None,
+        archive: None,
         can_exclude_keys: true,
         excluded_keys: None,
         previous: None,

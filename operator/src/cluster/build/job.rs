@@ -10,20 +10,22 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use serde_json::{Value, json};
 
+use super::job_store::{self, CA_PATH, STORE_PATH};
 use super::pod::{USER, sidecar_security};
 use super::{PEER_PORT, Settings, job_metadata, labels, zone};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::validate::Wanted;
 use crate::crd::RaftClusterSpec;
-use crate::crd::backup::{BackupTarget, S3Target};
+use crate::crd::backup::{BackupSpec, BackupTarget};
 
 /// On a Job: the generation of the RaftCluster that it was made from.
 pub const GENERATION_ANNOTATION: &str = "outrigger.dev/cluster-generation";
 /// The container that does the work.
 pub const WORKER: &str = "outrigger-job";
+const IDENTITY_PATH: &str = "/etc/outrigger/age";
+/// The volume with the certificate, which a Job that asks no member lacks.
+pub const TLS_VOLUME: &str = "tls";
 const TLS_PATH: &str = "/etc/outrigger/job-tls";
-const CA_PATH: &str = "/etc/outrigger/store-ca";
-const STORE_PATH: &str = "/var/lib/outrigger/store";
 /// Where the Job has room for a file.
 pub const WORK_PATH: &str = "/var/lib/outrigger/work";
 /// How long a Job may take, with all its tries, in seconds, and longer for a large quota.
@@ -60,12 +62,40 @@ pub struct JobBlueprint<'a> {
     pub options: &'a [(&'a str, String)],
     /// Whether a PVC is mounted read-only, which also keeps the kubelet from applying `fsGroup` to its files.
     pub is_read_only: bool,
+    /// The Secret with the private keys, instead of `spec.backup.encryption.identitySecret`. A pod that writes gets neither.
+    pub identity: Option<&'a str>,
 }
 
 impl JobBlueprint<'_> {
     /// Whether the Job only verifies a file. A person waits for its result, so it is not retried.
     fn is_fetch(&self) -> bool {
-        self.arguments.get(1).is_some_and(|verb| verb == "fetch")
+        self.verb() == "fetch"
+    }
+
+    fn verb(&self) -> &str {
+        self.arguments.get(1).map_or("", String::as_str)
+    }
+
+    fn identity(&self) -> Option<&str> {
+        let default = || self.spec.backup.as_ref()?.encryption.as_ref()?.identity_secret.as_deref();
+        self.identity.or_else(default).filter(|_| self.is_read_only)
+    }
+
+    /// Whether the quota bounds its files. It does not bound a replay, nor a file beside its ciphertext.
+    fn has_one_file(&self) -> bool {
+        let needs_more =
+            |argument: &String| argument.starts_with("--latest") || argument.starts_with("--encrypt-to");
+        !matches!(self.verb(), "archive" | "verify")
+            && self.identity().is_none()
+            && !self.arguments.iter().any(needs_more)
+    }
+
+    pub(super) fn labels(&self) -> BTreeMap<String, String> {
+        let mut labels = job_metadata::labels(&self.wanted.name, self.spec);
+        if self.store.azure.as_ref().is_some_and(|azure| azure.credentials_secret.is_none()) {
+            labels.entry("azure.workload.identity/use".to_owned()).or_insert_with(|| "true".to_owned());
+        }
+        labels
     }
 }
 
@@ -73,7 +103,7 @@ impl JobBlueprint<'_> {
 #[must_use]
 pub fn job(blueprint: JobBlueprint<'_>) -> Value {
     let JobBlueprint { name, owner, wanted, .. } = blueprint;
-    let labels = job_metadata::labels(&wanted.name, blueprint.spec);
+    let labels = blueprint.labels();
     let annotations = job_metadata::annotations(blueprint.spec);
     let made_from: BTreeMap<_, _> =
         blueprint.generation.map(|made| (GENERATION_ANNOTATION, made.to_string())).into_iter().collect();
@@ -92,17 +122,18 @@ pub fn job(blueprint: JobBlueprint<'_>) -> Value {
     })
 }
 
-fn pod(blueprint: JobBlueprint<'_>) -> Value {
-    let JobBlueprint { name, wanted, spec, settings, store, is_read_only, .. } = blueprint;
-    let mut volumes = vec![
-        json!({"name": "tls", "secret": {"secretName": name, "defaultMode": 0o440}}),
-        json!({"name": "work", "emptyDir": {"sizeLimit": room(wanted)}}),
-    ];
-    let mut mounts = vec![
-        json!({"name": "tls", "mountPath": TLS_PATH, "readOnly": true}),
-        json!({"name": "work", "mountPath": WORK_PATH}),
-    ];
-    if let Some(ca) = store.s3.as_ref().and_then(|s3| s3.ca_config_map.as_deref()) {
+/// The volumes, and their mounts.
+fn volumes(blueprint: JobBlueprint<'_>) -> (Vec<Value>, Vec<Value>) {
+    let JobBlueprint { name, wanted, store, is_read_only, .. } = blueprint;
+    let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
+    if blueprint.verb() != "verify" {
+        volumes.push(json!({"name": TLS_VOLUME, "secret": {"secretName": name, "defaultMode": 0o440}}));
+        mounts.push(json!({"name": TLS_VOLUME, "mountPath": TLS_PATH, "readOnly": true}));
+    }
+    let work = if blueprint.has_one_file() { json!({"sizeLimit": room(wanted)}) } else { json!({}) };
+    volumes.push(json!({"name": "work", "emptyDir": work}));
+    mounts.push(json!({"name": "work", "mountPath": WORK_PATH}));
+    if let Some(ca) = store.settings().ca_config_map {
         volumes.push(json!({"name": "store-ca", "configMap": {"name": ca}}));
         mounts.push(json!({"name": "store-ca", "mountPath": CA_PATH, "readOnly": true}));
     }
@@ -111,16 +142,39 @@ fn pod(blueprint: JobBlueprint<'_>) -> Value {
         volumes.push(json!({"name": "store", "persistentVolumeClaim": claim}));
         mounts.push(json!({"name": "store", "mountPath": STORE_PATH, "readOnly": is_read_only}));
     }
+    if let Some(secret) = blueprint.identity() {
+        let items = json!([{"key": "identity", "path": "identity"}]);
+        volumes.push(json!({"name": "identity", "secret": {"secretName": secret, "items": items, "defaultMode": 0o440}}));
+        mounts.push(json!({"name": "identity", "mountPath": IDENTITY_PATH, "readOnly": true}));
+    }
+    (volumes, mounts)
+}
+
+/// Not the template's affinity to pods: that keeps members apart, and a Job is none.
+fn affinity(JobBlueprint { wanted, spec, store, .. }: JobBlueprint<'_>) -> Option<Value> {
+    let nodes =
+        spec.template.pointer("/spec/affinity/nodeAffinity").map(|nodes| ("nodeAffinity", nodes.clone()));
+    // The archiver keeps a ReadWriteOnce PVC attached to its node. The first of these pods matches its own term, and may run anywhere.
+    let shares_claim = store.persistent_volume_claim.is_some()
+        && spec.backup.as_ref().is_some_and(|backup| {
+            backup.continuous.is_some() && backup.to.settings().name == store.settings().name
+        });
+    let term = json!({"labelSelector": {"matchLabels": {labels::JOB_LABEL: wanted.name.0}}, "topologyKey": "kubernetes.io/hostname"});
+    let pods = shares_claim
+        .then(|| ("podAffinity", json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]})));
+    (nodes.is_some() || pods.is_some()).then(|| nodes.into_iter().chain(pods).collect())
+}
+
+pub(super) fn pod(blueprint: JobBlueprint<'_>) -> Value {
+    let JobBlueprint { wanted, spec, settings, store, .. } = blueprint;
+    let (volumes, mounts) = volumes(blueprint);
     let image = spec.sidecar.image.as_deref().unwrap_or(&settings.sidecar_image);
     let mut arguments = blueprint.arguments.to_vec();
-    arguments.extend(store_arguments(store));
+    arguments.extend(job_store::arguments(store));
     // Older images reject these flags in `backup fetch`.
     if !blueprint.is_fetch() {
-        arguments.extend([
-            format!("--tls-dir={TLS_PATH}"),
-            format!("--work-dir={WORK_PATH}"),
-            "--report=/dev/termination-log".to_owned(),
-        ]);
+        arguments.extend([format!("--tls-dir={TLS_PATH}"), format!("--work-dir={WORK_PATH}")]);
+        arguments.extend((blueprint.verb() != "archive").then(|| "--report=/dev/termination-log".to_owned()));
     }
     let mut pod = json!({
         "restartPolicy": "Never",
@@ -155,10 +209,7 @@ fn pod(blueprint: JobBlueprint<'_>) -> Value {
                 pod.insert(field.to_owned(), value.clone());
             }
         }
-        // Not the affinity to pods: that keeps members apart, and a Job is none.
-        if let Some(nodes) = spec.template.pointer("/spec/affinity/nodeAffinity") {
-            pod.insert("affinity".to_owned(), json!({"nodeAffinity": nodes}));
-        }
+        pod.extend(affinity(blueprint).map(|affinity| ("affinity".to_owned(), affinity)));
     }
     pod
 }
@@ -186,7 +237,12 @@ fn environment(blueprint: JobBlueprint<'_>) -> Vec<Value> {
     // The user's come first, because the last of two equal names wins.
     let own = blueprint.spec.jobs.iter().flat_map(|jobs| &jobs.env);
     let mut variables: Vec<Value> = own.map(|variable| json!(variable)).collect();
-    variables.extend(blueprint.store.s3.iter().flat_map(credentials));
+    variables.extend(job_store::credentials(blueprint.store));
+    variables.extend(
+        blueprint
+            .identity()
+            .map(|_| json!({"name": "OUTRIGGER_IDENTITY", "value": format!("{IDENTITY_PATH}/identity")})),
+    );
     variables.extend(blueprint.options.iter().map(|(name, value)| json!({"name": name, "value": value})));
     variables
 }
@@ -198,38 +254,6 @@ fn container_security(blueprint: JobBlueprint<'_>) -> Value {
         security.insert("runAsUser".to_owned(), json!(user));
     }
     security
-}
-
-fn store_arguments(store: &BackupTarget) -> Vec<String> {
-    let mut arguments = Vec::new();
-    if let Some(s3) = &store.s3 {
-        let S3Target { endpoint, region, bucket, prefix, path_style, ca_config_map, allow_plaintext, .. } =
-            s3;
-        arguments.push(format!("--s3-endpoint={endpoint}"));
-        arguments.push(format!("--s3-region={region}"));
-        arguments.push(format!("--s3-bucket={bucket}"));
-        arguments.extend(prefix.as_ref().map(|prefix| format!("--s3-prefix={prefix}")));
-        arguments.extend(path_style.then(|| "--s3-path-style".to_owned()));
-        arguments.extend(ca_config_map.as_ref().map(|_| format!("--s3-ca-file={CA_PATH}/ca.crt")));
-        arguments.extend(allow_plaintext.then(|| "--s3-allow-plaintext".to_owned()));
-    }
-    if let Some(claim) = &store.persistent_volume_claim {
-        arguments.push(format!("--folder={STORE_PATH}"));
-        arguments.extend(claim.path.as_ref().map(|path| format!("--folder-path={path}")));
-    }
-    arguments
-}
-
-/// The keys of the user's Secret: the operator never reads them.
-fn credentials(s3: &S3Target) -> Vec<Value> {
-    let Some(secret) = &s3.credentials_secret else { return Vec::new() };
-    let variables =
-        [("AWS_ACCESS_KEY_ID", false), ("AWS_SECRET_ACCESS_KEY", false), ("AWS_SESSION_TOKEN", true)];
-    let variable = |(name, optional): (&str, bool)| {
-        let key = json!({"name": secret, "key": name, "optional": optional});
-        json!({"name": name, "valueFrom": {"secretKeyRef": key}})
-    };
-    variables.map(variable).into()
 }
 
 /// The Secret with a Job's certificate, which belongs to the Job.
@@ -262,6 +286,14 @@ pub fn addresses(wanted: &Wanted, settings: &Settings, pods: &[String]) -> Strin
     let zone = zone(wanted, settings);
     let addresses: Vec<String> = pods.iter().map(|pod| format!("{pod}.{zone}:{PEER_PORT}")).collect();
     addresses.join(",")
+}
+
+/// The flags that encrypt. They are not variables, which an older image would ignore, and so write plaintext.
+pub fn encryption_flags(spec: &BackupSpec) -> impl Iterator<Item = String> {
+    spec.encryption
+        .iter()
+        .flat_map(|encryption| &encryption.recipients)
+        .map(|key| format!("--encrypt-to={key}"))
 }
 
 /// The Job that makes a backup, and its Secret.

@@ -4,6 +4,7 @@
 //! Pure: the same input gives the same objects, byte for byte, so that an unchanged cluster is never written to. Each object has its own
 //! file.
 
+pub mod archiver;
 pub mod claims;
 mod client_port;
 mod config_map;
@@ -11,6 +12,7 @@ mod defaults;
 mod env;
 pub mod job;
 mod job_metadata;
+mod job_store;
 mod labels;
 mod leader_service;
 mod learners;

@@ -3,48 +3,146 @@
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::core::ObjectMeta;
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Api, ResourceExt as _};
 use outrigger_text::error_chain;
 
-use crate::backup::{SCHEDULED_LABEL, review};
+use super::subject::Subject;
+use super::{archiver, verify_schedule};
+use crate::backup::{SCHEDULED_LABEL, archive, review};
 use crate::cluster::status::Context;
 use crate::cluster::validate::Wanted;
-use crate::controller::objects::apply::MANAGER;
+use crate::controller::objects::apply::{MANAGER, Written};
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::status::note;
+use crate::crd::archive::ArchiveSummary;
 use crate::crd::backup::{BackupSpec, RaftBackup, RaftBackupSpec};
-use crate::crd::{RaftCluster, RaftClusterStatus, conditions};
+use crate::crd::conditions::Verdict;
+use crate::crd::{Phase, RaftClusterStatus, conditions};
 
 /// Makes the backup that is due, and says in the new status what the newest ones are.
 ///
 /// A schedule begins with the cluster, and goes on while the cluster is paused. Nothing else waits for backups, so an error is only logged.
 pub(crate) async fn follow(
-    client: &Client,
-    (live, wanted): (&RaftCluster, &Wanted),
+    subject: Subject<'_>,
     status: &mut RaftClusterStatus,
     context: Context<'_>,
+    written: &mut Written,
 ) {
-    let Some(spec) = &live.spec.backup else {
+    if let Err(error) = follow_all(subject, status, context, written).await {
+        let (namespace, name, error) = (&subject.wanted.namespace, &subject.wanted.name, error_chain(&error));
+        tracing::warn!(namespace, %name, error, "cannot reconcile the backups of this RaftCluster");
+    }
+    conditions::keep_times(&mut status.conditions, &context.previous.conditions);
+}
+
+async fn follow_all(
+    subject: Subject<'_>,
+    status: &mut RaftClusterStatus,
+    context: Context<'_>,
+    written: &mut Written,
+) -> Result<(), PassError> {
+    let spec = subject.live.spec.backup.as_ref();
+    let is_continuous = spec.is_some_and(|spec| spec.continuous.is_some());
+    // It stops after the members, so that it has their last commits.
+    let archives = is_continuous && (status.phase != Some(Phase::Hibernated) || subject.report.is_some());
+    let had_archiver =
+        subject.report.is_some() || status.backup.as_ref().is_some_and(|summary| summary.archive.is_some());
+    if had_archiver && !archives {
+        archiver::delete(subject, written).await?;
+        let summary = status.backup.get_or_insert_default();
+        summary.archive = summary
+            .archive
+            .take()
+            .filter(|_| is_continuous)
+            .map(|archive| ArchiveSummary { unarchived_since: None, ..archive });
+    }
+    let Some(spec) = spec else {
         status.backup = None;
         conditions::remove(&mut status.conditions, conditions::BACKED_UP);
-        return;
+        return Ok(());
     };
-    if status.cluster_id.is_none() {
-        return;
+    let Some(cluster) = status.cluster_id.clone() else { return Ok(()) };
+    let spec = BackupSpec { suspend: spec.suspend || subject.wanted.hibernated, ..spec.clone() };
+    let scheduled = try_to_follow(subject, &spec, status, context).await;
+    let summary = status.backup.get_or_insert_default();
+    let mut verdicts = Vec::new();
+    if archives {
+        let previous = summary.archive.take().filter(|archive| archive.cluster_id.as_ref() == Some(&cluster));
+        let previous = previous.unwrap_or(ArchiveSummary { cluster_id: Some(cluster), ..<_>::default() });
+        let archive = summary.archive.insert(archive::summarize(&previous, subject.report, context.now.0));
+        let verdict = follow_archive(subject, &spec, archive, scheduled.as_deref().ok(), written).await;
+        verdicts
+            .push(verdict.unwrap_or_else(|error| Verdict::no("ArchiverUnavailable", error_chain(&error))));
     }
-    let spec = BackupSpec { suspend: spec.suspend || wanted.hibernated, ..spec.clone() };
-    if let Err(error) = try_to_follow(client, (wanted, &spec), status, context).await {
-        let (namespace, name, error) = (&wanted.namespace, &wanted.name, error_chain(&error));
-        tracing::warn!(namespace, %name, error, "cannot reconcile the backups of this RaftCluster");
+    let verified = verify_schedule::follow(subject, &spec, summary, context.now)
+        .await
+        .map(|next| summary.verification = next);
+    let failed = summary.verification.as_ref().filter(|last| last.passed == Some(false));
+    verdicts.extend(
+        failed.map(|last| Verdict::no("VerificationFailed", last.message.clone().unwrap_or_default())),
+    );
+    for verdict in verdicts {
+        // The first problem stays, and so does the schedule's own reason while there is none.
+        let current = status.conditions.iter().find(|found| found.type_ == conditions::BACKED_UP);
+        if current.is_none_or(|current| {
+            !verdict.holds && (current.status == "True" || current.reason == "NoBackupYet")
+        }) {
+            note(status, conditions::BACKED_UP, Some(verdict), context);
+        }
+    }
+    scheduled.and(verified)
+}
+
+/// Runs the archiver, and starts the base backup that it asks for. `backups` is `None` if they could not be reconciled.
+async fn follow_archive(
+    subject: Subject<'_>,
+    spec: &BackupSpec,
+    summary: &ArchiveSummary,
+    backups: Option<&[RaftBackup]>,
+    written: &mut Written,
+) -> Result<Verdict, PassError> {
+    let (problem, now) = (archiver::apply(subject, spec, written).await?, Timestamp::now());
+    let cluster = summary.cluster_id.clone().unwrap_or_default();
+    let base = archive::newest_base(backups.unwrap_or_default(), &cluster);
+    if backups.is_some() && subject.report.is_some_and(|report| archive::is_base_due(report, base, now)) {
+        let (namespace, name) =
+            (&subject.wanted.namespace, format!("{}-base-{:x}", subject.wanted.name, now.as_second()));
+        let mut backup = scheduled(subject.wanted, &name);
+        backup.labels_mut().insert(archive::BASE_LABEL.to_owned(), cluster);
+        let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+        let api: Api<RaftBackup> = Api::namespaced(subject.client.clone(), namespace);
+        api.create(&how, &backup).await.doing(|| format!("creating RaftBackup {namespace}/{name}"))?;
+    }
+    Ok(match (subject.report, problem) {
+        (Some(report), None) => archive::verdict(summary, report, base),
+        (_, problem) => Verdict::no(
+            "ArchiverUnavailable",
+            format!("the archiver is unavailable: {}", problem.unwrap_or_default()),
+        ),
+    })
+}
+
+fn scheduled(wanted: &Wanted, name: &str) -> RaftBackup {
+    let metadata = ObjectMeta {
+        name: Some(name.to_owned()),
+        namespace: Some(wanted.namespace.clone()),
+        labels: Some([(SCHEDULED_LABEL.to_owned(), wanted.name.0.clone())].into()),
+        ..ObjectMeta::default()
+    };
+    RaftBackup {
+        metadata,
+        spec: RaftBackupSpec { cluster: wanted.name.0.clone(), quorum: Default::default() },
+        status: None,
     }
 }
 
+/// Follows `spec.backup.schedule`, and returns the namespace's RaftBackups.
 async fn try_to_follow(
-    client: &Client,
-    (wanted, spec): (&Wanted, &BackupSpec),
+    Subject { client, wanted, .. }: Subject<'_>,
+    spec: &BackupSpec,
     status: &mut RaftClusterStatus,
     context: Context<'_>,
-) -> Result<(), PassError> {
+) -> Result<Vec<RaftBackup>, PassError> {
     let namespace = &wanted.namespace;
     let api: Api<RaftBackup> = Api::namespaced(client.clone(), namespace);
     let backups =
@@ -55,16 +153,7 @@ async fn try_to_follow(
     // Said also if what follows is refused.
     note(status, conditions::BACKED_UP, review.verdict.clone(), context);
     if let Some(name) = &review.create {
-        let backup = RaftBackup {
-            metadata: ObjectMeta {
-                name: Some(name.clone()),
-                namespace: Some(namespace.clone()),
-                labels: Some([(SCHEDULED_LABEL.to_owned(), wanted.name.0.clone())].into()),
-                ..ObjectMeta::default()
-            },
-            spec: RaftBackupSpec { cluster: wanted.name.0.clone(), quorum: Default::default() },
-            status: None,
-        };
+        let backup = scheduled(wanted, name);
         let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
         review.summary.last_scheduled_uid = match api.create(&how, &backup).await {
             Ok(created) => {
@@ -87,5 +176,5 @@ async fn try_to_follow(
             Err(error) => return Err(error).doing(|| format!("deleting RaftBackup {namespace}/{name}")),
         }
     }
-    Ok(())
+    Ok(backups.items)
 }

@@ -1,6 +1,5 @@
 //! Why the pod of a backup or restore Job does not start.
 
-use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
@@ -17,10 +16,10 @@ pub(crate) fn has_started(pod: &Pod) -> bool {
     matches!(phase(pod), "Running" | "Succeeded")
 }
 
-/// What keeps a Job without a running pod from getting one.
+/// What keeps a Job or Deployment without a running pod from getting one.
 pub(crate) async fn obstacle(
     client: &Client,
-    job: &Job,
+    job: &impl kube::Resource,
     pods: &[Pod],
     now: Timestamp,
 ) -> Result<Option<String>, PassError> {

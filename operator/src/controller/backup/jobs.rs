@@ -13,7 +13,9 @@ use outrigger_tls::{Cluster, Identity, Who};
 use super::job_start;
 use crate::backup::Report;
 use crate::certificates::for_job;
-use crate::cluster::build::job::{GENERATION_ANNOTATION, JobBlueprint, WORKER, job, job_pods, secret};
+use crate::cluster::build::job::{
+    GENERATION_ANNOTATION, JobBlueprint, TLS_VOLUME, WORKER, job, job_pods, secret,
+};
 use crate::cluster::build::{JOB_LABEL, authority_name};
 use crate::cluster::ids::ClusterName;
 use crate::controller::objects::apply::MANAGER;
@@ -161,6 +163,13 @@ pub(crate) async fn delete(client: &Client, (namespace, name): (&str, &str)) -> 
 /// Writes the Secret of a Job, unless it is there.
 async fn certify(client: &Client, job: &Job, who: Who) -> Result<(), PassError> {
     let (namespace, name) = (job.namespace().unwrap_or_default(), job.name_any());
+    let pod = job.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    if pod
+        .and_then(|pod| pod.volumes.as_ref())
+        .is_some_and(|volumes| volumes.iter().all(|volume| volume.name != TLS_VOLUME))
+    {
+        return Ok(());
+    }
     let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
     let cluster = ClusterName(job.labels().get(JOB_LABEL).cloned().unwrap_or_default());
     if let Some(live) = api.get_opt(&name).await.doing(|| format!("reading Secret {namespace}/{name}"))? {

@@ -12,7 +12,7 @@ use outrigger_tls::Who;
 use ring::digest;
 
 use super::jobs::{self, JobState};
-use crate::backup::{File, Report, Source, Stored, own_folder, source, staged_for};
+use crate::backup::{Report, Source, Stored, home, own_folder, source, staged_for};
 use crate::cluster::build::Settings;
 use crate::cluster::build::job::{JobBlueprint, addresses};
 use crate::cluster::facts::{Facts, Pod, Restore, Staging};
@@ -22,7 +22,8 @@ use crate::cluster::recovery;
 use crate::cluster::validate::Wanted;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::crd::RaftCluster;
-use crate::crd::backup::RaftBackup;
+use crate::crd::archive::RestorePoint;
+use crate::crd::backup::{BackupTarget, RaftBackup};
 use crate::crd::bootstrap::{BootstrapSpec, RestoreSource, SnapshotLocation, SnapshotStatus};
 use crate::crd::recovery::file_key;
 use crate::crd::restore::OnRestore;
@@ -108,16 +109,43 @@ fn bootstrap(live: &RaftCluster) -> Option<BootstrapSpec> {
 /// The source of a recovery from `backup`. The key of a file needs `spec.backup`; without it, the source names nothing.
 fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
     let key = file_key(backup);
-    let from = key.zip(live.spec.backup.as_ref()).map(|(key, store)| SnapshotLocation {
-        s3: store.to.s3.clone(),
-        persistent_volume_claim: store.to.persistent_volume_claim.clone(),
-        key: Some(key.to_owned()),
-        latest: None,
-        start_empty_if_none: None,
-        service_account_name: store.service_account_name.clone(),
+    let point = RestorePoint::parse(backup);
+    let is_in_store = key.is_some() || point.is_some();
+    let from = live.spec.backup.as_ref().filter(|_| is_in_store).map(|store| {
+        // The end is that of the replaced cluster. An earlier point may belong to one of its predecessors.
+        let replaced = recovery::active(live)
+            .map(|active| active.cluster_id.clone())
+            .or_else(|| Some(recovery::pending(live)?.cluster_id));
+        let latest = point.as_ref().map(|point| match replaced.filter(|_| point.is_end()) {
+            Some(cluster) => format!("{}/{cluster}", home(live, &store.to)),
+            None => home(live, &store.to),
+        });
+        let BackupTarget { s3, azure, gcs, persistent_volume_claim } = store.to.clone();
+        let RestorePoint { time, revision, allow_partial } = point.unwrap_or_default();
+        SnapshotLocation {
+            s3,
+            azure,
+            gcs,
+            persistent_volume_claim,
+            key: key.map(str::to_owned),
+            latest,
+            to_time: time,
+            to_revision: revision,
+            allow_partial,
+            start_empty_if_none: None,
+            service_account_name: store.service_account_name.clone(),
+        }
     });
-    let backup = key.is_none().then(|| backup.to_owned());
-    BootstrapSpec { restore_from: RestoreSource { backup, from, upload: false, revision_bump: None } }
+    let backup = (!is_in_store).then(|| backup.to_owned());
+    BootstrapSpec {
+        restore_from: RestoreSource {
+            backup,
+            from,
+            upload: false,
+            revision_bump: None,
+            identity_secret: None,
+        },
+    }
 }
 
 /// The file that a recovery from `backup` starts with, or why there is none.
@@ -179,7 +207,10 @@ fn staging(job: JobState, name: &str, progress: Progress) -> Staging {
                 Report::NoBackup { .. } if is_recent || is_permitted => Staging::NoBackup,
                 // The member was asked before the Job ended.
                 Report::Saved(_) if !has_file && age < SEEN_AFTER => Staging::Running(founder),
-                Report::Failed { .. } | Report::NoBackup { .. } | Report::Saved(_) => Staging::Idle,
+                Report::Failed { .. }
+                | Report::NoBackup { .. }
+                | Report::Verified { .. }
+                | Report::Saved(_) => Staging::Idle,
             }
         }
     }
@@ -262,6 +293,7 @@ pub(crate) async fn stage(
         arguments: &arguments,
         options: &options(live, stored),
         is_read_only: true,
+        identity: stored.identity.as_deref(),
     };
     jobs::create(client, blueprint, Who::RestoreJob).await
 }
@@ -270,15 +302,12 @@ fn arguments(wanted: &Wanted, name: &str, stored: &Stored, member: MemberId, add
     let mut arguments = vec![
         "backup".to_owned(),
         "stage".to_owned(),
-        match &stored.file {
-            File::Key(key) => format!("--key={key}"),
-            File::Latest(prefix) => format!("--latest={prefix}"),
-        },
         format!("--member={address}"),
         format!("--member-id={member}"),
         format!("--source={name}"),
         format!("--quota-bytes={}", wanted.quota_bytes),
     ];
+    arguments.splice(2..2, stored.flags());
     arguments.extend(stored.sha256.as_ref().map(|sha256| format!("--sha256={sha256}")));
     arguments
 }

@@ -11,7 +11,7 @@ use ring::digest;
 
 use super::jobs::{self, JobState};
 use super::restores;
-use crate::backup::{File, Report, Stored};
+use crate::backup::{Report, Stored};
 use crate::cluster::build::Settings;
 use crate::cluster::build::job::{JobBlueprint, WORK_PATH};
 use crate::cluster::recovery::{self, Verification};
@@ -65,7 +65,7 @@ fn of_job(job: JobState, current: Option<i64>, now: &Time) -> Verification {
         JobState::Pending { why: Some(why), .. } => Verification::Failed(why),
         JobState::Pending { why: None, .. } | JobState::Running => Verification::Running,
         JobState::Ended { at, .. } if is_expired(at.as_ref(), now) => Verification::Idle,
-        JobState::Ended { report: Report::Saved(_), .. } => Verification::Passed,
+        JobState::Ended { report: Report::Saved(_) | Report::Verified { .. }, .. } => Verification::Passed,
         JobState::Ended { report: Report::Failed { error } | Report::NoBackup { folder: error }, .. } => {
             Verification::Failed(error)
         }
@@ -96,13 +96,15 @@ pub(crate) async fn start(
     backup: &str,
 ) -> Result<Option<String>, PassError> {
     let Ok(stored) = restores::find_backup(client, live, backup).await? else { return Ok(None) };
-    let File::Key(key) = &stored.file else { return Ok(None) };
+
     let name = job_name(live, backup);
     if restores::job_state(client, live, &name).await? != JobState::Missing {
         return delete(client, live, backup).await.map(|()| None);
     }
     let (wanted, _) = validate::read(live);
-    let arguments = ["backup", "fetch", &format!("--key={key}"), &format!("{WORK_PATH}/verified.db")];
+    let mut arguments = vec!["backup".to_owned(), "fetch".to_owned()];
+    arguments.extend(stored.flags());
+    arguments.push(format!("{WORK_PATH}/verified.db"));
     let blueprint = JobBlueprint {
         name: &name,
         owner: &live.controller_owner_ref(&()).unwrap_or_default(),
@@ -112,9 +114,10 @@ pub(crate) async fn start(
         settings,
         store: &stored.at,
         account: stored.account.as_deref(),
-        arguments: &arguments.map(str::to_owned),
+        arguments: &arguments,
         options: &options(live, &stored, wanted.quota_bytes),
         is_read_only: true,
+        identity: None,
     };
     jobs::create(client, blueprint, Who::RestoreJob).await
 }
@@ -130,11 +133,19 @@ fn options(live: &RaftCluster, stored: &Stored, quota_bytes: u64) -> Vec<(&'stat
         ("OUTRIGGER_QUOTA_BYTES", quota_bytes.to_string()),
     ];
     options.extend(stored.sha256.clone().map(|sha256| ("OUTRIGGER_SHA256", sha256)));
-    let (retry, default) = CONNECT_RETRY;
-    if live.spec.jobs.iter().flat_map(|jobs| &jobs.env).all(|variable| variable.name != retry) {
-        options.push((retry, default.to_owned()));
-    }
+    options.extend(connect_retry(live));
     options
+}
+
+/// The variable that makes a Job retry connections, unless `spec.jobs.env` has it.
+pub(super) fn connect_retry(live: &RaftCluster) -> Option<(&'static str, String)> {
+    let (retry, default) = CONNECT_RETRY;
+    live.spec
+        .jobs
+        .iter()
+        .flat_map(|jobs| &jobs.env)
+        .all(|variable| variable.name != retry)
+        .then(|| (retry, default.to_owned()))
 }
 
 /// One Job for each request, so that no result counts for another request.

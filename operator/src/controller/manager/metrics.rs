@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::jiff::Timestamp;
 use kube::client::Body;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -14,6 +15,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use tonic::codegen::http::{Method, Request};
 
+use crate::backup::archive::millis;
 use crate::crd::Phase;
 use crate::crd::backup::BackupSummary;
 
@@ -53,6 +55,12 @@ struct ByReason {
     reason: String,
 }
 
+const ARCHIVE_GAUGES: [(&str, &str); 3] = [
+    ("archive_window_start_timestamp_seconds", "The start of a RaftCluster's recovery window"),
+    ("archive_window_end_timestamp_seconds", "When a RaftCluster's newest archived commit was seen"),
+    ("archive_lag_seconds", "The age of the oldest commit that may be unarchived; 0 below 15 s"),
+];
+
 /// How a pass ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -77,6 +85,8 @@ pub(crate) struct Metrics {
     reasons: Family<ByReason, Gauge>,
     backup_seconds: Family<ByCluster, Gauge>,
     backup_bytes: Family<ByCluster, Gauge>,
+    /// In the order of [`ARCHIVE_GAUGES`].
+    archive: [Family<ByCluster, Gauge>; 3],
     leads: Gauge<u64, AtomicU64>,
 }
 
@@ -113,6 +123,11 @@ impl Default for Metrics {
             "The size of a RaftCluster's newest backup",
             backup_bytes.clone(),
         );
+        let archive = ARCHIVE_GAUGES.map(|(name, help)| {
+            let gauges = Family::default();
+            registry.register(name, help, gauges.clone());
+            gauges
+        });
         registry.register("leading", "1 while this process holds the Lease", leads.clone());
         Self {
             registry,
@@ -124,6 +139,7 @@ impl Default for Metrics {
             reasons,
             backup_seconds,
             backup_bytes,
+            archive,
             leads,
         }
     }
@@ -183,6 +199,21 @@ impl Metrics {
     /// Sets the gauges of a cluster's newest backup, or removes them if there is none.
     pub(crate) fn backed_up(&self, (namespace, name): (&str, &str), backup: Option<&BackupSummary>) {
         let labels = ByCluster { namespace: namespace.to_owned(), name: name.to_owned() };
+        let values = backup.and_then(|backup| backup.archive.as_ref()).map(|archive| {
+            let seconds = |time: &Option<String>| millis(time.as_ref()).map(|millis| millis / 1000);
+            let lag = archive
+                .unarchived_since
+                .as_ref()
+                .map(|since| Timestamp::now().duration_since(since.0).as_secs());
+            [seconds(&archive.from), seconds(&archive.to), lag.or(Some(0))]
+        });
+        for (gauges, value) in self.archive.iter().zip(values.unwrap_or_default()) {
+            if let Some(value) = value {
+                gauges.get_or_create(&labels).set(value);
+            } else {
+                gauges.remove(&labels);
+            }
+        }
         let Some((backup, at)) = backup.and_then(|backup| Some((backup, backup.last_success.as_ref()?)))
         else {
             self.backup_seconds.remove(&labels);
@@ -204,6 +235,7 @@ impl Metrics {
         self.reasons.clear();
         self.backup_seconds.clear();
         self.backup_bytes.clear();
+        self.archive.iter().for_each(Family::clear);
         self.leads.set(0);
     }
 

@@ -17,6 +17,7 @@ use crate::backup::stale_lock_risk;
 use crate::cluster::plan::{Decision, RecoveryStep, Step};
 use crate::cluster::recovery::Stage;
 use crate::cluster::status::text;
+use crate::crd::backup::BackupSummary;
 use crate::crd::conditions;
 use crate::crd::recovery::{RecoveryStage, RecoveryStatus};
 use crate::crd::{FoundingState, OperationStatus, OperationType, RaftClusterSpec, RaftClusterStatus};
@@ -259,6 +260,18 @@ fn backed_up(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
     if let Some(warning) = is.warning.as_ref().filter(|_| is.warning != was.warning) {
         notes.push(Note::warning("BackupWarning", warning));
     }
+    let gap = |of: &BackupSummary| of.archive.as_ref()?.last_gap_after.clone();
+    if let Some(after) = gap(&is).filter(|_| gap(&is) != gap(&was)) {
+        notes.push(Note::warning("ArchiveGap", format!("no member has the commits that follow {after}: no point from then until the next base backup can be restored")));
+    }
+    let failure = |of: &BackupSummary| {
+        of.verification.as_ref().filter(|last| last.passed == Some(false))?.message.clone()
+    };
+    notes.extend(
+        failure(&is)
+            .filter(|_| failure(&is) != failure(&was))
+            .map(|why| Note::warning("VerificationFailed", why)),
+    );
     if is.last_success > was.last_success {
         let name = is.name.unwrap_or_default();
         notes.push(Note::normal("BackupComplete", format!("RaftBackup {name} is complete")));

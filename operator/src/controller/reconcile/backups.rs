@@ -21,9 +21,10 @@ use ring::digest;
 
 use super::pass::Tools;
 use super::requeue::LONGEST_BACKOFF;
+use crate::backup::archive::BASE_LABEL;
 use crate::backup::{Admission, Report, admission, is_scheduled, slot};
 use crate::cluster::build::JOB_LABEL;
-use crate::cluster::build::job::{JobBlueprint, addresses, backup_job_name};
+use crate::cluster::build::job::{JobBlueprint, addresses, backup_job_name, encryption_flags};
 use crate::cluster::schedule::Schedule;
 use crate::cluster::validate;
 use crate::controller::backup::jobs::{self, JobState};
@@ -280,6 +281,10 @@ async fn begin(
         arguments.push(format!("--keep-last={}", spec.keep.last));
         arguments.push(format!("--keep-days={}", spec.keep.days));
     }
+    if let Some(continuous) = spec.continuous.as_ref().filter(|_| live.labels().contains_key(BASE_LABEL)) {
+        arguments.extend(["--base".to_owned(), format!("--window-days={}", continuous.window_days)]);
+    }
+    arguments.extend(encryption_flags(spec));
     let mut options = options(live, cluster, spec);
     options.extend(site(tools, cluster).await?.map(|site| (SITE_VARIABLE, site)));
     let owner = live.controller_owner_ref(&()).unwrap_or_default();
@@ -295,6 +300,7 @@ async fn begin(
         arguments: &arguments,
         options: &options,
         is_read_only: false,
+        identity: None,
     };
     jobs::create(&tools.client, blueprint, Who::BackupJob).await
 }
@@ -339,8 +345,10 @@ async fn end(tools: &Tools, live: RaftBackup, report: Report) -> Result<(), Pass
                 (Some(saved.revision), Some(saved.keys), Some(saved.bytes));
             (true, Note::normal("BackupComplete", said))
         }
-        // Only a restore reports that there is no backup.
-        Report::Failed { error } | Report::NoBackup { folder: error } => {
+        // Only other Jobs send the other two reports.
+        Report::Failed { error }
+        | Report::NoBackup { folder: error }
+        | Report::Verified { verified: error } => {
             // What it waited for is most likely why.
             let error = status
                 .message

@@ -24,7 +24,8 @@ use self::security::Security;
 use super::execute::Executor;
 pub(crate) use super::tools::Tools;
 use super::volumes::Due;
-use crate::cluster::facts::Facts;
+use crate::backup::archive;
+use crate::cluster::facts::{Archive, Facts};
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Wait, plan};
 use crate::cluster::readiness::OneReady;
@@ -131,6 +132,15 @@ impl Snapshot<'_> {
         !self.is_stopped && !self.request.wanted.paused
     }
 
+    /// What the archiver has last told a member of the current cluster.
+    fn archiver(&self) -> Option<&Archive> {
+        archive::newest(
+            self.facts
+                .members_of(self.facts.founding.cluster()?)
+                .filter_map(|(_, report)| report.archive.as_ref()),
+        )
+    }
+
     /// The voters, and then the learners if any are wanted or left.
     fn pools(&self) -> impl Iterator<Item = Pool<'_>> {
         let Request { tools, wanted, of_learners, .. } = self.request;
@@ -222,7 +232,7 @@ async fn reconcile(request: &Request<'_>, memory: &mut Memory) -> Result<Duratio
         status.observed_generation = request.previous.observed_generation;
     }
     // The status is written before the step, so that it names the step even if the operator dies in between.
-    let live = report::write(request, status, memory).await?;
+    let live = report::write(request, status, snapshot.archiver(), memory).await?;
     if let Some(error) = failed {
         return Err(error);
     }
@@ -277,7 +287,7 @@ async fn invalid_status(
     let (mut status, mut findings) = (request.previous.clone(), Findings::default());
     findings.raise(Severity::Stopped, Some(Verdict::yes("RegisterInvalid", wrong.to_string())));
     findings.write(&mut status, request.context());
-    report::write(request, status, memory).await?;
+    report::write(request, status, None, memory).await?;
     // An error here must not keep the status from being written.
     protected
 }

@@ -246,7 +246,7 @@ fn a_backup_has_one_place_to_go_to_and_every_mistake_is_named() {
     assert_eq!(violations(&json!({"backup": {"to": s3(), "schedule": "0 */6 * * *"}})), Vec::<String>::new());
     let rows = [
         (json!({}), "spec.backup.to", "required"),
-        (json!({"to": {}}), "spec.backup.to", "one of s3 and persistentVolumeClaim"),
+        (json!({"to": {}}), "spec.backup.to", "one of s3, azure, gcs and persistentVolumeClaim"),
         (with(json!({"endpoint": "http://s3.example"})), "spec.backup.to.s3.endpoint", "allowPlaintext"),
         (with(json!({"prefix": "a/../b"})), "spec.backup.to.s3.prefix", "a relative path"),
         (with(json!({"prefix": "/a"})), "spec.backup.to.s3.prefix", "a relative path"),

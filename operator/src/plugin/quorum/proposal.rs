@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::{Found, Voter};
+use crate::crd::archive::RestorePoint;
 use crate::crd::backup::BackupSummary;
 use crate::crd::recovery::file_key;
 use crate::plugin::recover_refusal::Refusal;
@@ -184,6 +185,15 @@ pub(in crate::plugin) fn from_backup(backup: &BackupSummary) -> String {
     let taken =
         backup.last_success.as_ref().map_or_else(String::new, |time| format!(", taken at {}", time.0));
     let name = backup.name.as_deref().unwrap_or_default();
+    if let Some(RestorePoint { time, revision, allow_partial }) = RestorePoint::parse(name) {
+        let point = time
+            .or(revision.map(|revision| format!("revision {revision}")))
+            .unwrap_or_else(|| "its end".to_owned());
+        let or_less = if allow_partial { ", or as far as it reaches" } else { "" };
+        return format!(
+            "The new cluster starts from the archive up to {point}{or_less}. The replay is verified first."
+        );
+    }
     let source = match file_key(name) {
         Some(key) => format!("the file {key} in spec.backup.to"),
         None => format!("the backup {name} (revision {}{taken})", backup.revision.unwrap_or_default()),

@@ -1,8 +1,9 @@
-//! Resolves `--from-backup`: a RaftBackup, or the key of a file in the cluster's store.
+//! Resolves `--from-backup`: a RaftBackup, a point of the archive, or the key of a file in the cluster's store.
 
 use kube::Api;
 
 use crate::crd::RaftCluster;
+use crate::crd::archive::RestorePoint;
 use crate::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
 use crate::crd::recovery::file_key;
 use crate::plugin::cluster_reader::{ClusterReader, api_error};
@@ -14,6 +15,9 @@ const MAX_KEY_BYTES: usize = 700;
 
 /// The value in the form of `status.recovery.backup`. A name with an extension is a file at the top of the store, unless a RaftBackup has it.
 pub(super) async fn normalized(reader: &ClusterReader<'_>, given: &str) -> Result<String, PluginError> {
+    if let Some(point) = RestorePoint::parse(given) {
+        return Ok(point.to_string());
+    }
     let key = match file_key(given) {
         Some(key) => key,
         None if given.contains('.') && raft_backup(reader, given).await?.is_none() => given,
@@ -32,6 +36,14 @@ pub(super) async fn describe(
         PluginError::from(Refusal::Backup { name: name.to_owned(), problem: problem.to_owned() })
     };
     let summary = BackupSummary { name: Some(name.to_owned()), ..BackupSummary::default() };
+    if RestorePoint::parse(name).is_some() {
+        return cluster
+            .spec
+            .backup
+            .as_ref()
+            .map(|_| summary)
+            .ok_or_else(|| unusable("the archive is read from spec.backup.to, so set that first"));
+    }
     match file_key(name) {
         Some(key)
             if key.is_empty() || key.starts_with('/') || key.ends_with('/') || key.len() > MAX_KEY_BYTES =>

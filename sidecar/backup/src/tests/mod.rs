@@ -1,5 +1,6 @@
 //! The S3 client against scripted servers on loopback. Every endpoint is explicit.
 
+mod clouds;
 mod network;
 mod roles;
 mod server;

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use super::server::{Reply, Request, Server};
 use super::{file, key, settings};
-use crate::s3::PART_BYTES;
+use crate::bucket::PART_BYTES;
 use crate::{Store, StoreError};
 
 const SMALL: usize = 3;

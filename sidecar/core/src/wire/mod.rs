@@ -92,6 +92,11 @@ pub(crate) fn decode_payload(data: &Bytes) -> Option<Payload> {
     }
 }
 
+/// The command in an entry's data, if it has one.
+pub(crate) fn command_in(data: &[u8]) -> Option<&[u8]> {
+    data.get(COMMAND_HEADER..).filter(|_| data.first() == Some(&COMMAND))
+}
+
 /// A member's name and address.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct RouteWire {

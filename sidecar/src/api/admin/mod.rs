@@ -2,6 +2,7 @@
 
 mod app_version;
 mod application;
+mod archive;
 mod audit;
 mod convert;
 mod integrity;
@@ -86,6 +87,20 @@ impl AdminContext {
         Ok(())
     }
 
+    async fn admit_snapshot(&self, request: Request<v1::SnapshotRequest>) -> Result<(), Status> {
+        let is_anonymous = is_anonymous(&request);
+        if logged(request, audit::nothing).linearizable {
+            self.node()?.read_barrier().await.map_err(|refusal| {
+                self.metrics.refused(refusals::reason(&refusal));
+                without_quorum(&refusal)
+            })?;
+        }
+        self.check_data_access(
+            is_anonymous,
+            "no snapshot: turn on peer TLS, use the admin socket, or run `etcdctl snapshot save` as root",
+        )
+    }
+
     /// Sends a command to the lifecycle and waits for its reply.
     async fn ask_lifecycle<T>(
         &self,
@@ -136,9 +151,24 @@ fn without_quorum(refusal: &Refusal) -> Status {
     Status::unavailable(said)
 }
 
+type FileStream = BoxStream<'static, Result<v1::SnapshotResponse, Status>>;
+
+fn streamed(file: SnapshotFile) -> Response<FileStream> {
+    let SnapshotFile { total_bytes, chunks } = file;
+    let stream = futures::stream::unfold(chunks, |mut chunks| async move {
+        chunks.recv().await.map(|chunk| (chunk, chunks))
+    });
+    let stream = futures::StreamExt::map(stream, move |chunk| match chunk {
+        Ok(chunk) => Ok(v1::SnapshotResponse { total_bytes, chunk }),
+        Err(error) => Err(Status::data_loss(format!("the snapshot file could not be read: {error}"))),
+    });
+    Response::new(futures::StreamExt::boxed(stream))
+}
+
 #[tonic::async_trait]
 impl Admin for AdminContext {
-    type SnapshotStream = BoxStream<'static, Result<v1::SnapshotResponse, Status>>;
+    type SnapshotStream = FileStream;
+    type BaseStream = FileStream;
     type WatchLeaderStream = BoxStream<'static, Result<v1::WatchLeaderResponse, Status>>;
 
     async fn status(
@@ -290,27 +320,27 @@ impl Admin for AdminContext {
         &self,
         request: Request<v1::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let is_anonymous = is_anonymous(&request);
-        if logged(request, audit::nothing).linearizable {
-            self.node()?.read_barrier().await.map_err(|refusal| {
-                self.metrics.refused(refusals::reason(&refusal));
-                without_quorum(&refusal)
-            })?;
-        }
-        self.check_data_access(
-            is_anonymous,
-            "no snapshot: turn on peer TLS, use the admin socket, or run `etcdctl snapshot save` as root",
-        )?;
-        let file = self.ask_lifecycle(|reply| LifecycleCommand::Snapshot { reply }).await?;
-        let SnapshotFile { total_bytes, chunks } = file;
-        let stream = futures::stream::unfold(chunks, |mut chunks| async move {
-            chunks.recv().await.map(|chunk| (chunk, chunks))
-        });
-        let stream = futures::StreamExt::map(stream, move |chunk| match chunk {
-            Ok(chunk) => Ok(v1::SnapshotResponse { total_bytes, chunk }),
-            Err(error) => Err(Status::data_loss(format!("the snapshot file could not be read: {error}"))),
-        });
-        Ok(Response::new(futures::StreamExt::boxed(stream)))
+        self.admit_snapshot(request).await?;
+        self.ask_lifecycle(|reply| LifecycleCommand::Snapshot { reply }).await.map(streamed)
+    }
+
+    async fn base(&self, request: Request<v1::SnapshotRequest>) -> Result<Response<FileStream>, Status> {
+        self.admit_snapshot(request).await?;
+        archive::base(self).await.map(streamed)
+    }
+
+    async fn read_log(
+        &self,
+        request: Request<v1::ReadLogRequest>,
+    ) -> Result<Response<v1::ReadLogResponse>, Status> {
+        archive::read_log(self, request).await.map(Response::new)
+    }
+
+    async fn report_archive(
+        &self,
+        request: Request<v1::ArchiveStatus>,
+    ) -> Result<Response<v1::ReportArchiveResponse>, Status> {
+        archive::report(self, request.into_inner()).map(|()| Response::new(v1::ReportArchiveResponse {}))
     }
 
     async fn list_metadata(

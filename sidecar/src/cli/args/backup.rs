@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// The help's heading for the options that say where backups are.
-const STORE: &str = "Backup store: an S3 bucket or a folder";
+use super::archive::{ArchiveArgs, ExtractArgs, LogArgs, PointArgs, SourceArgs};
+use super::store::{EncryptArgs, IdentityArgs, StoreArgs};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BackupVerb {
@@ -19,55 +19,23 @@ pub(in crate::cli) enum BackupVerb {
     Save(SaveArgs),
     /// Show the backups of a cluster, the newest first
     List(ListArgs),
-    /// Download a backup to a local file, which appears only after it is verified
+    /// Write a backup, or a point of the archive, to a local file, which appears only after it is verified
     Fetch(FetchArgs),
     /// Upload a backup to a member with an empty disk, to bootstrap a cluster from it
     Stage(StageArgs),
+    /// Upload the committed log until stopped, for point-in-time restores
+    ///
+    /// A replay starts from a base: run `outrigger backup save --base` after the first start, after a gap, and daily.
+    Archive(ArchiveArgs),
+    /// List the archived changes, to find the moment to restore
+    Log(LogArgs),
+    /// Print the keys of a prefix as of a point, for `outrigger import`
+    Extract(ExtractArgs),
+    /// Restore the newest backup and replay its cluster's archive in a scratch directory, and compare hashes
+    ///
+    /// Without the private key, only the checksums of encrypted files are verified.
+    Verify(VerifyArgs),
 }
-
-#[derive(Clone, Debug, Args)]
-#[command(after_help = CREDENTIALS)]
-pub(in crate::cli) struct StoreArgs {
-    /// The S3 endpoint, such as https://s3.eu.example [default: the AWS endpoint of the region]
-    #[arg(long, value_name = "URL", help_heading = STORE, env = "OUTRIGGER_S3_ENDPOINT")]
-    pub(in crate::cli) s3_endpoint: Option<String>,
-    /// The region of the bucket
-    #[arg(long, value_name = "REGION", help_heading = STORE, env = "OUTRIGGER_S3_REGION", default_value = "us-east-1")]
-    pub(in crate::cli) s3_region: String,
-    /// The bucket
-    #[arg(long, value_name = "BUCKET", help_heading = STORE, env = "OUTRIGGER_S3_BUCKET")]
-    pub(in crate::cli) s3_bucket: Option<String>,
-    /// Prefix of all object keys
-    #[arg(long, value_name = "PREFIX", help_heading = STORE, env = "OUTRIGGER_S3_PREFIX", default_value = "")]
-    pub(in crate::cli) s3_prefix: String,
-    /// Use path-style URLs, which most servers other than AWS require
-    #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_PATH_STYLE")]
-    pub(in crate::cli) s3_path_style: bool,
-    /// CA certificates to trust in addition to the public ones, in PEM
-    #[arg(long, value_name = "FILE", help_heading = STORE, env = "OUTRIGGER_S3_CA_FILE")]
-    pub(in crate::cli) s3_ca_file: Option<PathBuf>,
-    /// Allow http://: anyone on the network path can read every key
-    #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_ALLOW_PLAINTEXT")]
-    pub(in crate::cli) s3_allow_plaintext: bool,
-    /// Abort an attempt after this long without traffic to or from the server
-    #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_S3_TIMEOUT", default_value = "60s")]
-    pub(in crate::cli) s3_timeout: String,
-    /// How long to retry connecting to the store and the members; a new pod may have to wait for its NetworkPolicy
-    /// [default: 45s for save and stage, 0s for list and fetch]
-    #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_CONNECT_RETRY")]
-    pub(in crate::cli) connect_retry: Option<String>,
-    /// Use a folder, such as a mounted PVC, instead of a bucket
-    #[arg(long, value_name = "DIR", help_heading = STORE, env = "OUTRIGGER_FOLDER", conflicts_with = "s3_bucket")]
-    pub(in crate::cli) folder: Option<PathBuf>,
-    /// With --folder: the path of all files in it; symbolic links are not followed
-    #[arg(long, value_name = "PATH", help_heading = STORE, env = "OUTRIGGER_FOLDER_PATH", default_value = "")]
-    pub(in crate::cli) folder_path: String,
-}
-
-const CREDENTIALS: &str = "\
-S3 credentials come from the first of these sets of environment variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN;
-AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN and optionally AWS_ENDPOINT_URL_STS; AWS_CONTAINER_CREDENTIALS_FULL_URI and
-AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE (EKS Pod Identity). HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply to S3 and STS.";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SaveArgs {
@@ -123,6 +91,14 @@ pub(in crate::cli) struct SaveArgs {
     /// With --keep-last or --keep-days: also delete the scheduled backups of replaced cluster IDs. Needs --restored and --site, or --take-over
     #[arg(long, env = "OUTRIGGER_PRUNE_REPLACED_CLUSTERS")]
     pub(in crate::cli) prune_replaced_clusters: bool,
+    /// Also store a base for the log that `outrigger backup archive` uploads
+    #[arg(long, conflicts_with = "stale")]
+    pub(in crate::cli) base: bool,
+    /// With --base: delete the bases and segments that no point of this many days needs; without it, all are kept
+    #[arg(long, value_name = "N", requires = "base", value_parser = outrigger_text::at_least::<u32, 1>)]
+    pub(in crate::cli) window_days: Option<u32>,
+    #[command(flatten)]
+    pub(in crate::cli) encrypt: EncryptArgs,
     #[command(flatten)]
     pub(in crate::cli) report: ReportArgs,
 }
@@ -141,6 +117,17 @@ pub(in crate::cli) struct ListArgs {
     /// The cluster
     #[arg(long, value_name = "NAMESPACE/CLUSTER", env = "OUTRIGGER_CLUSTER")]
     pub(in crate::cli) name: String,
+    /// Show the ranges that the log archive can restore instead
+    #[arg(long)]
+    pub(in crate::cli) archive: bool,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct VerifyArgs {
+    #[command(flatten)]
+    pub(in crate::cli) source: SourceArgs,
+    #[command(flatten)]
+    pub(in crate::cli) report: ReportArgs,
 }
 
 #[derive(Debug, Args)]
@@ -148,8 +135,15 @@ pub(in crate::cli) struct FetchArgs {
     #[command(flatten)]
     pub(in crate::cli) store: StoreArgs,
     /// The backup's key, as `outrigger backup list` shows it
-    #[arg(long, value_name = "KEY")]
-    pub(in crate::cli) key: String,
+    #[arg(long, value_name = "KEY", required_unless_present = "latest")]
+    pub(in crate::cli) key: Option<String>,
+    /// The newest state in this folder of the store, as PREFIX/NAMESPACE/CLUSTER: its last backup, or the end of its archive
+    #[arg(long, value_name = "PREFIX", conflicts_with = "key")]
+    pub(in crate::cli) latest: Option<String>,
+    #[command(flatten)]
+    pub(in crate::cli) point: PointArgs,
+    #[command(flatten)]
+    pub(in crate::cli) identity: IdentityArgs,
     /// The local file
     pub(in crate::cli) file: PathBuf,
     /// Expected SHA-256 of the file
@@ -169,7 +163,7 @@ pub(in crate::cli) struct StageArgs {
     /// The backup's key, as `outrigger backup list` shows it, or the key of any etcd snapshot
     #[arg(long, value_name = "KEY", env = "OUTRIGGER_KEY", required_unless_present = "latest")]
     pub(in crate::cli) key: Option<String>,
-    /// The newest backup in this folder of the store and below it, as PREFIX/NAMESPACE/CLUSTER
+    /// The newest state in this folder of the store, as PREFIX/NAMESPACE/CLUSTER: its last backup, or the end of its archive
     #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_LATEST", conflicts_with = "key")]
     pub(in crate::cli) latest: Option<String>,
     /// With --latest: succeed without staging a file if the store responds that the folder is empty
@@ -178,6 +172,10 @@ pub(in crate::cli) struct StageArgs {
     /// With --allow-none: the folder of this cluster's own backups, which must then be empty too
     #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_OWN_FOLDER")]
     pub(in crate::cli) own_folder: Option<String>,
+    #[command(flatten)]
+    pub(in crate::cli) point: PointArgs,
+    #[command(flatten)]
+    pub(in crate::cli) identity: IdentityArgs,
     /// The admin port of the member
     #[arg(long, value_name = "HOST:PORT", env = "OUTRIGGER_MEMBER")]
     pub(in crate::cli) member: String,

@@ -1,22 +1,47 @@
 //! Which member is asked for a snapshot.
 
+use std::path::Path;
+use std::time::Duration;
+
 use futures::future::join_all;
-use outrigger_proto::v1::{Phase, Role, StatusRequest, StatusResponse};
+use outrigger_proto::v1::{Phase, Role, SnapshotRequest, StatusRequest, StatusResponse};
 use outrigger_text::error_chain;
 
 use super::retrying;
-use crate::cli::args::backup::StoreArgs;
+use crate::cli::args::store::StoreArgs;
 use crate::cli::connect::Endpoints;
 use crate::cli::error::CliError;
+use crate::cli::snapshot::{self, Content};
 
 /// The lag in entries up to which a follower is in step, as for the operator.
 const IN_STEP_ENTRIES: u64 = 1_024;
+
+/// A member writes the whole file before it answers: it has so long, and longer for many keys.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
+/// What a slow disk writes in a second.
+const SLOW_BYTES_A_SECOND: u64 = 10 << 20;
 
 /// A member that can be asked.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Candidate {
     pub(super) address: String,
     pub(super) status: StatusResponse,
+}
+
+impl Candidate {
+    /// Streams the member's state into a file.
+    pub(super) async fn receive(
+        &self,
+        endpoints: &Endpoints,
+        content: Content,
+        linearizable: bool,
+        to: &Path,
+    ) -> Result<(), CliError> {
+        let size = u64::try_from(self.status.db_size_bytes).unwrap_or(0);
+        let within = SNAPSHOT_TIMEOUT + Duration::from_secs(size / SLOW_BYTES_A_SECOND);
+        let mut asked = endpoints.member(&self.address, Some(within)).await?;
+        snapshot::receive(&mut asked, content, SnapshotRequest { linearizable }, to).await.map(drop)
+    }
 }
 
 /// Asks all members for their status; those that can give a snapshot, the best first.
@@ -31,7 +56,7 @@ pub(super) async fn candidates(
     retrying(args, || ask_all(endpoints, members)).await
 }
 
-async fn ask_all(endpoints: &Endpoints, members: &[String]) -> Result<Vec<Candidate>, CliError> {
+pub(super) async fn ask_all(endpoints: &Endpoints, members: &[String]) -> Result<Vec<Candidate>, CliError> {
     let mut problems = Vec::new();
     let mut answers = Vec::new();
     for (address, answer) in

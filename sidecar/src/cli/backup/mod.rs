@@ -1,29 +1,39 @@
-//! `outrigger backup`: snapshots of a cluster in a bucket of S3 or a folder, by hand or by a Job of the operator.
+//! `outrigger backup`: snapshots of a cluster and its log archive, in an object store or a folder, by hand or by a Job of the operator.
 
+mod archiver;
+mod base;
+mod extract;
+mod files;
+mod log;
 mod members;
+mod replay;
 mod report;
+mod restore;
 mod save;
 mod stage;
+mod verify;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use outrigger_backup::archive::{Catalog, time_text};
 use outrigger_backup::name::{self, Home};
-use outrigger_backup::{ConnectRetry, Credentials, Proxies, S3, Store, StoreError, Stored};
-use outrigger_text::Progress;
+use outrigger_backup::{Cloud, ConnectRetry, Credentials, Provider, Proxies, S3, Store, StoreError, Stored};
 use ring::digest;
 use serde_json::json;
 pub(super) use stage::transmit;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::args::backup::{BackupVerb, FetchArgs, ListArgs, StoreArgs};
+use self::files::Files;
+use self::restore::{Restored, Wanted};
+use super::args::backup::{BackupVerb, FetchArgs, ListArgs};
+use super::args::store::StoreArgs;
 use super::connect::Endpoints;
 use super::error::CliError;
-use super::snapshot::Draft;
-use crate::cli::output::{Format, Output};
+use crate::cli::output::{Format, Output, note};
 use crate::config::parse;
-use crate::etcd_file::{self, Found};
+use crate::etcd_file::Found;
 
 /// How long the commands that Jobs run retry a connection by default.
 const JOB_CONNECT_RETRY: Duration = Duration::from_secs(45);
@@ -35,6 +45,10 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     match verb {
         BackupVerb::Save(args) => save::save(endpoints, &args, output).await,
+        BackupVerb::Archive(args) => archiver::run(endpoints, &args).await,
+        BackupVerb::Log(args) => log::log(&args, output).await,
+        BackupVerb::Extract(args) => extract::extract(&args, output).await,
+        BackupVerb::Verify(args) => verify::verify(&args, output).await,
         BackupVerb::List(args) => list(&args, output).await,
         BackupVerb::Fetch(args) => fetch(&args, output).await,
         BackupVerb::Stage(args) => stage::stage(endpoints, &args, output).await,
@@ -52,10 +66,31 @@ fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(Store, &str),
     if let Some(folder) = &args.folder {
         return Ok((Store::folder(folder)?, &args.folder_path));
     }
-    let bucket = args.s3_bucket.clone().ok_or_else(|| {
-        CliError::Usage("no store is named: give --s3-bucket BUCKET, or --folder DIR".to_owned())
-    })?;
     let variable = |name: &str| std::env::var(name).ok();
+    if let Some(bucket) = args.azure_container.as_ref().or(args.gcs_bucket.as_ref()) {
+        let (provider, endpoint) = match args.azure_account.clone().filter(|_| args.azure_container.is_some())
+        {
+            Some(account) => (Provider::Azure { account }, &args.azure_endpoint),
+            None => (Provider::Gcs { workload_identity: args.gcs_workload_identity }, &args.gcs_endpoint),
+        };
+        let settings = Cloud {
+            provider,
+            bucket: bucket.clone(),
+            endpoint: endpoint.clone(),
+            authorities: args.s3_ca_file.clone(),
+            allow_plaintext: args.s3_allow_plaintext,
+            patience: duration("--store-timeout", &args.s3_timeout)?,
+            connect_retry,
+            proxies: Proxies::from_env(variable),
+        };
+        return Ok((Store::cloud(&settings, variable)?, &args.s3_prefix));
+    }
+    let bucket = args.s3_bucket.clone().ok_or_else(|| {
+        CliError::Usage(
+            "no store is named: give --s3-bucket, --azure-container, --gcs-bucket or --folder".to_owned(),
+        )
+    })?;
+
     let settings = S3 {
         endpoint: args.s3_endpoint.clone(),
         region: args.s3_region.clone(),
@@ -96,7 +131,11 @@ fn duration(flag: &str, text: &str) -> Result<Duration, CliError> {
 async fn list(args: &ListArgs, output: &mut Output) -> Result<(), CliError> {
     let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
     let home = Home::new(prefix, &args.name)?;
-    let backups = newest_first(store.list(home.path()).await?);
+    let catalog = Catalog::read(&store, home.path()).await?;
+    if args.archive {
+        return Ok(list_windows(&catalog, output)?);
+    }
+    let backups = newest_first(catalog.others);
     match output.format() {
         Format::Json => {
             let rows = backups.iter().map(
@@ -114,6 +153,26 @@ async fn list(args: &ListArgs, output: &mut Output) -> Result<(), CliError> {
     Ok(())
 }
 
+fn list_windows(catalog: &Catalog, output: &mut Output) -> std::io::Result<()> {
+    let (mut rows, mut documents) = (Vec::new(), Vec::new());
+    for chain in catalog.chains.iter().rev() {
+        for (from, to) in chain.windows().into_iter().rev() {
+            let (start, end, folder) = (time_text(from.millis), time_text(to.millis), &chain.cluster);
+            documents.push(json!({ "from": start, "to": end, "from_revision": from.revision, "to_revision": to.revision, "folder": folder }));
+            rows.push(vec![start, end, format!("{}-{}", from.revision, to.revision), folder.clone()]);
+        }
+    }
+    if catalog.chains.last().is_some_and(|chain| chain.bases.is_empty()) {
+        note(
+            "warning: the newest part of the archive has no base, and cannot be restored: run `outrigger backup save --base`",
+        );
+    }
+    match output.format() {
+        Format::Json => output.json(&documents),
+        Format::Table => output.table(&["FROM", "TO", "REVISIONS", "FOLDER"], &rows),
+    }
+}
+
 /// The files that are backups by their names, with the times at which they were taken. No file is younger than the store says: the clock that
 /// named it was ahead, and it would be taken for the newest until that time has come.
 fn newest_first(files: Vec<Stored>) -> Vec<(i64, Stored)> {
@@ -127,10 +186,23 @@ async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
     let report = report::Report::open(&args.report)?;
     let work = async {
         let (store, _) = open_with(&args.store, Duration::ZERO)?;
-        let wanted =
-            Download { key: &args.key, sha256: args.sha256.as_deref(), quota_bytes: args.quota_bytes };
-        let (Found { keys, revision, bytes, .. }, sha256) = download(&store, wanted, &args.file).await?;
-        Ok(Fetched { file: &args.file, key: &args.key, keys, revision, bytes, sha256: hex(&sha256) })
+        let beside = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let files = Files::new(store, &args.identity, beside.unwrap_or(Path::new(".")))?;
+        let wanted = Wanted {
+            point: args.point,
+            sha256: args.sha256.as_deref(),
+            quota_bytes: args.quota_bytes,
+            to: &args.file,
+        };
+        let Restored { key, found, sha256 } = match &args.key {
+            Some(key) => wanted.file(&files, key).await?,
+            None => {
+                let folder = args.latest.as_deref().unwrap_or_default();
+                wanted.latest(&files, folder, &Catalog::read(&files.store, folder).await?).await?
+            }
+        };
+        let Found { keys, revision, bytes, .. } = found;
+        Ok(Fetched { file: &args.file, key, keys, revision, bytes, sha256: hex(&sha256) })
     };
     let fetched = report.finish(work.await)?;
     match output.format() {
@@ -150,57 +222,22 @@ async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
 #[derive(Debug, serde::Serialize)]
 struct Fetched<'a> {
     file: &'a Path,
-    key: &'a str,
+    key: String,
     keys: usize,
     revision: i64,
     bytes: u64,
     sha256: String,
 }
 
-/// A file to download, and what it must satisfy.
-#[derive(Clone, Copy, Debug)]
-struct Download<'a> {
-    key: &'a str,
-    sha256: Option<&'a str>,
-    quota_bytes: Option<u64>,
+/// The backup that `--latest` selects in a folder.
+fn newest_backup(catalog: &Catalog) -> Result<Option<String>, CliError> {
+    let backups = newest_first(catalog.others.clone());
+    let newest = outrigger_backup::succession::latest(backups.iter().map(|(_, file)| file.key.as_str()));
+    Ok(newest.map_err(|ambiguous| CliError::Usage(ambiguous.to_string()))?.map(str::to_owned))
 }
 
-/// Copies a file of the store, which gets its name once it was decoded as a restore would; returns its SHA-256, too.
-async fn download(
-    store: &Store,
-    wanted: Download<'_>,
-    to: &Path,
-) -> Result<(Found, digest::Digest), CliError> {
-    let (key, quota_bytes) = (wanted.key, wanted.quota_bytes.unwrap_or(u64::MAX));
-    let mut draft = Draft::create(to)?;
-    let mut checksum = digest::Context::new(&digest::SHA256);
-    // The member takes no longer one either.
-    let limit_bytes = etcd_file::longest(quota_bytes);
-    let progress = Progress::start("Downloading");
-    let read = store.read(key, |piece| {
-        progress.add(piece.len());
-        checksum.update(piece);
-        draft.append(piece)?;
-        if draft.written() > limit_bytes {
-            let said =
-                format!("it has more than {limit_bytes} bytes: raise --quota-bytes (spec.consensus.quota)");
-            return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, said));
-        }
-        Ok(())
-    });
-    read.await?;
-    let found = etcd_file::read_within(draft.path(), quota_bytes).map_err(|problem| problem.of(key))?;
-    let sha256 = checksum.finish();
-    if let Some(expected) = wanted.sha256.filter(|expected| !expected.eq_ignore_ascii_case(&hex(&sha256))) {
-        return Err(CliError::OtherFile {
-            key: key.to_owned(),
-            found: hex(&sha256),
-            expected: expected.to_owned(),
-        });
-    }
-    let total = draft.written();
-    draft.finish(total)?;
-    Ok((found, sha256))
+fn now_millis() -> i64 {
+    i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
 }
 
 fn hex(digest: &digest::Digest) -> String {

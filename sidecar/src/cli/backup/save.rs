@@ -1,31 +1,27 @@
 //! `backup save`: from a member to the store.
 
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use outrigger_backup::name::{self, Home, Mark};
+use outrigger_backup::archive::Segment;
+use outrigger_backup::name::{self, Checksum, Home, Mark};
 use outrigger_backup::retention::{self, Keep};
 use outrigger_backup::succession::{Succession, Writer};
 use outrigger_backup::{Store, Stored};
-use outrigger_proto::v1;
-use outrigger_text::{Progress, error_chain};
-use ring::digest;
+use outrigger_text::error_chain;
+
 use serde::Serialize;
 
+use super::base;
+use super::files::{self, Upload};
 use super::members::{self, Candidate};
 use super::report::Report;
-use super::{hex, open, rfc3339, work_file};
+use super::{hex, now_millis, open, rfc3339, work_file};
 use crate::cli::args::backup::SaveArgs;
 use crate::cli::connect::{self, Endpoints};
 use crate::cli::error::CliError;
 use crate::cli::output::{Format, Output, note};
-use crate::cli::snapshot;
+use crate::cli::snapshot::Content;
 use crate::etcd_file::{self, Found};
-
-/// A member writes the whole file before it answers: it has so long, and longer for many keys.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
-/// What a slow disk writes in a second.
-const SLOW_BYTES_A_SECOND: u64 = 10 << 20;
 
 /// A backup that is in the store.
 #[derive(Debug, Serialize)]
@@ -70,41 +66,59 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     let own = || rustix::system::uname().nodename().to_string_lossy().into_owned();
     let attempt = args.attempt.clone().unwrap_or_else(own);
     let site = args.site.as_deref();
-    let marked =
-        |is_confirmed| site.map_or(attempt.clone(), |site| Mark { site, is_confirmed }.after(&attempt));
+    let recipients = files::recipients(&args.encrypt)?;
+    let mark = |is_confirmed| site.map(|site| Mark { site, is_confirmed });
+    let marked = |is_confirmed, checksum: Checksum| {
+        let attempt = if recipients.is_empty() { attempt.clone() } else { checksum.after(&attempt) };
+        mark(is_confirmed).map_or(attempt.clone(), |mark| mark.after(&attempt))
+    };
     name::file(0, &args.label, &attempt)?;
-    name::file(0, &args.label, &marked(false))?;
+    name::file(0, &args.label, &marked(false, Checksum::default()))?;
     let file = work_file(&args.work_dir, &format!("{attempt}.db"))?;
     let members: Result<Vec<_>, _> =
         args.members.iter().map(|member| connect::address("--members", member)).collect();
     // A store that refuses a file may close the connection before it says why. So it is asked first, for the files of no cluster.
     store.list(&home.folder(0, args.scheduled)).await?;
     // By this machine's clock, as all files of a schedule: the newest is found by its name, and each member has another clock.
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let taken = i64::try_from(now).unwrap_or(i64::MAX);
+    let taken = now_millis() / 1000;
     let (member, found) = take(endpoints, &members?, args, &file.0).await?;
     let cluster_id = member.status.cluster_id;
     let mut warnings = Vec::new();
-    let files = store.list(home.path()).await.unwrap_or_else(|error| {
+    let mut files = Vec::new();
+    let listed =
+        store.each(home.path(), "", |file| files.extend(Segment::parse(&file.key).is_none().then_some(file)));
+    if let Err(error) = listed.await {
         warnings.push(format!("cannot check for backups of other clusters: {}", error_chain(&error)));
-        Vec::new()
-    });
+        files.clear();
+    }
     let succession = Succession::new(&home, &files, Writer { cluster_id, site, takes_over: args.take_over });
-    let name = name::file(taken, &args.label, &marked(succession.original().is_none()))?;
+    let (is_confirmed, upload) = (succession.original().is_none(), Upload::new(file, &recipients)?);
+    let name = name::file(taken, &args.label, &marked(is_confirmed, upload.checksum()))?;
     let key = format!("{}/{name}", home.folder(cluster_id, args.scheduled));
-    let sha256 = send(&store, &key, &file.0).await?;
+    let sha256 = upload.send(&store, &key).await?;
     // A cluster that started empty has replaced nobody's data: it may have been recreated by mistake.
     let is_successor = args.restored || args.take_over;
     let unrelated = other_clusters(&files, &home, cluster_id)
         .filter(|_| !is_successor && succession.original().is_none());
     warnings.extend(unrelated.or_else(|| copy_warning(&succession, &home, cluster_id)));
+    let replaced =
+        if args.prune_replaced_clusters && is_successor { succession.replaced() } else { Vec::new() };
     if args.scheduled && (args.keep_last.is_some() || args.keep_days.is_some()) {
         let last = usize::try_from(args.keep_last.unwrap_or(1)).unwrap_or(usize::MAX);
         let keep = Keep { last, days: args.keep_days.unwrap_or(0), since: args.keep_since };
-        let replaced =
-            succession.replaced().into_iter().filter(|_| args.prune_replaced_clusters && is_successor);
-        let folders: Vec<String> = replaced.chain([cluster_id]).map(|id| home.folder(id, true)).collect();
+        let folders: Vec<String> =
+            replaced.iter().chain([&cluster_id]).map(|id| home.folder(*id, true)).collect();
         warnings.extend(tidy(&store, &folders, &key, keep).await);
+    }
+    if args.base {
+        let archive = base::Archive { store: &store, folder: home.cluster_folder(cluster_id) };
+        let key = archive.add_base(endpoints, &member, args, mark(is_confirmed)).await?;
+        let replaced: Vec<String> = replaced.iter().map(|id| home.cluster_folder(*id)).collect();
+        if let Some(days) = args.window_days
+            && let Err(error) = archive.prune(&key, days, &replaced).await
+        {
+            warnings.push(format!("old files of the archive stay: {}", error_chain(&error)));
+        }
     }
     let Found { revision, keys, bytes, .. } = found;
     let (sha256, taken, member) = (hex(&sha256), rfc3339(taken), member.status.name);
@@ -122,10 +136,7 @@ async fn take(
     let mut problems = Vec::new();
     for member in members::candidates(endpoints, members, &args.store).await? {
         let taken = async {
-            let size = u64::try_from(member.status.db_size_bytes).unwrap_or(0);
-            let within = SNAPSHOT_TIMEOUT + Duration::from_secs(size / SLOW_BYTES_A_SECOND);
-            let mut asked = endpoints.member(&member.address, Some(within)).await?;
-            snapshot::receive(&mut asked, v1::SnapshotRequest { linearizable: !args.stale }, to).await?;
+            member.receive(endpoints, Content::Snapshot, !args.stale, to).await?;
             Ok::<_, CliError>(etcd_file::read(to)?)
         };
         match taken.await {
@@ -136,30 +147,6 @@ async fn take(
         }
     }
     Err(CliError::NoSnapshot { problems })
-}
-
-/// Sends the file, reads it back whole, and deletes it again if it is another one.
-async fn send(store: &Store, key: &str, from: &Path) -> Result<digest::Digest, CliError> {
-    let failed = |source| CliError::File { path: from.to_owned(), done: "read", source };
-    let expected = etcd_file::checksum(std::fs::File::open(from).map_err(failed)?).map_err(failed)?;
-    let progress = Progress::start("Uploading");
-    store.put(key, from).await?;
-    drop(progress);
-    let progress = Progress::start("Verifying the upload");
-    let mut checksum = digest::Context::new(&digest::SHA256);
-    let read = store.read(key, |piece| {
-        progress.add(piece.len());
-        checksum.update(piece);
-        Ok(())
-    });
-    let problem = match read.await {
-        Ok(()) if checksum.finish().as_ref() == expected.as_ref() => return Ok(expected),
-        Ok(()) => CliError::Altered { key: key.to_owned() },
-        Err(error) => error.into(),
-    };
-    // The first error is the one to report.
-    drop(store.delete(key).await);
-    Err(problem)
 }
 
 /// A warning if this cluster may be a copy of another one, or if two clusters take turns at writing the latest backup.

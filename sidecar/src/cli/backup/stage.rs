@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use outrigger_backup::{Store, name, succession};
+use outrigger_backup::archive::Catalog;
+use outrigger_backup::{Store, name};
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{StageRequest, Staged};
 use outrigger_text::Progress;
@@ -16,8 +17,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
+use super::files::Files;
 use super::report::Report;
-use super::{Download, download, hex, newest_first, nothing_in, open, rfc3339, work_file};
+use super::restore::{Restored, Wanted};
+use super::{hex, open, rfc3339, work_file};
 use crate::cli::args::backup::StageArgs;
 use crate::cli::connect::{self, Asked, Endpoints};
 use crate::cli::error::CliError;
@@ -82,26 +85,32 @@ pub(super) async fn stage(
 async fn work(endpoints: &Endpoints, args: &StageArgs) -> Result<Outcome, CliError> {
     let member = connect::address("--member", &args.member)?;
     let (store, prefix) = open(&args.store)?;
-    let key = match (&args.key, &args.latest) {
-        (Some(key), _) => key.clone(),
-        (None, latest) => {
-            let folder = latest.as_deref().unwrap_or_default();
-            let files = store.list(folder).await?;
+    let file = work_file(&args.work_dir, "staged.db")?;
+    let files = Files::new(store, &args.identity, &args.work_dir)?;
+    let wanted = Wanted {
+        point: args.point,
+        sha256: args.sha256.as_deref(),
+        quota_bytes: args.quota_bytes,
+        to: &file.0,
+    };
+    let Restored { key, found, sha256 } = match &args.key {
+        Some(key) => wanted.file(&files, key).await?,
+        None => {
+            let folder = args.latest.as_deref().unwrap_or_default();
+            let catalog = Catalog::read(&files.store, folder).await?;
             // Files with other names may be snapshots too, so they do not count as an empty folder.
-            if args.allow_none && files.is_empty() {
+            if args.allow_none
+                && args.point.target().is_none()
+                && catalog.others.is_empty()
+                && catalog.chains.is_empty()
+            {
                 let meant = [Some(name::under(prefix, folder)), args.own_folder.clone()];
-                confirm_none(&store, folder, meant.iter().flatten()).await?;
+                confirm_none(&files.store, folder, meant.iter().flatten()).await?;
                 return Ok(Outcome::NoBackup { folder: folder.to_owned() });
             }
-            let backups = newest_first(files);
-            let newest = succession::latest(backups.iter().map(|(_, file)| file.key.as_str()));
-            let newest = newest.map_err(|ambiguous| CliError::Usage(ambiguous.to_string()))?;
-            newest.ok_or_else(|| nothing_in(folder))?.to_owned()
+            wanted.latest(&files, folder, &catalog).await?
         }
     };
-    let file = work_file(&args.work_dir, "staged.db")?;
-    let wanted = Download { key: &key, sha256: args.sha256.as_deref(), quota_bytes: args.quota_bytes };
-    let (found, sha256) = download(&store, wanted, &file.0).await?;
     let digest = hex(&sha256);
     let mut source = args.source.clone().unwrap_or_else(|| key.clone());
     while source.len() > MAX_SOURCE_BYTES {

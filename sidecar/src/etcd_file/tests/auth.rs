@@ -34,7 +34,9 @@ fn users_and_roles_are_restored_and_count_toward_the_quota() {
 
 fn round_trip(auth: Auth) -> (Found, outrigger_core::mvcc::View) {
     let state = SavedState { view: space().view().with_auth(auth), ..SavedState::default() };
-    let pages = write::write(&state, ORIGIN, Cursor::new(Vec::new())).unwrap().into_inner();
+    let pages = write::write(&state, ORIGIN, std::time::SystemTime::now(), Cursor::new(Vec::new()))
+        .unwrap()
+        .into_inner();
     let (found, restored) = restore(with_checksum(&pages).path(), None, QUOTA).unwrap();
     (found, restored.view)
 }

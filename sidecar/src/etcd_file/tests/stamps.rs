@@ -21,7 +21,7 @@ fn pages_of(commands: &[Applied]) -> Vec<u8> {
     app_state.push("one two".into());
     let log = AppLog::restored(Some(app_state), commands.to_vec()).with_time(2_000);
     let state = SavedState { view: View::default().with_app_log(log), ..SavedState::default() };
-    write::write(&state, ORIGIN, Cursor::new(Vec::new())).unwrap().into_inner()
+    write::write(&state, ORIGIN, std::time::SystemTime::now(), Cursor::new(Vec::new())).unwrap().into_inner()
 }
 
 fn restored(file: &NamedTempFile) -> Result<AppLog, FileError> {
@@ -76,7 +76,9 @@ fn versions_are_restored_and_need_format_three() {
     let mut log = restored(&with_checksum(&pages_of(&commands()))).unwrap();
     log.restore_versions(Versions::decode(&[0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 7], 4).unwrap());
     let state = SavedState { view: View::default().with_app_log(log), ..SavedState::default() };
-    let pages = write::write(&state, ORIGIN, Cursor::new(Vec::new())).unwrap().into_inner();
+    let pages = write::write(&state, ORIGIN, std::time::SystemTime::now(), Cursor::new(Vec::new()))
+        .unwrap()
+        .into_inner();
     assert!(pages.windows(14).any(|pair| pair == b"format\0\0\0\0\0\0\0\x03"));
     let fixture =
         std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src/etcd_file/tests/format-3.db.gz")).unwrap();

@@ -3,7 +3,7 @@
 //! Only members may call the `Peer` service and `ConfirmSkip`. Everybody of the cluster may read the status; members and the operator may ask to join or raise the application's version. A member's
 //! own certificate (used by a person in its pod, or by its `preStop` hook) may also drain or scrub that member, list and confirm its lost values, transfer its leadership and save a
 //! snapshot or its replica's state. A Job of a backup may save a snapshot, one of a restore may stage one. Whoever may save a snapshot may also read
-//! the application's commands. Every other call is reserved for the operator.
+//! the application's commands and archive the log. Every other call is reserved for the operator.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -92,7 +92,9 @@ fn allowed(path: &str) -> Allowed {
         ("outrigger.v1.Admin", "Drain" | "Transfer" | "SaveApplication" | "Scrub" | "LostValues") => {
             Allowed::Own
         }
-        ("outrigger.v1.Admin", "Snapshot" | "ShowCommand") => Allowed::OwnOrBackup,
+        ("outrigger.v1.Admin", "Snapshot" | "ShowCommand" | "ReadLog" | "Base" | "ReportArchive") => {
+            Allowed::OwnOrBackup
+        }
         ("outrigger.v1.Admin", "ConfirmSkip") => Allowed::Members,
         ("outrigger.v1.Admin", "Stage") => Allowed::Restore,
         _ => Allowed::Operator,

@@ -263,6 +263,12 @@ impl SnapshotStore {
         Self { sink: Some(Arc::new(values::Scratch::new(Arc::clone(&self.fs), self.dir.clone()))), ..self }
     }
 
+    /// Where the values of a self-contained snapshot go when it is restored.
+    #[must_use]
+    pub fn new_values(&self) -> Values {
+        Values { store: self.sink.clone(), ..Values::default() }
+    }
+
     /// The value files.
     #[must_use]
     pub fn values(&self) -> &ValueLog {

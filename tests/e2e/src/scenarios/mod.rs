@@ -1,6 +1,7 @@
 //! The scenarios, in the order in which they run.
 
 mod application;
+mod archive_pvc;
 mod backup;
 mod bad_input;
 mod bad_rollout;
@@ -22,6 +23,7 @@ mod monitoring;
 mod nats;
 mod network;
 mod pinned_volume;
+mod point_in_time;
 mod postgres;
 mod postgres_edits;
 mod postgres_rollback;
@@ -152,6 +154,16 @@ pub(crate) const ALL: &[Scenario] = &[
         restore,
         "restore",
         "revisions rise across a rollback and a restore; keys are excluded; a drill does not become the latest backup"
+    ),
+    scenario!(
+        point_in_time,
+        "point-in-time",
+        "rows are archived through failures; a deleted prefix and a deleted namespace are restored"
+    ),
+    scenario!(
+        archive_pvc,
+        "archive-pvc",
+        "an archive on a PVC reports a gap, takes a new base, and survives hibernation"
     ),
     scenario!(
         recreate,

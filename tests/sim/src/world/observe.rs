@@ -1,8 +1,8 @@
 //! What the invariants are told of a member: its indexes after a turn, the entries that it applies, its state.
 
-use outrigger_core::applier::{ApplyItem, ApplyKind};
+use outrigger_core::applier::{Applier, ApplyItem, ApplyKind};
 use outrigger_core::log::{Batch, EntryKind};
-use outrigger_core::mvcc::KeySpace;
+use outrigger_core::mvcc::{KeySpace, View};
 use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::status::Role;
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
@@ -192,6 +192,7 @@ impl World {
                 self.coverage.note("states compared");
             }
             self.observe(running.cluster, &Observation::State { member, index, digest });
+            self.archive_from(running, digest);
         }
     }
 
@@ -259,8 +260,12 @@ pub(super) fn change_of(batch: &Batch) -> LogChange {
 ///
 /// The proposals come from the applier: a snapshot's header may lack them by mistake.
 pub(super) fn digest_of_state(running: &Running) -> u64 {
-    let beside = digest(&running.applier.header().encode()) ^ digest(&running.applier.windows()) << 16;
-    KeySpace::digest(&running.view).rotate_left(32) ^ beside
+    digest_with(&running.applier, &running.view)
+}
+
+pub(super) fn digest_with(applier: &Applier<KeySpace>, view: &View) -> u64 {
+    let beside = digest(&applier.header().encode()) ^ digest(&applier.windows()) << 16;
+    KeySpace::digest(view).rotate_left(32) ^ beside
 }
 
 fn digest_of(item: &ApplyItem) -> u64 {

@@ -61,6 +61,10 @@ impl Replay {
 }
 
 impl Replays {
+    pub(super) fn applier(&self, cluster: ClusterId) -> Option<&Applier<KeySpace>> {
+        self.0.get(&cluster).map(|replay| &replay.applier)
+    }
+
     pub(super) fn view(&self, cluster: ClusterId) -> View {
         self.0.get(&cluster).map(|replay| replay.applier.view()).unwrap_or_default()
     }

@@ -96,6 +96,7 @@ fn of_disk(
             identity::FaultKind::Undecodable => FaultKind::Undecodable,
         }),
         tls_problem: String::new(),
+        archive: None,
         can_exclude_keys: false,
         excluded_keys: None,
         staged: None,

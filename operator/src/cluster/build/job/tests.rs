@@ -22,6 +22,7 @@ fn running(verb: &str, spec: Value, user_ids: bool) -> Value {
     };
     let store = &cluster.spec.backup.as_ref().unwrap().to;
     job(JobBlueprint {
+        identity: None,
         name: "x-save",
         owner: &OwnerReference { uid: "u".into(), ..OwnerReference::default() },
         wanted: &wanted,

@@ -3,11 +3,12 @@
 use super::apply::Changes;
 use super::{Memory, Request, Snapshot, Tools, leader_service, security, storage};
 use crate::cluster::build;
+use crate::cluster::facts::Archive;
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::Decision;
 use crate::cluster::status::{Findings, Severity, status_with};
 use crate::cluster::validate::{Wanted, describe};
-use crate::controller::backup::backup_schedule;
+use crate::controller::backup::{Subject, backup_schedule};
 use crate::controller::objects::apply::Obstacle;
 use crate::controller::objects::errors::PassError;
 use crate::controller::objects::{client_ca, events, status};
@@ -55,11 +56,13 @@ pub(super) fn status(
 pub(super) async fn write(
     request: &Request<'_>,
     mut status: RaftClusterStatus,
+    report: Option<&Archive>,
     memory: &mut Memory,
 ) -> Result<RaftCluster, PassError> {
     let Request { tools, live, wanted, previous, .. } = request;
     // Members keep running under an invalid spec, and so do their backups.
-    backup_schedule::follow(&tools.client, (live, wanted), &mut status, request.context()).await;
+    let subject = Subject { client: &tools.client, settings: &tools.settings, live, wanted, report };
+    Box::pin(backup_schedule::follow(subject, &mut status, request.context(), &mut memory.written)).await;
     (memory.phase, memory.backup) = (status.phase, status.backup.clone());
     memory.conditions.clone_from(&status.conditions);
     let live = status::write(&tools.client, (*live).clone(), status).await?;

@@ -4,13 +4,12 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use object_store::aws::AmazonS3;
-use object_store::multipart::{MultipartStore, PartId};
+use object_store::multipart::PartId;
 use object_store::path::Path as ObjectPath;
-use object_store::{ObjectStoreExt, PutPayload};
+use object_store::{ObjectStoreExt, PutMode, PutPayload};
 
-use super::{Bucket, PART_BYTES, path};
 use crate::StoreError;
+use crate::bucket::{Bucket, Objects, PART_BYTES, path};
 use crate::trouble::{Trouble, cause};
 
 /// The request that makes the object visible.
@@ -20,7 +19,7 @@ enum Commit<'a> {
 }
 
 impl Commit<'_> {
-    async fn send(&self, store: &AmazonS3, path: &ObjectPath) -> object_store::Result<()> {
+    async fn send(&self, store: &dyn Objects, path: &ObjectPath) -> object_store::Result<()> {
         match self {
             Self::Whole(payload) => store.put(path, payload.clone()).await.map(drop),
             Self::Parts { upload, parts } => {
@@ -59,12 +58,21 @@ impl Bucket {
 
     async fn commit(&self, key: &str, from: &Path, commit: Commit<'_>) -> Result<(), StoreError> {
         let path = path(key)?;
-        let Err(mut error) = commit.send(&self.conditional, &path).await else { return Ok(()) };
+        let sent = match (&self.conditional, &commit) {
+            (Some(conditional), _) => commit.send(&**conditional, &path).await,
+            (None, Commit::Whole(payload)) => {
+                self.store.put_opts(&path, payload.clone(), PutMode::Create.into()).await.map(drop)
+            }
+            // `object_store` cannot make the completion conditional.
+            (None, Commit::Parts { .. }) if self.is_stored(key, from).await? => Ok(()),
+            (None, Commit::Parts { .. }) => commit.send(&*self.store, &path).await,
+        };
+        let Err(mut error) = sent else { return Ok(()) };
         if may_reject_condition(&error) {
             if self.is_stored(key, from).await? {
                 return Ok(());
             }
-            let Err(second) = commit.send(&self.store, &path).await else { return Ok(()) };
+            let Err(second) = commit.send(&*self.store, &path).await else { return Ok(()) };
             error = second;
         }
         // After a lost response, the retry finds the object there or the multipart upload gone.

@@ -1,0 +1,129 @@
+//! The Deployment that archives a cluster's log. Its pod is a backup Job's, with the same credentials and `spec.jobs`.
+
+use kube::Resource as _;
+use serde_json::{Value, json};
+
+use super::job::{self, JobBlueprint, WORK_PATH, addresses, encryption_flags};
+use super::{Settings, job_metadata, job_store, labels};
+use crate::cluster::ids::{ClusterName, Ordinal};
+use crate::cluster::validate::Wanted;
+use crate::crd::RaftCluster;
+use crate::crd::backup::BackupSpec;
+
+/// On the archiver's pod: its cluster.
+pub const ARCHIVER_LABEL: &str = "outrigger.dev/archiver-of";
+/// Instead of Kubernetes' five minutes on a failed node. Two archivers at once do no harm.
+const TOLERATION_SECONDS: u32 = 10;
+
+/// The name of the Deployment, and of the Secret with its certificate.
+#[must_use]
+pub fn name(cluster: &ClusterName) -> String {
+    format!("{cluster}-archiver")
+}
+
+/// Builds the Deployment.
+#[must_use]
+pub fn deployment(cluster: &RaftCluster, wanted: &Wanted, backup: &BackupSpec, settings: &Settings) -> Value {
+    let (name, owner) = (name(&wanted.name), cluster.controller_owner_ref(&()).unwrap_or_default());
+    let pods: Vec<String> = (0..wanted.replicas).map(|pod| wanted.name.pod(Ordinal(pod))).collect();
+    let mut arguments = vec![
+        "backup".to_owned(),
+        "archive".to_owned(),
+        format!("--members={}", addresses(wanted, settings, &pods)),
+    ];
+    arguments.extend(encryption_flags(backup));
+    // With these, `kubectl exec … outrigger backup log` needs no flags.
+    let store = job_store::variables(&backup.to);
+    let mut options: Vec<_> = store.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
+    options.push(("OUTRIGGER_CLUSTER", format!("{}/{}", wanted.namespace, wanted.name)));
+    options.push(("OUTRIGGER_WORK_DIR", WORK_PATH.to_owned()));
+    let blueprint = JobBlueprint {
+        name: &name,
+        owner: &owner,
+        wanted,
+        spec: &cluster.spec,
+        generation: None,
+        settings,
+        store: &backup.to,
+        account: backup.service_account_name.as_deref(),
+        arguments: &arguments,
+        options: &options,
+        is_read_only: false,
+        identity: None,
+    };
+    let mut pod = job::pod(blueprint);
+    if let Value::Object(pod) = &mut pod {
+        pod.remove("restartPolicy");
+        if let Value::Array(tolerations) = pod.entry("tolerations").or_insert(json!([])) {
+            // The first match counts, and the members may tolerate a failed node forever.
+            tolerations.splice(0..0, ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"].map(|key| json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": TOLERATION_SECONDS})));
+        }
+    }
+    let (mut of_pod, mut own) = (blueprint.labels(), blueprint.labels());
+    of_pod.insert(ARCHIVER_LABEL.to_owned(), wanted.name.0.clone());
+    own.extend(labels::all(&wanted.name));
+    let mut annotations = job_metadata::annotations(&cluster.spec);
+    // Its emptyDir would keep the node from being scaled down.
+    annotations.insert("cluster-autoscaler.kubernetes.io/safe-to-evict".to_owned(), "true".to_owned());
+    json!({
+        "metadata": {"name": name, "namespace": wanted.namespace, "labels": own, "ownerReferences": [owner]},
+        "spec": {
+            "replicas": 1,
+            "revisionHistoryLimit": 0,
+            "selector": {"matchLabels": {ARCHIVER_LABEL: wanted.name.0}},
+            "template": {"metadata": {"labels": of_pod, "annotations": annotations}, "spec": pod},
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::validate;
+    use crate::crd::AccessScope;
+
+    fn template(to: &Value) -> Value {
+        let backup = json!({"to": to, "continuous": {}, "encryption": {"recipients": ["age1a"], "identitySecret": "private"}});
+        let cluster: RaftCluster = serde_json::from_value(
+            json!({"metadata": {"name": "orders", "namespace": "shop"}, "spec": {"backup": backup}}),
+        )
+        .unwrap();
+        let settings = Settings {
+            sidecar_image: "image".into(),
+            cluster_domain: "local".into(),
+            operator_namespace: "system".into(),
+            user_ids: true,
+            network_policies: true,
+            default_access: AccessScope::Pod,
+        };
+        deployment(&cluster, &validate::read(&cluster).0, cluster.spec.backup.as_ref().unwrap(), &settings)["spec"]["template"].clone()
+    }
+
+    #[test]
+    fn the_archiver_gets_its_stores_credentials_and_never_the_private_key() {
+        let marks = [
+            "azure.workload.identity/use",
+            "AZURE_STORAGE_ACCOUNT_KEY",
+            "OUTRIGGER_GCS_WORKLOAD_IDENTITY",
+            "GOOGLE_SERVICE_ACCOUNT_KEY",
+            "podAffinity",
+        ];
+        let stores = [
+            json!({"azure": {"account": "a", "container": "c"}}),
+            json!({"azure": {"account": "a", "container": "c", "credentialsSecret": "s"}}),
+            json!({"gcs": {"bucket": "b"}}),
+            json!({"gcs": {"bucket": "b", "credentialsSecret": "s"}}),
+            json!({"persistentVolumeClaim": {"claimName": "files"}}),
+        ];
+        for (store, expected) in stores.iter().zip(marks) {
+            let text = template(store).to_string();
+            assert_eq!(Vec::from_iter(marks.into_iter().filter(|mark| text.contains(mark))), [expected]);
+            assert!(
+                text.contains("--encrypt-to=age1a")
+                    && !text.contains("private")
+                    && !text.contains(labels::CLUSTER_LABEL),
+                "{text}"
+            );
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! How a Job or the archiver reaches the backup store.
+
+use serde_json::{Value, json};
+
+use crate::crd::backup::BackupTarget;
+
+pub(super) const CA_PATH: &str = "/etc/outrigger/store-ca";
+pub(super) const STORE_PATH: &str = "/var/lib/outrigger/store";
+
+pub(super) fn arguments(store: &BackupTarget) -> Vec<String> {
+    let (common, mut arguments) = (store.settings(), Vec::new());
+    if store.persistent_volume_claim.is_some() {
+        arguments.push(format!("--folder={STORE_PATH}"));
+        arguments.extend(common.prefix.map(|path| format!("--folder-path={path}")));
+        return arguments;
+    }
+    if let Some(s3) = &store.s3 {
+        arguments.push(format!("--s3-endpoint={}", s3.endpoint));
+        arguments.push(format!("--s3-region={}", s3.region));
+        arguments.push(format!("--s3-bucket={}", s3.bucket));
+        arguments.extend(s3.path_style.then(|| "--s3-path-style".to_owned()));
+    }
+    if let Some(azure) = &store.azure {
+        arguments.push(format!("--azure-account={}", azure.account));
+        arguments.push(format!("--azure-container={}", azure.container));
+        arguments.extend(azure.endpoint.as_ref().map(|url| format!("--azure-endpoint={url}")));
+    }
+    if let Some(gcs) = &store.gcs {
+        arguments.push(format!("--gcs-bucket={}", gcs.bucket));
+        arguments.extend(gcs.endpoint.as_ref().map(|url| format!("--gcs-endpoint={url}")));
+        arguments.extend(gcs.credentials_secret.is_none().then(|| "--gcs-workload-identity".to_owned()));
+    }
+    // Despite their names, these apply to every object store.
+    arguments.extend(common.prefix.map(|prefix| format!("--s3-prefix={prefix}")));
+    arguments.extend(common.ca_config_map.map(|_| format!("--s3-ca-file={CA_PATH}/ca.crt")));
+    arguments.extend(common.allow_plaintext.then(|| "--s3-allow-plaintext".to_owned()));
+    arguments
+}
+
+/// The same settings as environment variables.
+pub(super) fn variables(store: &BackupTarget) -> Vec<(String, String)> {
+    let variable = |argument: &String| {
+        let (flag, value) = argument.split_once('=').unwrap_or((argument, "true"));
+        (flag.replacen("--", "outrigger-", 1).replace('-', "_").to_uppercase(), value.to_owned())
+    };
+    arguments(store).iter().map(variable).collect()
+}
+
+/// The keys of the user's Secret: the operator never reads them.
+pub(super) fn credentials(store: &BackupTarget) -> Vec<Value> {
+    let Some(secret) = store.settings().credentials_secret else { return Vec::new() };
+    let names: &[&str] = match (&store.azure, &store.gcs) {
+        (Some(_), _) => &["AZURE_STORAGE_ACCOUNT_KEY"],
+        (_, Some(_)) => &["GOOGLE_SERVICE_ACCOUNT_KEY"],
+        (None, None) => &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
+    };
+    let variable = |name: &&str| {
+        let key = json!({"name": secret, "key": name, "optional": *name == "AWS_SESSION_TOKEN"});
+        json!({"name": name, "valueFrom": {"secretKeyRef": key}})
+    };
+    names.iter().map(variable).collect()
+}

@@ -1,0 +1,143 @@
+//! Applies archived entries to a base, with the code that a member uses at its start.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use outrigger_core::applier::{Applier, ApplyKind, ApplyTask, Output};
+use outrigger_core::log::{Entry, HardState, Recovered};
+use outrigger_core::mvcc::{Command, DeclareLoss, Event, KeySpace};
+use outrigger_core::rebuild::{self, Rebuild};
+use outrigger_core::types::{ClusterId, Index, InstallEpoch, MemberId};
+use outrigger_core::values::Values;
+use outrigger_mutants::mutant;
+
+use super::segment::{Batch, Link};
+use super::{ArchiveError, base};
+use crate::offline;
+
+/// What one entry did.
+#[derive(Debug, Default)]
+pub struct Change {
+    /// Its command, unless that was refused or a duplicate. The expiry of leases has none.
+    pub command: Option<Command>,
+    /// The keys that it wrote or deleted.
+    pub events: Vec<Event>,
+}
+
+/// A state that follows an archive.
+#[derive(Debug)]
+pub struct Replay {
+    cluster: ClusterId,
+    applier: Applier<KeySpace>,
+    rebuild: Rebuild,
+    /// The checksum of the last entry. A base has none.
+    checksum: Option<u32>,
+    decisions: BTreeMap<u64, DeclareLoss>,
+}
+
+impl Replay {
+    /// Restores a base. Blocks.
+    ///
+    /// # Errors
+    /// When it is damaged, needs a newer version, or does not have the member's hash.
+    pub fn start(mut file: impl Read, values: Values) -> Result<Self, ArchiveError> {
+        let applier = base::read(&mut file, values)?;
+        let header = applier.header();
+        let cluster = header.cluster;
+        // Every archived entry is committed.
+        let hard_state = HardState { commit: Index(u64::MAX - 1), ..HardState::default() };
+        let recovered = Recovered { hard_state, ..Recovered::default() };
+        let rebuild = Rebuild::new(offline::config(cluster, MemberId(0)), recovered, Some(header))?;
+        Ok(Self { cluster, applier, rebuild, checksum: None, decisions: BTreeMap::new() })
+    }
+
+    /// The cluster of the base.
+    #[must_use]
+    pub const fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// The state.
+    #[must_use]
+    pub const fn state(&self) -> &Applier<KeySpace> {
+        &self.applier
+    }
+
+    /// Notes the decisions in a batch, in log order and before the entries that they decide are applied.
+    ///
+    /// The archive has the values that the members had lost, so the replay would otherwise apply a transaction that failed in the cluster.
+    ///
+    /// # Errors
+    /// When the batch does not decode.
+    pub fn look_ahead(&mut self, batch: &Batch) -> Result<(), ArchiveError> {
+        for loss in
+            batch.unpack()?.iter().filter_map(rebuild::decision).filter(|_| !mutant!(ArchivedDecisionIgnored))
+        {
+            self.decisions.entry(loss.entry).or_insert(loss);
+        }
+        Ok(())
+    }
+
+    /// The entries of a batch that are not applied yet.
+    ///
+    /// # Errors
+    /// When the batch does not decode, or does not continue from the last applied entry.
+    pub fn unapplied(&self, batch: &Batch) -> Result<Vec<Entry>, ArchiveError> {
+        let applied = self.applier.applied().0;
+        let known = applied.checked_sub(batch.after.index).ok_or(ArchiveError::Missing(applied))?;
+        let mut entries = batch.unpack()?;
+        if known > entries.len() as u64 {
+            return Ok(Vec::new());
+        }
+        let link = entries.drain(..known as usize).next_back().map_or(batch.after, |entry| Link::to(&entry));
+        if link.term != self.applier.applied_term().0 || self.checksum.is_some_and(|own| own != link.checksum)
+        {
+            return Err(ArchiveError::Unchained(applied));
+        }
+        Ok(entries)
+    }
+
+    /// Applies entries that [`Replay::unapplied`] returned.
+    ///
+    /// # Errors
+    /// When one needs a newer version, or a scratch file cannot be read. The state must not be used then.
+    pub fn apply(&mut self, entries: Vec<Entry>) -> Result<(), ArchiveError> {
+        self.run(entries, false).map(drop)
+    }
+
+    /// As [`Replay::apply`] for one entry, and describes it.
+    ///
+    /// # Errors
+    /// As [`Replay::apply`].
+    pub fn explain(&mut self, entry: Entry) -> Result<Change, ArchiveError> {
+        self.run(vec![entry], true)
+    }
+
+    fn run(&mut self, entries: Vec<Entry>, explains: bool) -> Result<Change, ArchiveError> {
+        let Some(last) = entries.last().map(Link::to) else { return Ok(Change::default()) };
+        let ApplyTask::Entries { mut items, .. } = self.rebuild.apply(entries)? else {
+            return Err(ArchiveError::Differs(last.index));
+        };
+        let mut decoded = None;
+        if explains
+            && let Some(ApplyKind::Command { command, is_awaited, .. }) =
+                items.last_mut().map(|item| &mut item.kind)
+        {
+            (decoded, *is_awaited) = (Command::from_bytes(command), true);
+        }
+        while let Some(due) = self.decisions.first_entry().filter(|due| *due.key() <= last.index) {
+            self.applier.decide(due.remove());
+        }
+        self.applier.keep_events(explains);
+        let applied = self.applier.apply(InstallEpoch(0), items);
+        if applied.index.0 != last.index {
+            return Err(ArchiveError::Differs(applied.index.next().0));
+        }
+        self.checksum = Some(last.checksum);
+        let events = self.applier.take_events();
+        while self.applier.tidy() {}
+        let has_succeeded =
+            matches!(applied.results.first(), Some((_, Output::Kv(answer))) if answer.result.is_ok());
+        Ok(Change { command: decoded.filter(|_| has_succeeded), events })
+    }
+}

@@ -1,0 +1,125 @@
+//! A segment: `OUTRLOG`, the format number, and a [`Segment`] in protobuf encoding.
+
+use bytes::Bytes;
+use outrigger_core::log::{Entry, EntryKind};
+use outrigger_core::types::{Index, Term};
+use prost::Message;
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::{ArchiveError, FORMAT, body};
+
+const MAGIC: &[u8] = b"OUTRLOG";
+
+/// Identifies an entry. Index and term are not enough after all volumes were rolled back.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Link {
+    /// Its index.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Its term.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The CRC-32C of its data and context.
+    #[prost(fixed32, tag = "3")]
+    pub checksum: u32,
+}
+
+impl Link {
+    pub(super) fn to(entry: &Entry) -> Self {
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&entry.data), &entry.context);
+        Self { index: entry.index.0, term: entry.term.0, checksum }
+    }
+}
+
+/// The entries that the archiver received at once. Times are Unix times in milliseconds.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Batch {
+    /// The entry before them.
+    #[prost(message, required, tag = "1")]
+    pub after: Link,
+    /// For each entry: its term, its kind and the lengths of its data and context as varints, then the data and the context.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub entries: Bytes,
+    /// When they were received.
+    #[prost(int64, tag = "3")]
+    pub seen_millis: i64,
+    /// When the archiver last had every commit, before it received them.
+    #[prost(int64, tag = "4")]
+    pub in_sync_millis: i64,
+    /// The cluster's revision after them, or 0 if it is unknown.
+    #[prost(int64, tag = "5")]
+    pub revision: i64,
+}
+
+impl Batch {
+    pub(super) fn unpack(&self) -> Result<Vec<Entry>, ArchiveError> {
+        let (mut rest, mut entries, mut index) = (self.entries.clone(), Vec::new(), self.after.index);
+        while !rest.is_empty() {
+            index = index.saturating_add(1);
+            entries.push(
+                take(&mut rest, Index(index)).ok_or(ArchiveError::Damaged("an entry does not decode"))?,
+            );
+        }
+        Ok(entries)
+    }
+}
+
+pub(super) fn pack(entries: &[Entry]) -> Bytes {
+    let mut packed = Vec::with_capacity(entries.iter().map(Entry::weight).sum());
+    for Entry { term, kind, data, context, .. } in entries {
+        let kind = match kind {
+            EntryKind::Normal => 0,
+            EntryKind::ConfChange => 1,
+            EntryKind::ConfChangeV2 => 2,
+        };
+        for number in [term.0, kind, data.len() as u64, context.len() as u64] {
+            encode_varint(number, &mut packed);
+        }
+        packed.extend_from_slice(data);
+        packed.extend_from_slice(context);
+    }
+    packed.into()
+}
+
+fn take(rest: &mut Bytes, index: Index) -> Option<Entry> {
+    let [term, kind, data, context] = std::array::from_fn(|_| decode_varint(rest).ok());
+    let kind = match kind? {
+        0 => EntryKind::Normal,
+        1 => EntryKind::ConfChange,
+        2 => EntryKind::ConfChangeV2,
+        _ => return None,
+    };
+    let mut bytes = |length: u64| (length <= rest.len() as u64).then(|| rest.split_to(length as usize));
+    Some(Entry { index, term: Term(term?), kind, data: bytes(data?)?, context: bytes(context?)? })
+}
+
+/// The content of a segment file.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Segment {
+    /// The cluster ID.
+    #[prost(fixed64, tag = "1")]
+    pub cluster: u64,
+    /// In log order.
+    #[prost(message, repeated, tag = "2")]
+    pub batches: Vec<Batch>,
+}
+
+impl Segment {
+    /// The file's bytes.
+    #[must_use]
+    pub fn to_file(&self) -> Vec<u8> {
+        let mut file = [MAGIC, &[FORMAT]].concat();
+        file.reserve_exact(self.encoded_len());
+        self.encode_raw(&mut file);
+        file
+    }
+
+    /// Decodes a file.
+    ///
+    /// # Errors
+    /// When it is damaged, or has a newer format.
+    pub fn from_file(file: &Bytes) -> Result<Self, ArchiveError> {
+        Self::decode(file.slice_ref(body(file, MAGIC)?))
+            .map_err(|_| ArchiveError::Damaged("it does not decode"))
+    }
+}

@@ -1,0 +1,118 @@
+//! Chooses a member, reads its log, and starts a new chain when no member can continue the current one.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use outrigger_proto::v1::ReadLogRequest;
+use outrigger_text::error_chain;
+use tokio::time::sleep;
+use tonic::Code;
+
+use super::progress::Part;
+use super::{Archiver, RETRY, TICK};
+use crate::api::MAX_REQUEST_BYTES;
+use crate::cli::backup::members::{self, Candidate};
+use crate::cli::backup::now_millis;
+use crate::cli::error::CliError;
+
+/// A member waits up to a second for an entry, and another for a quorum.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// The member that still has the entries may be restarting.
+const ROUNDS_BEFORE_GAP: u32 = 3;
+
+impl Archiver<'_> {
+    /// Ends only if the work directory fails.
+    pub(super) async fn follow(&self) -> Result<Infallible, CliError> {
+        let mut refusals = 0;
+        loop {
+            let before = self.progress.borrow().cursor();
+            match self.round(refusals >= ROUNDS_BEFORE_GAP).await {
+                Ok(is_refused) => {
+                    refusals =
+                        if is_refused && before == self.progress.borrow().cursor() { refusals + 1 } else { 0 }
+                }
+                Err(error @ CliError::File { .. }) => return Err(error),
+                Err(CliError::NoSnapshot { problems }) => {
+                    self.set_problem(Part::Reading, Some(problems.join("; ")))
+                }
+                Err(error) => self.set_problem(Part::Reading, Some(error_chain(&error))),
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Follows each member in turn for as long as it works. Returns whether one lacks the next entry.
+    async fn round(&self, mut skips_gap: bool) -> Result<bool, CliError> {
+        let mut is_refused = false;
+        for member in members::ask_all(&self.endpoints, &self.members).await? {
+            let cluster = member.status.cluster_id;
+            if !self.progress.borrow().follows(cluster) {
+                self.resume(cluster).await?;
+                skips_gap = false;
+            }
+            match self.read_from(&member, std::mem::take(&mut skips_gap)).await {
+                Ok(()) => {}
+                Err(error @ CliError::File { .. }) => return Err(error),
+                Err(CliError::Refused { code: Code::Unimplemented, .. }) => self.set_problem(
+                    Part::Reading,
+                    Some(format!("{} is too old for continuous backup: upgrade it", member.status.name)),
+                ),
+                Err(error) => {
+                    is_refused |= matches!(error, CliError::Refused { code: Code::OutOfRange, .. });
+                    self.set_problem(Part::Reading, Some(error_chain(&error)));
+                }
+            }
+        }
+        Ok(is_refused)
+    }
+
+    /// Continues where the store ends.
+    async fn resume(&self, cluster: u64) -> Result<(), CliError> {
+        self.seal()?;
+        self.progress.borrow_mut().switch_to(cluster);
+        let archive = self.archive(cluster);
+        let bases = archive.bases().await?;
+        let end = archive.end(&bases).await?;
+        tracing::info!(folder = archive.folder, after = end.segment.map(|last| last.end.index), "archiving");
+        self.progress.borrow_mut().resume(bases, &end);
+        Ok(())
+    }
+
+    async fn read_from(&self, member: &Candidate, mut skips_gap: bool) -> Result<(), CliError> {
+        let cluster_id = member.status.cluster_id;
+        let asked = self.endpoints.member(&member.address, Some(READ_TIMEOUT)).await?;
+        let mut client = asked.client.clone().max_decoding_message_size(2 * MAX_REQUEST_BYTES);
+        while self.progress.borrow().follows(cluster_id) {
+            while self.progress.borrow().is_full() {
+                sleep(TICK).await;
+            }
+            let (after, sent) = (self.progress.borrow().cursor().filter(|_| !skips_gap), now_millis());
+            let response = asked.within.answer(client.read_log(ReadLogRequest { cluster_id, after })).await;
+            let response = response.map_err(|status| asked.refused_read(&status))?.into_inner();
+            let (is_confirmed, has_more) = (response.confirmed, response.revision == 0);
+            if after.is_some() {
+                self.progress.borrow_mut().add(response, sent, now_millis());
+            } else if is_confirmed {
+                if std::mem::take(&mut skips_gap) {
+                    tracing::warn!("no member can continue the archive: it has a gap until the next base");
+                }
+                self.seal()?;
+                self.progress.borrow_mut().start_chain(&response, now_millis());
+            }
+            if self.progress.borrow().is_due(now_millis()) {
+                self.seal()?;
+            }
+            if !is_confirmed && !has_more {
+                return Err(CliError::Incomplete(format!(
+                    "no quorum confirms that {} is in sync",
+                    member.status.name
+                )));
+            }
+            self.set_problem(Part::Reading, None);
+            if !has_more {
+                sleep(TICK).await;
+            }
+        }
+        Ok(())
+    }
+}

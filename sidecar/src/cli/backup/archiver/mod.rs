@@ -1,0 +1,187 @@
+//! `backup archive`: follows a member's committed log, and uploads it in segments (ADR 20).
+//!
+//! Its loops share one thread and one [`Progress`]. Each waits for one party only, so a hung store does not falsify the times of commits, and
+//! a hung member delays no upload.
+
+mod follow;
+mod progress;
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::io::Write as _;
+use std::path::Path;
+use std::time::Duration;
+
+use futures::future::join_all;
+use outrigger_backup::encryption::Recipients;
+use outrigger_backup::name::{Checksum, Home};
+use outrigger_backup::{Store, StoreError};
+use outrigger_text::error_chain;
+use ring::digest;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::progress::{Part, Progress};
+use super::base::Archive;
+use super::files::{self, file_error};
+use super::{now_millis, open_with};
+use crate::cli::args::archive::ArchiveArgs;
+use crate::cli::connect::{self, Endpoints};
+use crate::cli::error::CliError;
+use crate::cli::telemetry;
+use crate::config::LogFormat;
+use crate::process::stop_signal::told_to_stop;
+
+/// The pause between two reads, which is the precision of times.
+const TICK: Duration = Duration::from_millis(100);
+const RETRY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+const LIST_INTERVAL: Duration = Duration::from_secs(60);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the last uploads may take: less than a pod's default grace period.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+
+struct Archiver<'a> {
+    endpoints: Endpoints,
+    members: Vec<String>,
+    store: Store,
+    home: Home,
+    recipients: Recipients,
+    work_dir: &'a Path,
+    progress: RefCell<Progress<tempfile::TempPath>>,
+}
+
+pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(), CliError> {
+    let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
+    tempfile::tempfile_in(&args.work_dir).map_err(file_error(&args.work_dir, "written"))?;
+    let archiver = Archiver {
+        endpoints: endpoints.with_timeout_at_most(MEMBER_TIMEOUT),
+        members: args
+            .members
+            .iter()
+            .map(|member| connect::address("--members", member))
+            .collect::<Result<_, _>>()?,
+        store,
+        home: Home::new(prefix, &args.name)?,
+        recipients: files::recipients(&args.encrypt)?,
+        work_dir: &args.work_dir,
+        progress: RefCell::new(Progress::new(now_millis())),
+    };
+    telemetry::init("info,object_store=off", LogFormat::Text)?;
+    let stop = async {
+        told_to_stop(false).await.ok();
+        // For the commits just before the signal.
+        sleep(3 * TICK).await;
+    };
+    tokio::select! {
+    () = stop => {}
+    Err(error) = archiver.follow() => return Err(error),
+    Err(error) = archiver.seal_when_due() => return Err(error),
+    () = async { loop { archiver.upload_all().await; sleep(TICK).await; } } => {}
+    () = archiver.watch_bases() => {}
+    _ = join_all(archiver.members.iter().map(|member| archiver.report_to(member))) => {}
+    }
+    archiver.seal()?;
+    timeout(STOP_TIMEOUT, archiver.upload_all()).await.map_err(|_| {
+        CliError::Incomplete(
+            "the last commits are not uploaded; the next start reads them from a member".to_owned(),
+        )
+    })
+}
+
+impl Archiver<'_> {
+    fn archive(&self, cluster: u64) -> Archive<'_> {
+        Archive { store: &self.store, folder: self.home.cluster_folder(cluster) }
+    }
+
+    async fn seal_when_due(&self) -> Result<Infallible, CliError> {
+        loop {
+            sleep(TICK).await;
+            if self.progress.borrow().is_due(now_millis()) {
+                self.seal()?;
+            }
+        }
+    }
+
+    /// Moves the open segment to the work directory.
+    fn seal(&self) -> Result<(), CliError> {
+        let write = |mut bytes: Vec<u8>| {
+            if !self.recipients.is_empty() {
+                let plaintext = std::mem::take(&mut bytes);
+                bytes.reserve(plaintext.len() + (64 << 10));
+                self.recipients.copy(plaintext.as_slice(), &mut bytes)?;
+            }
+            let mut file = tempfile::Builder::new().prefix("segment-").tempfile_in(self.work_dir)?;
+            file.write_all(&bytes)?;
+            Ok((file.into_temp_path(), Checksum::new(digest::digest(&digest::SHA256, &bytes).as_ref())))
+        };
+        self.progress.borrow_mut().seal(write).map_err(file_error(self.work_dir, "written"))
+    }
+
+    /// Uploads in log order, so that the store never has a hole.
+    async fn upload_all(&self) {
+        let next = || {
+            self.progress.borrow().next_upload().map(|sealed| {
+                (sealed.name.key(&self.home.cluster_folder(sealed.cluster)), sealed.file.to_path_buf())
+            })
+        };
+        while let Some((key, path)) = next() {
+            match self.store.put(&key, &path).await {
+                // The key contains the checksum, so this is the same file.
+                Ok(()) | Err(StoreError::Exists(_)) => {
+                    self.progress.borrow_mut().uploaded();
+                    self.set_problem(Part::Upload, None);
+                }
+                Err(error) => {
+                    self.set_problem(Part::Upload, Some(error_chain(&error)));
+                    sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    /// Lists the bases every minute, and more often just after one became due.
+    async fn watch_bases(&self) {
+        let (mut listed, mut due_since) = (Instant::now(), None);
+        loop {
+            sleep(RETRY).await;
+            let status = self.progress.borrow().status(now_millis());
+            if status.needs_base && due_since.is_none() {
+                tracing::info!("a base is due: without the operator, run `outrigger backup save --base`");
+            }
+            due_since = status.needs_base.then(|| due_since.unwrap_or_else(Instant::now));
+            let interval = due_since.map_or(LIST_INTERVAL, |since| (since.elapsed() / 10).min(LIST_INTERVAL));
+            if status.cluster_id != 0 && listed.elapsed() >= interval {
+                let bases = self.archive(status.cluster_id).bases().await;
+                let stored =
+                    bases.map(|bases| self.progress.borrow_mut().set_bases(status.cluster_id, bases));
+                self.set_problem(Part::Listing, stored.err().map(|error| error_chain(&error)));
+                listed = Instant::now();
+            }
+        }
+    }
+
+    /// The operator reads the report in the members' status, so the archiver needs no port.
+    async fn report_to(&self, member: &str) {
+        loop {
+            if let Ok(mut asked) = self.endpoints.member(member, None).await {
+                let status = || self.progress.borrow().status(now_millis());
+                while asked.within.answer(asked.client.report_archive(status())).await.is_ok() {
+                    sleep(REPORT_INTERVAL).await;
+                }
+            }
+            sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    fn set_problem(&self, part: Part, problem: Option<String>) {
+        let problems = &mut self.progress.borrow_mut().problems;
+        match problem {
+            Some(problem) if problems.get(&part) != Some(&problem) => {
+                tracing::warn!(?part, problem, "retrying");
+                problems.insert(part, problem);
+            }
+            None if problems.remove(&part).is_some() => tracing::info!(?part, "recovered"),
+            Some(_) | None => {}
+        }
+    }
+}

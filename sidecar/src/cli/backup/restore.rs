@@ -1,0 +1,188 @@
+//! Produces the snapshot file that a restore starts from: a stored backup, or a replay of the archive.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader};
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use outrigger_backup::archive::{Catalog, Chain, Point, Target};
+use outrigger_backup::encryption::MAGIC;
+use outrigger_backup::succession::cluster_folder;
+use outrigger_core::snapshot::SavedState;
+use outrigger_text::Progress;
+use ring::digest::Digest;
+
+use super::files::{Files, file_error, is_damage, sha256, unusable};
+use super::replay::{Replayed, fall_short};
+use super::{hex, newest_backup, nothing_in};
+use crate::cli::args::archive::PointArgs;
+use crate::cli::error::CliError;
+use crate::cli::snapshot::Draft;
+use crate::etcd_file::{self, Found, Origin};
+
+/// An archive that ended this long before a backup is not newer, whatever its indexes say: the volumes may have been rolled back since.
+const MAX_SKEW_MILLIS: i64 = 3_600_000;
+
+/// What the file must satisfy, and where it goes once it does.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted<'a> {
+    pub(super) point: PointArgs,
+    pub(super) sha256: Option<&'a str>,
+    pub(super) quota_bytes: Option<u64>,
+    pub(super) to: &'a Path,
+}
+
+/// A file that was decoded as a restore would.
+pub(super) struct Restored {
+    /// The backup's key, or a description of the point.
+    pub(super) key: String,
+    pub(super) found: Found,
+    pub(super) sha256: Digest,
+}
+
+/// The same before it has its name.
+struct Candidate {
+    draft: Draft,
+    restored: Restored,
+}
+
+impl Wanted<'_> {
+    pub(super) async fn file(self, files: &Files, key: &str) -> Result<Restored, CliError> {
+        if self.point.target().is_some() {
+            return Err(CliError::Usage(
+                "--to-time and --to-revision replay an archive: use --latest instead of --key".to_owned(),
+            ));
+        }
+        self.finish(self.download(files, key).await?)
+    }
+
+    /// The wanted point in a folder, or else its newest state.
+    pub(super) async fn latest(
+        self,
+        files: &Files,
+        folder: &str,
+        catalog: &Catalog,
+    ) -> Result<Restored, CliError> {
+        if let Some(target) = self.point.target() {
+            let chain = chain_for(catalog, folder, target)?;
+            return self.export(Replayed::to(files, chain, target).await?, chain);
+        }
+        let Some(key) = newest_backup(catalog)? else {
+            if catalog.chains.is_empty() {
+                return Err(nothing_in(folder));
+            }
+            let (replayed, chain) = archive_end(files, folder, catalog).await?;
+            return self.export(replayed, chain);
+        };
+        let backup = self.download(files, &key).await?;
+        let Found { index, revision, taken, .. } = backup.restored.found;
+        let millis = i64::try_from(taken.unwrap_or(0).saturating_mul(1000)).unwrap_or(0);
+        let at = Point { chain: 0, index: index.unwrap_or(u64::MAX), revision, millis };
+        let chains = chains_of(catalog, cluster_folder(&key));
+        let is_newer = |end: Point| end.index > at.index && end.millis > at.millis - MAX_SKEW_MILLIS;
+        let Some(chain) = chains.last().filter(|chain| is_newer(chain.end())) else {
+            return self.finish(backup);
+        };
+        let why = match Replayed::to_end(files, &chains).await {
+            Ok(Some(replayed)) if replayed.point.index > at.index => {
+                drop(backup);
+                return self.export(replayed, chain);
+            }
+            Ok(Some(replayed)) => replayed.shortfall.unwrap_or_default(),
+            Ok(None) => format!("the archive goes on to {}, but has no base", chain.end()),
+            Err(error) if is_damage(&error) => error.to_string(),
+            Err(error) => return Err(error),
+        };
+        fall_short(&why, at, self.point.allow_partial)?;
+        self.finish(backup)
+    }
+
+    async fn download(self, files: &Files, key: &str) -> Result<Candidate, CliError> {
+        let mut draft = Draft::create(self.to)?;
+        // The member takes no longer one either.
+        let limit_bytes = etcd_file::longest(self.quota_bytes.unwrap_or(u64::MAX));
+        let progress = Progress::start("Downloading");
+        let read = files.read(key, |piece| {
+            progress.add(piece.len());
+            draft.append(piece)?;
+            if draft.written() > limit_bytes {
+                let said = format!(
+                    "it has more than {limit_bytes} bytes: raise --quota-bytes (spec.consensus.quota)"
+                );
+                return Err(io::Error::new(io::ErrorKind::FileTooLarge, said));
+            }
+            Ok(())
+        });
+        let mut sum = read.await?;
+        let mut stored = BufReader::new(File::open(draft.path()).map_err(file_error(draft.path(), "read"))?);
+        if stored.fill_buf().is_ok_and(|head| head.starts_with(MAGIC)) {
+            let mut plaintext = files.decrypt(key, stored)?;
+            // The open file outlives its name.
+            drop(draft);
+            draft = Draft::create(self.to)?;
+            draft.fill(|file| io::copy(&mut plaintext, file)).map_err(|error| {
+                let is_ciphertext =
+                    matches!(&error, CliError::File { source, .. } if source.raw_os_error().is_none());
+                if is_ciphertext { unusable(key, "it is damaged: it does not decrypt") } else { error }
+            })?;
+            sum = sha256(draft.path())?;
+        }
+        self.decode(draft, key.to_owned(), sum)
+    }
+
+    fn export(self, replayed: Replayed, chain: &Chain) -> Result<Restored, CliError> {
+        replayed.accept(self.point.allow_partial)?;
+        let partial = if replayed.shortfall.is_some() { " (the last reachable point)" } else { "" };
+        let key =
+            format!("the archive in {} up to revision {}{partial}", chain.cluster, replayed.point.revision);
+        let taken = UNIX_EPOCH + Duration::from_millis(u64::try_from(replayed.point.millis).unwrap_or(0));
+        let (header, view) = (replayed.replay.state().header(), replayed.replay.state().view());
+        let member = header.conf_state.voters.first().copied().unwrap_or_default();
+        let origin = Origin { cluster: header.cluster, member, applied: header.index, term: header.term };
+        let mut draft = Draft::create(self.to)?;
+        draft.fill(|file| {
+            etcd_file::save_as_of(&SavedState { view, metadata: header.metadata() }, origin, taken, file)
+        })?;
+        drop(replayed);
+        let sum = sha256(draft.path())?;
+        self.finish(self.decode(draft, key, sum)?)
+    }
+
+    fn decode(self, draft: Draft, key: String, sha256: Digest) -> Result<Candidate, CliError> {
+        let found = etcd_file::read_within(draft.path(), self.quota_bytes.unwrap_or(u64::MAX));
+        let found = found.map_err(|problem| problem.of(&key))?;
+        Ok(Candidate { draft, restored: Restored { key, found, sha256 } })
+    }
+
+    fn finish(self, Candidate { draft, restored }: Candidate) -> Result<Restored, CliError> {
+        let found = hex(&restored.sha256);
+        if let Some(expected) = self.sha256.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
+            return Err(CliError::OtherFile { key: restored.key, found, expected: expected.to_owned() });
+        }
+        let total = draft.written();
+        draft.finish(total).map(|_| restored)
+    }
+}
+
+pub(super) fn chains_of<'a>(catalog: &'a Catalog, cluster: &str) -> Vec<&'a Chain> {
+    catalog.chains.iter().filter(|chain| chain.cluster == cluster).collect()
+}
+
+pub(super) fn chain_for<'a>(
+    catalog: &'a Catalog,
+    folder: &str,
+    target: Target,
+) -> Result<&'a Chain, CliError> {
+    catalog.chain_for(target).map_err(|error| unusable(folder, error))
+}
+
+/// Replays the newest archive in a folder to its end.
+pub(super) async fn archive_end<'a>(
+    files: &Files,
+    folder: &str,
+    catalog: &'a Catalog,
+) -> Result<(Replayed, &'a Chain), CliError> {
+    let chain = chain_for(catalog, folder, Target::Time(i64::MAX))?;
+    let replayed = Replayed::to_end(files, &chains_of(catalog, &chain.cluster)).await?;
+    Ok((replayed.ok_or_else(|| nothing_in(folder))?, chain))
+}

@@ -1,0 +1,118 @@
+//! `backup verify`: proves that the newest backup and its cluster's archive can be restored.
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use outrigger_backup::archive::{Catalog, Chain, Target};
+use outrigger_backup::encryption::KeyError;
+use outrigger_backup::name::Checksum;
+use outrigger_backup::succession::cluster_folder;
+use outrigger_core::mvcc::KeySpace;
+use outrigger_core::state_machine::StateMachine as _;
+use serde::Serialize;
+
+use super::files::{Files, unusable};
+use super::replay::{READS_AT_ONCE, Replayed, spans};
+use super::report::Report;
+use super::restore::{Wanted, chains_of};
+use super::{newest_backup, nothing_in};
+use crate::cli::args::archive::{PointArgs, SourceArgs};
+use crate::cli::args::backup::VerifyArgs;
+use crate::cli::error::CliError;
+use crate::cli::output::{Format, Output};
+
+#[derive(Debug, Serialize)]
+struct Verified {
+    /// What was verified, as a sentence.
+    verified: String,
+    checksums_only: bool,
+}
+
+pub(super) async fn verify(args: &VerifyArgs, output: &mut Output) -> Result<(), CliError> {
+    let report = Report::open(&args.report)?;
+    let done = report.finish(work(&args.source).await)?;
+    match output.format() {
+        Format::Json => output.json(&done)?,
+        Format::Table => output.line(&done.verified)?,
+    }
+    Ok(())
+}
+
+async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
+    let (files, folder) = Files::of(args)?;
+    let catalog = Catalog::read(&files.store, &folder).await?;
+    let key = newest_backup(&catalog)?.ok_or_else(|| nothing_in(&folder))?;
+    let scratch = files.scratch()?;
+    let wanted = Wanted {
+        point: PointArgs::default(),
+        sha256: None,
+        quota_bytes: None,
+        to: &scratch.path().join("verified.db"),
+    };
+    let mut checksums_only = match wanted.file(&files, &key).await {
+        Err(error) if lacks_key(&error) && Checksum::of(&key).is_some() => true,
+        restored => restored.map(|_| false)?,
+    };
+    drop(scratch);
+    let mut chains = chains_of(&catalog, cluster_folder(&key));
+    let has_no_base = chains.last().is_some_and(|chain| chain.bases.is_empty());
+    chains.retain(|chain| !chain.bases.is_empty());
+    for chain in &chains {
+        match replay(&files, chain).await {
+            Err(error) if lacks_key(&error) => {
+                checksums_only = true;
+                checksums(&files, chain).await?;
+            }
+            replayed => replayed?,
+        }
+    }
+    let mut verified = if checksums_only {
+        format!(
+            "verified only the checksums, because no private key was given (--identity, identitySecret): {key}"
+        )
+    } else {
+        format!("restored with matching hashes: {key}")
+    };
+    if let Some((first, last)) = chains.first().and_then(|chain| chain.bases.first()).zip(chains.last()) {
+        verified += &format!(", and the archive from {} to {}", first.point, last.end());
+    }
+    if chains.len() > 1 || has_no_base {
+        verified += "; the archive has a gap: see `outrigger backup list --archive`";
+    }
+    Ok(Verified { verified, checksums_only })
+}
+
+const fn lacks_key(error: &CliError) -> bool {
+    matches!(error, CliError::Key { source: KeyError::Missing, .. })
+}
+
+/// Replays from each base to the next, which has the hash that a member computed there.
+async fn replay(files: &Files, chain: &Chain) -> Result<(), CliError> {
+    let hash = |replayed: &Replayed| KeySpace::digest(&replayed.replay.state().view());
+    let mut expected = None;
+    for (base, end) in spans(chain) {
+        let started = Replayed::start(files, base).await?;
+        if expected.is_some_and(|expected| expected != hash(&started)) {
+            return Err(unusable(&base.file.key, "replaying the log up to this base gives a different hash"));
+        }
+        // A base may be ahead of the archiver.
+        let target = end.index.min(chain.archived());
+        let replayed = started.advance(files, chain, Target::Index(target), None).await?;
+        if let Some(why) = &replayed.shortfall {
+            return Err(CliError::Incomplete(format!(
+                "{why}. The last reachable point is {}",
+                replayed.point
+            )));
+        }
+        expected = (replayed.point.index == end.index).then(|| hash(&replayed));
+    }
+    Ok(())
+}
+
+async fn checksums(files: &Files, chain: &Chain) -> Result<(), CliError> {
+    if let Some((_, end)) = chain.windows().first().filter(|(_, end)| end.index < chain.archived()) {
+        return Err(unusable(&chain.cluster, format!("a segment is missing after {end}")));
+    }
+    let segments = chain.segments.iter().map(|segment| segment.key(&chain.cluster));
+    let keys = chain.bases.iter().map(|base| base.file.key.clone()).chain(segments);
+    let reads = futures::stream::iter(keys).map(async |key| files.read(&key, |_| Ok(())).await.map(drop));
+    reads.buffered(READS_AT_ONCE).try_collect().await
+}
