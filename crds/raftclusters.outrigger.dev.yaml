@@ -234,6 +234,39 @@ spec:
                 description: The destination and schedule of backups. If absent, there are none.
                 nullable: true
                 properties:
+                  continuous:
+                    description: Archives every commit, for point-in-time restores. `{}` turns it on.
+                    nullable: true
+                    properties:
+                      windowDays:
+                        default: 7
+                        description: Any point of at least this many days can be restored.
+                        format: int32
+                        maximum: 365.0
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                  encryption:
+                    description: Encrypts new backups and the archive.
+                    nullable: true
+                    properties:
+                      identitySecret:
+                        description: A Secret whose key `identity` has private keys. Only the Jobs that restore or verify mount it.
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      recipients:
+                        description: Public keys from `age-keygen`. Any one of their private keys decrypts a file.
+                        items:
+                          maxLength: 2048
+                          pattern: ^age1[a-z0-9]{58,}$
+                          type: string
+                        maxItems: 32
+                        minItems: 1
+                        type: array
+                    required:
+                    - recipients
+                    type: object
                   keep:
                     default:
                       days: 0
@@ -284,6 +317,102 @@ spec:
                   to:
                     description: The backup destination.
                     properties:
+                      azure:
+                        description: A container of Azure Blob Storage.
+                        nullable: true
+                        properties:
+                          account:
+                            description: The storage account.
+                            maxLength: 24
+                            pattern: ^[a-z0-9]{3,}$
+                            type: string
+                          allowPlaintext:
+                            default: false
+                            description: Whether to allow an endpoint without TLS.
+                            type: boolean
+                          caConfigMap:
+                            description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                          container:
+                            description: The container. It must exist.
+                            maxLength: 63
+                            pattern: ^[a-z0-9][a-z0-9-]+[a-z0-9]$
+                            type: string
+                          credentialsSecret:
+                            description: 'The Secret with AZURE_STORAGE_ACCOUNT_KEY. Absent: the workload identity of serviceAccountName.'
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The account's URL. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 512
+                            nullable: true
+                            type: string
+                          prefix:
+                            description: The prefix of all object keys, such as `prod`.
+                            maxLength: 256
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a relative path, such as prod/clusters, without . or .. segments
+                              reason: FieldValueInvalid
+                              rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
+                        required:
+                        - account
+                        - container
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .endpoint
+                          message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
+                          reason: FieldValueInvalid
+                          rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || (self.allowPlaintext && self.endpoint.startsWith(''http://''))'
+                      gcs:
+                        description: A bucket of Google Cloud Storage.
+                        nullable: true
+                        properties:
+                          allowPlaintext:
+                            default: false
+                            description: Whether to allow an endpoint without TLS.
+                            type: boolean
+                          bucket:
+                            description: The bucket. It must exist.
+                            maxLength: 222
+                            pattern: ^[a-z0-9][a-z0-9._-]+[a-z0-9]$
+                            type: string
+                          caConfigMap:
+                            description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                          credentialsSecret:
+                            description: 'The Secret with a service account''s JSON key in GOOGLE_SERVICE_ACCOUNT_KEY. Absent: the workload identity of serviceAccountName.'
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The server. Defaults to `https://storage.googleapis.com`.
+                            maxLength: 512
+                            nullable: true
+                            type: string
+                          prefix:
+                            description: The prefix of all object keys, such as `prod`.
+                            maxLength: 256
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a relative path, such as prod/clusters, without . or .. segments
+                              reason: FieldValueInvalid
+                              rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .endpoint
+                          message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
+                          reason: FieldValueInvalid
+                          rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || (self.allowPlaintext && self.endpoint.startsWith(''http://''))'
                       persistentVolumeClaim:
                         description: A PVC in this namespace.
                         nullable: true
@@ -365,9 +494,14 @@ spec:
                           rule: self.endpoint.startsWith('https://') || (self.allowPlaintext && self.endpoint.startsWith('http://'))
                     type: object
                     x-kubernetes-validations:
-                    - message: must have one of s3 and persistentVolumeClaim
+                    - message: must have one of s3, azure, gcs and persistentVolumeClaim
                       reason: FieldValueInvalid
-                      rule: has(self.s3) != has(self.persistentVolumeClaim)
+                      rule: '[has(self.s3), has(self.persistentVolumeClaim), has(self.azure), has(self.gcs)].exists_one(given, given)'
+                  verifySchedule:
+                    description: When a Job test-restores the newest backup and the archive, in the syntax and time zone of `schedule`.
+                    maxLength: 256
+                    nullable: true
+                    type: string
                 required:
                 - to
                 type: object
@@ -387,13 +521,112 @@ spec:
                         description: Any snapshot file of etcd, wherever it is stored.
                         nullable: true
                         properties:
+                          allowPartial:
+                            description: 'With `latest`: if the archive does not reach the point, restore the last reachable one and lose the writes after it.'
+                            type: boolean
+                          azure:
+                            description: A container of Azure Blob Storage.
+                            nullable: true
+                            properties:
+                              account:
+                                description: The storage account.
+                                maxLength: 24
+                                pattern: ^[a-z0-9]{3,}$
+                                type: string
+                              allowPlaintext:
+                                default: false
+                                description: Whether to allow an endpoint without TLS.
+                                type: boolean
+                              caConfigMap:
+                                description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
+                                maxLength: 253
+                                nullable: true
+                                type: string
+                              container:
+                                description: The container. It must exist.
+                                maxLength: 63
+                                pattern: ^[a-z0-9][a-z0-9-]+[a-z0-9]$
+                                type: string
+                              credentialsSecret:
+                                description: 'The Secret with AZURE_STORAGE_ACCOUNT_KEY. Absent: the workload identity of serviceAccountName.'
+                                maxLength: 253
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: The account's URL. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                                maxLength: 512
+                                nullable: true
+                                type: string
+                              prefix:
+                                description: The prefix of all object keys, such as `prod`.
+                                maxLength: 256
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be a relative path, such as prod/clusters, without . or .. segments
+                                  reason: FieldValueInvalid
+                                  rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
+                            required:
+                            - account
+                            - container
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .endpoint
+                              message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
+                              reason: FieldValueInvalid
+                              rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || (self.allowPlaintext && self.endpoint.startsWith(''http://''))'
+                          gcs:
+                            description: A bucket of Google Cloud Storage.
+                            nullable: true
+                            properties:
+                              allowPlaintext:
+                                default: false
+                                description: Whether to allow an endpoint without TLS.
+                                type: boolean
+                              bucket:
+                                description: The bucket. It must exist.
+                                maxLength: 222
+                                pattern: ^[a-z0-9][a-z0-9._-]+[a-z0-9]$
+                                type: string
+                              caConfigMap:
+                                description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
+                                maxLength: 253
+                                nullable: true
+                                type: string
+                              credentialsSecret:
+                                description: 'The Secret with a service account''s JSON key in GOOGLE_SERVICE_ACCOUNT_KEY. Absent: the workload identity of serviceAccountName.'
+                                maxLength: 253
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: The server. Defaults to `https://storage.googleapis.com`.
+                                maxLength: 512
+                                nullable: true
+                                type: string
+                              prefix:
+                                description: The prefix of all object keys, such as `prod`.
+                                maxLength: 256
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be a relative path, such as prod/clusters, without . or .. segments
+                                  reason: FieldValueInvalid
+                                  rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .endpoint
+                              message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
+                              reason: FieldValueInvalid
+                              rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || (self.allowPlaintext && self.endpoint.startsWith(''http://''))'
                           key:
                             description: The file's full name there, as `kubectl get rbk -o wide` shows it.
                             maxLength: 700
                             nullable: true
                             type: string
                           latest:
-                            description: 'Instead of `key`, the prefix of a cluster''s backups, such as `prod/shop/orders`: the newest is restored.'
+                            description: 'Instead of `key`, the prefix of a cluster''s backups, such as `prod/shop/orders`: the newest state is restored, including the archive.'
                             maxLength: 700
                             nullable: true
                             type: string
@@ -487,17 +720,37 @@ spec:
                               field can be added to a running cluster.
                             nullable: true
                             type: boolean
+                          toRevision:
+                            description: 'With `latest`: replay the archive up to and including this revision.'
+                            format: int64
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                          toTime:
+                            description: 'With `latest`: replay the archive up to this time, such as `2026-11-29T12:00:00Z`.'
+                            format: date-time
+                            maxLength: 40
+                            nullable: true
+                            type: string
                         type: object
                         x-kubernetes-validations:
-                        - message: must have one of s3 and persistentVolumeClaim
+                        - message: must have one of s3, azure, gcs and persistentVolumeClaim
                           reason: FieldValueInvalid
-                          rule: has(self.s3) != has(self.persistentVolumeClaim)
+                          rule: '[has(self.s3), has(self.persistentVolumeClaim), has(self.azure), has(self.gcs)].exists_one(given, given)'
                         - message: must have one of key and latest
                           reason: FieldValueInvalid
                           rule: has(self.key) != has(self.latest)
+                        - message: toTime and toRevision require latest, and exclude each other
+                          reason: FieldValueInvalid
+                          rule: '!(has(self.toTime) || has(self.toRevision)) || (has(self.latest) && has(self.toTime) != has(self.toRevision))'
                         - message: startEmptyIfNone requires latest
                           reason: FieldValueInvalid
                           rule: '!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)'
+                      identitySecret:
+                        description: A Secret whose key `identity` has the private key of an encrypted backup. Defaults to spec.backup.encryption.identitySecret.
+                        maxLength: 253
+                        nullable: true
+                        type: string
                       revisionBump:
                         description: |-
                           How many revisions to add to the snapshot's revision. Absent: the cluster starts at the current Unix time in microseconds,
@@ -656,7 +909,7 @@ spec:
                 description: While true no pods run. The volumes stay, and the same members come back with them.
                 type: boolean
               jobs:
-                description: Settings for the backup and restore Jobs.
+                description: Settings for the backup and restore Jobs, and the archiver.
                 nullable: true
                 properties:
                   annotations:
@@ -1563,6 +1816,37 @@ spec:
                 description: The newest backups.
                 nullable: true
                 properties:
+                  archive:
+                    description: The state of `spec.backup.continuous`.
+                    nullable: true
+                    properties:
+                      clusterID:
+                        description: The cluster that is archived.
+                        nullable: true
+                        type: string
+                      from:
+                        description: The start of the recovery window since the last gap. Absent until there is a base backup.
+                        nullable: true
+                        type: string
+                      lastGapAfter:
+                        description: The last archived commit before the newest gap.
+                        nullable: true
+                        type: string
+                      revision:
+                        description: The revision at that time.
+                        format: int64
+                        nullable: true
+                        type: integer
+                      to:
+                        description: When the newest archived commit was seen. Under constant writes it is updated every 30 s.
+                        nullable: true
+                        type: string
+                      unarchivedSince:
+                        description: Commits since this time may be missing from the archive. Absent while the archiver keeps up.
+                        format: date-time
+                        nullable: true
+                        type: string
+                    type: object
                   bytes:
                     description: The file's size in bytes.
                     format: int64
@@ -1604,6 +1888,33 @@ spec:
                     format: int64
                     nullable: true
                     type: integer
+                  verification:
+                    description: The last run of `spec.backup.verifySchedule`.
+                    nullable: true
+                    properties:
+                      completedAt:
+                        description: When the last one ended.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      job:
+                        description: The Job in progress.
+                        nullable: true
+                        type: string
+                      lastScheduled:
+                        description: The last scheduled time that was handled.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      message:
+                        description: What it verified, or why it failed.
+                        nullable: true
+                        type: string
+                      passed:
+                        description: Whether it passed.
+                        nullable: true
+                        type: boolean
+                    type: object
                   warning:
                     description: Its warnings, for example about files of another cluster with this name.
                     nullable: true
@@ -1958,7 +2269,7 @@ spec:
                     format: int32
                     type: integer
                   backup:
-                    description: The RaftBackup that the new cluster starts from, or with a slash, the key of a file in `spec.backup.to`. Absent if it starts from the most up-to-date member.
+                    description: The RaftBackup that the new cluster starts from, or with a slash, the key of a file in `spec.backup.to`, or `archive:` and a point of the archive. Absent if it starts from the most up-to-date member.
                     nullable: true
                     type: string
                   clusterID:

@@ -179,7 +179,8 @@ groups:
         expr: |
           (
             max by (namespace, name) (outrigger_operator_archive_lag_seconds) > 60
-            or max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason=~"ArchiverUnavailable|NoBaseBackup"})
+            or max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason="ArchiverUnavailable"})
+            or max by (namespace, name) (outrigger_operator_archive_lag_seconds unless outrigger_operator_archive_window_start_timestamp_seconds)
           )
           unless on (namespace, name) outrigger:hibernated
         for: 5m
@@ -191,6 +192,7 @@ groups:
       - alert: OutriggerBackupVerificationFailed
         expr: |
           max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason="VerificationFailed"})
+          unless on (namespace, name) outrigger:hibernated
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -223,7 +223,10 @@ tests:
     interval: 1m
     input_series:
       - {series: 'outrigger_operator_archive_lag_seconds{name="firing"}', values: 20+60x8}
-      - {series: 'outrigger_operator_condition_reason{name="firing-2", condition="BackedUp", reason="NoBaseBackup"}', values: 1+0x8}
+      - {series: 'outrigger_operator_archive_lag_seconds{name="firing-2"}', values: 0+0x8}
+      - {series: 'outrigger_operator_archive_window_start_timestamp_seconds{name="firing"}', values: 1+0x8}
+      - {series: 'outrigger_operator_archive_window_start_timestamp_seconds{name="healthy"}', values: 1+0x8}
+      - {series: 'outrigger_operator_archive_window_start_timestamp_seconds{name="brief"}', values: 1+0x8}
       - {series: 'outrigger_operator_archive_lag_seconds{name="healthy"}', values: 0+0x8}
       - {series: 'outrigger_operator_archive_lag_seconds{name="brief"}', values: 0+0x4 20+60x3}
       - {series: 'outrigger_operator_archive_lag_seconds{name="hibernated"}', values: 20+60x8}
@@ -239,6 +242,8 @@ tests:
       - {series: 'outrigger_operator_condition_reason{name="firing", condition="BackedUp", reason="VerificationFailed"}', values: 1+0x17}
       - {series: 'outrigger_operator_condition_reason{name="healthy", condition="BackedUp", reason="Archiving"}', values: 1+0x17}
       - {series: 'outrigger_operator_condition_reason{name="brief", condition="BackedUp", reason="VerificationFailed"}', values: _x5 1+0x12}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="BackedUp", reason="VerificationFailed"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
     promql_expr_test:
       - expr: count by (name) (ALERTS{alertname="OutriggerBackupVerificationFailed", alertstate="firing"})
         eval_time: 17m

@@ -175,6 +175,102 @@ spec:
                 description: 'Where the file is: spec.backup.to of the cluster, as it was.'
                 nullable: true
                 properties:
+                  azure:
+                    description: A container of Azure Blob Storage.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]{3,}$
+                        type: string
+                      allowPlaintext:
+                        default: false
+                        description: Whether to allow an endpoint without TLS.
+                        type: boolean
+                      caConfigMap:
+                        description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      container:
+                        description: The container. It must exist.
+                        maxLength: 63
+                        pattern: ^[a-z0-9][a-z0-9-]+[a-z0-9]$
+                        type: string
+                      credentialsSecret:
+                        description: 'The Secret with AZURE_STORAGE_ACCOUNT_KEY. Absent: the workload identity of serviceAccountName.'
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The account's URL. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 512
+                        nullable: true
+                        type: string
+                      prefix:
+                        description: The prefix of all object keys, such as `prod`.
+                        maxLength: 256
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a relative path, such as prod/clusters, without . or .. segments
+                          reason: FieldValueInvalid
+                          rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
+                    required:
+                    - account
+                    - container
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .endpoint
+                      message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
+                      reason: FieldValueInvalid
+                      rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || (self.allowPlaintext && self.endpoint.startsWith(''http://''))'
+                  gcs:
+                    description: A bucket of Google Cloud Storage.
+                    nullable: true
+                    properties:
+                      allowPlaintext:
+                        default: false
+                        description: Whether to allow an endpoint without TLS.
+                        type: boolean
+                      bucket:
+                        description: The bucket. It must exist.
+                        maxLength: 222
+                        pattern: ^[a-z0-9][a-z0-9._-]+[a-z0-9]$
+                        type: string
+                      caConfigMap:
+                        description: A ConfigMap whose `ca.crt` verifies the server's certificate, in addition to the default CAs.
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      credentialsSecret:
+                        description: 'The Secret with a service account''s JSON key in GOOGLE_SERVICE_ACCOUNT_KEY. Absent: the workload identity of serviceAccountName.'
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The server. Defaults to `https://storage.googleapis.com`.
+                        maxLength: 512
+                        nullable: true
+                        type: string
+                      prefix:
+                        description: The prefix of all object keys, such as `prod`.
+                        maxLength: 256
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a relative path, such as prod/clusters, without . or .. segments
+                          reason: FieldValueInvalid
+                          rule: self.matches('^[A-Za-z0-9._=-]+(/[A-Za-z0-9._=-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .endpoint
+                      message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
+                      reason: FieldValueInvalid
+                      rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || (self.allowPlaintext && self.endpoint.startsWith(''http://''))'
                   persistentVolumeClaim:
                     description: A PVC in this namespace.
                     nullable: true
@@ -256,9 +352,9 @@ spec:
                       rule: self.endpoint.startsWith('https://') || (self.allowPlaintext && self.endpoint.startsWith('http://'))
                 type: object
                 x-kubernetes-validations:
-                - message: must have one of s3 and persistentVolumeClaim
+                - message: must have one of s3, azure, gcs and persistentVolumeClaim
                   reason: FieldValueInvalid
-                  rule: has(self.s3) != has(self.persistentVolumeClaim)
+                  rule: '[has(self.s3), has(self.persistentVolumeClaim), has(self.azure), has(self.gcs)].exists_one(given, given)'
             type: object
         required:
         - spec

@@ -172,6 +172,20 @@ mod tests {
     }
 
     #[test]
+    fn a_recreated_base_backup_does_not_run() {
+        use crate::backup::{Admission, SCHEDULED_LABEL, admission, base_name};
+        let name = base_name(&crate::cluster::ids::ClusterName("a".to_owned()), at(100));
+        let created = |second| {
+            let metadata = json!({"name": name, "labels": {SCHEDULED_LABEL: "a"}, "creationTimestamp": Time(at(second))});
+            admission(
+                &serde_json::from_value(json!({"metadata": metadata, "spec": {"cluster": "a"}})).unwrap(),
+                None,
+            )
+        };
+        assert_eq!([101, 90_000].map(created), [Admission::Run, Admission::Past]);
+    }
+
+    #[test]
     fn a_gap_closes_the_window_and_starts_one_base_backup() {
         let gap = Archive { needs_base: true, gap_after: 100_000, ..Archive::default() };
         let summary = summarize(&healthy(), newest([&gap, &report(100, 3)].into_iter()), at(200));

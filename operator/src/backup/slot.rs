@@ -44,6 +44,9 @@ pub fn slot(backup: &RaftBackup) -> Option<Timestamp> {
 /// Decides whether a backup may run; `summary` is `status.backup` of its cluster.
 #[must_use]
 pub fn admission(backup: &RaftBackup, summary: Option<&BackupSummary>) -> Admission {
+    if is_recreated_base(backup) == Some(true) {
+        return Admission::Past;
+    }
     let Some(slot) = slot(backup) else { return Admission::Run };
     let Some(summary) = summary else { return Admission::Wait };
     match (&summary.last_scheduled_uid, &summary.last_scheduled) {
@@ -53,6 +56,20 @@ pub fn admission(backup: &RaftBackup, summary: Option<&BackupSummary>) -> Admiss
         (_, Some(last)) if slot > last.0 => Admission::Wait,
         (_, Some(_) | None) => Admission::Past,
     }
+}
+
+/// The name of an archive's base backup.
+#[must_use]
+pub fn base_name(cluster: &ClusterName, now: Timestamp) -> String {
+    format!("{cluster}-base-{:x}", now.as_second())
+}
+
+/// Whether it was created later than its name says, by more than the clocks can differ.
+fn is_recreated_base(backup: &RaftBackup) -> Option<bool> {
+    let name = backup.metadata.name.as_deref().filter(|_| is_scheduled(backup))?;
+    let named =
+        u32::from_str_radix(name.strip_prefix(&backup.spec.cluster)?.strip_prefix("-base-")?, 16).ok()?;
+    Some(backup.creation_timestamp()?.0.as_second() - i64::from(named) > 3600)
 }
 
 pub(super) fn name_for(cluster: &ClusterName, slot: Timestamp) -> String {

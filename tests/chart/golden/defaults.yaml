@@ -135,6 +135,10 @@ rules:
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [apps]
+    # The archiver of spec.backup.continuous.
+    resources: [deployments]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [apps]
     # Compared to find out whether a pod can be updated in place.
     resources: [controllerrevisions]
     verbs: [get]

@@ -351,6 +351,10 @@ rules:
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [apps]
+    # The archiver of spec.backup.continuous.
+    resources: [deployments]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [apps]
     # Compared to find out whether a pod can be updated in place.
     resources: [controllerrevisions]
     verbs: [get]
@@ -424,6 +428,10 @@ rules:
     # Deleted, without its pods, only to be recreated with other claim templates.
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [apps]
+    # The archiver of spec.backup.continuous.
+    resources: [deployments]
+    verbs: [get, create, patch, delete]
   - apiGroups: [apps]
     # Compared to find out whether a pod can be updated in place.
     resources: [controllerrevisions]
@@ -983,6 +991,30 @@ spec:
           annotations:
             summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: the latest backup failed, or two scheduled backups were missed"
             description: "For the cause, run: kubectl get raftbackups -o wide -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#backups
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#backups
+        - alert: OutriggerArchiveBehind
+          expr: |
+            (
+              max by (namespace, name) (outrigger_operator_archive_lag_seconds) > 60
+              or max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason=~"ArchiverUnavailable|NoBaseBackup"})
+            )
+            unless on (namespace, name) outrigger:hibernated
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: recent commits cannot be restored from the archive"
+            description: "For the cause and the recovery window, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#backups
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#backups
+        - alert: OutriggerBackupVerificationFailed
+          expr: |
+            max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason="VerificationFailed"})
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: a test restore of the backups failed"
+            description: "For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook: docs/reference/conditions.md#backups
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#backups
         - alert: OutriggerClientCertificate

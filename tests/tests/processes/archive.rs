@@ -18,7 +18,10 @@ const FETCH: &str = "backup fetch --latest=shop/orders out.db";
 
 async fn start(size: u8) -> Result<(TempDir, Cluster, Backups)> {
     let folder = tempfile::tempdir()?;
-    let cluster = Cluster::start(&binaries::outrigger()?, &folder.path().join("members"), size).await?;
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, &folder.path().join("members"), size).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
     let backups = Backups::of(&cluster, folder.path())?;
     Ok((folder, cluster, backups))
 }
@@ -48,6 +51,8 @@ async fn a_deleted_prefix_is_found_and_put_back_after_members_and_the_archiver_f
     backups
         .refuses("backup save --base --label=a --connect-retry=0s", "start `outrigger backup archive` first")
         .await?;
+    ensure!(backups.json("backup list").await? == json!([]), "a failed base left a backup");
+
     let mut archiver = backups.archiver()?;
     backups.base().await?;
     for place in 0..3 {
@@ -128,6 +133,11 @@ async fn encrypted_files_need_their_key_and_damage_names_the_last_reachable_poin
     ensure!(backups.json("backup verify").await?["checksums_only"] == true);
     ensure!(backups.json("backup verify --identity=key0").await?["checksums_only"] == false);
 
+    damage(&backup)?;
+    restores(&backups, "--identity=key0", 4).await?;
+    // The second flip undoes the first.
+    damage(&backup)?;
+
     for problem in ["damaged", "missing"] {
         if problem == "damaged" {
             damage(&segment)?
@@ -161,6 +171,7 @@ async fn a_released_wal_and_a_rolled_back_volume_are_gaps() -> Result<()> {
     ensure!(Command::new("cp").arg("-a").args([&data, &copy]).status()?.success());
     cluster.spawn(0)?;
     put(&cluster, "undone").await?;
+    backups.run("backup save --label=before-the-rollback").await?;
     caught_up(&cluster).await?;
     ensure!(archiver.terminate(STEP).await?.success());
 
@@ -168,7 +179,7 @@ async fn a_released_wal_and_a_rolled_back_volume_are_gaps() -> Result<()> {
     cluster.kill(0)?;
     fs::remove_dir_all(&data)?;
     fs::rename(&copy, &data)?;
-    cluster.extra_flags.extend(SMALL_WAL_FLAGS.map(str::to_owned));
+
     cluster.spawn(0)?;
     for key in ["a", "b"] {
         put(&cluster, key).await?;
@@ -176,11 +187,12 @@ async fn a_released_wal_and_a_rolled_back_volume_are_gaps() -> Result<()> {
     archiver = backups.archiver()?;
     let gap = reported(&cluster, |report| report.needs_base && report.gap_after_millis > 0).await?;
     backups.refuses(FETCH, "after a gap").await?;
+    backups.refuses("backup verify", "has no base").await?;
     backups.base().await?;
     ensure!(!backups.run("backup extract --prefix=").await?.contains("undone"));
 
     archiver.kill()?;
-    writes::pad_log(cluster.member(0)?.address, 90 << 20).await?;
+    writes::pad_log(cluster.member(0)?.address, 24 << 20).await?;
     writes::force_snapshot(&cluster).await?;
     let _archiver = backups.archiver()?;
     reported(&cluster, |report| report.needs_base && report.gap_after_millis > gap.gap_after_millis).await?;
@@ -190,6 +202,27 @@ async fn a_released_wal_and_a_rolled_back_volume_are_gaps() -> Result<()> {
     restores(&backups, "", 3).await?;
     ensure!(backups.json("backup list --archive").await?.as_array().unwrap().len() == 3);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_archiver_that_returns_late_makes_no_gap() -> Result<()> {
+    let (_folder, cluster, backups) = start(1).await?;
+    let mut late = backups.archiver()?;
+    backups.base().await?;
+    late.pause()?;
+    let other = backups.archiver()?;
+    for _ in 0..3 {
+        writes::pad_log(cluster.member(0)?.address, 8 << 20).await?;
+        put(&cluster, "a").await?;
+        caught_up(&cluster).await?;
+    }
+    writes::force_snapshot(&cluster).await?;
+    drop(other);
+    late.resume()?;
+    put(&cluster, "b").await?;
+    caught_up(&cluster).await?;
+    ensure!(late.log().contains("was released"), "{}", late.log());
+    restores(&backups, "", 2).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,14 +4,13 @@ use kube::Resource as _;
 use serde_json::{Value, json};
 
 use super::job::{self, JobBlueprint, WORK_PATH, addresses, encryption_flags};
+pub use super::labels::ARCHIVER_LABEL;
 use super::{Settings, job_metadata, job_store, labels};
 use crate::cluster::ids::{ClusterName, Ordinal};
 use crate::cluster::validate::Wanted;
 use crate::crd::RaftCluster;
 use crate::crd::backup::BackupSpec;
 
-/// On the archiver's pod: its cluster.
-pub const ARCHIVER_LABEL: &str = "outrigger.dev/archiver-of";
 /// Instead of Kubernetes' five minutes on a failed node. Two archivers at once do no harm.
 const TOLERATION_SECONDS: u32 = 10;
 
@@ -61,6 +60,7 @@ pub fn deployment(cluster: &RaftCluster, wanted: &Wanted, backup: &BackupSpec, s
     }
     let (mut of_pod, mut own) = (blueprint.labels(), blueprint.labels());
     of_pod.insert(ARCHIVER_LABEL.to_owned(), wanted.name.0.clone());
+    of_pod.extend(job_store::claim_label(&backup.to));
     own.extend(labels::all(&wanted.name));
     let mut annotations = job_metadata::annotations(&cluster.spec);
     // Its emptyDir would keep the node from being scaled down.

@@ -162,6 +162,12 @@ fn affinity(JobBlueprint { wanted, spec, store, .. }: JobBlueprint<'_>) -> Optio
     let term = json!({"labelSelector": {"matchLabels": {labels::JOB_LABEL: wanted.name.0}}, "topologyKey": "kubernetes.io/hostname"});
     let pods = shares_claim
         .then(|| ("podAffinity", json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]})));
+    // Another cluster's archiver may have it, as in a restore under a new name.
+    let pods = pods.or_else(|| {
+let (label, claim) = job_store::claim_label(store)?;
+let term = json!({"labelSelector": {"matchLabels": {label: claim}}, "topologyKey": "kubernetes.io/hostname"});
+Some(("podAffinity", json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}]})))
+});
     (nodes.is_some() || pods.is_some()).then(|| nodes.into_iter().chain(pods).collect())
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::labels::ARCHIVE_CLAIM_LABEL;
 use crate::crd::backup::BackupTarget;
 
 pub(super) const CA_PATH: &str = "/etc/outrigger/store-ca";
@@ -59,4 +60,10 @@ pub(super) fn credentials(store: &BackupTarget) -> Vec<Value> {
         json!({"name": name, "valueFrom": {"secretKeyRef": key}})
     };
     names.iter().map(variable).collect()
+}
+
+/// The label of an archiver that writes to this store, if it is a PVC. A label's value is shorter than a PVC's name may be.
+pub(super) fn claim_label(store: &BackupTarget) -> Option<(String, String)> {
+    let name: String = store.persistent_volume_claim.as_ref()?.claim_name.chars().take(63).collect();
+    Some((ARCHIVE_CLAIM_LABEL.to_owned(), name.trim_end_matches(['-', '.']).to_owned()))
 }

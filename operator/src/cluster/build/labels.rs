@@ -14,6 +14,10 @@ pub const LEARNER_LABEL: &str = "outrigger.dev/learner-of";
 const MEMBER_LABEL: &str = "outrigger.dev/member-of";
 /// On a Job and its pods: the cluster that they work for. They may reach its members' peer port, and are no members.
 pub const JOB_LABEL: &str = "outrigger.dev/job-of";
+/// On the archiver's pod: its cluster.
+pub const ARCHIVER_LABEL: &str = "outrigger.dev/archiver-of";
+/// On the archiver's pod: the PVC that it has mounted.
+pub(super) const ARCHIVE_CLAIM_LABEL: &str = "outrigger.dev/archive-claim";
 /// On a PVC: the operator's default scope when the cluster was created. A cluster without it is older than `spec.access`.
 pub const DEFAULT_ACCESS_LABEL: &str = "outrigger.dev/default-access";
 /// On a pod whose sidecar has no readiness probe, with the value `false`.

@@ -31,7 +31,8 @@ pub(super) async fn apply(
 ) -> Result<Option<String>, PassError> {
     let Subject { client, settings, live, wanted, report } = subject;
     let (uid, name, namespace) = (live.uid().unwrap_or_default(), name(&wanted.name), &wanted.namespace);
-    let mut applier = Applier::new(client, wanted, &uid, written, !wanted.paused);
+    // Like the backup Jobs, it follows the spec during a pause.
+    let mut applier = Applier::new(client, wanted, &uid, written, true);
     applier.one::<Deployment>(&deployment(live, wanted, backup, settings)).await?;
     let refusal = match applier.finish().obstacles.pop() {
         Some(Obstacle::NameConflict(object)) => {
@@ -44,7 +45,7 @@ pub(super) async fn apply(
     let Some(deployment) =
         api.get_opt(&name).await.doing(|| format!("reading Deployment {namespace}/{name}"))?
     else {
-        return Ok(refusal.or_else(|| Some("it is not created while spec.paused is true".to_owned())));
+        return Ok(refusal);
     };
     if let Some(problem) = certify(subject, &deployment).await?.or(refusal) {
         return Ok(Some(problem));

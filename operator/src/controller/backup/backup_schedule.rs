@@ -8,7 +8,7 @@ use outrigger_text::error_chain;
 
 use super::subject::Subject;
 use super::{archiver, verify_schedule};
-use crate::backup::{SCHEDULED_LABEL, archive, review};
+use crate::backup::{SCHEDULED_LABEL, archive, base_name, review};
 use crate::cluster::status::Context;
 use crate::cluster::validate::Wanted;
 use crate::controller::objects::apply::{MANAGER, Written};
@@ -49,12 +49,7 @@ async fn follow_all(
         subject.report.is_some() || status.backup.as_ref().is_some_and(|summary| summary.archive.is_some());
     if had_archiver && !archives {
         archiver::delete(subject, written).await?;
-        let summary = status.backup.get_or_insert_default();
-        summary.archive = summary
-            .archive
-            .take()
-            .filter(|_| is_continuous)
-            .map(|archive| ArchiveSummary { unarchived_since: None, ..archive });
+        status.backup.get_or_insert_default().archive.take_if(|_| !is_continuous);
     }
     let Some(spec) = spec else {
         status.backup = None;
@@ -105,8 +100,7 @@ async fn follow_archive(
     let cluster = summary.cluster_id.clone().unwrap_or_default();
     let base = archive::newest_base(backups.unwrap_or_default(), &cluster);
     if backups.is_some() && subject.report.is_some_and(|report| archive::is_base_due(report, base, now)) {
-        let (namespace, name) =
-            (&subject.wanted.namespace, format!("{}-base-{:x}", subject.wanted.name, now.as_second()));
+        let (namespace, name) = (&subject.wanted.namespace, base_name(&subject.wanted.name, now));
         let mut backup = scheduled(subject.wanted, &name);
         backup.labels_mut().insert(archive::BASE_LABEL.to_owned(), cluster);
         let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };

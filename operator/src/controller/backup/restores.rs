@@ -113,10 +113,7 @@ fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
     let is_in_store = key.is_some() || point.is_some();
     let from = live.spec.backup.as_ref().filter(|_| is_in_store).map(|store| {
         // The end is that of the replaced cluster. An earlier point may belong to one of its predecessors.
-        let replaced = recovery::active(live)
-            .map(|active| active.cluster_id.clone())
-            .or_else(|| Some(recovery::pending(live)?.cluster_id));
-        let latest = point.as_ref().map(|point| match replaced.filter(|_| point.is_end()) {
+        let latest = point.as_ref().map(|point| match replaced(live).filter(|_| point.is_end()) {
             Some(cluster) => format!("{}/{cluster}", home(live, &store.to)),
             None => home(live, &store.to),
         });
@@ -146,6 +143,20 @@ fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
             identity_secret: None,
         },
     }
+}
+
+/// The cluster ID that a requested or running recovery replaces.
+fn replaced(live: &RaftCluster) -> Option<String> {
+    recovery::active(live)
+        .map(|active| active.cluster_id.clone())
+        .or_else(|| Some(recovery::pending(live)?.cluster_id))
+}
+
+/// The variable that keeps a recovery out of the archives of drills, and of unrelated clusters that had this name.
+pub(super) fn lineage(live: &RaftCluster, stored: &Stored) -> Option<(&'static str, String)> {
+    let mut ids = vec![replaced(live).filter(|_| !stored.point.is_end())?];
+    ids.extend(recovery::stored(live).iter().flat_map(|stored| stored.retired_clusters.clone()));
+    Some(("OUTRIGGER_CLUSTER_IDS", ids.join(",")))
 }
 
 /// The file that a recovery from `backup` starts with, or why there is none.
@@ -314,7 +325,7 @@ fn arguments(wanted: &Wanted, name: &str, stored: &Stored, member: MemberId, add
 
 fn options(live: &RaftCluster, stored: &Stored) -> Vec<(&'static str, String)> {
     if !stored.is_optional {
-        return Vec::new();
+        return Vec::from_iter(lineage(live, stored));
     }
     let mut options = vec![("OUTRIGGER_ALLOW_NONE", "true".to_owned())];
     options.extend(own_folder(live, stored).map(|folder| ("OUTRIGGER_OWN_FOLDER", folder)));

@@ -134,6 +134,7 @@ fn options(live: &RaftCluster, stored: &Stored, quota_bytes: u64) -> Vec<(&'stat
     ];
     options.extend(stored.sha256.clone().map(|sha256| ("OUTRIGGER_SHA256", sha256)));
     options.extend(connect_retry(live));
+    options.extend(restores::lineage(live, stored));
     options
 }
 

@@ -38,6 +38,7 @@ pub(super) async fn follow(
     let since = summary.last_scheduled.as_ref().map_or(now.0, |time| time.0.min(now.0));
     summary.last_scheduled = Some(Time(since));
     if summary.job.is_none()
+        && !spec.suspend
         && backups.key.is_some()
         && let Some(due) = schedule.due(since, now.0)
     {

@@ -55,12 +55,6 @@ struct ByReason {
     reason: String,
 }
 
-const ARCHIVE_GAUGES: [(&str, &str); 3] = [
-    ("archive_window_start_timestamp_seconds", "The start of a RaftCluster's recovery window"),
-    ("archive_window_end_timestamp_seconds", "When a RaftCluster's newest archived commit was seen"),
-    ("archive_lag_seconds", "The age of the oldest commit that may be unarchived; 0 below 15 s"),
-];
-
 /// How a pass ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -85,8 +79,9 @@ pub(crate) struct Metrics {
     reasons: Family<ByReason, Gauge>,
     backup_seconds: Family<ByCluster, Gauge>,
     backup_bytes: Family<ByCluster, Gauge>,
-    /// In the order of [`ARCHIVE_GAUGES`].
-    archive: [Family<ByCluster, Gauge>; 3],
+    archive_start: Family<ByCluster, Gauge>,
+    archive_end: Family<ByCluster, Gauge>,
+    archive_lag: Family<ByCluster, Gauge>,
     leads: Gauge<u64, AtomicU64>,
 }
 
@@ -123,11 +118,22 @@ impl Default for Metrics {
             "The size of a RaftCluster's newest backup",
             backup_bytes.clone(),
         );
-        let archive = ARCHIVE_GAUGES.map(|(name, help)| {
-            let gauges = Family::default();
-            registry.register(name, help, gauges.clone());
-            gauges
-        });
+        let [archive_start, archive_end, archive_lag]: [Family<ByCluster, Gauge>; 3] = Default::default();
+        registry.register(
+            "archive_window_start_timestamp_seconds",
+            "The start of a RaftCluster's recovery window",
+            archive_start.clone(),
+        );
+        registry.register(
+            "archive_window_end_timestamp_seconds",
+            "When a RaftCluster's newest archived commit was seen",
+            archive_end.clone(),
+        );
+        registry.register(
+            "archive_lag_seconds",
+            "The age of the oldest commit that may be unarchived; 0 below 15 s",
+            archive_lag.clone(),
+        );
         registry.register("leading", "1 while this process holds the Lease", leads.clone());
         Self {
             registry,
@@ -139,7 +145,9 @@ impl Default for Metrics {
             reasons,
             backup_seconds,
             backup_bytes,
-            archive,
+            archive_start,
+            archive_end,
+            archive_lag,
             leads,
         }
     }
@@ -207,7 +215,7 @@ impl Metrics {
                 .map(|since| Timestamp::now().duration_since(since.0).as_secs());
             [seconds(&archive.from), seconds(&archive.to), lag.or(Some(0))]
         });
-        for (gauges, value) in self.archive.iter().zip(values.unwrap_or_default()) {
+        for (gauges, value) in self.archive().into_iter().zip(values.unwrap_or_default()) {
             if let Some(value) = value {
                 gauges.get_or_create(&labels).set(value);
             } else {
@@ -224,6 +232,10 @@ impl Metrics {
         self.backup_bytes.get_or_create(&labels).set(backup.bytes.unwrap_or_default());
     }
 
+    const fn archive(&self) -> [&Family<ByCluster, Gauge>; 3] {
+        [&self.archive_start, &self.archive_end, &self.archive_lag]
+    }
+
     pub(crate) fn leads(&self) {
         self.leads.set(1);
     }
@@ -235,7 +247,7 @@ impl Metrics {
         self.reasons.clear();
         self.backup_seconds.clear();
         self.backup_bytes.clear();
-        self.archive.iter().for_each(Family::clear);
+        self.archive().into_iter().for_each(Family::clear);
         self.leads.set(0);
     }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::{Found, Voter};
-use crate::crd::archive::RestorePoint;
+use crate::crd::archive::{ArchiveSummary, RestorePoint};
 use crate::crd::backup::BackupSummary;
 use crate::crd::recovery::file_key;
 use crate::plugin::recover_refusal::Refusal;
@@ -189,9 +189,10 @@ pub(in crate::plugin) fn from_backup(backup: &BackupSummary) -> String {
         let point = time
             .or(revision.map(|revision| format!("revision {revision}")))
             .unwrap_or_else(|| "its end".to_owned());
+        let state = archive_state(backup.archive.as_ref());
         let or_less = if allow_partial { ", or as far as it reaches" } else { "" };
         return format!(
-            "The new cluster starts from the archive up to {point}{or_less}. The replay is verified first."
+            "The new cluster starts from the archive up to {point}{or_less}. The replay is verified first.\n{state}"
         );
     }
     let source = match file_key(name) {
@@ -199,6 +200,18 @@ pub(in crate::plugin) fn from_backup(backup: &BackupSummary) -> String {
         None => format!("the backup {name} (revision {}{taken})", backup.revision.unwrap_or_default()),
     };
     format!("The new cluster starts from {source}. The whole file is verified first.")
+}
+
+fn archive_state(archive: Option<&ArchiveSummary>) -> String {
+    let Some(ArchiveSummary { to: Some(to), revision: Some(revision), unarchived_since, .. }) = archive
+    else {
+        return "WARNING: the status shows no recovery window, so the store's newest state may be old."
+            .to_owned();
+    };
+    let warning = unarchived_since
+        .as_ref()
+        .map(|since| format!(" WARNING: commits since {} may be missing from it.", since.0));
+    format!("The archive was last seen at revision {revision}, {to}.{}", warning.unwrap_or_default())
 }
 
 #[cfg(test)]

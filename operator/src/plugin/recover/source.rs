@@ -37,6 +37,8 @@ pub(super) async fn describe(
     };
     let summary = BackupSummary { name: Some(name.to_owned()), ..BackupSummary::default() };
     if RestorePoint::parse(name).is_some() {
+        let archive = cluster.status.as_ref().and_then(|status| status.backup.as_ref()?.archive.clone());
+        let summary = BackupSummary { archive, ..summary };
         return cluster
             .spec
             .backup

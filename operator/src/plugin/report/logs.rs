@@ -40,12 +40,17 @@ pub(super) async fn read(reader: &ClusterReader<'_>, objects: &Objects, how: &Re
             Origin::Operator => {
                 ("operator/logs", text.map(|text| without_other_namespaces(&text, reader.namespace)))
             }
-            Origin::Members | Origin::Jobs => ("logs", text),
+            Origin::Members | Origin::Jobs => ("logs", text.map(|text| without_audit(&text))),
         };
         let suffix = if log.is_previous { ".previous" } else { "" };
         Part::new(format!("{directory}/{}/{}{suffix}.log", log.pod.name_any(), log.container), text)
     });
     parts.buffer_unordered(CONCURRENT_READS).collect().await
+}
+
+/// The audit log names keys, which a report must not contain.
+fn without_audit(log: &str) -> String {
+    log.split_inclusive('\n').filter(|line| !line.contains(r#"{"audit":"#)).collect()
 }
 
 fn logs_of(pod: &Pod, origin: Origin, with_application: bool) -> Vec<Log<'_>> {
@@ -116,6 +121,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn audit_lines_are_left_out() {
+        assert_eq!(
+            without_audit("started\n12:00 {\"audit\":1,\"key\":\"k\"}\nstopped\n"),
+            "started\nstopped\n"
+        );
+    }
 
     #[test]
     fn application_logs_are_read_only_on_request_and_previous_ones_after_a_restart() {

@@ -161,13 +161,17 @@ impl Catalog {
         Ok(listing.finish())
     }
 
-    /// The chain that has a time or a revision, or else comes nearest to it.
+    /// The chain that has a time or a revision, or else comes nearest to it. Unless `clusters` is empty, only those cluster IDs count.
     ///
     /// # Errors
     /// [`Unreachable`].
-    pub fn chain_for(&self, target: Target) -> Result<&Chain, Unreachable> {
-        let usable =
-            self.chains.iter().rev().filter_map(|chain| Some((chain, *chain.bases_for(target).first()?)));
+    pub fn chain_for(&self, target: Target, clusters: &[String]) -> Result<&Chain, Unreachable> {
+        let chains = || {
+            self.chains
+                .iter()
+                .filter(|chain| clusters.is_empty() || clusters.iter().any(|id| chain.cluster.ends_with(id)))
+        };
+        let usable = chains().rev().filter_map(|chain| Some((chain, *chain.bases_for(target).first()?)));
         let (usable, bases): (Vec<&Chain>, Vec<&Base>) = usable.unzip();
         let mut covering = usable.iter().filter(|chain| match target {
             Target::Time(millis) => millis <= chain.end().millis,
@@ -175,7 +179,7 @@ impl Catalog {
             Target::Index(index) => index <= chain.end().index,
         });
         let Some(chain) = covering.next().or(usable.first()) else {
-            let first = self.chains.iter().find_map(|chain| chain.bases.first());
+            let first = chains().find_map(|chain| chain.bases.first());
             return Err(first.map_or(Unreachable::NoBase, |base| Unreachable::TooEarly(target, base.point)));
         };
         if let Some(other) = covering.find(|other| other.cluster != chain.cluster) {

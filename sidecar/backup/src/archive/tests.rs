@@ -63,7 +63,9 @@ fn a_point_selects_the_cluster_that_ran_then() {
     let mut files =
         vec![base("old", 1, 2), segment("old", 1, 0, 9), base("new", 2, 20), segment("new", 2, 20, 30)];
     let chosen = |files: &[Stored], millis| {
-        Catalog::from_iter(files.to_vec()).chain_for(Target::Time(millis)).map(|chain| chain.cluster.clone())
+        Catalog::from_iter(files.to_vec())
+            .chain_for(Target::Time(millis), &[])
+            .map(|chain| chain.cluster.clone())
     };
     assert_eq!(
         [5_000, 15_000, 25_000, 99_000].map(|millis| chosen(&files, millis).unwrap()),
@@ -76,6 +78,13 @@ fn a_point_selects_the_cluster_that_ran_then() {
         segment("drill", 3, 24, 50),
     ]);
     for millis in [25_000, 40_000] {
+        assert_eq!(
+            Catalog::from_iter(files.clone())
+                .chain_for(Target::Time(millis), &["new".to_owned()])
+                .unwrap()
+                .cluster,
+            "new"
+        );
         assert_eq!(chosen(&files, millis), Err(Unreachable::Ambiguous("new".to_owned(), "drill".to_owned())));
     }
 }

@@ -54,7 +54,7 @@ pub(in crate::cli) struct SourceArgs {
     pub(in crate::cli) identity: IdentityArgs,
 }
 
-#[derive(Clone, Copy, Debug, Default, Args)]
+#[derive(Debug, Default, Args)]
 pub(in crate::cli) struct PointArgs {
     /// Replay the archive up to this time, such as 2026-11-29T12:00:00Z
     #[arg(long, value_name = "TIME", value_parser = unix_millis, conflicts_with = "to_revision")]
@@ -65,11 +65,14 @@ pub(in crate::cli) struct PointArgs {
     /// If the archive does not reach the point, use the last reachable one and lose the writes after it
     #[arg(long)]
     pub(in crate::cli) allow_partial: bool,
+    /// Look for that time or revision only in the archives of these cluster IDs
+    #[arg(long, value_name = "HEX,…", env = "OUTRIGGER_CLUSTER_IDS", value_delimiter = ',')]
+    pub(in crate::cli) cluster_ids: Vec<String>,
 }
 
 impl PointArgs {
     /// `None` for the end.
-    pub(in crate::cli) fn target(self) -> Option<Target> {
+    pub(in crate::cli) fn target(&self) -> Option<Target> {
         self.to_time.map(Target::Time).or(self.to_revision.map(Target::Revision))
     }
 }

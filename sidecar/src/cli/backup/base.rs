@@ -65,7 +65,12 @@ impl Archive<'_> {
     ) -> Result<String, CliError> {
         // The chain must exist before the state is taken, or the entries in between would be missing.
         let newest = async || {
-            self.end(&self.bases().await?).await?.segment.ok_or_else(|| CliError::Incomplete(format!("the backup is stored, but no base, because {} has no archive: start `outrigger backup archive` first", self.folder)))
+            self.end(&self.bases().await?).await?.segment.ok_or_else(|| {
+                CliError::Incomplete(format!(
+                    "{} has no archive to take a base for: start `outrigger backup archive` first",
+                    self.folder
+                ))
+            })
         };
         let retry = connect_retry(&args.store, JOB_CONNECT_RETRY)?;
         let chain = retry.run(newest, |error| matches!(error, CliError::Incomplete(_))).await?.end.chain;

@@ -18,7 +18,10 @@ pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(
     let (files, folder) = Files::of(&args.source)?;
     let catalog = Catalog::read(&files.store, &folder).await?;
     let replayed = match args.point.target() {
-        Some(target) => Replayed::to(&files, chain_for(&catalog, &folder, target)?, target).await?,
+        Some(target) => {
+            Replayed::to(&files, chain_for(&catalog, &folder, target, &args.point.cluster_ids)?, target)
+                .await?
+        }
         None => archive_end(&files, &folder, &catalog).await?.0,
     };
     replayed.accept(args.point.allow_partial)?;

@@ -189,7 +189,7 @@ async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
         let beside = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let files = Files::new(store, &args.identity, beside.unwrap_or(Path::new(".")))?;
         let wanted = Wanted {
-            point: args.point,
+            point: &args.point,
             sha256: args.sha256.as_deref(),
             quota_bytes: args.quota_bytes,
             to: &args.file,

@@ -29,6 +29,7 @@ pub(super) struct Replayed {
     pub(super) point: Point,
     /// Why it stopped before its target.
     pub(super) shortfall: Option<String>,
+    base_millis: i64,
     _scratch: TempDir,
 }
 
@@ -53,9 +54,12 @@ impl Replayed {
     pub(super) async fn to_end(files: &Files, chains: &[&Chain]) -> Result<Option<Self>, CliError> {
         let Some(chain) = chains.iter().rfind(|chain| !chain.bases.is_empty()) else { return Ok(None) };
         let mut replayed = Self::to(files, chain, Target::Index(chain.end().index)).await?;
-        if let Some(later) =
-            chains.last().map(|later| later.end()).filter(|later| later.index != chain.end().index)
-        {
+        // A stray archiver may have started a chain that this one has overtaken.
+        let is_beyond = |later: &Point| {
+            later.index > chain.end().index
+                || (later.index < chain.end().index && later.millis > chain.end().millis)
+        };
+        if let Some(later) = chains.last().map(|later| later.end()).filter(is_beyond) {
             replayed
                 .shortfall
                 .get_or_insert(format!("the archive goes on to {later} after a gap, but has no base there"));
@@ -70,7 +74,13 @@ impl Replayed {
             SnapshotStore::new(RealFs::shared(), scratch.path(), ClusterId(0)).with_scratch().new_values();
         let replay =
             Replay::start(files.download(key).await?, values).map_err(|error| invalid(key, &error))?;
-        Ok(Self { replay, point: base.point, shortfall: None, _scratch: scratch })
+        Ok(Self {
+            replay,
+            point: base.point,
+            shortfall: None,
+            base_millis: base.point.millis,
+            _scratch: scratch,
+        })
     }
 
     pub(super) async fn advance(
@@ -186,7 +196,7 @@ impl Replayed {
         };
         let may_stop_inside = match target {
             Target::Time(millis) if batch.seen_millis > millis => {
-                let known = batch.in_sync_millis.max(self.point.millis);
+                let known = batch.in_sync_millis.max(self.base_millis);
                 self.shortfall = (millis - known > MAX_UNSEEN_MILLIS).then(|| format!(
 "the archiver was not following the cluster from {} to {}, so only a revision can select a commit in between", time_text(known), time_text(batch.seen_millis)));
                 return Ok(ControlFlow::Break(()));

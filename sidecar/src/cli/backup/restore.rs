@@ -7,9 +7,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use outrigger_backup::archive::{Catalog, Chain, Point, Target};
 use outrigger_backup::encryption::MAGIC;
+use outrigger_backup::name;
 use outrigger_backup::succession::cluster_folder;
 use outrigger_core::snapshot::SavedState;
-use outrigger_text::Progress;
+use outrigger_text::{Progress, error_chain};
 use ring::digest::Digest;
 
 use super::files::{Files, file_error, is_damage, sha256, unusable};
@@ -17,6 +18,7 @@ use super::replay::{Replayed, fall_short};
 use super::{hex, newest_backup, nothing_in};
 use crate::cli::args::archive::PointArgs;
 use crate::cli::error::CliError;
+use crate::cli::output::note;
 use crate::cli::snapshot::Draft;
 use crate::etcd_file::{self, Found, Origin};
 
@@ -26,7 +28,7 @@ const MAX_SKEW_MILLIS: i64 = 3_600_000;
 /// What the file must satisfy, and where it goes once it does.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted<'a> {
-    pub(super) point: PointArgs,
+    pub(super) point: &'a PointArgs,
     pub(super) sha256: Option<&'a str>,
     pub(super) quota_bytes: Option<u64>,
     pub(super) to: &'a Path,
@@ -64,7 +66,7 @@ impl Wanted<'_> {
         catalog: &Catalog,
     ) -> Result<Restored, CliError> {
         if let Some(target) = self.point.target() {
-            let chain = chain_for(catalog, folder, target)?;
+            let chain = chain_for(catalog, folder, target, &self.point.cluster_ids)?;
             return self.export(Replayed::to(files, chain, target).await?, chain);
         }
         let Some(key) = newest_backup(catalog)? else {
@@ -74,17 +76,33 @@ impl Wanted<'_> {
             let (replayed, chain) = archive_end(files, folder, catalog).await?;
             return self.export(replayed, chain);
         };
-        let backup = self.download(files, &key).await?;
+        let chains = chains_of(catalog, cluster_folder(&key));
+        let backup = match self.download(files, &key).await {
+            Err(error) if is_damage(&error) || matches!(error, CliError::Snapshot(_)) => {
+                let is_later = |replayed: &Replayed| Some(replayed.point.millis / 1000) >= name::taken(&key);
+                let Some((replayed, chain)) =
+                    Replayed::to_end(files, &chains).await?.filter(is_later).zip(chains.last())
+                else {
+                    return Err(error);
+                };
+                note(&format!("warning: {}", error_chain(&error)));
+                return self.export(replayed, chain);
+            }
+            backup => backup?,
+        };
         let Found { index, revision, taken, .. } = backup.restored.found;
         let millis = i64::try_from(taken.unwrap_or(0).saturating_mul(1000)).unwrap_or(0);
         let at = Point { chain: 0, index: index.unwrap_or(u64::MAX), revision, millis };
-        let chains = chains_of(catalog, cluster_folder(&key));
-        let is_newer = |end: Point| end.index > at.index && end.millis > at.millis - MAX_SKEW_MILLIS;
-        let Some(chain) = chains.last().filter(|chain| is_newer(chain.end())) else {
+
+        // A chain's number is the time of its start. After the volumes were rolled back, a later chain has lower indexes.
+        let is_forked = |end: Point| end.index < at.index && end.chain.cast_signed() > at.millis + 1000;
+        let is_newer =
+            |end: Point| is_forked(end) || (end.index > at.index && end.millis > at.millis - MAX_SKEW_MILLIS);
+        let Some(chain) = chains.iter().rfind(|chain| is_newer(chain.end())) else {
             return self.finish(backup);
         };
         let why = match Replayed::to_end(files, &chains).await {
-            Ok(Some(replayed)) if replayed.point.index > at.index => {
+            Ok(Some(replayed)) if replayed.point.index > at.index || is_forked(replayed.point) => {
                 drop(backup);
                 return self.export(replayed, chain);
             }
@@ -172,8 +190,9 @@ pub(super) fn chain_for<'a>(
     catalog: &'a Catalog,
     folder: &str,
     target: Target,
+    clusters: &[String],
 ) -> Result<&'a Chain, CliError> {
-    catalog.chain_for(target).map_err(|error| unusable(folder, error))
+    catalog.chain_for(target, clusters).map_err(|error| unusable(folder, error))
 }
 
 /// Replays the newest archive in a folder to its end.
@@ -182,7 +201,7 @@ pub(super) async fn archive_end<'a>(
     folder: &str,
     catalog: &'a Catalog,
 ) -> Result<(Replayed, &'a Chain), CliError> {
-    let chain = chain_for(catalog, folder, Target::Time(i64::MAX))?;
+    let chain = chain_for(catalog, folder, Target::Time(i64::MAX), &[])?;
     let replayed = Replayed::to_end(files, &chains_of(catalog, &chain.cluster)).await?;
     Ok((replayed.ok_or_else(|| nothing_in(folder))?, chain))
 }

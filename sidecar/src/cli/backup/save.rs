@@ -103,16 +103,14 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     warnings.extend(unrelated.or_else(|| copy_warning(&succession, &home, cluster_id)));
     let replaced =
         if args.prune_replaced_clusters && is_successor { succession.replaced() } else { Vec::new() };
-    if args.scheduled && (args.keep_last.is_some() || args.keep_days.is_some()) {
-        let last = usize::try_from(args.keep_last.unwrap_or(1)).unwrap_or(usize::MAX);
-        let keep = Keep { last, days: args.keep_days.unwrap_or(0), since: args.keep_since };
-        let folders: Vec<String> =
-            replaced.iter().chain([&cluster_id]).map(|id| home.folder(*id, true)).collect();
-        warnings.extend(tidy(&store, &folders, &key, keep).await);
-    }
     if args.base {
         let archive = base::Archive { store: &store, folder: home.cluster_folder(cluster_id) };
-        let key = archive.add_base(endpoints, &member, args, mark(is_confirmed)).await?;
+        let base = archive.add_base(endpoints, &member, args, mark(is_confirmed)).await;
+        if base.is_err() {
+            // The backups of repeated attempts would push out older ones.
+            drop(store.delete(&key).await);
+        }
+        let key = base?;
         let replaced: Vec<String> = replaced.iter().map(|id| home.cluster_folder(*id)).collect();
         if let Some(days) = args.window_days
             && let Err(error) = archive.prune(&key, days, &replaced).await
@@ -120,10 +118,22 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
             warnings.push(format!("old files of the archive stay: {}", error_chain(&error)));
         }
     }
+    if let Some(keep) = keep(args) {
+        let folders: Vec<String> =
+            replaced.iter().chain([&cluster_id]).map(|id| home.folder(*id, true)).collect();
+        warnings.extend(tidy(&store, &folders, &key, keep).await);
+    }
     let Found { revision, keys, bytes, .. } = found;
     let (sha256, taken, member) = (hex(&sha256), rfc3339(taken), member.status.name);
     let prunes_replaced_clusters = args.prune_replaced_clusters;
     Ok(Saved { key, revision, keys, bytes, sha256, taken, member, warnings, prunes_replaced_clusters })
+}
+
+/// `None` if all backups are kept.
+fn keep(args: &SaveArgs) -> Option<Keep> {
+    let last = usize::try_from(args.keep_last.unwrap_or(1)).unwrap_or(usize::MAX);
+    let keep = Keep { last, days: args.keep_days.unwrap_or(0), since: args.keep_since };
+    (args.scheduled && (args.keep_last.is_some() || args.keep_days.is_some())).then_some(keep)
 }
 
 /// Takes a snapshot of the best member that gives one, and decodes it.

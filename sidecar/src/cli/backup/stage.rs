@@ -88,7 +88,7 @@ async fn work(endpoints: &Endpoints, args: &StageArgs) -> Result<Outcome, CliErr
     let file = work_file(&args.work_dir, "staged.db")?;
     let files = Files::new(store, &args.identity, &args.work_dir)?;
     let wanted = Wanted {
-        point: args.point,
+        point: &args.point,
         sha256: args.sha256.as_deref(),
         quota_bytes: args.quota_bytes,
         to: &file.0,

@@ -42,7 +42,7 @@ async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
     let key = newest_backup(&catalog)?.ok_or_else(|| nothing_in(&folder))?;
     let scratch = files.scratch()?;
     let wanted = Wanted {
-        point: PointArgs::default(),
+        point: &PointArgs::default(),
         sha256: None,
         quota_bytes: None,
         to: &scratch.path().join("verified.db"),
@@ -53,7 +53,14 @@ async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
     };
     drop(scratch);
     let mut chains = chains_of(&catalog, cluster_folder(&key));
-    let has_no_base = chains.last().is_some_and(|chain| chain.bases.is_empty());
+    if let Some(chain) =
+        chains.iter().max_by_key(|chain| chain.end().millis).filter(|chain| chain.bases.is_empty())
+    {
+        return Err(unusable(
+            &chain.cluster,
+            "the newest part of its archive has no base: run `outrigger backup save --base`",
+        ));
+    }
     chains.retain(|chain| !chain.bases.is_empty());
     for chain in &chains {
         match replay(&files, chain).await {
@@ -74,7 +81,7 @@ async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
     if let Some((first, last)) = chains.first().and_then(|chain| chain.bases.first()).zip(chains.last()) {
         verified += &format!(", and the archive from {} to {}", first.point, last.end());
     }
-    if chains.len() > 1 || has_no_base {
+    if chains.len() > 1 {
         verified += "; the archive has a gap: see `outrigger backup list --archive`";
     }
     Ok(Verified { verified, checksums_only })

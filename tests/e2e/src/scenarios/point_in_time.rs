@@ -128,6 +128,7 @@ async fn faults(of_store: &Kubectl, orders: &Subject) -> Result<()> {
 /// Deletes the rows, and gets them back twice: without a rollback, and with one.
 async fn undo(world: &World, orders: &Subject, written: usize) -> Result<()> {
     let shop = &orders.kubectl;
+    etcdctl(shop, POD, &["put", "outside-the-prefix", "kept"]).await?;
     let (good, time) = (contents(shop, POD, &[]).await?, archived(orders).await?.to.context("no window")?);
     etcdctl(shop, POD, &["del", "--prefix", "rows/"]).await?;
     archived(orders).await?;

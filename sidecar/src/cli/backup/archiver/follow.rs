@@ -46,9 +46,11 @@ impl Archiver<'_> {
         let mut is_refused = false;
         for member in members::ask_all(&self.endpoints, &self.members).await? {
             let cluster = member.status.cluster_id;
-            if !self.progress.borrow().follows(cluster) {
+            // Before a gap too: another archiver may have uploaded what this one missed.
+            if skips_gap || !self.progress.borrow().follows(cluster) {
+                let refused = self.progress.borrow().cursor();
                 self.resume(cluster).await?;
-                skips_gap = false;
+                skips_gap &= refused == self.progress.borrow().cursor();
             }
             match self.read_from(&member, std::mem::take(&mut skips_gap)).await {
                 Ok(()) => {}

@@ -76,7 +76,7 @@ pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(),
     () = stop => {}
     Err(error) = archiver.follow() => return Err(error),
     Err(error) = archiver.seal_when_due() => return Err(error),
-    () = async { loop { archiver.upload_all().await; sleep(TICK).await; } } => {}
+    Err(error) = archiver.upload() => return Err(error),
     () = archiver.watch_bases() => {}
     _ = join_all(archiver.members.iter().map(|member| archiver.report_to(member))) => {}
     }
@@ -85,7 +85,7 @@ pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(),
         CliError::Incomplete(
             "the last commits are not uploaded; the next start reads them from a member".to_owned(),
         )
-    })
+    })?
 }
 
 impl Archiver<'_> {
@@ -117,8 +117,15 @@ impl Archiver<'_> {
         self.progress.borrow_mut().seal(write).map_err(file_error(self.work_dir, "written"))
     }
 
+    async fn upload(&self) -> Result<Infallible, CliError> {
+        loop {
+            self.upload_all().await?;
+            sleep(TICK).await;
+        }
+    }
+
     /// Uploads in log order, so that the store never has a hole.
-    async fn upload_all(&self) {
+    async fn upload_all(&self) -> Result<(), CliError> {
         let next = || {
             self.progress.borrow().next_upload().map(|sealed| {
                 (sealed.name.key(&self.home.cluster_folder(sealed.cluster)), sealed.file.to_path_buf())
@@ -131,12 +138,15 @@ impl Archiver<'_> {
                     self.progress.borrow_mut().uploaded();
                     self.set_problem(Part::Upload, None);
                 }
+                // The next start reads these entries again.
+                Err(error @ StoreError::Local { .. }) => return Err(error.into()),
                 Err(error) => {
                     self.set_problem(Part::Upload, Some(error_chain(&error)));
                     sleep(RETRY).await;
                 }
             }
         }
+        Ok(())
     }
 
     /// Lists the bases every minute, and more often just after one became due.

@@ -219,6 +219,8 @@ impl<F> Progress<F> {
         if bases.last().zip(current.head).is_some_and(|(base, head)| base.point.chain > head.end.chain) {
             current.is_resumed = false;
         }
+        // The store may have been emptied, and a base needs the first segment of its chain.
+        current.is_resumed &= !bases.is_empty() || current.bases.is_empty();
         current.bases = bases;
     }
 
@@ -328,6 +330,13 @@ mod tests {
         assert_eq!(progress.status(31_000).lag_millis, 30_000);
         progress.add(response(6, 1), 31_000, 31_000);
         assert!(progress.is_due(32_000));
+    }
+
+    #[test]
+    fn an_emptied_store_is_read_again() {
+        let mut progress = following();
+        progress.set_bases(7, Vec::new());
+        assert!(!progress.follows(7));
     }
 
     #[test]
