@@ -1,12 +1,14 @@
 //! Checks a document against the same schema and rules as an API server does, and writes the definition as YAML.
 //!
-//! The walk below covers what our own schema uses (types, required fields, enums, ranges, sizes, unknown fields); the rules
+//! The walk below covers what our own schema uses (types, required fields, enums, ranges, sizes, patterns, times, unknown fields); the rules
 //! are evaluated by kube's CEL. Pure: no API server, no file.
 
 use std::fmt;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use k8s_openapi::jiff::Timestamp;
 use kube::CustomResourceExt;
+use regex::Regex;
 use serde_json::Value;
 
 use super::{API_VERSION, KIND, RaftCluster, quantity};
@@ -212,7 +214,8 @@ fn walk(schema: &Value, value: &Value, path: &str, found: &mut Vec<Violation>) {
             }
         }
         Value::Number(number) => check_range(schema, number, path, found),
-        Value::Null | Value::Bool(_) | Value::String(_) => {}
+        Value::String(text) => check_text(schema, text, path, found),
+        Value::Null | Value::Bool(_) => {}
     }
 }
 
@@ -280,6 +283,23 @@ fn check_length(schema: &Value, value: &Value, path: &str, found: &mut Vec<Viola
         _ => return,
     };
     found.push(Violation::new(path, rule, Some(value)));
+}
+
+fn check_text(schema: &Value, text: &str, path: &str, found: &mut Vec<Violation>) {
+    let keyword = |name: &str| schema.get(name).and_then(Value::as_str);
+    if let Some(pattern) = keyword("pattern")
+        && Regex::new(pattern).is_ok_and(|pattern| !pattern.is_match(text))
+    {
+        // The value may be a private key in place of a public one.
+        found.push(Violation::new(path, format!("must match {pattern}"), None));
+    }
+    if keyword("format") == Some("date-time") && (text.contains(' ') || text.parse::<Timestamp>().is_err()) {
+        found.push(Violation::new(
+            path,
+            "must be a time with its zone, such as 2026-11-29T12:00:00Z",
+            Some(&text.into()),
+        ));
+    }
 }
 
 fn check_range(schema: &Value, number: &serde_json::Number, path: &str, found: &mut Vec<Violation>) {

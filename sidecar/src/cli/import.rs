@@ -63,7 +63,7 @@ impl Importer<'_> {
         let unreadable = |source| CliError::File { path: path.to_owned(), done: "read", source };
         let (mut expected, mut keys, mut group, mut bytes) = (None, 0, Vec::new(), 0);
         for document in serde_json::Deserializer::from_reader(open(path).map_err(unreadable)?).into_iter() {
-            let document: Value = document.map_err(|error| unreadable(error.into()))?;
+            let document: Value = document.map_err(|error| CliError::Usage(format!("cannot read {path:?} as JSON lines ({error}): use the output of `outrigger backup extract`")))?;
             if let Some(count) = document.get("keys").and_then(Value::as_u64) {
                 expected = Some(count.saturating_add(expected.unwrap_or(0)));
                 continue;

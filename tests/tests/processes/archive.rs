@@ -74,9 +74,10 @@ async fn a_deleted_prefix_is_found_and_put_back_after_members_and_the_archiver_f
     caught_up(&cluster).await?;
     let segments = backups.files("log")?;
 
-    let deletion = backups.json("backup log --prefix=orders/ --deletes --since=1h").await?;
+    let deletion = backups.json("backup log --prefix=orders/ --deletes --since=1d").await?;
     ensure!(deletion["count"] == 4 && deletion["revision"] == before + 1, "{deletion}");
     ensure!(backups.run("backup log --by-user=nobody -o json").await?.is_empty());
+    backups.refuses("backup fetch --to-revision=2 out.db", "with --latest").await?;
     restores(&backups, "", 1).await?;
     restores(&backups, &format!("--to-time={time}"), 4).await?;
     let mut etcdutl = Command::new(binaries::etcdutl()?);
@@ -106,6 +107,11 @@ async fn encrypted_files_need_their_key_and_damage_names_the_last_reachable_poin
     let _archiver = backups.archiver()?;
     put(&cluster, "first").await?;
     let backup = folder.path().join("store").join(backups.base().await?);
+    let mut forgetful = backups.clone();
+    forgetful.variables.remove("OUTRIGGER_ENCRYPT_TO");
+    let stored = backups.json("backup list").await?;
+    forgetful.refuses("backup save --base --label=b", "pass --encrypt-to").await?;
+    ensure!(backups.json("backup list").await? == stored, "a plaintext backup was stored");
     for key in ["a", "b", "c"] {
         put(&cluster, key).await?;
         caught_up(&cluster).await?;

@@ -251,6 +251,12 @@ fn a_backup_has_one_place_to_go_to_and_every_mistake_is_named() {
         (with(json!({"prefix": "a/../b"})), "spec.backup.to.s3.prefix", "a relative path"),
         (with(json!({"prefix": "/a"})), "spec.backup.to.s3.prefix", "a relative path"),
         (with(json!({"bucket": "A"})), "spec.backup.to.s3.bucket", "bucket's name"),
+        (
+            json!({"to": s3(), "encryption": {"recipients": ["age1…"]}}),
+            "spec.backup.encryption.recipients[0]",
+            "must match",
+        ),
+        (json!({"to": {"gcs": {"bucket": "gs://a"}}}), "spec.backup.to.gcs.bucket", "must match"),
         (json!({"to": s3(), "schedule": "hourly"}), "spec.backup.schedule", "five fields"),
         (json!({"to": s3(), "keep": {"last": 0}}), "spec.backup.keep.last", "from 1 to 10000"),
         (
@@ -263,6 +269,20 @@ fn a_backup_has_one_place_to_go_to_and_every_mistake_is_named() {
         let found = violations(&json!({ "backup": backup }));
         let named = found.iter().any(|found| found.starts_with(field) && found.contains(rule));
         assert!(named, "{backup}: {found:?}");
+    }
+}
+
+#[test]
+fn a_restore_time_needs_its_zone() {
+    for (time, errors) in
+        [("2026-11-29T12:04:00.5+01:00", 0), ("2026-11-29T12:04:00", 1), ("2026-11-29 12:04", 1)]
+    {
+        let from = json!({"s3": s3()["s3"], "latest": "shop/orders", "toTime": time});
+        assert_eq!(
+            violations(&json!({"bootstrap": {"restoreFrom": {"from": from}}})).len(),
+            errors,
+            "{time}"
+        );
     }
 }
 

@@ -32,7 +32,7 @@ impl fmt::Display for Target {
 pub enum Unreachable {
     /// There is no base.
     #[error(
-        "there is no archive with a base backup: check the folder, and that continuous backup (spec.backup.continuous) was on"
+        "there is no archive with a base backup: check the folder, and that continuous backup was on (spec.backup.continuous, or `backup archive` and `backup save --base`)"
     )]
     NoBase,
     /// All bases are later.

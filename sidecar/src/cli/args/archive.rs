@@ -1,6 +1,7 @@
 //! The arguments of the commands that write and read a log archive.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use outrigger_backup::archive::Target;
@@ -81,7 +82,7 @@ impl PointArgs {
 pub(in crate::cli) struct LogArgs {
     #[command(flatten)]
     pub(in crate::cli) source: SourceArgs,
-    /// Only changes from this time on, such as 2026-11-29T12:00:00Z, or in the last 30m or 2h
+    /// Only changes from this time on, such as 2026-11-29T12:00:00Z, or in the last 30m, 2h or 1d
     #[arg(long, value_name = "TIME|DURATION", value_parser = time_or_age)]
     pub(in crate::cli) since: Option<i64>,
     /// Only changes up to this time
@@ -131,7 +132,10 @@ fn unix_millis(text: &str) -> Result<i64, String> {
 }
 
 fn time_or_age(text: &str) -> Result<i64, String> {
-    let Ok(age) = crate::config::parse::duration(text) else {
+    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
+    let Some(age) =
+        days.map(|days| Duration::from_secs(86_400) * days).or(crate::config::parse::duration(text).ok())
+    else {
         return unix_millis(text).map_err(|fix| format!("{fix}, or a duration such as 30m"));
     };
     Ok(OffsetDateTime::now_utc().unix_timestamp().saturating_sub_unsigned(age.as_secs()).max(0) * 1000)

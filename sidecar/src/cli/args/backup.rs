@@ -135,7 +135,7 @@ pub(in crate::cli) struct FetchArgs {
     #[command(flatten)]
     pub(in crate::cli) store: StoreArgs,
     /// The backup's key, as `outrigger backup list` shows it
-    #[arg(long, value_name = "KEY", required_unless_present = "latest")]
+    #[arg(long, value_name = "KEY", required_unless_present_any = ["latest", "to_time", "to_revision"])]
     pub(in crate::cli) key: Option<String>,
     /// The newest state in this folder of the store, as PREFIX/NAMESPACE/CLUSTER: its last backup, or the end of its archive
     #[arg(long, value_name = "PREFIX", conflicts_with = "key")]

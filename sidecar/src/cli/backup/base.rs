@@ -1,9 +1,11 @@
 //! The archive of one cluster ID, for its writers: where it ends, a new base, and retention.
 
 use std::fs::File;
+use std::io::Write as _;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use outrigger_backup::archive::{Base, Point, Segment, base_folder, log_folder, oldest_needed};
+use outrigger_backup::encryption::MAGIC;
 use outrigger_backup::name::Mark;
 use outrigger_backup::{Store, StoreError, Stored};
 use outrigger_shell::archive::base;
@@ -53,6 +55,20 @@ impl Archive<'_> {
             }
         }
         Ok(end)
+    }
+
+    /// Fails if the newest segment is encrypted.
+    pub(super) async fn ensure_plaintext(&self) -> Result<(), CliError> {
+        let Some(newest) = self.end(&self.bases().await?).await?.segment else { return Ok(()) };
+        let mut stored = Vec::new();
+        self.store.read(&newest.key(&self.folder), |piece| stored.write_all(piece)).await?;
+        if stored.starts_with(MAGIC) {
+            return Err(CliError::Usage(format!(
+                "the archive in {} is encrypted: pass --encrypt-to. To turn encryption off, restart the archiver without it and write a key",
+                self.folder
+            )));
+        }
+        Ok(())
     }
 
     /// Stores a member's state as a base of the newest chain, and returns its key.

@@ -46,6 +46,6 @@ pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(
     });
     read.map_err(|error| unusable(&folder, error))?;
     written?;
-    note(&format!("keys extracted as of {point}: {count}"));
+    note(&format!("{count} keys with the prefix {:?} extracted as of {point}", args.prefix));
     Ok(())
 }

@@ -56,6 +56,9 @@ pub(super) async fn log(args: &LogArgs, output: &mut Output) -> Result<(), CliEr
             }
         }
     }
+    if let Some(newest) = catalog.chains.last() {
+        note(&format!("the archive ends with {}; a commit takes up to 10 s to appear", newest.end()));
+    }
     if problems.is_empty() {
         Ok(())
     } else {

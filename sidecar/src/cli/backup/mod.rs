@@ -133,6 +133,10 @@ async fn list(args: &ListArgs, output: &mut Output) -> Result<(), CliError> {
     let home = Home::new(prefix, &args.name)?;
     let catalog = Catalog::read(&store, home.path()).await?;
     if args.archive {
+        if catalog.chains.is_empty() {
+            note(&format!("{} has no archive", home.path()));
+        }
+
         return Ok(list_windows(&catalog, output)?);
     }
     let backups = newest_first(catalog.others);
@@ -156,6 +160,10 @@ async fn list(args: &ListArgs, output: &mut Output) -> Result<(), CliError> {
 fn list_windows(catalog: &Catalog, output: &mut Output) -> std::io::Result<()> {
     let (mut rows, mut documents) = (Vec::new(), Vec::new());
     for chain in catalog.chains.iter().rev() {
+        for (_, end) in chain.windows().iter().filter(|(_, end)| end.index < chain.archived()) {
+            note(&format!("warning: a segment is missing after {end}"));
+        }
+
         for (from, to) in chain.windows().into_iter().rev() {
             let (start, end, folder) = (time_text(from.millis), time_text(to.millis), &chain.cluster);
             documents.push(json!({ "from": start, "to": end, "from_revision": from.revision, "to_revision": to.revision, "folder": folder }));
@@ -197,12 +205,17 @@ async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
         let Restored { key, found, sha256 } = match &args.key {
             Some(key) => wanted.file(&files, key).await?,
             None => {
-                let folder = args.latest.as_deref().unwrap_or_default();
+                let folder = args.latest.as_deref().ok_or_else(|| {
+                    CliError::Usage(
+                        "name the folder of the archive with --latest PREFIX/NAMESPACE/CLUSTER".to_owned(),
+                    )
+                })?;
                 wanted.latest(&files, folder, &Catalog::read(&files.store, folder).await?).await?
             }
         };
-        let Found { keys, revision, bytes, .. } = found;
-        Ok(Fetched { file: &args.file, key, keys, revision, bytes, sha256: hex(&sha256) })
+        let Found { keys, revision, bytes, taken, .. } = found;
+        let taken = taken.map(|seconds| rfc3339(seconds.cast_signed()));
+        Ok(Fetched { file: &args.file, key, taken, keys, revision, bytes, sha256: hex(&sha256) })
     };
     let fetched = report.finish(work.await)?;
     match output.format() {
@@ -223,6 +236,7 @@ async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
 struct Fetched<'a> {
     file: &'a Path,
     key: String,
+    taken: Option<String>,
     keys: usize,
     revision: i64,
     bytes: u64,

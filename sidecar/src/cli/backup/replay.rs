@@ -262,9 +262,8 @@ async fn read(files: &Files, key: &str) -> Result<Segment, CliError> {
 
 fn invalid(key: &str, error: &ArchiveError) -> CliError {
     match error {
-        ArchiveError::Damaged(_) | ArchiveError::Missing(_) | ArchiveError::Unchained(_) => {
-            unusable(key, error)
-        }
+        ArchiveError::Missing(_) => unusable(key, "a segment before it is missing"),
+        ArchiveError::Damaged(_) | ArchiveError::Unchained(_) => unusable(key, error),
         // Another version or more disk space may get further, and the state may be wrong: `--allow-partial` does not cover these.
         ArchiveError::Format(_)
         | ArchiveError::Restore(_)

@@ -83,6 +83,11 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     let taken = now_millis() / 1000;
     let (member, found) = take(endpoints, &members?, args, &file.0).await?;
     let cluster_id = member.status.cluster_id;
+    let archive = base::Archive { store: &store, folder: home.cluster_folder(cluster_id) };
+    // The operator, which names a site, gives its Jobs and the archiver the same recipients.
+    if args.base && recipients.is_empty() && site.is_none() {
+        archive.ensure_plaintext().await?;
+    }
     let mut warnings = Vec::new();
     let mut files = Vec::new();
     let listed =
@@ -104,7 +109,6 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     let replaced =
         if args.prune_replaced_clusters && is_successor { succession.replaced() } else { Vec::new() };
     if args.base {
-        let archive = base::Archive { store: &store, folder: home.cluster_folder(cluster_id) };
         let base = archive.add_base(endpoints, &member, args, mark(is_confirmed)).await;
         if base.is_err() {
             // The backups of repeated attempts would push out older ones.

@@ -10,10 +10,10 @@ use outrigger_core::state_machine::StateMachine as _;
 use serde::Serialize;
 
 use super::files::{Files, unusable};
+use super::newest_backup;
 use super::replay::{READS_AT_ONCE, Replayed, spans};
 use super::report::Report;
 use super::restore::{Wanted, chains_of};
-use super::{newest_backup, nothing_in};
 use crate::cli::args::archive::{PointArgs, SourceArgs};
 use crate::cli::args::backup::VerifyArgs;
 use crate::cli::error::CliError;
@@ -39,7 +39,9 @@ pub(super) async fn verify(args: &VerifyArgs, output: &mut Output) -> Result<(),
 async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
     let (files, folder) = Files::of(args)?;
     let catalog = Catalog::read(&files.store, &folder).await?;
-    let key = newest_backup(&catalog)?.ok_or_else(|| nothing_in(&folder))?;
+    let key = newest_backup(&catalog)?.ok_or_else(|| {
+        unusable(&folder, "it has no backup: check the name, or run `outrigger backup save`")
+    })?;
     let scratch = files.scratch()?;
     let wanted = Wanted {
         point: &PointArgs::default(),

@@ -36,6 +36,7 @@ const TICK: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the last uploads may take: less than a pod's default grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -48,6 +49,7 @@ struct Archiver<'a> {
     recipients: Recipients,
     work_dir: &'a Path,
     progress: RefCell<Progress<tempfile::TempPath>>,
+    warned: RefCell<Instant>,
 }
 
 pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(), CliError> {
@@ -65,6 +67,7 @@ pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(),
         recipients: files::recipients(&args.encrypt)?,
         work_dir: &args.work_dir,
         progress: RefCell::new(Progress::new(now_millis())),
+        warned: RefCell::new(Instant::now()),
     };
     telemetry::init("info,object_store=off", LogFormat::Text)?;
     let stop = async {
@@ -186,12 +189,17 @@ impl Archiver<'_> {
     fn set_problem(&self, part: Part, problem: Option<String>) {
         let problems = &mut self.progress.borrow_mut().problems;
         match problem {
-            Some(problem) if problems.get(&part) != Some(&problem) => {
-                tracing::warn!(?part, problem, "retrying");
+            Some(problem) => {
+                // Each member has its own error, so a change of the text is no news.
+                let mut warned = self.warned.borrow_mut();
+                if !problems.contains_key(&part) || warned.elapsed() >= WARN_INTERVAL {
+                    tracing::warn!(?part, problem, "retrying");
+                    *warned = Instant::now();
+                }
                 problems.insert(part, problem);
             }
             None if problems.remove(&part).is_some() => tracing::info!(?part, "recovered"),
-            Some(_) | None => {}
+            None => {}
         }
     }
 }
