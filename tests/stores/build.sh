@@ -6,11 +6,12 @@ source tests/isolate.sh
 out=${OUTRIGGER_CACHE:-$PWD/.cache}/stores
 mkdir -p "$out"
 exec 9>"$out/.lock"
-flock 9
+flock 9CGO_ENABLED=0 go build -C tests/stores/gcs -trimpath -gcflags 'all=-N -l -dwarf=false' -o "$out/gcs" . >&2
+
 cp tests/stores/{azurite.js,package.json,package-lock.json} "$out"
 if ! cmp -s "$out/package-lock.json" "$out/.installed"; then
   (cd "$out" && npm ci --ignore-scripts --no-audit --no-fund) >&2
   cp "$out/package-lock.json" "$out/.installed"
 fi
-CGO_ENABLED=0 go build -C tests/stores/gcs -trimpath -gcflags 'all=-N -l -dwarf=false' -o "$out/gcs" . >&2
+
 echo "$out"

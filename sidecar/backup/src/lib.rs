@@ -4,6 +4,7 @@
 //! in a file is nothing that this crate knows.
 
 pub mod archive;
+mod archive_name;
 mod bucket;
 mod cloud;
 mod connection;

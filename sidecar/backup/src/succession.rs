@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::Stored;
-use crate::archive::Base;
+use crate::archive_name::Base;
 use crate::name::{self, Home, Mark};
 
 /// The cluster that is about to write a backup.

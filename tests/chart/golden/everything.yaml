@@ -997,7 +997,8 @@ spec:
           expr: |
             (
               max by (namespace, name) (outrigger_operator_archive_lag_seconds) > 60
-              or max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason=~"ArchiverUnavailable|NoBaseBackup"})
+              or max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason="ArchiverUnavailable"})
+              or max by (namespace, name) (outrigger_operator_archive_lag_seconds unless outrigger_operator_archive_window_start_timestamp_seconds)
             )
             unless on (namespace, name) outrigger:hibernated
           for: 5m
@@ -1010,6 +1011,7 @@ spec:
         - alert: OutriggerBackupVerificationFailed
           expr: |
             max by (namespace, name) (outrigger_operator_condition_reason{condition="BackedUp", reason="VerificationFailed"})
+            unless on (namespace, name) outrigger:hibernated
           for: 15m
           labels: {severity: warning}
           annotations:

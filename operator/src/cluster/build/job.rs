@@ -159,15 +159,17 @@ fn affinity(JobBlueprint { wanted, spec, store, .. }: JobBlueprint<'_>) -> Optio
         && spec.backup.as_ref().is_some_and(|backup| {
             backup.continuous.is_some() && backup.to.settings().name == store.settings().name
         });
-    let term = json!({"labelSelector": {"matchLabels": {labels::JOB_LABEL: wanted.name.0}}, "topologyKey": "kubernetes.io/hostname"});
+    let term =
+        |labels| json!({"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"});
+    let own = term(json!({labels::JOB_LABEL: wanted.name.0}));
     let pods = shares_claim
-        .then(|| ("podAffinity", json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]})));
+        .then(|| ("podAffinity", json!({"requiredDuringSchedulingIgnoredDuringExecution": [own]})));
     // Another cluster's archiver may have it, as in a restore under a new name.
     let pods = pods.or_else(|| {
-let (label, claim) = job_store::claim_label(store)?;
-let term = json!({"labelSelector": {"matchLabels": {label: claim}}, "topologyKey": "kubernetes.io/hostname"});
-Some(("podAffinity", json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}]})))
-});
+        let (label, claim) = job_store::claim_label(store)?;
+        let terms = json!([{"weight": 100, "podAffinityTerm": term(json!({label: claim}))}]);
+        Some(("podAffinity", json!({"preferredDuringSchedulingIgnoredDuringExecution": terms})))
+    });
     (nodes.is_some() || pods.is_some()).then(|| nodes.into_iter().chain(pods).collect())
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::names::{Base, Point, Segment, time_text};
+use crate::archive_name::{Base, Point, Segment, time_text};
 use crate::{Store, StoreError, Stored, succession};
 
 /// Where a replay stops.

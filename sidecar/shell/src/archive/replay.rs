@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use outrigger_core::applier::{Applier, ApplyKind, ApplyTask, Output};
+use outrigger_core::level::Level;
 use outrigger_core::log::{Entry, HardState, Recovered};
 use outrigger_core::mvcc::{Command, DeclareLoss, Event, KeySpace};
+use outrigger_core::node::NodeConfig;
 use outrigger_core::rebuild::{self, Rebuild};
 use outrigger_core::types::{ClusterId, Index, InstallEpoch, MemberId};
 use outrigger_core::values::Values;
@@ -40,14 +42,15 @@ impl Replay {
     ///
     /// # Errors
     /// When it is damaged, needs a newer version, or does not have the member's hash.
-    pub fn start(mut file: impl Read, values: Values) -> Result<Self, ArchiveError> {
+    pub fn start(mut file: impl Read, values: Values, understands: Level) -> Result<Self, ArchiveError> {
         let applier = base::read(&mut file, values)?;
         let header = applier.header();
         let cluster = header.cluster;
         // Every archived entry is committed.
         let hard_state = HardState { commit: Index(u64::MAX - 1), ..HardState::default() };
         let recovered = Recovered { hard_state, ..Recovered::default() };
-        let rebuild = Rebuild::new(offline::config(cluster, MemberId(0)), recovered, Some(header))?;
+        let config = NodeConfig { understands, ..offline::config(cluster, MemberId(0)) };
+        let rebuild = Rebuild::new(config, recovered, Some(header))?;
         Ok(Self { cluster, applier, rebuild, checksum: None, decisions: BTreeMap::new() })
     }
 

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use futures::StreamExt as _;
 use outrigger_backup::archive::{self, Base, Chain, Point, Target, time_text};
+use outrigger_core::level::Level;
 use outrigger_core::types::ClusterId;
 use outrigger_shell::archive::{ArchiveError, Batch, Change, Position, Replay, Segment};
 use outrigger_storage::fs::RealFs;
@@ -72,8 +73,8 @@ impl Replayed {
         std::fs::create_dir(snapshot_dir(scratch.path())).map_err(file_error(scratch.path(), "written"))?;
         let values =
             SnapshotStore::new(RealFs::shared(), scratch.path(), ClusterId(0)).with_scratch().new_values();
-        let replay =
-            Replay::start(files.download(key).await?, values).map_err(|error| invalid(key, &error))?;
+        let replay = Replay::start(files.download(key).await?, values, Level::UNDERSTOOD)
+            .map_err(|error| invalid(key, &error))?;
         Ok(Self {
             replay,
             point: base.point,
@@ -197,8 +198,10 @@ impl Replayed {
         let may_stop_inside = match target {
             Target::Time(millis) if batch.seen_millis > millis => {
                 let known = batch.in_sync_millis.max(self.base_millis);
-                self.shortfall = (millis - known > MAX_UNSEEN_MILLIS).then(|| format!(
-"the archiver was not following the cluster from {} to {}, so only a revision can select a commit in between", time_text(known), time_text(batch.seen_millis)));
+                let outage = format!("from {} to {}", time_text(known), time_text(batch.seen_millis));
+                let fix = "only a revision can select a commit in between";
+                self.shortfall = (millis - known > MAX_UNSEEN_MILLIS)
+                    .then(|| format!("the archiver was not following the cluster {outage}, so {fix}"));
                 return Ok(ControlFlow::Break(()));
             }
             Target::Time(_) => false,

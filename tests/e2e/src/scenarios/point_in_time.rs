@@ -220,8 +220,8 @@ async fn with_rows<T>(
 ) -> Result<(T, Vec<Instant>)> {
     let (service, mut times) = (orders.service().await?, Vec::new());
     let done = tokio::select! {
-    done = work => done?,
-    Err(error) = write_rows(service, table, &mut times) => return Err(error),
+        done = work => done?,
+        Err(error) = write_rows(service, table, &mut times) => return Err(error),
     };
     ensure!(times.len() > 20, "only {} rows were written", times.len());
     Ok((done, times))

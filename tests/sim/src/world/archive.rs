@@ -11,6 +11,7 @@ use outrigger_shell::archive::{ArchiveError, Batch, Link, Position, Replay, Tail
 use super::World;
 use super::observe::digest_with;
 use super::process::Running;
+use super::versions::NEWER;
 
 const RULE: &str = "an archive restores the state that the cluster had";
 const BATCH_BYTES: usize = 16 << 10;
@@ -51,7 +52,7 @@ impl Archive {
 
     /// Returns how many states were compared.
     fn check(&self, span: &Span) -> Result<u64, ArchiveError> {
-        let (mut replay, mut compared) = (Replay::start(span.base.as_slice(), Values::default())?, 0);
+        let (mut replay, mut compared) = (Replay::start(span.base.as_slice(), Values::default(), NEWER)?, 0);
         let mut deciding = self.spans.iter().filter(|span| span.has_decisions).flat_map(|span| &span.batches);
         deciding.try_for_each(|batch| replay.look_ahead(batch))?;
         for batch in &span.batches {

@@ -19,7 +19,7 @@ use crate::random::Random;
 /// The level of the older version in a run with two.
 const OLDER: Level = Level::FIRST;
 /// One above this build's level, so that an upgrade enables both the real commands and the test build's.
-const NEWER: Level = Level(Level::UNDERSTOOD.0 + 1);
+pub(super) const NEWER: Level = Level(Level::UNDERSTOOD.0 + 1);
 /// The level of every pod in a run with one version.
 const USUAL: Level = if cfg!(feature = "next-level") { NEWER } else { Level::UNDERSTOOD };
 

@@ -64,7 +64,10 @@ fn its_pods_are_no_members_and_run_where_members_may() {
         (&pod["imagePullSecrets"][0]["name"], &pod["tolerations"][0]["key"]),
         (&json!("pull"), &json!("gpu"))
     );
-    assert_eq!(pod["affinity"], json!({"nodeAffinity": {"a": 1}}));
+    let archiver = json!({"matchLabels": {"outrigger.dev/archive-claim": "files"}});
+    let term = json!({"labelSelector": archiver, "topologyKey": "kubernetes.io/hostname"});
+    let pods = json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}]});
+    assert_eq!(pod["affinity"], json!({"nodeAffinity": {"a": 1}, "podAffinity": pods}));
     assert_eq!(pod["containers"].as_array().unwrap().len(), 1, "the application stays out of it");
     let arguments = strings(&pod["containers"][0]["args"]);
     assert_eq!(arguments[..4], ["backup", "save", "--folder=/var/lib/outrigger/store", "--folder-path=prod"]);

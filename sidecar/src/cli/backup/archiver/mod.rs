@@ -76,12 +76,12 @@ pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(),
         sleep(3 * TICK).await;
     };
     tokio::select! {
-    () = stop => {}
-    Err(error) = archiver.follow() => return Err(error),
-    Err(error) = archiver.seal_when_due() => return Err(error),
-    Err(error) = archiver.upload() => return Err(error),
-    () = archiver.watch_bases() => {}
-    _ = join_all(archiver.members.iter().map(|member| archiver.report_to(member))) => {}
+        () = stop => {}
+        Err(error) = archiver.follow() => return Err(error),
+        Err(error) = archiver.seal_when_due() => return Err(error),
+        Err(error) = archiver.upload() => return Err(error),
+        () = archiver.watch_bases() => {}
+        _ = join_all(archiver.members.iter().map(|member| archiver.report_to(member))) => {}
     }
     archiver.seal()?;
     timeout(STOP_TIMEOUT, archiver.upload_all()).await.map_err(|_| {
