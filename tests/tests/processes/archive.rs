@@ -227,7 +227,9 @@ async fn an_archiver_that_returns_late_makes_no_gap() -> Result<()> {
     late.resume()?;
     put(&cluster, "b").await?;
     caught_up(&cluster).await?;
-    ensure!(late.log().contains("was released"), "{}", late.log());
+    // Both write to one log. Each read the store at its start, and the late one again when the member refused it.
+    let log = late.log();
+    ensure!(log.matches("archiving folder=").count() >= 3 && !log.contains("has a gap"), "{log}");
     restores(&backups, "", 2).await
 }
 
