@@ -197,6 +197,9 @@ pub enum Invalid {
     /// The time zone of the schedule is unknown.
     #[error(transparent)]
     TimeZone(ScheduleError),
+    /// `verifySchedule` or its time zone is invalid.
+    #[error(transparent)]
+    VerifySchedule(ScheduleError),
     /// A container or volume of the user's has a name that is reserved for the sidecar.
     #[error("{field}: names that begin with outrigger- are the sidecar's (found {found:?}); choose another")]
     ReservedName {
@@ -276,6 +279,8 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
     let history = history(consensus, &mut wrong);
     wrong.extend(cluster.metadata.name.is_none().then_some(Invalid::NoName));
     wrong.extend(schedule(cluster).into_iter().chain(env::errors(&spec.sidecar.env)));
+    let verification = spec.backup.as_ref().and_then(Schedule::of_verification);
+    wrong.extend(verification.and_then(Result::err).map(Invalid::VerifySchedule));
     let quota_bytes = size("spec.consensus.quota", (&consensus.quota, &usual.quota), &mut wrong);
     let application_bytes = spec.application.as_ref().map(|spec| application::limit_bytes(spec, &mut wrong));
     let (replicas, learners) = (replicas(cluster, &mut wrong), learners(cluster, &mut wrong));

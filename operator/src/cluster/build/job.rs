@@ -76,6 +76,17 @@ impl JobBlueprint<'_> {
         self.arguments.get(1).map_or("", String::as_str)
     }
 
+    /// A verification replays the whole window, which takes less time than the cluster took to write it.
+    fn deadline_seconds(&self) -> u64 {
+        let continuous = self.spec.backup.as_ref().and_then(|backup| backup.continuous.as_ref());
+        let replayed_days = continuous
+            .filter(|_| self.verb() == "verify")
+            .map_or(0, |archive| archive.window_days.unsigned_abs());
+        DEADLINE_SECONDS
+            + self.wanted.quota_bytes / SLOW_BYTES_A_SECOND
+            + u64::from(replayed_days) * 24 * 3600
+    }
+
     fn identity(&self) -> Option<&str> {
         let default = || self.spec.backup.as_ref()?.encryption.as_ref()?.identity_secret.as_deref();
         self.identity.or_else(default).filter(|_| self.is_read_only)
@@ -115,7 +126,7 @@ pub fn job(blueprint: JobBlueprint<'_>) -> Value {
         },
         "spec": {
             "backoffLimit": if blueprint.is_fetch() { 0 } else { TRIED_AGAIN },
-            "activeDeadlineSeconds": DEADLINE_SECONDS + wanted.quota_bytes / SLOW_BYTES_A_SECOND,
+            "activeDeadlineSeconds": blueprint.deadline_seconds(),
             "ttlSecondsAfterFinished": KEPT_SECONDS,
             "template": {"metadata": {"labels": labels, "annotations": annotations}, "spec": pod(blueprint)},
         },

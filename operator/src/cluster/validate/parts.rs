@@ -9,6 +9,8 @@ use super::Invalid;
 pub enum Part {
     /// Scheduled backups.
     Backups,
+    /// Scheduled test restores.
+    Verification,
     /// Automatic replacement of volumes.
     Repair,
     /// Changes of the StatefulSet's pod template.
@@ -22,6 +24,7 @@ impl Invalid {
         match self {
             Self::NoName | Self::Replicas { .. } | Self::Learners { .. } => Part::Everything,
             Self::Schedule { .. } | Self::TimeZone(_) => Part::Backups,
+            Self::VerifySchedule(_) => Part::Verification,
             Self::Duration { field, .. } | Self::Quantity { field, .. } => match field.split('.').nth(1) {
                 Some("backup") => Part::Backups,
                 Some("repair") => Part::Repair,
@@ -50,6 +53,7 @@ pub fn describe(errors: &[Invalid], is_stopped: bool) -> String {
         if is_stopped { [Part::Everything].into() } else { errors.iter().map(Invalid::part).collect() };
     let consequences = parts.into_iter().map(|part| match part {
         Part::Backups => "scheduled backups are stopped",
+        Part::Verification => "backups are not verified",
         Part::Repair => "volumes are not replaced automatically",
         Part::PodTemplate => "pods keep the last valid template",
         Part::Everything => "nothing is changed until the spec is fixed",
@@ -74,6 +78,14 @@ mod tests {
         for (spec, part) in [
             (json!({"backup": {"to": to, "schedule": "0 24 * * *"}}), Part::Backups),
             (json!({"backup": {"to": to, "schedule": "@daily", "timeZone": "Mars/Base"}}), Part::Backups),
+            (
+                json!({"backup": {"to": to, "schedule": "@daily", "verifySchedule": "weekly"}}),
+                Part::Verification,
+            ),
+            (
+                json!({"backup": {"to": to, "verifySchedule": "@daily", "timeZone": "Mars/Base"}}),
+                Part::Verification,
+            ),
             (json!({"repair": {"unhealthyAfter": "soon"}}), Part::Repair),
             (json!({"consensus": {"electionTimeout": "soon"}}), Part::PodTemplate),
             (json!({"consensus": {"quota": "lots"}}), Part::PodTemplate),

@@ -36,7 +36,7 @@ pub(super) struct Object {
     pub(super) source: String,
     pub(super) value: Value,
     /// `None` if only the kubeconfig would decide.
-    namespace: Option<String>,
+    pub(super) namespace: Option<String>,
 }
 
 impl Object {

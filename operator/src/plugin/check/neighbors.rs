@@ -105,6 +105,9 @@ fn generated(blueprint: Blueprint<'_>, children: &Children) -> Vec<(&'static str
             [build::client_issuer_name(name), build::client_certs_name(name)].map(|name| ("Secret", name)),
         );
     }
+    if blueprint.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some()) {
+        objects.extend(["Deployment", "Secret"].map(|kind| (kind, build::archiver::name(name))));
+    }
     if blueprint.wanted.learners > 0 {
         let learners = build::learner_children(Blueprint { pods: blueprint.wanted.learners, ..blueprint });
         objects.push(("StatefulSet", name.learners().0));
@@ -113,4 +116,29 @@ fn generated(blueprint: Blueprint<'_>, children: &Children) -> Vec<(&'static str
         objects.extend(learners.policy.iter().map(|policy| ("NetworkPolicy", policy.name_any())));
     }
     objects
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::validate::validate;
+    use crate::crd::RaftCluster;
+
+    #[test]
+    fn the_archivers_names_are_taken_only_with_continuous_backup() {
+        let to = json!({"persistentVolumeClaim": {"claimName": "files"}});
+        let others = ["Deployment", "Secret"].map(|kind| Object {
+            source: "app.yaml".into(),
+            namespace: None,
+            value: json!({"kind": kind, "metadata": {"name": "orders-archiver"}}),
+        });
+        for (continuous, conflicts) in [(Value::Null, 0), (json!({}), 2)] {
+            let spec = json!({"backup": {"to": to, "continuous": continuous}});
+            let cluster = RaftCluster::new("orders", serde_json::from_value(spec).unwrap());
+            let found = problems(&cluster.spec, &validate(&cluster).unwrap(), &others.each_ref());
+            assert_eq!(found.len(), conflicts, "{found:?}");
+        }
+    }
 }

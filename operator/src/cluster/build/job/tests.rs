@@ -142,3 +142,16 @@ fn a_verification_is_not_retried_and_has_only_the_flags_of_released_images() {
     assert_eq!(arguments, ["backup", "fetch", "--folder=/var/lib/outrigger/store"]);
     assert_eq!(job["spec"]["backoffLimit"], 0);
 }
+
+#[test]
+fn a_verification_has_time_to_replay_the_whole_window() {
+    let to = json!({"persistentVolumeClaim": {"claimName": "files"}});
+    let deadline = |verb, continuous: Value| {
+        let job = running(verb, json!({"backup": {"to": to, "continuous": continuous}}), true);
+        job["spec"]["activeDeadlineSeconds"].as_u64().unwrap()
+    };
+    let usual = deadline("save", Value::Null);
+    assert_eq!(deadline("verify", Value::Null), usual);
+    assert_eq!(deadline("save", json!({})), usual);
+    assert_eq!(deadline("verify", json!({"windowDays": 2})), usual + 172_800);
+}
