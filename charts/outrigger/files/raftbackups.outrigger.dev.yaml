@@ -276,7 +276,7 @@ spec:
                     nullable: true
                     properties:
                       claimName:
-                        description: The PersistentVolumeClaim. The pods that make backups mount it, wherever they run.
+                        description: The PersistentVolumeClaim. The backup Jobs and the archiver mount it.
                         maxLength: 253
                         type: string
                       path:

@@ -307,7 +307,7 @@ spec:
                     type: string
                   suspend:
                     default: false
-                    description: While true, the schedule makes no backups.
+                    description: While true, no scheduled backup or verification starts. Continuous backup continues.
                     type: boolean
                   timeZone:
                     description: The time zone of the schedule, such as `Europe/Berlin`. Defaults to UTC.
@@ -418,7 +418,7 @@ spec:
                         nullable: true
                         properties:
                           claimName:
-                            description: The PersistentVolumeClaim. The pods that make backups mount it, wherever they run.
+                            description: The PersistentVolumeClaim. The backup Jobs and the archiver mount it.
                             maxLength: 253
                             type: string
                           path:
@@ -635,7 +635,7 @@ spec:
                             nullable: true
                             properties:
                               claimName:
-                                description: The PersistentVolumeClaim. The pods that make backups mount it, wherever they run.
+                                description: The PersistentVolumeClaim. The backup Jobs and the archiver mount it.
                                 maxLength: 253
                                 type: string
                               path:

@@ -35,7 +35,7 @@ pub struct BackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub time_zone: Option<String>,
-    /// While true, the schedule makes no backups.
+    /// While true, no scheduled backup or verification starts. Continuous backup continues.
     #[serde(default)]
     pub suspend: bool,
     /// Retention of scheduled backups.

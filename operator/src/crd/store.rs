@@ -81,7 +81,7 @@ pub struct S3Target {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimTarget {
-    /// The PersistentVolumeClaim. The pods that make backups mount it, wherever they run.
+    /// The PersistentVolumeClaim. The backup Jobs and the archiver mount it.
     #[schemars(length(max = 253))]
     pub claim_name: String,
     /// A directory on the volume.

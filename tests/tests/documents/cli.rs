@@ -56,6 +56,9 @@ fn row(arg: &Arg) -> [String; 2] {
             help += &format!(" [default: {}]", default.display());
         }
     }
+    for alias in arg.get_visible_aliases().unwrap_or_default() {
+        help += &format!(" [alias: --{alias}]");
+    }
     if let Some(variable) = arg.get_env() {
         help += &format!(" [env: {}]", variable.display());
     }
