@@ -272,3 +272,23 @@ async fn a_time_inside_an_outage_is_refused_and_retention_keeps_the_window() -> 
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_point_beyond_an_earlier_clusters_archive_names_the_newer_one() -> Result<()> {
+    let (folder, earlier, backups) = start(1).await?;
+    let archiver = backups.archiver()?;
+    backups.base().await?;
+    put(&earlier, "a").await?;
+    caught_up(&earlier).await?;
+    let between = time_text(reported(&earlier, |_| true).await?.window_end_millis + 1);
+    drop((archiver, earlier));
+
+    let (_volumes, newer, _) = start(1).await?;
+    let backups = Backups::of(&newer, folder.path())?;
+    let _archiver = backups.archiver()?;
+    backups.run("backup save --base --label=a").await?;
+    for command in [FETCH, "backup extract --prefix=a"] {
+        backups.refuses(&format!("{command} --to-time={between}"), "an earlier cluster ID").await?;
+    }
+    restores(&backups, &format!("--to-time={between} --allow-partial"), 1).await
+}

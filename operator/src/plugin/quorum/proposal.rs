@@ -203,7 +203,7 @@ pub(in crate::plugin) fn from_backup(backup: &BackupSummary) -> String {
 }
 
 fn archive_state(archive: Option<&ArchiveSummary>) -> String {
-    let Some(ArchiveSummary { to: Some(to), revision: Some(revision), unarchived_since, .. }) = archive
+    let Some(ArchiveSummary { from, to: Some(to), revision: Some(revision), unarchived_since, .. }) = archive
     else {
         return "WARNING: the status shows no recovery window, so the store's newest state may be old."
             .to_owned();
@@ -211,7 +211,11 @@ fn archive_state(archive: Option<&ArchiveSummary>) -> String {
     let warning = unarchived_since
         .as_ref()
         .map(|since| format!(" WARNING: commits since {} may be missing from it.", since.0));
-    format!("The archive was last seen at revision {revision}, {to}.{}", warning.unwrap_or_default())
+    format!(
+        "The current cluster ID's archive starts at {} and was last seen at revision {revision}, {to}.{}",
+        from.as_deref().unwrap_or("an unknown time"),
+        warning.unwrap_or_default()
+    )
 }
 
 #[cfg(test)]

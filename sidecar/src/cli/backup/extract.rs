@@ -7,8 +7,7 @@ use outrigger_core::mvcc::{KeyRange, KeyValue, Range};
 use serde_json::{Map, json};
 
 use super::files::{Files, unusable};
-use super::replay::Replayed;
-use super::restore::{archive_end, chain_for};
+use super::restore::{archive_end, archive_point};
 use crate::cli::args::archive::ExtractArgs;
 use crate::cli::error::CliError;
 use crate::cli::kv::{lease_hex, prefix_end};
@@ -18,10 +17,7 @@ pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(
     let (files, folder) = Files::of(&args.source)?;
     let catalog = Catalog::read(&files.store, &folder).await?;
     let replayed = match args.point.target() {
-        Some(target) => {
-            Replayed::to(&files, chain_for(&catalog, &folder, target, &args.point.cluster_ids)?, target)
-                .await?
-        }
+        Some(target) => archive_point(&files, &folder, &catalog, target, &args.point.cluster_ids).await?.0,
         None => archive_end(&files, &folder, &catalog).await?.0,
     };
     replayed.accept(args.point.allow_partial)?;
@@ -46,6 +42,7 @@ pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(
     });
     read.map_err(|error| unusable(&folder, error))?;
     written?;
-    note(&format!("{count} keys with the prefix {:?} extracted as of {point}", args.prefix));
+    let keys = if count == 1 { "key" } else { "keys" };
+    note(&format!("{count} {keys} with the prefix {:?} extracted as of {point}", args.prefix));
     Ok(())
 }

@@ -66,8 +66,9 @@ impl Wanted<'_> {
         catalog: &Catalog,
     ) -> Result<Restored, CliError> {
         if let Some(target) = self.point.target() {
-            let chain = chain_for(catalog, folder, target, &self.point.cluster_ids)?;
-            return self.export(Replayed::to(files, chain, target).await?, chain);
+            let (replayed, chain) =
+                archive_point(files, folder, catalog, target, &self.point.cluster_ids).await?;
+            return self.export(replayed, chain);
         }
         let Some(key) = newest_backup(catalog)? else {
             if catalog.chains.is_empty() {
@@ -186,13 +187,37 @@ pub(super) fn chains_of<'a>(catalog: &'a Catalog, cluster: &str) -> Vec<&'a Chai
     catalog.chains.iter().filter(|chain| chain.cluster == cluster).collect()
 }
 
-pub(super) fn chain_for<'a>(
+fn chain_for<'a>(
     catalog: &'a Catalog,
     folder: &str,
     target: Target,
     clusters: &[String],
 ) -> Result<&'a Chain, CliError> {
     catalog.chain_for(target, clusters).map_err(|error| unusable(folder, error))
+}
+
+/// Replays the archive that has the target, among those of `clusters` if any are given.
+pub(super) async fn archive_point<'a>(
+    files: &Files,
+    folder: &str,
+    catalog: &'a Catalog,
+    target: Target,
+    clusters: &[String],
+) -> Result<(Replayed, &'a Chain), CliError> {
+    let chain = chain_for(catalog, folder, target, clusters)?;
+    let mut replayed = Replayed::to(files, chain, target).await?;
+    // Revisions jump at a restore, so a mistyped one selects the history that the restore discarded.
+    if let Some(why) = &mut replayed.shortfall
+        && let Some(newest) = catalog.chains.last().filter(|newest| newest.cluster != chain.cluster)
+    {
+        *why = format!(
+            "{target} selects {}, an earlier cluster ID than {}, which has reached {}. For the earlier one, {why}",
+            chain.cluster,
+            newest.cluster,
+            newest.end()
+        );
+    }
+    Ok((replayed, chain))
 }
 
 /// Replays the newest archive in a folder to its end.
