@@ -4,7 +4,7 @@ use outrigger_text::table;
 
 use super::view::{BackupView, DataView, MemberView, View};
 use crate::crd::Phase;
-use crate::crd::archive::ArchiveSummary;
+use crate::crd::archive::{ArchiveSummary, VerificationSummary};
 use crate::output::{add_column, age, line_of, role};
 
 /// Everything on one screen.
@@ -40,6 +40,13 @@ pub(super) fn render(view: &View) -> String {
     {
         line_of(&mut text, "Archive", &format!("from {from} to {to} (revision {revision})"));
     }
+    // A failure is among the conditions.
+    if let Some(VerificationSummary {
+        passed: Some(true), completed_at: Some(at), message: Some(what), ..
+    }) = &view.verification
+    {
+        line_of(&mut text, "Verified", &format!("{}: {}", at.0, one_line(what)));
+    }
     if let Some(higher) = &view.higher_level {
         line_of(&mut text, "Level", &higher.to_string());
     }
@@ -67,6 +74,7 @@ fn newest_backup(backup: &BackupView) -> String {
     let BackupView { name, seconds_ago, revisions_since } = backup;
     let since = match revisions_since {
         Some(0) => ", and no key was written since".to_owned(),
+        Some(1) => ", 1 revision ago".to_owned(),
         Some(revisions) => format!(", {revisions} revisions ago"),
         None => String::new(),
     };

@@ -58,6 +58,9 @@ pub(super) struct View {
     /// The recovery window of continuous backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) archive: Option<crate::crd::archive::ArchiveSummary>,
+    /// The last scheduled verification.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) verification: Option<crate::crd::archive::VerificationSummary>,
     /// How much there is, by the leader's own status.
     pub(super) data: Option<DataView>,
     pub(super) members: Vec<MemberView>,
@@ -211,6 +214,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         application_version: status.application_version.clone(),
         backup: backup(status, said, now),
         archive: status.backup.as_ref().and_then(|backup| backup.archive.clone()),
+        verification: status.backup.as_ref().and_then(|backup| backup.verification.clone()),
         data: said.map(|said| DataView { keys: said.keys, leases: said.leases, bytes: said.db_size_bytes }),
         members: members(seen, status, said),
         trouble: trouble(status, now),

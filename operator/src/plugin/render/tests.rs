@@ -188,3 +188,14 @@ fn a_hibernated_cluster_looks_neither_new_nor_broken() {
     assert!(text.contains("nothing: the cluster is hibernated"), "{text}");
     assert!(text.contains("stopped until spec.hibernated is false"), "{text}");
 }
+
+#[test]
+fn only_a_passed_verification_is_shown_as_verified() {
+    for passed in [true, false] {
+        let mut status = healthy_status();
+        let last = json!({"passed": passed, "completedAt": "2026-03-01T09:00:00Z", "message": "a.db"});
+        status["backup"] = json!({"verification": last});
+        let text = render(&view(&seen(&status), &now()));
+        assert_eq!(text.contains("Verified:  2026-03-01T09:00:00Z: a.db\n"), passed, "{text}");
+    }
+}
