@@ -40,7 +40,7 @@ pub(super) fn render(view: &View) -> String {
     {
         line_of(&mut text, "Archive", &format!("from {from} to {to} (revision {revision})"));
     }
-    // A failure is among the conditions.
+    // The condition `BackedUp` reports a failed verification.
     if let Some(VerificationSummary {
         passed: Some(true), completed_at: Some(at), message: Some(what), ..
     }) = &view.verification

@@ -15,7 +15,8 @@ pub(in crate::cli) enum BackupVerb {
     ///
     /// The snapshot comes from a follower that is in sync, else the leader; another member is tried if one fails. It has every write acknowledged before. It is
     /// decoded as a restore would, uploaded, read back and compared. Its name is
-    /// PREFIX/NAMESPACE/CLUSTER/CLUSTER-ID/scheduled/20261129T120000Z-LABEL-ATTEMPT.db, or `requested` in place of `scheduled`. A checksum and any site precede `.db`.
+    /// PREFIX/NAMESPACE/CLUSTER/CLUSTER-ID/scheduled/20261129T120000Z-LABEL-ATTEMPT.db, or `requested` in place of `scheduled`.
+    /// The suffixes `.sha256-…` and `.site-…` may precede `.db`.
     Save(SaveArgs),
     /// Show the backups of a cluster, the newest first
     List(ListArgs),
