@@ -65,7 +65,7 @@ async fn create(kubectl: &Kubectl) -> Result<Subject> {
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     });
     kubectl.apply(&claim.to_string()).await?;
-    let backup = json!({"to": {"persistentVolumeClaim": {"claimName": "backups"}}});
+    let backup = json!({"to": {"persistentVolumeClaim": {"claimName": "backups"}}, "continuous": {}});
     let spec = json!({
         "learners": 1, "tls": {"mode": "Permissive"}, "backup": backup, "leaderService": {"ports": [{"port": 2379}]},
     });
