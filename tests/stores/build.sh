@@ -6,7 +6,8 @@ source tests/isolate.sh
 out=${OUTRIGGER_CACHE:-$PWD/.cache}/stores
 mkdir -p "$out"
 exec 9>"$out/.lock"
-flock 9CGO_ENABLED=0 go build -C tests/stores/gcs -trimpath -gcflags 'all=-N -l -dwarf=false' -o "$out/gcs" . >&2
+flock 9
+CGO_ENABLED=0 go build -C tests/stores/gcs -trimpath -gcflags 'all=-N -l -dwarf=false' -o "$out/gcs" . >&2
 
 cp tests/stores/{azurite.js,package.json,package-lock.json} "$out"
 if ! cmp -s "$out/package-lock.json" "$out/.installed"; then
