@@ -9,7 +9,7 @@ directory=${CARGO_TARGET_DIR:-target}
 mkdir -p "$directory/release"
 # `make demo` uses these binaries as long as no source is newer than the beginning of their build.
 stamp=$directory/release/.outrigger-built
-touch "$stamp.new"
+touch "$stamp.$$"
 target=${1:-$(rustc -vV | sed -n 's/^host: //p')}
 # With a target named, the flags are not for build scripts and macros, which cannot be static.
 RUSTFLAGS="-C target-feature=+crt-static" cargo build --release --locked --target "$target" -p outrigger-sidecar -p outrigger-operator \
@@ -18,4 +18,4 @@ for binary in outrigger outrigger-operator outrigger-local kubectl-outrigger; do
   # A link, so that a build that changed nothing costs nothing.
   ln -f "$directory/$target/release/$binary" "$directory/release/$binary"
 done
-mv "$stamp.new" "$stamp"
+mv "$stamp.$$" "$stamp"
