@@ -11,6 +11,8 @@ use crate::kubectl::Kubectl;
 use crate::subject::{manifest, read};
 use crate::{Outcome, World, seen};
 
+/// RaftClusters in one `kubectl apply`, whose timeout does not grow with `--many`.
+const PER_APPLY: usize = 50;
 /// How long it may take until each RaftCluster has its objects and a status.
 const CONVERGED: Duration = Duration::from_secs(400);
 /// Pause between two polls of all RaftClusters.
@@ -25,9 +27,10 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     // No scheduler has this name, so no pod runs: the operator is measured, not the machine.
     let spec = json!({"template": {"spec": {"schedulerName": "nobody"}}});
     let items: Vec<Value> = (0..count).map(|number| manifest(&format!("many-{number}"), &spec)).collect();
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     let began = Instant::now();
-    kubectl.apply(&list.to_string()).await?;
+    for items in items.chunks(PER_APPLY) {
+        kubectl.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string()).await?;
+    }
     let applied = began.elapsed();
     wait::until_ok("all of them have their objects", CONVERGED, async || has_converged(kubectl, count).await)
         .await?;
