@@ -43,6 +43,8 @@ use crate::deadline::with_deadline;
 const LONGEST_PASS: Duration = Duration::from_secs(60);
 /// The wait until the next pass while a cluster's namespace is being deleted.
 const WHILE_A_NAMESPACE_GOES: Duration = Duration::from_secs(15);
+/// How long the network plugin may take to add a new operator pod to the NetworkPolicy rules of every node.
+const NETWORK_POLICY_DELAY: Duration = Duration::from_secs(10);
 
 /// How to run.
 #[derive(Clone, Debug)]
@@ -106,7 +108,7 @@ pub async fn run(options: Options) -> Result<(), ControllerError> {
     http::serve(options.http, Arc::clone(&metrics)).await?;
     let client = client(Arc::clone(&metrics)).await?;
     let stop = stop_signal()?;
-    let operator = Operator { client, options: &options, metrics, stop };
+    let operator = Operator { client, options: &options, metrics, stop, started: Instant::now() };
     let Some(election) = &options.election else {
         operator.metrics.leads();
         return look_after(operator, None).await;
@@ -121,6 +123,7 @@ struct Operator<'a> {
     options: &'a Options,
     metrics: Arc<Metrics>,
     stop: watch::Receiver<bool>,
+    started: Instant,
 }
 
 /// Alternates between standby and leading until the operator is stopped.
@@ -204,7 +207,7 @@ async fn look_after(
     operator: Operator<'_>,
     running: Option<oneshot::Sender<()>>,
 ) -> Result<(), ControllerError> {
-    let Operator { client, options, metrics, stop } = operator;
+    let Operator { client, options, metrics, stop, started } = operator;
     let scopes = scopes(&options.namespaces);
     match check_scopes(&client, &scopes).await {
         // The API server has just granted the Lease, so it is reachable. Each scope is retried below.
@@ -219,8 +222,8 @@ async fn look_after(
     let (settings, lifetimes) = (options.settings.clone(), options.lifetimes);
     let (rolls, owners) =
         (RolloutSlots::new(options.rolls_at_once), Owners::new(client.clone(), options.election.as_ref()));
-    let tools =
-        Arc::new(Tools { client, settings, lifetimes, teller, rolls, owners, users: UserIndex::default() });
+    let (users, admitted_by) = (UserIndex::default(), started + NETWORK_POLICY_DELAY);
+    let tools = Arc::new(Tools { client, settings, lifetimes, teller, rolls, owners, users, admitted_by });
     let shared = Arc::new(Shared {
         tools,
         metrics,

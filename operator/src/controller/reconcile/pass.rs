@@ -12,7 +12,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, OwnerReference, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -96,6 +96,8 @@ struct Request<'a> {
     /// The errors in the spec. Each disables its own part.
     errors: Vec<Invalid>,
     previous: RaftClusterStatus,
+    /// The operator has just started, so a NetworkPolicy may still block its requests.
+    may_be_blocked: bool,
 }
 
 impl Request<'_> {
@@ -186,6 +188,7 @@ pub(crate) async fn pass(
         wanted,
         errors,
         previous: live.status.clone().unwrap_or_default(),
+        may_be_blocked: Instant::now() < tools.admitted_by,
     };
     if let Err(wrong) = founding(&live).and_then(|_| recovery::read(&live, &request.now)) {
         return invalid_status(&request, &wrong, memory).await.map(|()| Some(FOR_A_PERSON));
@@ -203,6 +206,9 @@ fn founding(live: &RaftCluster) -> Result<Founding, RegisterError> {
 async fn reconcile(request: &Request<'_>, memory: &mut Memory) -> Result<Duration, PassError> {
     let Request { tools, wanted, .. } = request;
     let snapshot = observe::observe(request, memory).await?;
+    if request.may_be_blocked && snapshot.facts.all_pods().any(|pod| pod.serves && pod.report().is_none()) {
+        return Ok(WAITING);
+    }
 
     let decision = plan(&snapshot.facts);
     if !snapshot.acts() || decision == Decision::Settled {

@@ -49,7 +49,14 @@ fn selects_by_label(wanted: &Wanted, objects: &Objects) -> bool {
 }
 
 /// Updates the labels, also in `objects`. Returns the condition `SidecarReadinessUnknown` if it is true.
-pub(crate) async fn label_pods(client: &Client, wanted: &Wanted, objects: &mut Objects) -> Option<Verdict> {
+///
+/// If a NetworkPolicy may still block the operator (`may_be_blocked`), an unreachable sidecar keeps its label.
+pub(crate) async fn label_pods(
+    client: &Client,
+    wanted: &Wanted,
+    objects: &mut Objects,
+    may_be_blocked: bool,
+) -> Option<Verdict> {
     let labels_all = selects_by_label(wanted, objects);
     // A label that is left over from an earlier setting stays correct until its pod is replaced.
     let has_label = |pod: &Pod| labels_all || pod.labels().contains_key(SIDECAR_READY_LABEL);
@@ -70,7 +77,7 @@ pub(crate) async fn label_pods(client: &Client, wanted: &Wanted, objects: &mut O
         );
         Verdict::yes("ProbesFailing", message)
     });
-    for (pod, is_ready) in pods.iter_mut().zip(results(&probes)) {
+    for (pod, is_ready) in pods.iter_mut().zip(results(&probes, may_be_blocked)) {
         let Some(is_ready) = is_ready else { continue };
         if let Err(error) = label(&api, pod, is_ready).await {
             let message =
@@ -87,10 +94,10 @@ fn is_cut_off(probes: &[Probe]) -> bool {
 }
 
 /// The label for each probe; `None` keeps the present one.
-fn results(probes: &[Probe]) -> Vec<Option<bool>> {
+fn results(probes: &[Probe], may_be_blocked: bool) -> Vec<Option<bool>> {
     let result = |probe: &Probe| match probe {
         Probe::Kubelet(is_ready) | Probe::Responded(is_ready) => Some(*is_ready),
-        Probe::Unreachable => (!is_cut_off(probes)).then_some(false),
+        Probe::Unreachable => (!may_be_blocked && !is_cut_off(probes)).then_some(false),
     };
     probes.iter().map(result).collect()
 }
@@ -140,7 +147,13 @@ mod tests {
             ([Unreachable, Unreachable, Kubelet(false)], [None, None, Some(false)]),
             ([Kubelet(true), Kubelet(true), Unreachable], [Some(true), Some(true), None]),
         ] {
-            assert_eq!(results(&probes), expected, "{probes:?}");
+            assert_eq!(results(&probes, false), expected, "{probes:?}");
         }
+    }
+
+    #[test]
+    fn a_new_operator_keeps_the_label_of_an_unreachable_sidecar() {
+        let probes = [Responded(true), Responded(false), Unreachable];
+        assert_eq!(results(&probes, true), [Some(true), Some(false), None]);
     }
 }

@@ -1,5 +1,7 @@
 //! The clients and settings that all reconciles share.
 
+use std::time::Instant;
+
 use kube::Client;
 
 use super::rollout_slots::RolloutSlots;
@@ -18,4 +20,6 @@ pub(crate) struct Tools {
     pub(crate) rolls: RolloutSlots,
     pub(crate) owners: Owners,
     pub(crate) users: UserIndex,
+    /// Until then, the members' NetworkPolicies may not yet admit the operator's pod.
+    pub(crate) admitted_by: Instant,
 }

@@ -32,6 +32,8 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     kill_operators().await?;
     db.ready().await?;
     let proof = writer.finish().await?;
+    let reasons = db.event_reasons().await?;
+    ensure!(!reasons.iter().any(|reason| reason == "QuorumLost"), "the new operator reported a lost quorum");
     endpoints(kubectl, "db-client", 3).await?;
     wait::until_ok("an eviction", CHANGE, async || evict(kubectl, "db-0").await).await?;
     seen("a running cluster opts in under load, with the operator killed");

@@ -60,7 +60,8 @@ async fn an_operator_that_loses_the_lease_is_idle_until_it_leads_again() {
     api.refuse("/apis/outrigger.dev/v1alpha1/raftclusters", 500);
     let (terminate, stop) = watch::channel(false);
     let client = counted(api.client(), Arc::clone(&metrics));
-    let operator = Operator { client, options: &options, metrics: Arc::clone(&metrics), stop };
+    let operator =
+        Operator { client, options: &options, metrics: Arc::clone(&metrics), stop, started: Instant::now() };
     let running = campaign(operator, api.client(), options.election.as_ref().unwrap());
     let scenario = async {
         until_exported(&metrics, "verb=\"read\"").await;

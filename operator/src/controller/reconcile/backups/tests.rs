@@ -75,6 +75,7 @@ async fn reconciled(api: &FakeApi) -> RaftBackupStatus {
         rolls: RolloutSlots::new(NonZeroU16::MIN),
         owners: Owners::new(client.clone(), None),
         users: crate::controller::users::UserIndex::default(),
+        admitted_by: std::time::Instant::now(),
         client,
     };
     tend(&tools, "shop", NAME).await.unwrap();

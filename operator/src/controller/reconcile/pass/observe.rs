@@ -25,7 +25,8 @@ pub(super) async fn observe<'a>(
     if !memory.has_no_learners {
         objects.learners = Some(learners(request).await?);
     }
-    let readiness_unknown = sidecar_readiness::label_pods(client, wanted, &mut objects).await;
+    let readiness_unknown =
+        sidecar_readiness::label_pods(client, wanted, &mut objects, request.may_be_blocked).await;
     // Without a StatefulSet there is no valid template to keep.
     let is_stopped = disables(&request.errors, Part::Everything)
         || (objects.voters.set.is_none() && disables(&request.errors, Part::PodTemplate));

@@ -79,6 +79,7 @@ fn tools(api: &FakeApi, network_policies: bool) -> Tools {
         rolls: RolloutSlots::new(NonZeroU16::MIN),
         owners: Owners::new(client.clone(), None),
         users: UserIndex::default(),
+        admitted_by: Instant::now(),
         client,
     }
 }
@@ -154,6 +155,25 @@ async fn a_lost_quorum_names_the_command_that_diagnoses_it() {
     let status = reconcile(&api(&json!({}))).await;
     let lost = message(&status, "QuorumLost").unwrap();
     assert!(lost.contains("`kubectl outrigger quorum orders -n shop`"), "{lost}");
+}
+
+#[tokio::test]
+async fn a_new_operator_reports_no_lost_quorum_while_the_unreachable_pods_are_ready() {
+    for (seconds_left, is_ready, is_lost) in [(3600, true, false), (3600, false, true), (0, true, true)] {
+        let api = api(&json!({}));
+        let status = json!({"containerStatuses": [{"name": build::SIDECAR, "ready": is_ready}]});
+        let pod = |name| json!({"metadata": owned(name, "1"), "status": status});
+        api.put(&format!("{CORE}/pods"), list(&["orders-0", "orders-1", "orders-2"].map(pod)));
+        let tools =
+            Tools { admitted_by: Instant::now() + Duration::from_secs(seconds_left), ..tools(&api, false) };
+        let requeue = Box::pin(pass(&tools, ("shop", "orders"), &mut Memory::default())).await.unwrap();
+        assert!(requeue.is_some());
+        assert_eq!(
+            message(&status_of(&api), "QuorumLost").is_some(),
+            is_lost,
+            "{seconds_left} s, {is_ready}"
+        );
+    }
 }
 
 #[tokio::test]
