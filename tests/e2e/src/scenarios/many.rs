@@ -14,7 +14,8 @@ use crate::{Outcome, World, seen};
 /// RaftClusters in one `kubectl apply`, whose timeout does not grow with `--many`.
 const PER_APPLY: usize = 50;
 /// How long it may take until each RaftCluster has its objects and a status.
-const CONVERGED: Duration = Duration::from_secs(400);
+/// The nodes' NetworkPolicy controllers share the machine, and take a whole core while policies are being created.
+const CONVERGED: Duration = Duration::from_secs(1000);
 /// Pause between two polls of all RaftClusters.
 const ASKED_EACH: Duration = Duration::from_secs(5);
 /// How long the operator must write nothing to count as at rest, and how long it is then watched.
