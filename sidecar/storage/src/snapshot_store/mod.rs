@@ -306,7 +306,13 @@ impl SnapshotStore {
             let spare_bytes = self.reserved().unwrap_or(0).saturating_sub(kept_bytes);
             spare_bytes > 0 && self.give_back(spare_bytes.min(ROOM_BYTES)).unwrap_or(false)
         };
-        self.values.prepare(view, make_room, go_on)
+        // The previous snapshot may have used up the reserve. Moved values must not take the last free space then, because their old
+        // files are deleted only after this snapshot is written.
+        let before_moving = || match self.reserve(kept_bytes) {
+            Err(error) if error.is_no_space() => Ok(()),
+            reserved => reserved,
+        };
+        self.values.prepare(view, before_moving, make_room, go_on)
     }
 
     /// Begins a self-contained snapshot, which becomes visible with [`SnapshotWriter::finish`].
