@@ -19,28 +19,34 @@ pub struct Garbage {
     floor_bytes: u64,
     /// The garbage at the last request.
     requested_bytes: u64,
+    /// For how many calls the disk has been full with about the same garbage.
+    stalled_rounds: u64,
 }
 
 impl Garbage {
     /// For value files of this size.
     #[must_use]
     pub const fn new(file_bytes: u64) -> Self {
-        Self { file_bytes, floor_bytes: 0, requested_bytes: 0 }
+        Self { file_bytes, floor_bytes: 0, requested_bytes: 0, stalled_rounds: 0 }
     }
 
-    /// Whether to request a snapshot now.
+    /// Whether to request a snapshot now. Call it about once a second.
     pub fn is_snapshot_due(&mut self, space: ValueSpace) -> bool {
         let garbage_bytes = space.disk_bytes.saturating_sub(space.live_bytes);
         self.floor_bytes = self.floor_bytes.min(garbage_bytes);
         let is_much = space.is_disk_full || garbage_bytes > space.live_bytes / 2 + 2 * self.file_bytes;
         // On a full disk a snapshot moves only what fits in the reserve, so one that gained space is followed by another.
         let has_gained = garbage_bytes + self.file_bytes / 4 < self.requested_bytes;
-        let is_unfinished = space.is_disk_full && has_gained && garbage_bytes > self.file_bytes;
-        let is_due = is_unfinished || (is_much && garbage_bytes > self.floor_bytes + self.file_bytes / 4);
+        let is_unfinished = space.is_disk_full && garbage_bytes > self.file_bytes;
+        let is_due = (is_unfinished && has_gained)
+            || (is_much && garbage_bytes > self.floor_bytes + self.file_bytes / 4);
         if is_due {
             (self.floor_bytes, self.requested_bytes) = (garbage_bytes, garbage_bytes);
         }
-        is_due
+        // A snapshot that ran out of room within a file shows no gain, but may have freed enough for the next one. The retries back off
+        // exponentially, because garbage in dense files never goes.
+        self.stalled_rounds = if is_unfinished && !is_due { self.stalled_rounds + 1 } else { 0 };
+        is_due || (self.stalled_rounds > 1 && self.stalled_rounds.is_power_of_two())
     }
 }
 
@@ -72,6 +78,19 @@ mod tests {
         let mut copies = Copies::default();
         let due = [200, 200, 500, 900, 901, 902, 0, 700, 700].map(|bytes| copies.is_snapshot_due(bytes, 100));
         assert_eq!(due, [false, false, false, false, true, false, false, false, true]);
+    }
+
+    #[test]
+    fn a_full_disk_retries_with_a_backoff_that_each_gain_resets() {
+        let mut garbage = Garbage::new(100);
+        let mut requests = |disk_bytes, is_disk_full| -> Vec<u32> {
+            let space = ValueSpace { disk_bytes, live_bytes: 1000, is_disk_full };
+            (0..20).filter(|_| garbage.is_snapshot_due(space)).collect()
+        };
+        assert_eq!(requests(1600, true), [0, 2, 4, 8, 16]);
+        assert_eq!(requests(1500, true), [0, 2, 4, 8, 16]);
+        assert!(requests(1500, false).is_empty());
+        assert!(requests(1100, true).is_empty());
     }
 
     #[test]

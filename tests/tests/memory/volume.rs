@@ -162,3 +162,21 @@ async fn a_full_disk_collects_its_sparse_files_in_the_reserve() -> Result<()> {
     test.delete_below("06").await?;
     test.fill_to(bytes / 10 * 9).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_takes_several_snapshots_while_writes_are_refused() -> Result<()> {
+    let mut test = Fixture::start(1, QUOTA_BYTES, VALUES).await?;
+    test.fill_to(QUOTA_BYTES / 10 * 6).await?;
+    test.cluster.kill(0)?;
+    // With a third of the reserve, one snapshot frees too little for writes to resume.
+    let data = &test.cluster.member(0)?.data;
+    fs::write(data.join("snap/reserve"), vec![0; 8 << 20])?;
+    let filled = std::io::copy(&mut std::io::repeat(0), &mut fs::File::create(data.join("ballast"))?);
+    ensure!(filled.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull));
+    test.cluster.spawn(0)?;
+    test.cluster.leader().await?;
+    test.cluster.until(0, "a full disk", |now| now.disk_full).await?;
+    test.delete_below("06").await?;
+    test.cluster.put(0, "probe", "").await?;
+    Ok(())
+}

@@ -310,8 +310,8 @@ impl Node {
     pub(super) fn mark_snapshot(&mut self, header: SnapshotHeader) {
         let (index, term) = (header.index, header.term);
         let newest = self.raw.store().snapshot_header().map(|newest| newest.index);
-        // A repair on an idle member has rewritten the newest snapshot. Its second mark moves the WAL off a damaged segment.
-        if newest > Some(index) || (newest == Some(index) && !self.space.is_repair()) {
+        // The second mark of a rewritten snapshot moves the WAL off a damaged segment, and has the reserve measured again.
+        if newest > Some(index) || (newest == Some(index) && !self.space.may_rewrite()) {
             return;
         }
         let store = self.raw.mut_store();
@@ -353,7 +353,8 @@ impl Node {
         let reachable =
             if self.waits.index().is_some() { self.applying.applied() } else { self.applying.handed() };
         let has_news = store.snapshot_header().is_none_or(|newest| newest.index < reachable);
-        let log_bytes = if has_news { store.bytes_since_snapshot } else { 0 };
+        // The count omits the entries that were appended while the last snapshot was written.
+        let log_bytes = if has_news { store.bytes_since_snapshot.max(1) } else { 0 };
         if self.applying.handed() > Index(0)
             && self.space.starts_snapshot(is_wanted, log_bytes, self.config.snapshot_every_bytes)
         {

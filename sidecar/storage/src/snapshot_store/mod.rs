@@ -308,11 +308,11 @@ impl SnapshotStore {
         };
         // The previous snapshot may have used up the reserve. Moved values must not take the last free space then, because their old
         // files are deleted only after this snapshot is written.
-        let before_moving = || match self.reserve(kept_bytes) {
-            Err(error) if error.is_no_space() => Ok(()),
-            reserved => reserved,
+        let may_move = || match self.reserve(kept_bytes) {
+            Err(error) if error.is_no_space() => Ok(false),
+            reserved => reserved.map(|()| true),
         };
-        self.values.prepare(view, before_moving, make_room, go_on)
+        self.values.prepare(view, may_move, make_room, go_on)
     }
 
     /// Begins a self-contained snapshot, which becomes visible with [`SnapshotWriter::finish`].

@@ -27,8 +27,8 @@ pub(in crate::node) struct Space {
     is_snapshot_due: bool,
     is_snapshot_running: bool,
     damage: Option<Damage>,
-    /// Whether there was damage when the last snapshot started.
-    is_repair: bool,
+    /// Whether the last snapshot that started may have the index of the one before.
+    may_rewrite: bool,
     /// The size of the newest snapshot's file, in bytes.
     snapshot_size: u64,
     /// The header of the newest snapshot file that a leader sent.
@@ -61,8 +61,8 @@ impl Space {
         self.damage.unwrap_or_default().wal_through
     }
 
-    pub(in crate::node) fn is_repair(&self) -> bool {
-        self.is_repair
+    pub(in crate::node) fn may_rewrite(&self) -> bool {
+        self.may_rewrite
     }
 
     /// Whether to take a snapshot now; if so, it counts as running.
@@ -76,12 +76,14 @@ impl Space {
         every_bytes: u64,
     ) -> bool {
         let is_log_long = log_bytes > every_bytes.max(self.snapshot_size);
-        let is_due = self.is_snapshot_due && (log_bytes > 0 || self.damage.is_some());
+        // A full disk may need several snapshots to empty its sparse value files, and refuses the writes that would come in between.
+        let may_rewrite = self.damage.is_some() || self.shortage.disk;
+        let is_due = self.is_snapshot_due && (log_bytes > 0 || may_rewrite);
         if self.is_snapshot_running || !(is_wanted || is_log_long || is_due) {
             return false;
         }
         (self.is_snapshot_running, self.is_snapshot_due) = (true, false);
-        self.is_repair = self.damage.is_some();
+        self.may_rewrite = may_rewrite;
         true
     }
 
@@ -163,6 +165,17 @@ mod tests {
                 "{is_wanted} {is_due} {log_bytes}"
             );
         }
+    }
+
+    #[test]
+    fn on_a_full_disk_a_due_snapshot_needs_no_new_entry() {
+        let mut space = Space::default();
+        space.short_of(FULL);
+        space.snapshot_due();
+        assert!(space.starts_snapshot(false, 0, 50));
+        assert!(space.may_rewrite());
+        space.snapshot_taken(1);
+        assert!(!space.starts_snapshot(false, 0, 50), "one snapshot for each request");
     }
 
     #[test]

@@ -195,6 +195,18 @@ fn on_a_full_disk_a_snapshot_is_taken_when_it_is_due_and_the_whole_log_below_it_
     assert_eq!(status.first, status.last.next(), "all of it went");
 }
 
+#[test]
+fn a_due_snapshot_covers_the_entries_that_came_during_the_last_one() {
+    let mut cluster = Cluster::formed(&["a"]);
+    cluster.put(1, "during").unwrap();
+    // The end of a snapshot resets the count.
+    cluster.members.get_mut(&MemberId(1)).unwrap().node.raw.mut_store().bytes_since_snapshot = 0;
+    cluster.event(MemberId(1), Event::SnapshotDue);
+    cluster.settle();
+    let status = cluster.members[&MemberId(1)].node.status();
+    assert_eq!(status.snapshot, status.last);
+}
+
 /// A leader that streams its newest snapshot to a new member, and the log's first index then.
 fn streaming() -> (Cluster, Index) {
     let mut cluster = Cluster::formed(&["a"]);

@@ -23,7 +23,7 @@ impl ValueLog {
     pub(in crate::snapshot_store) fn prepare<E: From<StoreError>>(
         &self,
         view: &View,
-        before_moving: impl FnOnce() -> Result<(), StoreError>,
+        may_move: impl FnOnce() -> Result<bool, StoreError>,
         mut make_room: impl FnMut() -> bool,
         go_on: impl FnMut() -> Result<(), E>,
     ) -> Result<ValueList, E> {
@@ -33,8 +33,7 @@ impl ValueLog {
         let mut usage = self.usage(view);
         let victims = victims::choose(usage.values().copied().collect(), self.options().file_bytes);
         victims.iter().for_each(|id| self.close(*id));
-        if victims.iter().any(|id| usage.get(id).is_some_and(|file| file.live_values > 0)) {
-            before_moving()?;
+        if victims.iter().any(|id| usage.get(id).is_some_and(|file| file.live_values > 0)) && may_move()? {
             self.empty(view, &victims, &mut make_room, go_on)?;
             usage = self.usage(view);
         }

@@ -224,13 +224,13 @@ fn on_a_full_disk_values_move_into_the_reserve() {
 #[test]
 fn without_a_reserve_moved_values_leave_room_for_the_snapshot() {
     let kept_bytes: u64 = 8 << 10;
-    for free_bytes in (kept_bytes..64 << 10).step_by(4 << 10) {
+    for free_bytes in (0..64_u64 << 10).step_by(4 << 10) {
         let member = Member::sparse();
         let capacity = member.used_bytes() + free_bytes as usize;
         member.fs.set_faults(Faults { capacity: Some(capacity), ..Faults::default() });
         member.store.prepare_values(&member.space.view(), kept_bytes, || Ok::<_, StoreError>(())).unwrap();
         let room_bytes = (capacity - member.used_bytes()) as u64 + member.store.reserved().unwrap();
-        assert!(room_bytes >= kept_bytes, "{room_bytes} of {free_bytes} bytes are left");
+        assert!(room_bytes >= kept_bytes.min(free_bytes), "{room_bytes} of {free_bytes} bytes are left");
     }
 }
 
