@@ -146,11 +146,17 @@ async fn live_keys_at_the_bound_can_all_be_deleted_while_watched() -> Result<()>
     Ok(())
 }
 
+fn number_after(text: &str, words: &str) -> Result<u64> {
+    let number = text.split_once(words).and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
+    number.with_context(|| format!("no number after {words:?} in: {text}"))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_delete_beyond_the_limit_is_refused_and_batches_of_the_advised_size_fit() -> Result<()> {
     with_cluster(4 * LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
         fill(cluster, SHORT_KEYS, usize::MAX).await?.context("no write was refused")?;
         caught_up(cluster, LIMITED).await?;
+        let keys = cluster.status(LIMITED).await?.keys;
         let (mut client, mut deleted) = (cluster.member(LIMITED)?.etcd()?, 0);
         let mut refusals = 0;
         while let Err(refusal) = delete_and_compact(&mut client, "k", "l").await {
@@ -158,16 +164,13 @@ async fn a_delete_beyond_the_limit_is_refused_and_batches_of_the_advised_size_fi
             ensure!(refusals < 100, "{deleted} keys are deleted, and then: {refusal}");
             let text = refusal.to_string();
             report(&text)?;
-            let most: usize = text
-                .split("at most ")
-                .nth(1)
-                .and_then(|rest| rest.split(' ').next())
-                .ok_or(refusal)?
-                .parse()?;
+            // A batch that timed out may still be applied, so only the member knows how many keys remain.
+            deleted = keys - number_after(&text, "deleting ")?;
             // The measurement may have changed since.
-            let end = deleted + most / 10 * 9;
-            if delete_and_compact(&mut client, "k", format!("k{end:09}").leak()).await.is_ok() {
-                deleted = end;
+            let end = deleted + number_after(&text, "at most ")? / 10 * 9;
+            match delete_and_compact(&mut client, "k", format!("k{end:09}").leak()).await {
+                Ok(()) => deleted = end,
+                Err(error) => report(&format!("the batch up to key {end} failed: {error}"))?,
             }
         }
         ensure!(deleted > 0, "no delete was refused");

@@ -4,12 +4,14 @@ use anyhow::{Context, Result, ensure};
 use outrigger_tests::attacks::WITHIN;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::etcd_wire::{
-    Client, DeleteRangeRequest, PutRequest, RequestOp, RequestUnion, TxnRequest,
+    Client, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, RequestUnion, TxnRequest,
 };
+use outrigger_tests::wait;
 use tonic::Status;
 
 /// What etcd's clients compare an error with.
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+const TIMED_OUT: &str = "etcdserver: request timed out";
 
 /// The smallest WAL segments and value files, and snapshots as often as the defaults take them.
 pub(crate) const SMALL_FILES: [&str; 2] = ["--wal-segment-bytes=6MiB", "--snapshot-every-bytes=6MiB"];
@@ -53,9 +55,25 @@ pub(crate) async fn delete_and_compact(
 ) -> Result<()> {
     let request =
         DeleteRangeRequest { key: first.into(), range_end: end.into(), ..DeleteRangeRequest::default() };
-    let response = client.delete(request, WITHIN).await?;
-    ensure!(response.deleted > 0, "no key from {first} to {end}");
-    client.compact(response.header.context("no header")?.revision, WITHIN).await?;
+    let header = match client.delete(request, WITHIN).await {
+        // Applying a large delete can take longer than the member's request timeout.
+        Err(status) if status.message() == TIMED_OUT => {
+            let request =
+                RangeRequest { key: first.into(), range_end: end.into(), count_only: true, ..<_>::default() };
+            wait::until_ok("the end of a delete that timed out", WITHIN, async || {
+                let response = client.range(request.clone(), WITHIN).await?;
+                ensure!(response.count == 0, "{} keys remain", response.count);
+                anyhow::Ok(response.header)
+            })
+            .await?
+        }
+        response => {
+            let response = response?;
+            ensure!(response.deleted > 0, "no key from {first} to {end}");
+            response.header
+        }
+    };
+    client.compact(header.context("no header")?.revision, WITHIN).await?;
     Ok(())
 }
 
