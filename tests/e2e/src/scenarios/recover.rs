@@ -43,7 +43,14 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 
     interrupted(world, &orders).await?;
     kill_operators().await?;
-    let replaced = kubectl.try_run(&["replace", "-f", "-"], Some(&manifest(NAME, &spec).to_string())).await?;
+    // kubectl reads the resourceVersion first, so a status update can come between its two requests.
+    let replaced = wait::until_ok("a replace without a conflict", CHANGE, async || {
+        let result =
+            kubectl.try_run(&["replace", "-f", "-"], Some(&manifest(NAME, &spec).to_string())).await?;
+        ensure!(!result.err.contains("(Conflict)"), "{}", result.err);
+        anyhow::Ok(result)
+    })
+    .await?;
     ensure!(replaced.ok, "{}", replaced.err);
     let again = || world.plugin(kubectl, &["recover", NAME]);
     let (first, second) = tokio::try_join!(again(), again())?;
