@@ -267,9 +267,12 @@ async fn replicating(cluster: &Subject) -> Result<Topology> {
         };
         let found = with_role("leader").zip(with_role("sync_standby"));
         let ((primary, timeline), (synchronous, _)) = found.with_context(|| patroni.to_string())?;
-        let query = "SELECT application_name, sync_state FROM pg_stat_replication WHERE state = 'streaming' ORDER BY 1";
+        // pg_basebackup streams WAL too, while it clones a new standby.
+        let query = "SELECT application_name, sync_state FROM pg_stat_replication \
+                     WHERE state = 'streaming' AND application_name <> 'pg_basebackup' ORDER BY 1";
         let standbys = sql(kubectl, &primary, query).await?;
-        let asynchronous: Vec<_> = standbys.lines().filter_map(|line| line.strip_suffix("|async")).map(str::to_owned).collect();
+        let asynchronous: Vec<_> =
+            standbys.lines().filter_map(|line| line.strip_suffix("|async")).map(str::to_owned).collect();
         let is_complete = standbys.contains(&format!("{synchronous}|sync")) && asynchronous.len() + 2 == pods;
         ensure!(is_complete, "{primary} has the standbys {standbys:?}");
         Ok(Topology { primary, timeline, synchronous, asynchronous })
