@@ -2,19 +2,29 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
 
 use super::system::MEMBERS;
 use super::throughput::{label, plan_at};
 use super::{Better, Group, Kind, Run, Side, Table};
 use crate::archiver::{Backups, KEYS, caught_up};
 use crate::cluster::Cluster;
+use crate::histogram::Histogram;
 use crate::load::{self, Action, Plan};
 use crate::process::Process;
 
 const CLIENTS: u32 = 64;
+/// The control has no archiver either, so it shows the method's own error.
+const COLUMNS: [&str; 4] = ["off", "control", "encrypted", "plaintext"];
+const ENCRYPTED: usize = 2;
+/// A round must take less than the 5 s after which a segment is sealed, or an archiver would do that in another cluster's turn.
+const TURN: Duration = Duration::from_secs(1);
+const TURNS: u32 = 8;
 const REPLAYED_PUTS: [u32; 2] = [200_000, 2_000_000];
 
 async fn start(run: &Run, sides: &[Side], folder: &Path) -> Result<(Cluster, Backups, Plan)> {
@@ -26,59 +36,125 @@ async fn start(run: &Run, sides: &[Side], folder: &Path) -> Result<(Cluster, Bac
     Ok((cluster, backups, plan_at(run, leader, Action::Put, CLIENTS)))
 }
 
-/// Each repetition measures every column on a fresh cluster, beginning with another one.
+/// A cluster of one column, and what its turns add up to.
+struct Subject {
+    place: usize,
+    archiver: Option<Process>,
+    cluster: Cluster,
+    backups: Backups,
+    plan: Plan,
+    latencies: Histogram,
+    elapsed: Duration,
+    server_cpu: Duration,
+}
+
+impl Subject {
+    async fn start(run: &mut Run, sides: &[Side], place: usize) -> Result<Self> {
+        let folder = run.fresh_folder();
+        let (cluster, mut backups, plan) = start(run, sides, &folder).await?;
+        if place == ENCRYPTED {
+            backups.variables.insert("OUTRIGGER_ENCRYPT_TO", KEYS[0].0.to_owned());
+        }
+        let archiver = (place >= ENCRYPTED).then(|| backups.archiver()).transpose()?;
+        if archiver.is_some() {
+            backups.base().await?;
+        }
+        Ok(Self {
+            place,
+            archiver,
+            cluster,
+            backups,
+            plan: Plan { warm_up: TURN / 4, measured: TURN * 3 / 4, ..plan },
+            latencies: Histogram::default(),
+            elapsed: Duration::ZERO,
+            server_cpu: Duration::ZERO,
+        })
+    }
+
+    async fn take_turn(&mut self) -> Result<()> {
+        let members = self.cluster.members.iter().filter_map(|member| member.process.as_ref());
+        let servers: Vec<u32> = members.chain(&self.archiver).map(Process::pid).collect();
+        let puts = load::run(&self.plan, &servers).await?;
+        self.latencies.add(&puts.latencies);
+        self.elapsed += puts.elapsed;
+        self.server_cpu += puts.server_cpu;
+        Ok(())
+    }
+
+    /// Adds its figures to the table, and returns its puts per second.
+    async fn finish(self, table: &mut Table) -> Result<f64> {
+        let requests = f64::from(u32::try_from(self.latencies.total())?);
+        let throughput = requests / self.elapsed.as_secs_f64();
+        for (unit, value) in [
+            (("requests/s", Better::Higher), throughput),
+            (("p99 ms", Better::Lower), self.latencies.quantile(990).as_secs_f64() * 1e3),
+            (("server CPU µs/request", Better::Lower), self.server_cpu.as_secs_f64() * 1e6 / requests),
+        ] {
+            table.add(self.place, &label("put", CLIENTS), unit, value);
+        }
+        if let Some(mut archiver) = self.archiver {
+            let status = procfs::process::Process::new(archiver.pid().cast_signed())?.status()?;
+            let peak = f64::from(u32::try_from(status.vmhwm.unwrap_or(0))?) / 1024.0;
+            table.add(self.place, "archiver", ("peak RSS MiB", Better::Lower), peak);
+            archiver.terminate(crate::cluster::STEP).await?;
+            let windows = self.backups.run("backup list --archive").await?;
+            let revision = self.cluster.leader_status().await?.revision;
+            ensure!(
+                windows.contains(&format!(" 1-{revision} ")),
+                "the archiver fell behind revision {revision}: {windows}"
+            );
+        }
+        drop(self.cluster);
+        fs::remove_dir_all(&self.backups.folder)?;
+        Ok(throughput)
+    }
+}
+
+/// Each repetition starts a cluster for every column. They take short turns under load, because a shared machine's speed drifts by
+/// more than archiving costs.
 pub(super) async fn cost(run: &Run, sides: &[Side]) -> Result<Table> {
-    let mut run = run.apart("archive", ["off", "encrypted", "plaintext"].map(str::to_owned).into());
-    let label = label("put", CLIENTS);
-    for repetition in 0..run.options.repetitions(Group::Archive) as usize {
-        for place in (0..3).cycle().skip(repetition).take(3) {
-            let folder = run.fresh_folder();
-            let (cluster, mut backups, plan) = start(&run, sides, &folder).await?;
-            backups.variables.extend((place == 1).then(|| ("OUTRIGGER_ENCRYPT_TO", KEYS[0].0.to_owned())));
-            let archiver = (place > 0).then(|| backups.archiver()).transpose()?;
-            if archiver.is_some() {
-                backups.base().await?;
+    let mut run = run.apart("archive", COLUMNS.map(str::to_owned).into());
+    let mut random = StdRng::seed_from_u64(0);
+    let mut throughputs = COLUMNS.map(|_| Vec::new());
+    for _ in 0..run.options.repetitions(Group::Archive) {
+        let mut places: Vec<usize> = (0..COLUMNS.len()).collect();
+        places.shuffle(&mut random);
+        let mut subjects = Vec::new();
+        for place in places {
+            subjects.push(Subject::start(&mut run, sides, place).await?);
+        }
+        for _ in 0..TURNS {
+            for subject in &mut subjects {
+                subject.take_turn().await?;
             }
-            let processes =
-                cluster.members.iter().filter_map(|member| member.process.as_ref()).chain(&archiver);
-            let puts = load::run(&plan, &processes.map(Process::pid).collect::<Vec<_>>()).await?;
-            let requests = f64::from(u32::try_from(puts.requests)?);
-            run.table.add(
-                place,
-                &label,
-                ("requests/s", Better::Higher),
-                requests / puts.elapsed.as_secs_f64(),
-            );
-            run.table.add(
-                place,
-                &label,
-                ("p99 ms", Better::Lower),
-                puts.latencies.quantile(990).as_secs_f64() * 1e3,
-            );
-            run.table.add(
-                place,
-                &label,
-                ("server CPU µs/request", Better::Lower),
-                puts.server_cpu.as_secs_f64() * 1e6 / requests,
-            );
-            if let Some(mut archiver) = archiver {
-                let status = procfs::process::Process::new(archiver.pid().cast_signed())?.status()?;
-                let peak = f64::from(u32::try_from(status.vmhwm.unwrap_or(0))?) / 1024.0;
-                run.table.add(place, "archiver", ("peak RSS MiB", Better::Lower), peak);
-                // It stops reading just after the signal, so this shows that it had kept up.
-                archiver.terminate(crate::cluster::STEP).await?;
-                let (windows, revision) =
-                    (backups.run("backup list --archive").await?, cluster.leader_status().await?.revision);
-                ensure!(
-                    windows.contains(&format!(" 1-{revision} ")),
-                    "the archiver fell behind revision {revision}: {windows}"
-                );
-            }
-            drop(cluster);
-            fs::remove_dir_all(&folder)?;
+        }
+        // An archiver stops reading just after its signal. Stopping the one with the last turn first shows that it had kept up.
+        for subject in subjects.into_iter().rev() {
+            let column = throughputs.get_mut(subject.place).context("no such column")?;
+            column.push(subject.finish(&mut run.table).await?);
         }
     }
+    let [off, control, encrypted, plaintext] = &throughputs;
+    let both: Vec<f64> = off.iter().zip(control).map(|(off, control)| off.midpoint(*control)).collect();
+    run.table.note_client(format!(
+        "Throughput lost, mean ± two standard errors: encrypted {}, plaintext {}. Control against off: {}.",
+        loss(&both, encrypted),
+        loss(&both, plaintext),
+        loss(off, control),
+    ));
     Ok(run.table)
+}
+
+/// By how much `other` is below `base`, pair by pair.
+fn loss(base: &[f64], other: &[f64]) -> String {
+    let losses = || base.iter().zip(other).map(|(base, other)| 100.0 * (1.0 - other / base));
+    let count: f64 = losses().map(|_| 1.0).sum();
+    let mean = losses().sum::<f64>() / count;
+    if base.len() < 2 {
+        return format!("{mean:.1} %");
+    }
+    let variance = losses().map(|loss| (loss - mean).powi(2)).sum::<f64>() / (count - 1.0);
+    format!("{mean:.1} ± {:.1} %", 2.0 * (variance / count).sqrt())
 }
 
 /// Times the whole `backup fetch`: it also writes and verifies the snapshot file.
@@ -103,4 +179,16 @@ pub(super) async fn replay(run: &Run, sides: &[Side]) -> Result<Table> {
     }
     fs::remove_dir_all(&folder)?;
     Ok(run.table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::loss;
+
+    #[test]
+    fn a_loss_is_paired_so_that_drift_cancels() {
+        assert_eq!(loss(&[100.0, 1000.0], &[96.0, 960.0]), "4.0 ± 0.0 %");
+        assert_eq!(loss(&[100.0, 1000.0], &[98.0, 940.0]), "4.0 ± 4.0 %");
+        assert_eq!(loss(&[100.0], &[101.0]), "-1.0 %");
+    }
 }
