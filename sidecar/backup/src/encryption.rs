@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, BufRead, Read, Write};
 
+use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile};
 
 /// The first bytes of an encrypted file.
@@ -67,14 +68,59 @@ impl Recipients {
     ///
     /// # Errors
     /// Those of the reader and the writer.
-    pub fn copy(&self, mut from: impl Read, mut to: impl Write) -> io::Result<()> {
-        if self.is_empty() {
-            return io::copy(&mut from, &mut to).and_then(|_| to.flush());
-        }
-        let encryptor = Encryptor::with_recipients(self.0.iter().map(AsRef::as_ref));
-        let mut to = encryptor.map_err(|_| io::Error::other(KeyError::Mixed))?.wrap_output(to)?;
+    pub fn copy(&self, mut from: impl Read, to: impl Write) -> io::Result<()> {
+        let mut to = self.writer(to)?;
         io::copy(&mut from, &mut to)?;
         to.finish()?.flush()
+    }
+
+    /// Starts a file, which is encrypted if there are recipients.
+    ///
+    /// # Errors
+    /// Those of the writer.
+    pub fn writer<W: Write>(&self, to: W) -> io::Result<Writer<W>> {
+        if self.is_empty() {
+            return Ok(Writer::Plaintext(to));
+        }
+        let encryptor = Encryptor::with_recipients(self.0.iter().map(AsRef::as_ref));
+        Ok(Writer::Encrypted(encryptor.map_err(|_| io::Error::other(KeyError::Mixed))?.wrap_output(to)?))
+    }
+}
+
+/// A file that is incomplete until [`Writer::finish`].
+pub enum Writer<W> {
+    /// Without recipients.
+    Plaintext(W),
+    /// With recipients.
+    Encrypted(StreamWriter<W>),
+}
+
+impl<W: Write> Writer<W> {
+    /// Writes the last chunk.
+    ///
+    /// # Errors
+    /// Those of the writer.
+    pub fn finish(self) -> io::Result<W> {
+        match self {
+            Self::Plaintext(to) => Ok(to),
+            Self::Encrypted(to) => to.finish(),
+        }
+    }
+}
+
+impl<W: Write> Write for Writer<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Plaintext(to) => to.write(bytes),
+            Self::Encrypted(to) => to.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self {
+            Self::Plaintext(to) => to.flush(),
+            Self::Encrypted(to) => to.flush(),
+        }
     }
 }
 
@@ -117,6 +163,12 @@ impl Identities {
 impl fmt::Debug for Recipients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} recipients", self.0.len())
+    }
+}
+
+impl<W> fmt::Debug for Writer<W> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Writer").finish_non_exhaustive()
     }
 }
 

@@ -1,10 +1,12 @@
 //! A segment: `OUTRLOG`, the format number, and a [`Segment`] in protobuf encoding.
 
+use std::io::{self, Write};
+
 use bytes::Bytes;
 use outrigger_core::log::{Entry, EntryKind};
 use outrigger_core::types::{Index, Term};
 use prost::Message;
-use prost::encoding::{decode_varint, encode_varint};
+use prost::encoding::{WireType, decode_varint, encode_key, encode_varint};
 
 use super::{ArchiveError, FORMAT, body};
 
@@ -52,6 +54,23 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// Appends it to a file from [`Segment::to_file`], without copying its entries.
+    ///
+    /// # Errors
+    /// Those of the writer.
+    pub fn append_to(&self, file: &mut impl Write) -> io::Result<()> {
+        // `Segment::batches` and `Batch::entries` both have tag 2.
+        let start_field = |length: usize, out: &mut Vec<u8>| {
+            encode_key(2, WireType::LengthDelimited, out);
+            encode_varint(length as u64, out);
+        };
+        // Protobuf allows any order of fields, so the entries come last.
+        let (mut head, mut fields) = (Vec::new(), Self { entries: Bytes::new(), ..*self }.encode_to_vec());
+        start_field(self.entries.len(), &mut fields);
+        start_field(fields.len() + self.entries.len(), &mut head);
+        [head.as_slice(), &fields, &self.entries].into_iter().try_for_each(|part| file.write_all(part))
+    }
+
     pub(super) fn unpack(&self) -> Result<Vec<Entry>, ArchiveError> {
         let (mut rest, mut entries, mut index) = (self.entries.clone(), Vec::new(), self.after.index);
         while !rest.is_empty() {

@@ -20,6 +20,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A machine that died without a TCP reset is noticed after the sum of both.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A member writes each frame with a system call, and the default is 16 KiB.
+const RESPONSE_FRAME_BYTES: u32 = 128 << 10;
 
 /// Why a peer could not be dialled.
 #[derive(Debug, thiserror::Error)]
@@ -160,6 +162,7 @@ pub async fn connect(
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
+        .max_frame_size(RESPONSE_FRAME_BYTES)
         .initial_stream_window_size(8 << 20)
         .initial_connection_window_size(16 << 20);
     // The channel gets one socket and cannot reconnect, so that `sender` notices when the connection breaks.

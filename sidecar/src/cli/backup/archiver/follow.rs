@@ -11,6 +11,7 @@ use tonic::Code;
 use super::progress::Part;
 use super::{Archiver, RETRY, TICK};
 use crate::api::MAX_REQUEST_BYTES;
+use crate::cli::backup::files::file_error;
 use crate::cli::backup::members::{self, Candidate};
 use crate::cli::backup::now_millis;
 use crate::cli::error::CliError;
@@ -93,7 +94,10 @@ impl Archiver<'_> {
             let response = response.map_err(|status| asked.refused_read(&status))?.into_inner();
             let (is_confirmed, has_more) = (response.confirmed, response.revision == 0);
             if after.is_some() {
-                self.progress.borrow_mut().add(response, sent, now_millis());
+                let batch = self.progress.borrow_mut().add(response, sent, now_millis());
+                let appended =
+                    batch.map_or(Ok(()), |batch| self.encoder.borrow_mut().append(cluster_id, &batch));
+                appended.map_err(file_error(self.work_dir, "written"))?;
             } else if is_confirmed {
                 if std::mem::take(&mut skips_gap) {
                     tracing::warn!("no member can continue the archive: it has a gap until the next base");

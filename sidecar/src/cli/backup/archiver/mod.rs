@@ -3,6 +3,7 @@
 //! Its loops share one thread and one [`Progress`]. Each waits for one party only, so a hung store does not falsify the times of commits, and
 //! a hung member delays no upload.
 
+mod encoder;
 mod follow;
 mod progress;
 
@@ -13,13 +14,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
-use outrigger_backup::encryption::Recipients;
-use outrigger_backup::name::{Checksum, Home};
+use outrigger_backup::name::Home;
 use outrigger_backup::{Store, StoreError};
 use outrigger_text::error_chain;
-use ring::digest;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::encoder::Encoder;
 use self::progress::{Part, Progress};
 use super::base::Archive;
 use super::files::{self, file_error};
@@ -46,7 +46,7 @@ struct Archiver<'a> {
     members: Vec<String>,
     store: Store,
     home: Home,
-    recipients: Recipients,
+    encoder: RefCell<Encoder>,
     work_dir: &'a Path,
     progress: RefCell<Progress<tempfile::TempPath>>,
     warned: RefCell<Instant>,
@@ -64,7 +64,7 @@ pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(),
             .collect::<Result<_, _>>()?,
         store,
         home: Home::new(prefix, &args.name)?,
-        recipients: files::recipients(&args.encrypt)?,
+        encoder: RefCell::new(Encoder::new(files::recipients(&args.encrypt)?)),
         work_dir: &args.work_dir,
         progress: RefCell::new(Progress::new(now_millis())),
         warned: RefCell::new(Instant::now()),
@@ -107,15 +107,12 @@ impl Archiver<'_> {
 
     /// Moves the open segment to the work directory.
     fn seal(&self) -> Result<(), CliError> {
-        let write = |mut bytes: Vec<u8>| {
-            if !self.recipients.is_empty() {
-                let plaintext = std::mem::take(&mut bytes);
-                bytes.reserve(plaintext.len() + (64 << 10));
-                self.recipients.copy(plaintext.as_slice(), &mut bytes)?;
-            }
+        let write = |cluster: u64| {
+            let mut encoder = self.encoder.borrow_mut();
+            let (bytes, checksum) = encoder.finish(cluster)?;
             let mut file = tempfile::Builder::new().prefix("segment-").tempfile_in(self.work_dir)?;
-            file.write_all(&bytes)?;
-            Ok((file.into_temp_path(), Checksum::new(digest::digest(&digest::SHA256, &bytes).as_ref())))
+            file.write_all(bytes)?;
+            Ok((file.into_temp_path(), checksum))
         };
         self.progress.borrow_mut().seal(write).map_err(file_error(self.work_dir, "written"))
     }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use outrigger_backup::archive::{self, Base, Point};
 use outrigger_backup::name::Checksum;
 use outrigger_proto::v1::{ArchiveStatus, LogLink, ReadLogResponse};
-use outrigger_shell::archive::{Batch, Link, Segment};
+use outrigger_shell::archive::{Batch, Link};
+use prost::Message as _;
 
 use crate::cli::backup::base::End;
 
@@ -39,6 +40,13 @@ pub(super) struct Sealed<F> {
     since: i64,
 }
 
+/// A batch in the open segment.
+struct Added {
+    seen_millis: i64,
+    in_sync_millis: i64,
+    bytes: usize,
+}
+
 /// The archive of the current cluster ID.
 #[derive(Default)]
 struct Current {
@@ -59,7 +67,7 @@ pub(super) struct Progress<F> {
     started: i64,
     current: Current,
     /// The batches of the open segment. The first one of a chain has none.
-    open: Option<Vec<Batch>>,
+    open: Option<Vec<Added>>,
     sealed: VecDeque<Sealed<F>>,
     sealed_bytes: u64,
     pub(super) problems: BTreeMap<Part, String>,
@@ -127,21 +135,19 @@ impl<F> Progress<F> {
         (current.gap_after, current.in_sync, self.open) = (before.millis, now, Some(Vec::new()));
     }
 
-    /// Takes the response to a request for the entries after [`Self::cursor`].
-    pub(super) fn add(&mut self, response: ReadLogResponse, sent: i64, now: i64) {
+    /// Takes the response to a request for the entries after [`Self::cursor`]. Returns the batch to append to the open segment.
+    pub(super) fn add(&mut self, response: ReadLogResponse, sent: i64, now: i64) -> Option<Batch> {
         let ReadLogResponse { entries, last, revision, confirmed, has_decisions } = response;
+        let mut batch = None;
         if let (Some(head), Some(last), false) = (&mut self.current.head, last, entries.is_empty()) {
             if self.open.is_none() {
                 (head.after, head.has_decisions) = (head.end.index, false);
             }
             let after = Link { index: head.end.index, term: head.term, checksum: head.entry_checksum };
-            self.open.get_or_insert_default().push(Batch {
-                after,
-                entries,
-                seen_millis: now,
-                in_sync_millis: self.current.in_sync,
-                revision,
-            });
+            let (seen_millis, in_sync_millis) = (now, self.current.in_sync);
+            let bytes =
+                batch.insert(Batch { after, entries, seen_millis, in_sync_millis, revision }).encoded_len();
+            self.open.get_or_insert_default().push(Added { seen_millis, in_sync_millis, bytes });
             head.end = Point {
                 index: last.index,
                 revision: revision.max(head.end.revision),
@@ -154,6 +160,7 @@ impl<F> Progress<F> {
         if confirmed && revision != 0 {
             self.current.in_sync = sent;
         }
+        batch
     }
 
     /// Whether the open segment must be sealed.
@@ -164,20 +171,16 @@ impl<F> Progress<F> {
         let is_late = first.seen_millis - first.in_sync_millis > SEGMENT_MILLIS / 2;
         let wait = if is_late { SEGMENT_MILLIS / 5 } else { SEGMENT_MILLIS };
         !(0..wait).contains(&(now - first.seen_millis))
-            || batches.iter().map(|batch| batch.entries.len()).sum::<usize>() >= SEGMENT_BYTES
+            || batches.iter().map(|batch| batch.bytes).sum::<usize>() >= SEGMENT_BYTES
     }
 
-    /// Passes the open segment's bytes to `write`, and queues the file.
-    pub(super) fn seal<E>(
-        &mut self,
-        write: impl FnOnce(Vec<u8>) -> Result<(F, Checksum), E>,
-    ) -> Result<(), E> {
+    /// Passes the open segment's cluster ID to `write`, and queues the file.
+    pub(super) fn seal<E>(&mut self, write: impl FnOnce(u64) -> Result<(F, Checksum), E>) -> Result<(), E> {
         let (Some(batches), Some(head)) = (self.open.take(), self.current.head) else { return Ok(()) };
         let (cluster, since) =
             (self.current.cluster, batches.first().map_or(head.end.millis, |first| first.in_sync_millis));
-        let content = Segment { cluster, batches }.to_file();
-        let bytes = BLOCK_BYTES.max(content.len() as u64);
-        let (file, checksum) = write(content)?;
+        let bytes = BLOCK_BYTES.max(batches.iter().map(|batch| batch.bytes as u64).sum());
+        let (file, checksum) = write(cluster)?;
         self.sealed.push_back(Sealed {
             cluster,
             name: archive::Segment { checksum, ..head },
