@@ -241,13 +241,14 @@ impl Draft {
         Ok(())
     }
 
-    /// Lets `write` fill the empty file; it returns the length.
-    pub(super) fn fill(
+    /// Lets `write` fill the empty file.
+    pub(super) fn fill<T>(
         &mut self,
-        write: impl FnOnce(&mut File) -> std::io::Result<u64>,
-    ) -> Result<u64, CliError> {
-        self.written = write(&mut self.file).map_err(|source| self.failed(source))?;
-        Ok(self.written)
+        write: impl FnOnce(&mut File) -> std::io::Result<T>,
+    ) -> Result<T, CliError> {
+        let result = write(&mut self.file).map_err(|source| self.failed(source))?;
+        self.written = self.file.metadata().map_err(|source| self.failed(source))?.len();
+        Ok(result)
     }
 
     /// Where it is until it is finished.

@@ -28,6 +28,7 @@ use ring::digest;
 
 pub use crate::exclusions::Exclusions;
 pub use errors::FileError;
+pub(crate) use read::read_just_saved;
 pub use read::{Found, Verified, empty_state, read, read_within, restore, restore_in};
 pub use write::{Origin, hand_out, hand_out_base, save, save_as_of};
 
@@ -148,12 +149,16 @@ pub fn tell_of(found: &Found, state: &SavedState, file: &str) {
 }
 
 /// The SHA-256 of what is left to read.
-pub(crate) fn checksum(mut from: impl io::Read) -> io::Result<digest::Digest> {
+pub(crate) fn checksum(from: impl io::Read) -> io::Result<digest::Digest> {
+    hash(from).map(digest::Context::finish)
+}
+
+fn hash(mut from: impl io::Read) -> io::Result<digest::Context> {
     let (mut checksum, mut buffer) = (digest::Context::new(&digest::SHA256), vec![0; 256 << 10]);
     loop {
         let read = from.read(&mut buffer)?;
         if read == 0 {
-            return Ok(checksum.finish());
+            return Ok(checksum);
         }
         checksum.update(buffer.get(..read).unwrap_or_default());
     }

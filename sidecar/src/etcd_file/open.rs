@@ -55,6 +55,14 @@ impl<'a> Opened<'a> {
         Ok(Self { path, file, bytes, unpacked_bytes, has_checksum })
     }
 
+    /// Opens a file that this process has just saved. Saving read it back for its checksum, which is not computed again.
+    pub(super) fn just_saved(path: &'a Path) -> Result<Self, FileError> {
+        let failed = |source| FileError::Io { path: path.to_owned(), source };
+        let file = File::open(path).map_err(failed)?;
+        let bytes = file.metadata().map_err(failed)?.len();
+        Ok(Self { path, file, bytes, unpacked_bytes: None, has_checksum: true })
+    }
+
     pub(super) fn buckets(&self) -> Result<Buckets<'_>, Problem> {
         Ok(Buckets(Reader::open(&self.file, self.unpacked_bytes.unwrap_or(self.bytes))?))
     }

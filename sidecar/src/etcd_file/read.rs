@@ -77,8 +77,17 @@ pub fn read(path: &Path) -> Result<Found, FileError> {
 /// # Errors
 /// [`FileError`].
 pub fn read_within(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
-    let (found, _) = verify(&Opened::open(path, quota_bytes, directory_of(path))?, quota_bytes)?;
-    first_revision(path, &found, None)?;
+    restorable(&Opened::open(path, quota_bytes, directory_of(path))?, quota_bytes)
+}
+
+/// As [`read_within`], for a file that this process has just saved.
+pub(crate) fn read_just_saved(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
+    restorable(&Opened::just_saved(path)?, quota_bytes)
+}
+
+fn restorable(opened: &Opened<'_>, quota_bytes: u64) -> Result<Found, FileError> {
+    let (found, _) = verify(opened, quota_bytes)?;
+    first_revision(opened.path, &found, None)?;
     Ok(found)
 }
 

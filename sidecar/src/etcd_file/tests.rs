@@ -67,6 +67,15 @@ fn saved(bytes: &[u8]) -> NamedTempFile {
 }
 
 #[test]
+fn saving_gives_the_digest_and_the_contents_that_a_full_read_finds() {
+    let mut file = NamedTempFile::new().unwrap();
+    let digest = save_as_of(&state(), ORIGIN, std::time::SystemTime::now(), file.as_file_mut()).unwrap();
+    assert_eq!(digest.as_ref(), sha256(file.path()).unwrap().0);
+    assert_eq!(read_just_saved(file.path(), QUOTA).unwrap(), read_within(file.path(), QUOTA).unwrap());
+    assert!(matches!(read_just_saved(file.path(), 1 << 10), Err(FileError::TooLarge { .. })));
+}
+
+#[test]
 fn a_file_makes_a_cluster_with_the_living_keys_at_a_later_revision() {
     let before = space().view();
     let file = with_checksum(&pages());

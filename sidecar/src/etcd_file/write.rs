@@ -126,22 +126,29 @@ pub(super) fn expected_bytes(state: &SavedState) -> u64 {
 /// # Errors
 /// When the disk fails.
 pub fn save(state: &SavedState, origin: Origin, file: &mut File) -> io::Result<u64> {
-    save_as_of(state, origin, SystemTime::now(), file)
+    save_as_of(state, origin, SystemTime::now(), file)?;
+    file.stream_position()
 }
 
-/// As [`save`], for the state that a cluster had at an earlier time.
+/// As [`save`], for the state that a cluster had at an earlier time. Returns the SHA-256 of the whole file.
 ///
 /// # Errors
 /// When the disk fails.
-pub fn save_as_of(state: &SavedState, origin: Origin, taken: SystemTime, file: &mut File) -> io::Result<u64> {
+pub fn save_as_of(
+    state: &SavedState,
+    origin: Origin,
+    taken: SystemTime,
+    file: &mut File,
+) -> io::Result<digest::Digest> {
     let pages =
         write(state, origin, taken, BufWriter::with_capacity(PIECE_BYTES, &mut *file)).map_err(into_io)?;
     pages.into_inner().map_err(io::IntoInnerError::into_error)?;
-    let bytes = file.stream_position()?;
-    file.seek(SeekFrom::Start(0))?;
-    let checksum = super::checksum(&mut *file)?;
+    file.rewind()?;
+    let mut whole = super::hash(&mut *file)?;
+    let checksum = whole.clone().finish();
     file.write_all(checksum.as_ref())?;
-    Ok(bytes + super::CHECKSUM_BYTES)
+    whole.update(checksum.as_ref());
+    Ok(whole.finish())
 }
 
 /// Sends a file in pieces, and its checksum as the last one; ends early when the caller has gone or the disk fails.

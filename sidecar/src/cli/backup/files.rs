@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use outrigger_backup::encryption::{Identities, KeyError, Recipients};
+use outrigger_backup::encryption::{Identities, KeyError, MAGIC, Recipients};
 use outrigger_backup::name::{Checksum, Home};
 use outrigger_backup::{Store, StoreError};
 use outrigger_text::{Progress, read_text};
@@ -138,11 +138,24 @@ impl Files {
                 take(piece)
             })
             .await?;
-        let sum = sum.finish();
-        if Checksum::of(key).is_some_and(|expected| expected != Checksum::new(sum.as_ref())) {
-            return Err(unusable(key, "it is damaged: its SHA-256 is not the one in its name"));
+        verified(key, sum.finish())
+    }
+
+    /// The plaintext of a small file. Its checksum is computed on another thread, so that a replay can go on meanwhile.
+    pub(super) async fn load(&self, key: &str) -> Result<Vec<u8>, CliError> {
+        let mut stored = Vec::new();
+        self.store.read(key, |piece| stored.write_all(piece)).await?;
+        let hashed = tokio::task::spawn_blocking(move || (digest::digest(&digest::SHA256, &stored), stored));
+        let (sum, stored) = hashed.await.map_err(|error| CliError::Runtime(error.into()))?;
+        verified(key, sum)?;
+        if !stored.starts_with(MAGIC) {
+            return Ok(stored);
         }
-        Ok(sum)
+        let mut plaintext = Vec::with_capacity(stored.len());
+        self.decrypt(key, stored.as_slice())?
+            .read_to_end(&mut plaintext)
+            .map_err(|error| unusable(key, error))?;
+        Ok(plaintext)
     }
 
     /// The plaintext of a large file.
@@ -167,6 +180,13 @@ impl Files {
             }
         })
     }
+}
+
+fn verified(key: &str, sum: Digest) -> Result<Digest, CliError> {
+    if Checksum::of(key).is_some_and(|expected| expected != Checksum::new(sum.as_ref())) {
+        return Err(unusable(key, "it is damaged: its SHA-256 is not the one in its name"));
+    }
+    Ok(sum)
 }
 
 /// Whether another attempt, with any key, would fail too. Only then may a restore go on without the file.

@@ -1,6 +1,6 @@
 //! Feeds the files of a chain to a replay, up to a target.
 
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::ops::ControlFlow;
 
 use futures::StreamExt as _;
@@ -253,14 +253,7 @@ pub(super) fn fall_short(why: &str, last: Point, allow_partial: bool) -> Result<
 }
 
 async fn read(files: &Files, key: &str) -> Result<Segment, CliError> {
-    let mut stored = Vec::new();
-    files.read(key, |piece| stored.write_all(piece)).await?;
-    let mut plaintext = Vec::with_capacity(stored.len());
-    files
-        .decrypt(key, stored.as_slice())?
-        .read_to_end(&mut plaintext)
-        .map_err(|error| unusable(key, error))?;
-    Segment::from_file(&plaintext.into()).map_err(|error| invalid(key, &error))
+    Segment::from_file(&files.load(key).await?.into()).map_err(|error| invalid(key, &error))
 }
 
 fn invalid(key: &str, error: &ArchiveError) -> CliError {

@@ -146,7 +146,9 @@ impl Wanted<'_> {
             })?;
             sum = sha256(draft.path())?;
         }
-        self.decode(draft, key.to_owned(), sum)
+        let found = etcd_file::read_within(draft.path(), self.quota_bytes.unwrap_or(u64::MAX));
+        let found = found.map_err(|problem| problem.of(key))?;
+        Ok(Candidate { draft, restored: Restored { key: key.to_owned(), found, sha256: sum } })
     }
 
     fn export(self, replayed: Replayed, chain: &Chain) -> Result<Restored, CliError> {
@@ -159,18 +161,13 @@ impl Wanted<'_> {
         let member = header.conf_state.voters.first().copied().unwrap_or_default();
         let origin = Origin { cluster: header.cluster, member, applied: header.index, term: header.term };
         let mut draft = Draft::create(self.to)?;
-        draft.fill(|file| {
+        let sha256 = draft.fill(|file| {
             etcd_file::save_as_of(&SavedState { view, metadata: header.metadata() }, origin, taken, file)
         })?;
         drop(replayed);
-        let sum = sha256(draft.path())?;
-        self.finish(self.decode(draft, key, sum)?)
-    }
-
-    fn decode(self, draft: Draft, key: String, sha256: Digest) -> Result<Candidate, CliError> {
-        let found = etcd_file::read_within(draft.path(), self.quota_bytes.unwrap_or(u64::MAX));
+        let found = etcd_file::read_just_saved(draft.path(), self.quota_bytes.unwrap_or(u64::MAX));
         let found = found.map_err(|problem| problem.of(&key))?;
-        Ok(Candidate { draft, restored: Restored { key, found, sha256 } })
+        self.finish(Candidate { draft, restored: Restored { key, found, sha256 } })
     }
 
     fn finish(self, Candidate { draft, restored }: Candidate) -> Result<Restored, CliError> {
