@@ -157,7 +157,7 @@ fn loss(base: &[f64], other: &[f64]) -> String {
     format!("{mean:.1} ± {:.1} %", 2.0 * (variance / count).sqrt())
 }
 
-/// Times the whole `backup fetch`: it also writes and verifies the snapshot file.
+/// Times whole commands. Both replay every put; `extract` then prints 100 keys, and `fetch` writes and verifies a snapshot file.
 pub(super) async fn replay(run: &Run, sides: &[Side]) -> Result<Table> {
     let mut run = run.apart("replay", REPLAYED_PUTS.map(|puts| format!("{puts} puts")).into());
     let folder = run.fresh_folder();
@@ -168,14 +168,15 @@ pub(super) async fn replay(run: &Run, sides: &[Side]) -> Result<Table> {
     caught_up(&cluster).await?;
     drop((archiver, cluster));
     for (place, puts) in REPLAYED_PUTS.into_iter().enumerate().cycle().take(6) {
-        let started = Instant::now();
-        backups.run(&format!("backup fetch --latest=shop/orders --to-revision={} out.db", puts + 1)).await?;
-        run.table.add(
-            place,
-            "replay",
-            ("puts/s", Better::Higher),
-            f64::from(puts) / started.elapsed().as_secs_f64(),
-        );
+        for (label, command) in [
+            ("replay", "extract --prefix=bench/00000000"),
+            ("replay into a snapshot file", "fetch --latest=shop/orders out.db"),
+        ] {
+            let started = Instant::now();
+            backups.run(&format!("backup {command} --to-revision={}", puts + 1)).await?;
+            let speed = f64::from(puts) / started.elapsed().as_secs_f64();
+            run.table.add(place, label, ("puts/s", Better::Higher), speed);
+        }
     }
     fs::remove_dir_all(&folder)?;
     Ok(run.table)
