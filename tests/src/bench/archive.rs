@@ -36,7 +36,7 @@ async fn start(run: &Run, sides: &[Side], folder: &Path) -> Result<(Cluster, Bac
     Ok((cluster, backups, plan_at(run, leader, Action::Put, CLIENTS)))
 }
 
-/// A cluster of one column, and what its turns add up to.
+/// The cluster for one column of the table, with the totals of its measurements.
 struct Subject {
     place: usize,
     archiver: Option<Process>,
@@ -128,7 +128,7 @@ pub(super) async fn cost(run: &Run, sides: &[Side]) -> Result<Table> {
                 subject.take_turn().await?;
             }
         }
-        // An archiver stops reading just after its signal. Stopping the one with the last turn first shows that it had kept up.
+        // An archiver stops reading just after its signal. Only the last cluster's has had no idle time to catch up, so it is checked first.
         for subject in subjects.into_iter().rev() {
             let column = throughputs.get_mut(subject.place).context("no such column")?;
             column.push(subject.finish(&mut run.table).await?);
