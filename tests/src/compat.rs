@@ -188,7 +188,9 @@ impl Pair {
             Action::Call { method, message, times } => {
                 let method = protocol::method(method)?;
                 // A compaction cancels the watchers that are still catching up, which would depend on timing.
-                for stream in attempt.streams.values_mut().filter(|_| method.name() == "Compact") {
+                // So would the revisions that an observer reports while it is catching up.
+                let compacts = method.name() == "Compact";
+                for stream in attempt.streams.values_mut().filter(|stream| compacts || stream.is_observer()) {
                     attempt.differences.extend(stream.settle(patience).await.err());
                 }
                 for call in 0..*times {

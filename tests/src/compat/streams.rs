@@ -87,7 +87,19 @@ impl OpenStream {
     pub(super) async fn end(&mut self, patience: Patience) -> Result<(), Difference> {
         self.settle(patience).await?;
         self.streams.iter_mut().for_each(Stream::end);
+        if self.is_observer() {
+            // The call starts only now, and would miss the current leader if the next step came first.
+            // An election without a leader sends no response.
+            for stream in &mut self.streams {
+                stream.wait(patience.quiet * 5, |received| !received.messages.is_empty()).await;
+            }
+        }
         Ok(())
+    }
+
+    /// Whether this stream observes an election.
+    pub(super) fn is_observer(&self) -> bool {
+        self.method.as_ref().is_some_and(|method| method.name() == "Observe")
     }
 
     /// What is not as it should be at the end of a case.
