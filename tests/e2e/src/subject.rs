@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::{RaftCluster, RaftClusterStatus};
+use outrigger_resources::crd::{RaftCluster, RaftClusterStatus};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! A RaftUser, its Secret, and a pod that uses it.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::user::RaftUser;
+use outrigger_resources::crd::user::RaftUser;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

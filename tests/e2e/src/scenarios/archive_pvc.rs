@@ -1,7 +1,7 @@
 //! Continuous backup to a ReadWriteOnce PVC, through a gap, hibernation, two kinds of restore and its removal.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::Phase;
+use outrigger_resources::crd::Phase;
 use outrigger_tests::etcd_wire::{Client, DeleteRangeRequest};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use outrigger_operator::crd::backup::{BackupPhase, RaftBackup, RaftBackupStatus};
+use outrigger_resources::crd::backup::{BackupPhase, RaftBackup, RaftBackupStatus};
 use outrigger_tests::wait;
 use serde_json::json;
 

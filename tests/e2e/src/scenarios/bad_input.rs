@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::Phase;
+use outrigger_resources::crd::Phase;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

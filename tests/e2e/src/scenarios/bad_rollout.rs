@@ -1,7 +1,7 @@
 //! A rolling update to a template that never becomes ready.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::{Phase, RaftClusterStatus};
+use outrigger_resources::crd::{Phase, RaftClusterStatus};
 use serde_json::{Value, json};
 
 use crate::kubectl::Kubectl;

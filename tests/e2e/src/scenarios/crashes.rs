@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use outrigger_operator::crd::RaftClusterStatus;
+use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_tests::wal_damage;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};

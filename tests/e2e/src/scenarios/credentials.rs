@@ -7,7 +7,7 @@ mod runbooks;
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt as _;
 use futures::future::join_all;
-use outrigger_operator::crd::Phase;
+use outrigger_resources::crd::Phase;
 use serde_json::{Value, json};
 
 use super::secure::{DENIED, NO_CREDENTIALS, WRONG_PASSWORD, etcdctl, fails, login, read_write, succeeds};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
+use outrigger_resources::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::RaftClusterStatus;
+use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_tests::wait;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::NEVER_OBSERVED;
+use outrigger_resources::crd::NEVER_OBSERVED;
 use outrigger_tests::proc_stat::Usage;
 use outrigger_tests::wait;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ mod probe;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use outrigger_operator::cluster::build::{CLIENT_PORT, HTTP_PORT, JOB_LABEL, PEER_PORT};
+use outrigger_resources::cluster::build::{CLIENT_PORT, HTTP_PORT, JOB_LABEL, PEER_PORT};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

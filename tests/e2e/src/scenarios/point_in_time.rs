@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::archive::ArchiveSummary;
+use outrigger_resources::crd::archive::ArchiveSummary;
 use outrigger_tests::archiver::KEYS;
 use outrigger_tests::etcd_wire::{Client, PutRequest};
 use outrigger_tests::wait;

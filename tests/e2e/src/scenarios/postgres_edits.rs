@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use outrigger_operator::crd::Phase;
+use outrigger_resources::crd::Phase;
 use outrigger_tests::wait;
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
-use outrigger_operator::crd::RaftClusterStatus;
+use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;

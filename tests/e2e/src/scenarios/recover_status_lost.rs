@@ -1,8 +1,8 @@
 //! `kubectl outrigger recover` after the RaftCluster was deleted and applied again: in mid-recovery, and without a quorum.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::recovery::RecoveryStage;
-use outrigger_operator::crd::{Phase, RaftClusterStatus};
+use outrigger_resources::crd::recovery::RecoveryStage;
+use outrigger_resources::crd::{Phase, RaftClusterStatus};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

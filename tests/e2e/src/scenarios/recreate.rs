@@ -1,7 +1,7 @@
 //! A cluster that is deleted and recreated from its manifests, as GitOps tools and Velero do.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::backup::{BackupPhase, RaftBackup, RaftBackupStatus};
+use outrigger_resources::crd::backup::{BackupPhase, RaftBackup, RaftBackupStatus};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

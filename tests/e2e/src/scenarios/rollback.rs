@@ -1,8 +1,8 @@
 //! `kubectl outrigger recover --from-backup` on a healthy cluster.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::Phase;
-use outrigger_operator::crd::recovery::RecoveryStage;
+use outrigger_resources::crd::Phase;
+use outrigger_resources::crd::recovery::RecoveryStage;
 use serde_json::json;
 use tokio::time::Instant;
 

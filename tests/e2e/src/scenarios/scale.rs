@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use outrigger_operator::crd::{OperationType, Phase, RaftClusterStatus};
+use outrigger_resources::crd::{OperationType, Phase, RaftClusterStatus};
 use serde_json::json;
 
 use crate::kubectl::Kubectl;

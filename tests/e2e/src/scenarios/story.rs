@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use outrigger_operator::crd::RaftClusterStatus;
+use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_tests::wait;
 
 use crate::kubectl::Kubectl;

@@ -1,7 +1,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use outrigger_operator::crd::{NEVER_OBSERVED, RaftClusterStatus};
+use outrigger_resources::crd::{NEVER_OBSERVED, RaftClusterStatus};
 use serde_json::{Value, json};
 
 use crate::containers::Containers;

@@ -7,9 +7,9 @@ mod server;
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::cluster::build::JOB_LABEL;
-use outrigger_operator::crd::backup::{BackupPhase, RaftBackupStatus};
-use outrigger_operator::crd::{Phase, RaftClusterStatus};
+use outrigger_resources::cluster::build::JOB_LABEL;
+use outrigger_resources::crd::backup::{BackupPhase, RaftBackupStatus};
+use outrigger_resources::crd::{Phase, RaftClusterStatus};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::{ApplicationState, Phase, RaftClusterStatus, VersionRange};
+use outrigger_resources::crd::{ApplicationState, Phase, RaftClusterStatus, VersionRange};
 use outrigger_tests::example_app::{insist, look};
 use serde_json::{Map, Value, json};
 

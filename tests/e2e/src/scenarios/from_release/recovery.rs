@@ -3,8 +3,8 @@
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::RaftClusterStatus;
-use outrigger_operator::crd::recovery::RecoveryStage;
+use outrigger_resources::crd::RaftClusterStatus;
+use outrigger_resources::crd::recovery::RecoveryStage;
 use outrigger_tests::binaries;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};

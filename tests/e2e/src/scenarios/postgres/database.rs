@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::crd::{Phase, RaftClusterStatus};
+use outrigger_resources::crd::{Phase, RaftClusterStatus};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 
