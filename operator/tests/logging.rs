@@ -39,3 +39,19 @@ async fn an_unparsable_api_response_is_not_logged_in_full() -> Result<()> {
     ensure!(!log.contains(USER_DATA), "the response is logged: {log}");
     Ok(())
 }
+
+/// A log target starts with the name of its library, and the default filter hides the INFO lines of every name but `outrigger_operator`.
+#[test]
+fn only_the_library_named_outrigger_operator_can_log() {
+    assert!(std::any::type_name::<outrigger_operator::args::Args>().starts_with("outrigger_operator::"));
+    for (name, manifest) in [
+        ("outrigger-kube", include_str!("../kube/Cargo.toml")),
+        ("outrigger-plan", include_str!("../plan/Cargo.toml")),
+        ("outrigger-resources", include_str!("../resources/Cargo.toml")),
+    ] {
+        assert!(
+            !manifest.lines().any(|line| line.starts_with("tracing")),
+            "RUST_LOG=outrigger_operator=info would hide what {name} logs: return the fact, and log it in outrigger-controller"
+        );
+    }
+}

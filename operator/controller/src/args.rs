@@ -5,12 +5,11 @@ use std::net::SocketAddr;
 use std::num::NonZeroU16;
 
 use clap::{ArgAction, Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use outrigger_resources::certificates::Lifetimes;
+use outrigger_resources::completion::Shell;
+use outrigger_resources::crd::AccessScope;
 
 use k8s_openapi::jiff::SignedDuration;
-
-use crate::certificates::Lifetimes;
-use crate::completion::Shell;
-use crate::crd::AccessScope;
 
 /// The Kubernetes operator for RaftClusters.
 #[derive(Parser, Debug)]

@@ -6,13 +6,13 @@ use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
+use outrigger_resources::cluster::build::Settings;
+use outrigger_resources::completion;
+use outrigger_resources::output;
 use outrigger_text::error_chain;
 
 use crate::args::{Args, Command, LogFormat, Operate};
-use crate::cluster::build::Settings;
-use crate::completion;
 use crate::controller;
-use crate::output;
 
 /// Runs the command; errors go to standard error, like the log.
 pub async fn execute(args: Args) -> ExitCode {

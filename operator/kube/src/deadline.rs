@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::{Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use kube::Client;
 use kube::client::Body;
 use tokio::time::timeout;
@@ -17,7 +17,7 @@ struct DeadlineExceeded;
 /// Wraps a client so that each request, with its retries and its response body, fails at the deadline.
 ///
 /// A watch or an exec only has to open in time. kube's watcher has an idle timeout, and the plugin limits each exec.
-pub(crate) fn with_deadline(client: Client) -> Client {
+pub fn with_deadline(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
     let service = tower::service_fn(move |request: Request<Body>| {
         let client = client.clone();

@@ -1,4 +1,5 @@
 //! An API server of a few objects in memory, for tests: reads, creations, merge patches and replacements by version, deletions.
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "a fixture of tests")]
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 /// The objects by their paths, and what has been asked.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FakeApi(Arc<Mutex<State>>);
+pub struct FakeApi(Arc<Mutex<State>>);
 
 #[derive(Clone, Debug, Default)]
 struct State {
@@ -26,7 +27,8 @@ struct State {
 }
 
 impl FakeApi {
-    pub(crate) fn client(&self) -> Client {
+    /// A client of this API server.
+    pub fn client(&self) -> Client {
         let api = self.clone();
         let answer = move |request: Request<kube::client::Body>| {
             let api = api.clone();
@@ -43,53 +45,54 @@ impl FakeApi {
     }
 
     /// Puts an object there, as somebody else would.
-    pub(crate) fn put(&self, path: &str, object: Value) {
+    pub fn put(&self, path: &str, object: Value) {
         self.0.lock().unwrap().store(path, object);
     }
 
     /// Deletes an object.
-    pub(crate) fn remove(&self, path: &str) {
+    pub fn remove(&self, path: &str) {
         self.0.lock().unwrap().objects.remove(path);
     }
 
     /// Answers this path with an error from now on.
-    pub(crate) fn refuse(&self, path: &str, code: u16) {
+    pub fn refuse(&self, path: &str, code: u16) {
         self.0.lock().unwrap().refused.insert(path.to_owned(), code);
     }
 
     /// Undoes [`Self::refuse`].
-    pub(crate) fn allow(&self, path: &str) {
+    pub fn allow(&self, path: &str) {
         self.0.lock().unwrap().refused.remove(path);
     }
 
     /// Rejects every server-side apply of this path from now on, and still accepts merge patches.
-    pub(crate) fn reject_applies(&self, path: &str) {
+    pub fn reject_applies(&self, path: &str) {
         self.0.lock().unwrap().invalid.push(path.to_owned());
     }
 
     /// Lets a server-side apply create a missing object from now on.
-    pub(crate) fn create_on_apply(&self) {
+    pub fn create_on_apply(&self) {
         self.0.lock().unwrap().creates_on_apply = true;
     }
 
     /// Another API server with the same objects.
-    pub(crate) fn copy(&self) -> Self {
+    pub fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().unwrap().clone())))
     }
 
-    pub(crate) fn get(&self, path: &str) -> Option<Value> {
+    /// The object at this path.
+    pub fn get(&self, path: &str) -> Option<Value> {
         self.0.lock().unwrap().objects.get(path).cloned()
     }
 
     /// The objects of a collection.
-    pub(crate) fn list(&self, path: &str) -> Vec<Value> {
+    pub fn list(&self, path: &str) -> Vec<Value> {
         let (state, prefix) = (self.0.lock().unwrap(), format!("{path}/"));
         let found = state.objects.iter().filter(|(path, _)| path.starts_with(&prefix));
         found.map(|(_, object)| object.clone()).collect()
     }
 
     /// How many writes were taken from clients.
-    pub(crate) fn writes(&self) -> usize {
+    pub fn writes(&self) -> usize {
         self.0.lock().unwrap().writes
     }
 }

@@ -4,13 +4,13 @@ use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outrigger_operator::admin_client::Callee;
-use outrigger_operator::cluster::facts::{Answer, Report};
-use outrigger_operator::cluster::ids::Ordinal;
-use outrigger_operator::cluster::status::Context;
-use outrigger_operator::crd::conditions::{self, Verdict};
-use outrigger_operator::crd::{ApplicationState, Phase, RaftClusterStatus};
-use outrigger_operator::members::ask;
+use outrigger_resources::admin_client::Callee;
+use outrigger_resources::cluster::facts::{Answer, Report};
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::status::Context;
+use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::{ApplicationState, Phase, RaftClusterStatus};
+use outrigger_resources::members::ask;
 use tokio::time::{sleep, timeout};
 
 use crate::control::Response;

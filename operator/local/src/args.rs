@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
-use outrigger_operator::completion::Shell;
+use outrigger_resources::completion::Shell;
 
 use crate::layout::{DEFAULT_PARENT, Layout};
 use crate::loopback::Loopback;
@@ -212,7 +212,7 @@ pub struct Up {
     pub restore_from: Option<PathBuf>,
     /// The keys of that snapshot to exclude.
     #[command(flatten)]
-    pub exclusions: outrigger_operator::backup::ExclusionArgs,
+    pub exclusions: outrigger_resources::backup::ExclusionArgs,
     /// The application: this command runs beside each member, with OUTRIGGER_APP, POD_NAME, POD_IP and DATA_DIR, and its output goes to
     /// logs/NAME-N-app.log. It is started again when it ends, after up to 10 s if it does so often. The manifest needs `application: {}` below `spec`.
     #[arg(long, value_name = "COMMAND")]

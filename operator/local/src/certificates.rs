@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use outrigger_operator::certificates::{
+use outrigger_resources::certificates::{
     Certificates, Files, Lifetimes, OPERATOR, Subjects, issued, operators_ends, renew,
 };
-use outrigger_operator::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::Ordinal;
 use outrigger_tls::{Cluster, Ends};
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::CommandFactory as _;
 use k8s_openapi::jiff::Timestamp;
-use outrigger_operator::{completion, output};
+use outrigger_resources::{completion, output};
 use outrigger_text::error_chain;
 
 use crate::args::{Args, Command, Form, Target};

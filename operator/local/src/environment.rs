@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use outrigger_operator::certificates::OPERATOR;
+use outrigger_resources::certificates::OPERATOR;
 
 use crate::errors::LocalError;
 use crate::layout::Layout;

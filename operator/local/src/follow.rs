@@ -60,7 +60,7 @@ impl Runner {
         }
     }
 
-    fn with_status(&self) -> outrigger_operator::crd::RaftCluster {
+    fn with_status(&self) -> outrigger_resources::crd::RaftCluster {
         let mut cluster = self.manifest.cluster.clone();
         cluster.status = Some(self.record.content().status.clone());
         cluster

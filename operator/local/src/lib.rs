@@ -2,7 +2,7 @@
 //! service, and data that outlives the run.
 //!
 //! It replaces the kubelet (starts, restarts, stops), the API server (checks the manifest, keeps the status) and the operator (the same
-//! [`outrigger_operator::cluster::plan`] over the same admin API). There are no containers: the template's containers are not run, and
+//! [`outrigger_resources::cluster::plan`] over the same admin API). There are no containers: the template's containers are not run, and
 //! limits are not enforced; the status says so.
 
 mod apps;

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use outrigger_operator::crd::Phase;
-use outrigger_operator::output::age;
+use outrigger_resources::crd::Phase;
+use outrigger_resources::output::age;
 use outrigger_text::{error_chain, table};
 use serde::Serialize;
 

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use outrigger_operator::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::Ordinal;
 pub use outrigger_settings::{APP_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 
 use crate::file_lock::FileLock;

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use outrigger_operator::cluster::validate::{Wanted, validate};
-use outrigger_operator::crd::{RaftCluster, load, schema};
+use outrigger_resources::cluster::validate::{Wanted, validate};
+use outrigger_resources::crd::{RaftCluster, load, schema};
 use outrigger_text::read_text;
 use serde_json::Value;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use outrigger_operator::admin_client::{AdminClients, Callee};
-use outrigger_operator::cluster::facts::{Answer, Pod};
-use outrigger_operator::cluster::ids::{ClusterName, Ordinal};
-use outrigger_operator::members::{Unwell, ask, now};
+use outrigger_resources::admin_client::{AdminClients, Callee};
+use outrigger_resources::cluster::facts::{Answer, Pod};
+use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::members::{Unwell, ask, now};
 use tokio::time::Instant;
 
 use crate::loopback::{Loopback, PEER_PORT};

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use k8s_openapi::jiff::Timestamp;
-use outrigger_operator::admin_client::{AdminError, Callee};
-use outrigger_operator::cluster::facts::{Facts, Volumes};
-use outrigger_operator::cluster::founding::Founding;
-use outrigger_operator::cluster::ids::{ClusterId, Ordinal};
-use outrigger_operator::cluster::plan::{Decision, Step};
-use outrigger_operator::cluster::rollout::Rollout;
-use outrigger_operator::cluster::status::{Context, decide, text};
-use outrigger_operator::crd::RaftClusterStatus;
-use outrigger_operator::crd::conditions::{self, Verdict};
-use outrigger_operator::members::{self, Work};
+use outrigger_resources::admin_client::{AdminError, Callee};
+use outrigger_resources::cluster::facts::{Facts, Volumes};
+use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::ids::{ClusterId, Ordinal};
+use outrigger_resources::cluster::plan::{Decision, Step};
+use outrigger_resources::cluster::rollout::Rollout;
+use outrigger_resources::cluster::status::{Context, decide, text};
+use outrigger_resources::crd::RaftClusterStatus;
+use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::members::{self, Work};
 use outrigger_text::error_chain;
 
 use crate::loopback::{CLIENT_PORT, PEER_PORT};
@@ -48,7 +48,7 @@ impl Runner {
                     view.trouble = Some(said);
                 }
                 // Nothing is decided on a register that cannot be read.
-                return Decision::Wait(outrigger_operator::cluster::plan::Wait::Paused);
+                return Decision::Wait(outrigger_resources::cluster::plan::Wait::Paused);
             }
         };
         let now = Self::now();
@@ -92,7 +92,7 @@ impl Runner {
             restart_outdated: wanted.restart_outdated,
             may_roll: true,
             rollout: Rollout::default(),
-            revision_floor: wanted.revision_floor(outrigger_operator::members::revision_floor()),
+            revision_floor: wanted.revision_floor(outrigger_resources::members::revision_floor()),
             founding: self.record.founding()?,
             pods_wanted: self.record.content().pods,
             pods,
@@ -105,7 +105,7 @@ impl Runner {
             recovery: Default::default(),
             volumes: Volumes::default(),
         };
-        self.stuck.note(&mut facts, outrigger_operator::members::now());
+        self.stuck.note(&mut facts, outrigger_resources::members::now());
         Ok(facts)
     }
 

@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use outrigger_operator::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::Ordinal;
 use outrigger_text::error_chain;
 
 use crate::errors::LocalError;

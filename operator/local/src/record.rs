@@ -8,9 +8,9 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use outrigger_operator::cluster::founding::Founding;
-use outrigger_operator::cluster::register::{self, RegisterError};
-use outrigger_operator::crd::{DeletionPolicy, RaftClusterStatus};
+use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::register::{self, RegisterError};
+use outrigger_resources::crd::{DeletionPolicy, RaftClusterStatus};
 use serde::{Deserialize, Serialize};
 
 /// The file's content.
@@ -251,8 +251,8 @@ fn read(path: &Path) -> Result<Option<Content>, RecordError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use outrigger_operator::cluster::founding::Permit;
-    use outrigger_operator::cluster::ids::{ClusterId, MemberId};
+    use outrigger_resources::cluster::founding::Permit;
+    use outrigger_resources::cluster::ids::{ClusterId, MemberId};
 
     fn open(directory: &Path) -> Result<Record, RecordError> {
         let initial = Content { created_unix_seconds: 1, pods: 0, initial_size: 3, ..Content::default() };

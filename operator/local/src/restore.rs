@@ -5,11 +5,11 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use futures::Stream;
-use outrigger_operator::admin_client::{AdminClients, AdminError, Callee};
-use outrigger_operator::backup::measure;
-use outrigger_operator::cluster::facts::{Exclusions, Pod, Restore, Staging};
-use outrigger_operator::cluster::ids::{MemberId, Sha256};
 use outrigger_proto::v1::StageRequest;
+use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
+use outrigger_resources::backup::measure;
+use outrigger_resources::cluster::facts::{Exclusions, Pod, Restore, Staging};
+use outrigger_resources::cluster::ids::{MemberId, Sha256};
 use tokio::sync::mpsc;
 
 use crate::errors::LocalError;

@@ -5,8 +5,8 @@
 use std::io::Write;
 use std::time::Duration;
 
-use outrigger_operator::crd::{ApplicationState, MemberRole, VersionRange};
-use outrigger_operator::output;
+use outrigger_resources::crd::{ApplicationState, MemberRole, VersionRange};
+use outrigger_resources::output;
 use tokio::time::{Instant, sleep};
 
 use crate::args::{Roll, Target};

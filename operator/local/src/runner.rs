@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use outrigger_operator::admin_client::{AdminClients, Deadlines};
-use outrigger_operator::cluster::founding::Founding;
-use outrigger_operator::cluster::ids::Ordinal;
-use outrigger_operator::cluster::plan::{Decision, Wait};
-use outrigger_operator::crd::{Health, RaftClusterStatus};
-use outrigger_operator::members::{Stuck, Unwell};
+use outrigger_resources::admin_client::{AdminClients, Deadlines};
+use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::plan::{Decision, Wait};
+use outrigger_resources::crd::{Health, RaftClusterStatus};
+use outrigger_resources::members::{Stuck, Unwell};
 use outrigger_text::error_chain;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -368,7 +368,7 @@ fn ignore_closed(error: io::Error) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use outrigger_operator::crd::{Lag, MemberRole, MemberStatus};
+    use outrigger_resources::crd::{Lag, MemberRole, MemberStatus};
 
     #[test]
     fn a_member_is_the_quorums_only_while_it_is_in_step_and_nobody_is_to_spare() {

@@ -5,9 +5,9 @@
 
 use std::io::{self, Write};
 
-use outrigger_operator::crd::conditions::{AVAILABLE, NOT_ENFORCED, READY};
-use outrigger_operator::crd::{Health, Lag, Phase};
-use outrigger_operator::output::{CLEAR, add_column, age, line_of, role};
+use outrigger_resources::crd::conditions::{AVAILABLE, NOT_ENFORCED, READY};
+use outrigger_resources::crd::{Health, Lag, Phase};
+use outrigger_resources::output::{CLEAR, add_column, age, line_of, role};
 use outrigger_text::table;
 
 use crate::view::View;
@@ -184,7 +184,7 @@ fn lag(lag: Lag) -> String {
 mod tests {
     use super::*;
     use crate::view::MemberView;
-    use outrigger_operator::crd::{LeaderStatus, MemberRole, MemberStatus, RaftClusterStatus};
+    use outrigger_resources::crd::{LeaderStatus, MemberRole, MemberStatus, RaftClusterStatus};
 
     fn view() -> View {
         let member = |ordinal: u8, role| MemberStatus {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use outrigger_operator::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
 use outrigger_settings::flags::{self, Setting};
 
 use crate::dns::service_name;
@@ -45,7 +45,7 @@ pub struct Options {
     /// The snapshot that a new cluster begins with.
     pub restore_from: Option<PathBuf>,
     /// Amends `spec.onRestore` for that snapshot.
-    pub exclusions: outrigger_operator::backup::ExclusionArgs,
+    pub exclusions: outrigger_resources::backup::ExclusionArgs,
     /// The command of the application that runs beside each member, if one does.
     pub app: Option<String>,
     /// End, with all members stopped, once the cluster is as the manifest says; after this many seconds, fail.

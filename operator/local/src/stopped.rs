@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use outrigger_operator::cluster::ids::ClusterName;
-use outrigger_operator::crd::DeletionPolicy;
+use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::crd::DeletionPolicy;
 
 use crate::errors::LocalError;
 use crate::layout::Layout;

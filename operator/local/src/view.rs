@@ -1,6 +1,6 @@
 //! What is shown of a run: the status as an API server would hold it, and numbers that change too often for a status.
 
-use outrigger_operator::crd::{MemberStatus, RaftClusterStatus};
+use outrigger_resources::crd::{MemberStatus, RaftClusterStatus};
 use serde::{Deserialize, Serialize};
 
 /// Everything that `outrigger-local` prints, and that `outrigger-local status -o json` gives.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use outrigger_operator::cluster::ids::{ClusterId, ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterId, ClusterName, Ordinal};
 
 use crate::layout::Layout;
 use crate::record::replace_file;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use k8s_openapi::ByteString;
+use outrigger_resources::output;
 use outrigger_text::{error_chain, printable};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -16,7 +17,6 @@ use super::args::{App, AppVerb, Form};
 use super::ask;
 use super::cluster_reader::{ClusterReader, candidates};
 use super::errors::PluginError;
-use crate::output;
 
 /// How long a command in the pod may take beyond its own `--wait`.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
-
-use crate::backup::ExclusionArgs;
+use outrigger_resources::backup::ExclusionArgs;
 
 const EXAMPLES: &str = "\
 Examples:

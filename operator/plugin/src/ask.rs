@@ -10,12 +10,12 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::AttachParams;
 use outrigger_proto::status_json::StatusJson;
+use outrigger_resources::cluster::build::SIDECAR;
 use outrigger_text::Progress;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::errors::PluginError;
-use crate::cluster::build::SIDECAR;
 
 /// The sidecar's program in its image.
 pub(super) const PROGRAM: &str = "/outrigger";

@@ -6,12 +6,12 @@ use std::time::Duration;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::crd::backup::{BackupPhase, BackupQuorum, RaftBackup, RaftBackupSpec};
+use outrigger_resources::output;
 
 use super::args::Backup;
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
-use crate::crd::backup::{BackupPhase, BackupQuorum, RaftBackup, RaftBackupSpec};
-use crate::output;
 
 /// How often a backup is looked at while it is made.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(1);

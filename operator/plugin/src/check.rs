@@ -8,13 +8,13 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use outrigger_resources::cluster::validate::validate;
+use outrigger_resources::crd::{KIND, schema};
+use outrigger_resources::output;
 use outrigger_text::{error_chain, printable};
 use serde_json::Value;
 
 use self::input::Object;
-use crate::cluster::validate::validate;
-use crate::crd::{KIND, schema};
-use crate::output;
 
 /// The help after the flags.
 const SCOPE: &str = "\

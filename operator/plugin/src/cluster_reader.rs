@@ -4,12 +4,12 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_proto::status_json::StatusJson;
+use outrigger_resources::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL};
+use outrigger_resources::crd::RaftCluster;
 use outrigger_text::error_chain;
 
 use super::ask;
 use super::errors::{PluginError, words};
-use crate::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL};
-use crate::crd::RaftCluster;
 
 /// How many members are asked to find the leader: the one that the status names, the one that this member names, and one more.
 const ASKED_AT_MOST: usize = 3;

@@ -72,7 +72,7 @@ pub enum PluginError {
     Recovery(#[from] super::recover_refusal::Refusal),
     /// The flags of an upload cannot be stored in the spec.
     #[error("{0}")]
-    UploadExclusions(crate::backup::ExclusionConflict),
+    UploadExclusions(outrigger_resources::backup::ExclusionConflict),
     /// A running member's volume is in use.
     #[error(
         "{pod} has a pod, and its volume is in use: stop the members first, with `kubectl patch rcl {cluster} -n {namespace} --type merge -p '{{\"spec\":{{\"hibernated\":true}}}}'`"

@@ -11,6 +11,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{AttachParams, DeleteParams, PostParams};
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::cluster::build::{SIDECAR, claim_name};
+use outrigger_resources::output;
 use outrigger_text::{Progress, printable};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,8 +22,6 @@ use super::args::Export;
 use super::ask::PROGRAM;
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
-use crate::cluster::build::{SIDECAR, claim_name};
-use crate::output;
 
 /// The container that reads the volume.
 const WORKER: &str = "outrigger-export";

@@ -9,14 +9,14 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use outrigger_proto::status_json::StatusJson;
+use outrigger_resources::cluster::build::{CLUSTER_ANNOTATION, CLUSTER_LABEL, claim_name};
+use outrigger_resources::cluster::recovery;
+use outrigger_resources::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
 use outrigger_text::error_chain;
 
 use super::ask;
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
-use crate::cluster::build::{CLUSTER_ANNOTATION, CLUSTER_LABEL, claim_name};
-use crate::cluster::recovery;
-use crate::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
 
 mod advice;
 #[cfg(test)]
@@ -305,10 +305,10 @@ impl Voter {
 
 #[cfg(test)]
 mod tests {
+    use outrigger_kube::FakeApi;
     use serde_json::json;
 
     use super::*;
-    use crate::controller::FakeApi;
 
     pub(super) fn answers(name: &str, last: (u64, u64), revision: i64) -> Voter {
         let said = StatusJson {

@@ -12,6 +12,14 @@ use std::io::{self, Write as _};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
+use outrigger_resources::backup::{ExclusionArgs, stale_lock_risk};
+use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::cluster::recovery;
+use outrigger_resources::crd::archive::RestorePoint;
+use outrigger_resources::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, file_key};
+use outrigger_resources::crd::restore::OnRestore;
+use outrigger_resources::crd::{RaftCluster, conditions};
+use outrigger_resources::output;
 
 use self::request::{annotate, next_request, submit};
 use super::args::Recover;
@@ -19,14 +27,6 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::quorum::{self, Proposal};
 use super::recover_refusal::Refusal;
-use crate::backup::{ExclusionArgs, stale_lock_risk};
-use crate::cluster::ids::ClusterName;
-use crate::cluster::recovery;
-use crate::crd::archive::RestorePoint;
-use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, file_key};
-use crate::crd::restore::OnRestore;
-use crate::crd::{RaftCluster, conditions};
-use crate::output;
 
 const CONSEQUENCES: &str = "\
 All pods stop and start again, including the application. The cluster gets a new ID and higher revisions, so watches must start over.

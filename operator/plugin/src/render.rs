@@ -1,11 +1,11 @@
 //! A view as text, for people.
 
+use outrigger_resources::crd::Phase;
+use outrigger_resources::crd::archive::{ArchiveSummary, VerificationSummary};
+use outrigger_resources::output::{add_column, age, line_of, role};
 use outrigger_text::table;
 
 use super::view::{BackupView, DataView, MemberView, View};
-use crate::crd::Phase;
-use crate::crd::archive::{ArchiveSummary, VerificationSummary};
-use crate::output::{add_column, age, line_of, role};
 
 /// Everything on one screen.
 pub(super) fn render(view: &View) -> String {

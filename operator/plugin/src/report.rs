@@ -18,6 +18,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use outrigger_resources::output;
 use outrigger_text::{error_chain, printable};
 
 use self::archive::Part;
@@ -29,7 +30,6 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::view;
-use crate::output;
 
 /// How many commands run in pods at once.
 const CONCURRENT_EXECS: usize = 4;

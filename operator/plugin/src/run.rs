@@ -7,6 +7,8 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Client, ResourceExt as _};
+use outrigger_kube::with_deadline;
+use outrigger_resources::output::{self, CLEAR};
 use outrigger_text::error_chain;
 
 use super::args::{Action, Args, Form, Place, Status, Verb};
@@ -15,8 +17,6 @@ use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
 use super::{app, ask, backup, complete, errors, export, kubeconfig, quorum, recover, report, scrub, upload};
-use crate::deadline::with_deadline;
-use crate::output::{self, CLEAR};
 
 /// How long --watch waits between two looks.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(2);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kube::ResourceExt;
+use outrigger_resources::output;
 use outrigger_text::{error_chain, printable};
 
 use super::ask;
 use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
-use crate::output;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A busy member with a large keyspace can take hours.

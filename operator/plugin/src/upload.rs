@@ -6,6 +6,10 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
+use outrigger_resources::backup::{ExclusionConflict, UPLOADED, measure, staged_for, stale_lock_risk};
+use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::crd::{FoundingState, RaftCluster};
+use outrigger_resources::output;
 use outrigger_text::Progress;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -14,10 +18,6 @@ use super::args::Upload;
 use super::ask;
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
-use crate::backup::{ExclusionConflict, UPLOADED, measure, staged_for, stale_lock_risk};
-use crate::cluster::ids::{ClusterName, Ordinal};
-use crate::crd::{FoundingState, RaftCluster};
-use crate::output;
 
 /// How long the first pod may take to run: its volume is made first.
 const START: Duration = Duration::from_secs(300);

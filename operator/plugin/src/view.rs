@@ -8,19 +8,19 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use outrigger_proto::higher_level::HigherLevel;
 use outrigger_proto::status_json::StatusJson;
-use serde::Serialize;
-
-use super::cluster_reader::{Live, Seen};
-use crate::cluster::build::SIDECAR;
-use crate::cluster::ids::ClusterName;
-use crate::crd::conditions::{
+use outrigger_resources::cluster::build::SIDECAR;
+use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::crd::conditions::{
     AUTH_ENABLED, AVAILABLE, BACKED_UP, LEADER_SERVICE_READY, NOT_ENFORCED, READY, TLS_READY,
 };
-use crate::crd::leader_service::LeaderServiceStatus;
-use crate::crd::{
+use outrigger_resources::crd::leader_service::LeaderServiceStatus;
+use outrigger_resources::crd::{
     ApplicationState, ApplicationVersionStatus, Health, Lag, MemberRole, MemberStatus, NEVER_OBSERVED,
     OperationType, Phase, RaftClusterStatus, VersionRange,
 };
+use serde::Serialize;
+
+use super::cluster_reader::{Live, Seen};
 
 /// One cluster, at one moment.
 #[derive(Serialize, Clone, Debug, PartialEq)]
@@ -57,10 +57,10 @@ pub(super) struct View {
     pub(super) backup: Option<BackupView>,
     /// The recovery window of continuous backup.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) archive: Option<crate::crd::archive::ArchiveSummary>,
+    pub(super) archive: Option<outrigger_resources::crd::archive::ArchiveSummary>,
     /// The last scheduled verification.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) verification: Option<crate::crd::archive::VerificationSummary>,
+    pub(super) verification: Option<outrigger_resources::crd::archive::VerificationSummary>,
     /// How much there is, by the leader's own status.
     pub(super) data: Option<DataView>,
     pub(super) members: Vec<MemberView>,

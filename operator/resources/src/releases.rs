@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 /// `tests/releases`.
 pub(crate) fn directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases")
 }
 
 /// The commit and the content of each release's `NAME.json`.

@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::Parser;
-use outrigger_operator::crd::definitions;
-use outrigger_operator::crd::schema::yaml;
+use outrigger_resources::crd::definitions;
+use outrigger_resources::crd::schema::yaml;
 
 /// Writes the CustomResourceDefinitions.
 #[derive(Parser, Debug)]

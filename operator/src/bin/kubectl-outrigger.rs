@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 use outrigger_nss as _;
-use outrigger_operator::plugin::{Args, execute};
+use outrigger_plugin::{Args, execute};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {

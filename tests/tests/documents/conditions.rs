@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use outrigger_operator::cluster::plan::Wait;
+use outrigger_resources::cluster::plan::Wait;
 
 use crate::crd;
 use crate::page::Page;
@@ -13,14 +13,14 @@ const PAGE: &str = "docs/reference/conditions.md";
 
 #[test]
 fn every_condition_is_documented() -> Result<()> {
-    let conditions = names_after(&source("operator/src/crd/conditions.rs")?, &[": &str ="]);
+    let conditions = names_after(&source("operator/resources/src/crd/conditions.rs")?, &[": &str ="]);
     Page::read(PAGE)?.check_rows("Condition", &conditions)
 }
 
 #[test]
 fn every_reason_has_a_meaning_and_an_action() -> Result<()> {
     let mut reasons = names_after(&sources("operator")?, &["Verdict::yes(", "Verdict::no("]);
-    reasons.extend(names_after(&source("operator/src/cluster/status/verdicts.rs")?, &["=>"]));
+    reasons.extend(names_after(&source("operator/resources/src/cluster/status/verdicts.rs")?, &["=>"]));
     reasons.extend(Wait::REASONS.iter().copied().map(str::to_owned));
     let page = Page::read(PAGE)?;
     for row in page.rows("Reason")? {
@@ -47,9 +47,9 @@ fn every_status_value_is_documented() -> Result<()> {
 
 #[test]
 fn every_event_is_documented() -> Result<()> {
-    let source = source("operator/src/controller/objects/events.rs")?.replace("action: Some(", "")
-        + &source("operator/src/controller/objects/client_ca.rs")?
-        + &source("operator/src/controller/users/mod.rs")?;
+    let source = source("operator/controller/src/controller/objects/events.rs")?.replace("action: Some(", "")
+        + &source("operator/controller/src/controller/objects/client_ca.rs")?
+        + &source("operator/controller/src/controller/users/mod.rs")?;
     let mut events = names_after(&source, &["Note::normal(", "Note::warning(", "Some("]);
     // These suffixes are appended to the name of an operation.
     events.extend(["Begun", "Ended"].map(str::to_owned));

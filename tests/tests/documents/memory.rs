@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use anyhow::{Context, Result, bail, ensure};
 use outrigger_core::mvcc::{Content, Version, View};
-use outrigger_operator::cluster::budget::Needed;
-use outrigger_operator::cluster::build::{Blueprint, Defaults, Exposure, Settings, children};
-use outrigger_operator::cluster::validate::read;
-use outrigger_operator::crd::{AccessScope, RaftCluster};
+use outrigger_resources::cluster::budget::Needed;
+use outrigger_resources::cluster::build::{Blueprint, Defaults, Exposure, Settings, children};
+use outrigger_resources::cluster::validate::read;
+use outrigger_resources::crd::{AccessScope, RaftCluster};
 use outrigger_settings::memory::{ClientLimits, needed_for_keyspace};
 use outrigger_sidecar::config::{Config, Layers, RunArgs, SETTINGS};
 use outrigger_sidecar::memory::Budget;

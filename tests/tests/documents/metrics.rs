@@ -68,7 +68,10 @@ fn member_metrics() -> Result<Vec<Metric>> {
 }
 
 fn operator_metrics() -> Result<Vec<Metric>> {
-    registered(&repository::source("operator/src/controller/manager/metrics.rs")?, "outrigger_operator_")
+    registered(
+        &repository::source("operator/controller/src/controller/manager/metrics.rs")?,
+        "outrigger_operator_",
+    )
 }
 
 /// Parses each `.register("name", "help", owner.field.clone())`.

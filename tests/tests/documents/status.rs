@@ -6,7 +6,7 @@ use crate::repository;
 
 const PAGE: &str = "docs/operating/troubleshooting.md";
 /// The renderer is private. These tests compare its whole output with string literals.
-const RENDERER_TESTS: &str = "operator/src/plugin/render/tests.rs";
+const RENDERER_TESTS: &str = "operator/plugin/src/render/tests.rs";
 
 #[test]
 fn the_sample_status_is_an_output_of_the_renderer() -> Result<()> {

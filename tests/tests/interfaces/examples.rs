@@ -6,10 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use outrigger_operator::cluster::validate::validate;
-use outrigger_operator::crd::load::{load, objects};
-use outrigger_operator::crd::user::RaftUser;
-use outrigger_operator::crd::{AccessScope, RaftBackup};
+use outrigger_resources::cluster::validate::validate;
+use outrigger_resources::crd::load::{load, objects};
+use outrigger_resources::crd::user::RaftUser;
+use outrigger_resources::crd::{AccessScope, RaftBackup};
 use outrigger_tests::releases;
 use serde::Deserialize as _;
 use serde_json::Value;

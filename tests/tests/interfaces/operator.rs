@@ -24,7 +24,7 @@ async fn routes_metrics_and_plugin_json_fields_are_kept() -> Result<()> {
         .await
         .with_context(|| operator.process.log_tail(20))?;
     product.check("operator-metrics", &http::metrics(address).await?)?;
-    product.check("operator-routes", &http::routes(address, &product.sources("operator/src")?).await?)?;
+    product.check("operator-routes", &http::routes(address, &product.sources("operator")?).await?)?;
 
     if product.recording.is_some() && !product.has("kubectl-outrigger") {
         return Ok(());

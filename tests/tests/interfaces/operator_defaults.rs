@@ -3,8 +3,8 @@
 use std::fs;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use outrigger_operator::cluster::build::leader_service;
-use outrigger_operator::cluster::validate::validate;
+use outrigger_resources::cluster::build::leader_service;
+use outrigger_resources::cluster::validate::validate;
 use outrigger_tests::cluster::STEP;
 use serde_json::{Value, json};
 

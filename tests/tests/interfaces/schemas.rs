@@ -4,7 +4,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::cluster::plan::Wait;
+use outrigger_resources::cluster::plan::Wait;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use serde_json::Value;
 

@@ -5,9 +5,9 @@ mod limits;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_operator::admin_client::auth::AuthApi;
-use outrigger_operator::admin_client::{AdminClients, Callee, Deadlines};
-use outrigger_operator::users::plan::Change;
+use outrigger_resources::admin_client::auth::AuthApi;
+use outrigger_resources::admin_client::{AdminClients, Callee, Deadlines};
+use outrigger_resources::users::plan::Change;
 use outrigger_tests::cluster::{Cluster, ClusterMember, OPERATOR};
 use outrigger_tests::http1::Connection;
 use outrigger_tests::{binaries, wait};

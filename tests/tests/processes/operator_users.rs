@@ -1,14 +1,14 @@
 //! The operator's Auth client and user plan against a real member.
 
 use anyhow::Result;
-use outrigger_operator::admin_client::auth::AuthApi;
-use outrigger_operator::admin_client::{AdminClients, Callee, Deadlines};
-use outrigger_operator::crd::user::Permission;
-use outrigger_operator::users::passwords::Password;
-use outrigger_operator::users::permissions::grants;
-use outrigger_operator::users::plan::{Change, Goal, ROOT, enable, plan};
 use outrigger_proto::etcdserverpb::AuthenticateRequest;
 use outrigger_proto::etcdserverpb::auth_client::AuthClient;
+use outrigger_resources::admin_client::auth::AuthApi;
+use outrigger_resources::admin_client::{AdminClients, Callee, Deadlines};
+use outrigger_resources::crd::user::Permission;
+use outrigger_resources::users::passwords::Password;
+use outrigger_resources::users::permissions::grants;
+use outrigger_resources::users::plan::{Change, Goal, ROOT, enable, plan};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, OPERATOR};
 use outrigger_tests::etcd_wire::{Client, PutRequest, lazy_channel};

@@ -16,5 +16,3 @@ mod users;
 pub use self::leader::leadership::Election;
 pub use self::manager::run::{Options, run};
 pub use self::objects::errors::ControllerError;
-#[cfg(test)]
-pub(crate) use self::objects::fake_api::FakeApi;

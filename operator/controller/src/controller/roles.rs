@@ -13,15 +13,15 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams};
 use outrigger_proto::v1::WatchLeaderRequest;
+use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
+use outrigger_resources::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL};
+use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::cluster::leader_service::labels::{PodPatch, Roles, patches};
+use outrigger_resources::cluster::leader_service::reports::{Failure, Leader, Reports};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-use crate::admin_client::{AdminClients, AdminError, Callee};
-use crate::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL};
-use crate::cluster::ids::ClusterName;
-use crate::cluster::leader_service::labels::{PodPatch, Roles, patches};
-use crate::cluster::leader_service::reports::{Failure, Leader, Reports};
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
 
@@ -213,11 +213,11 @@ async fn label(
 
 #[cfg(test)]
 mod tests {
+    use outrigger_kube::FakeApi;
+    use outrigger_resources::cluster::build::LEADER_LABEL;
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::build::LEADER_LABEL;
-    use crate::controller::objects::fake_api::FakeApi;
 
     const PODS: &str = "/api/v1/namespaces/shop/pods";
 

@@ -4,11 +4,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use outrigger_resources::crd::load::{self, LoadError};
+use outrigger_resources::crd::{API_VERSION, KIND};
 use outrigger_text::read_text;
 use serde_json::Value;
-
-use crate::crd::load::{self, LoadError};
-use crate::crd::{API_VERSION, KIND};
 
 /// The files that kubectl reads in a directory.
 const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];

@@ -3,15 +3,17 @@
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::budget::Needed;
+use outrigger_resources::cluster::build::{
+    self, Blueprint, Budget, CLUSTER_LABEL, Children, Defaults, Exposure, Settings,
+};
+use outrigger_resources::cluster::headless;
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::{AccessScope, RaftClusterSpec};
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::input::Object;
-use crate::cluster::budget::Needed;
-use crate::cluster::build::{self, Blueprint, Budget, CLUSTER_LABEL, Children, Defaults, Exposure, Settings};
-use crate::cluster::headless;
-use crate::cluster::validate::Wanted;
-use crate::crd::{AccessScope, RaftClusterSpec};
 
 /// What the operator would report as `NameConflict` or `HeadlessServiceInvalid`, or about the name of the leader Service.
 pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Object]) -> Vec<String> {
@@ -120,11 +122,11 @@ fn generated(blueprint: Blueprint<'_>, children: &Children) -> Vec<(&'static str
 
 #[cfg(test)]
 mod tests {
+    use outrigger_resources::cluster::validate::validate;
+    use outrigger_resources::crd::RaftCluster;
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::validate::validate;
-    use crate::crd::RaftCluster;
 
     #[test]
     fn the_archivers_names_are_taken_only_with_continuous_backup() {

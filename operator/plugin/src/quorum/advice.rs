@@ -7,12 +7,12 @@ use super::proposal::{can_put_back, last_resort};
 use super::{Found, Voter};
 
 /// The voters, and what to do.
-pub(in crate::plugin) fn render(found: &Found) -> String {
+pub(crate) fn render(found: &Found) -> String {
     format!("{}\n{}\n", members(found), advice(found))
 }
 
 /// A table of the voters.
-pub(in crate::plugin) fn members(found: &Found) -> String {
+pub(crate) fn members(found: &Found) -> String {
     let header = ["VOTER", "STATE", "LAST ENTRY", "REVISION", "NODE", "VOLUME", "MESSAGE"];
     let rows: Vec<Vec<String>> = found.voters.iter().map(row).collect();
     table(&header, &rows)

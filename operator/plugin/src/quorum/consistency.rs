@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use clap::Parser as _;
+use outrigger_resources::crd::backup::BackupSummary;
 
 use super::tests::{answers, found, silent};
 use super::{Found, Voter, can_put_back, propose, render};
-use crate::crd::backup::BackupSummary;
-use crate::plugin::args::{Action, Args, Recover, Verb};
-use crate::plugin::recover_refusal::Refusal;
+use crate::args::{Action, Args, Recover, Verb};
+use crate::recover_refusal::Refusal;
 
 const POD_STATES: usize = 11;
 

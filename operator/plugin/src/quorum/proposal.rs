@@ -4,25 +4,26 @@
 
 use std::collections::BTreeSet;
 
+use outrigger_resources::crd::archive::{ArchiveSummary, RestorePoint};
+use outrigger_resources::crd::backup::BackupSummary;
+use outrigger_resources::crd::recovery::file_key;
+
 use super::{Found, Voter};
-use crate::crd::archive::{ArchiveSummary, RestorePoint};
-use crate::crd::backup::BackupSummary;
-use crate::crd::recovery::file_key;
-use crate::plugin::recover_refusal::Refusal;
+use crate::recover_refusal::Refusal;
 
 /// What a person is asked to confirm.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::plugin) struct Proposal {
+pub(crate) struct Proposal {
     /// The pods that are given up.
-    pub(in crate::plugin) lost: BTreeSet<String>,
+    pub(crate) lost: BTreeSet<String>,
     /// What the new cluster starts from, and what it will lack.
-    pub(in crate::plugin) losses: Vec<String>,
+    pub(crate) losses: Vec<String>,
     /// No new cluster is needed, because the data that an interrupted recovery has set aside completes a quorum.
-    pub(in crate::plugin) cancels: bool,
+    pub(crate) cancels: bool,
 }
 
 /// `lost` are the pods that the person has given up. Pods whose data is known to be gone are added.
-pub(in crate::plugin) fn propose(
+pub(crate) fn propose(
     found: &Found,
     lost: &BTreeSet<String>,
     backup: Option<&BackupSummary>,
@@ -44,7 +45,7 @@ pub(in crate::plugin) fn propose(
 }
 
 /// Whether `recover --cancel` has something to do although `status.recovery` shows no recovery in progress.
-pub(in crate::plugin) fn can_put_back(found: &Found) -> bool {
+pub(crate) fn can_put_back(found: &Found) -> bool {
     // The volumes of stopped pods cannot be checked, and the request is harmless if they have nothing set aside.
     let is_unknown = found.is_hibernated && !found.has_record && found.pods().all(|pod| pod.said.is_err());
     found.cluster.is_some() && found.missing() > 0 && (is_unknown || found.set_aside().next().is_some())
@@ -181,7 +182,7 @@ fn rolled_back(found: &Found, backup: &BackupSummary) -> Vec<String> {
 }
 
 /// The first line of a rollback's description.
-pub(in crate::plugin) fn from_backup(backup: &BackupSummary) -> String {
+pub(crate) fn from_backup(backup: &BackupSummary) -> String {
     let taken =
         backup.last_success.as_ref().map_or_else(String::new, |time| format!(", taken at {}", time.0));
     let name = backup.name.as_deref().unwrap_or_default();

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use outrigger_proto::status_json::StatusJson;
+use outrigger_resources::crd::{MemberRole, RaftClusterStatus};
 
 use super::{Volumes, Voter};
-use crate::crd::{MemberRole, RaftClusterStatus};
 
 /// The pods that the spec asks for, and others whose members vote. A member that came back with an empty disk votes no more, and no pod has a
 /// member while the cluster is hibernated: neither makes the quorum smaller. A cluster without an identity in its status has voters where volumes have data:
@@ -24,7 +24,7 @@ pub(super) fn expected(
     let votes = |role: MemberRole| !matches!(role, MemberRole::Learner | MemberRole::None);
     let seen = status.members.iter().filter(|member| votes(member.role)).map(|member| member.name.clone());
     // The role of a silent learner is unknown, but its name tells.
-    let learners = crate::cluster::ids::ClusterName(name.to_owned()).learners();
+    let learners = outrigger_resources::cluster::ids::ClusterName(name.to_owned()).learners();
     wanted.chain(seen.filter(|pod| learners.ordinal_of(pod).is_none())).collect()
 }
 

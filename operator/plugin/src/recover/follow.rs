@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use outrigger_resources::cluster::recovery;
+use outrigger_resources::crd::recovery::RecoveryStage;
+use outrigger_resources::crd::{RaftCluster, conditions};
 use tokio::time::{Instant, sleep};
 
 use super::{Refusal, annotate, say};
-use crate::cluster::recovery;
-use crate::crd::recovery::RecoveryStage;
-use crate::crd::{RaftCluster, conditions};
-use crate::plugin::cluster_reader::ClusterReader;
-use crate::plugin::errors::PluginError;
+use crate::cluster_reader::ClusterReader;
+use crate::errors::PluginError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the operator has to accept a request, and the members to become ready afterwards.

@@ -2,14 +2,14 @@
 
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::cluster::recovery;
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage};
 use serde_json::json;
 
-use crate::cluster::recovery;
-use crate::crd::RaftCluster;
-use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage};
-use crate::plugin::cluster_reader::{ClusterReader, api_error};
-use crate::plugin::errors::PluginError;
-use crate::plugin::recover_refusal::Refusal;
+use crate::cluster_reader::{ClusterReader, api_error};
+use crate::errors::PluginError;
+use crate::recover_refusal::Refusal;
 
 /// A request that is valid until the cluster or its recovery changes.
 ///

@@ -1,14 +1,14 @@
 //! Resolves `--from-backup`: a RaftBackup, a point of the archive, or the key of a file in the cluster's store.
 
 use kube::Api;
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::archive::RestorePoint;
+use outrigger_resources::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
+use outrigger_resources::crd::recovery::file_key;
 
-use crate::crd::RaftCluster;
-use crate::crd::archive::RestorePoint;
-use crate::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
-use crate::crd::recovery::file_key;
-use crate::plugin::cluster_reader::{ClusterReader, api_error};
-use crate::plugin::errors::PluginError;
-use crate::plugin::recover_refusal::Refusal;
+use crate::cluster_reader::{ClusterReader, api_error};
+use crate::errors::PluginError;
+use crate::recover_refusal::Refusal;
 
 /// The limit of `spec.bootstrap.restoreFrom.from.key`.
 const MAX_KEY_BYTES: usize = 700;
@@ -78,11 +78,11 @@ async fn raft_backup(reader: &ClusterReader<'_>, name: &str) -> Result<Option<Ra
 
 #[cfg(test)]
 mod tests {
+    use outrigger_kube::FakeApi;
+    use outrigger_resources::crd::recovery::RecoveryRequest;
     use serde_json::json;
 
     use super::*;
-    use crate::controller::FakeApi;
-    use crate::crd::recovery::RecoveryRequest;
 
     #[tokio::test]
     async fn a_name_is_a_raft_backup_if_there_is_one_and_a_key_survives_the_request() {

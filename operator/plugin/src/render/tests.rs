@@ -1,11 +1,11 @@
 use outrigger_proto::higher_level::HigherLevel;
+use outrigger_resources::crd::OperationType;
 use serde_json::json;
 
 use super::super::cluster_reader::Live;
 use super::super::view::tests::{healthy_status, now, seen};
 use super::super::view::{OperationView, view};
 use super::*;
-use crate::crd::OperationType;
 
 fn healthy() -> View {
     view(&seen(&healthy_status()), &now())

@@ -8,8 +8,8 @@ use kube::api::ListParams;
 use super::objects::Objects;
 use super::redact::Program;
 use super::scrub::{REDACTED, Scrubber};
-use crate::plugin::cluster_reader::ClusterReader;
-use crate::plugin::errors::words;
+use crate::cluster_reader::ClusterReader;
+use crate::errors::words;
 
 /// The kubelet's Events that quote the command or the output of a probe or a hook.
 const QUOTING_REASONS: [&str; 4] = ["Unhealthy", "ProbeWarning", "FailedPostStartHook", "FailedPreStopHook"];

@@ -11,9 +11,9 @@ use tokio::time::timeout;
 use super::archive::Part;
 use super::objects::{Objects, Origin};
 use super::redact::Program;
-use crate::plugin::args::Report;
-use crate::plugin::cluster_reader::ClusterReader;
-use crate::plugin::errors::words;
+use crate::args::Report;
+use crate::cluster_reader::ClusterReader;
+use crate::errors::words;
 
 const CONCURRENT_READS: usize = 8;
 /// The kubelet of a lost node never responds.

@@ -14,17 +14,17 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, Resource};
+use outrigger_resources::cluster::build::{CLUSTER_LABEL, JOB_LABEL, LEARNER_LABEL};
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::backup::RaftBackup;
+use outrigger_resources::crd::user::RaftUser;
 use serde_json::{Value, json};
 
 use super::archive::Part;
 use super::redact::{self, Program};
 use super::scrub::Scrubber;
-use crate::cluster::build::{CLUSTER_LABEL, JOB_LABEL, LEARNER_LABEL};
-use crate::crd::RaftCluster;
-use crate::crd::backup::RaftBackup;
-use crate::crd::user::RaftUser;
-use crate::plugin::cluster_reader::ClusterReader;
-use crate::plugin::errors::{PluginError, words};
+use crate::cluster_reader::ClusterReader;
+use crate::errors::{PluginError, words};
 
 /// Where the installation guide puts the operator.
 const OPERATOR_NAMESPACE: &str = "outrigger-system";

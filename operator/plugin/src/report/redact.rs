@@ -2,12 +2,12 @@
 //!
 //! It goes by field names and not by paths, so it covers every pod template: a RaftCluster's, a StatefulSet's and a Job's.
 
+use outrigger_resources::cluster::build::SIDECAR;
+use outrigger_resources::cluster::build::job::WORKER;
 use outrigger_settings::flags;
 use serde_json::{Map, Value};
 
 use super::scrub::{REDACTED, Scrubber};
-use crate::cluster::build::SIDECAR;
-use crate::cluster::build::job::WORKER;
 
 /// Variables that the operator or the chart sets. All other values are redacted.
 const KEPT_VARIABLES: [&str; 8] = [

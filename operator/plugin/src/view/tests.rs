@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 use super::*;
 
 /// The present time in these tests.
-pub(in crate::plugin) fn now() -> Time {
+pub(crate) fn now() -> Time {
     Time("2026-03-01T12:00:00Z".parse::<Timestamp>().unwrap())
 }
 
-pub(in crate::plugin) fn member(name: &str, id: &str, role: &str, health: &str) -> Value {
+pub(crate) fn member(name: &str, id: &str, role: &str, health: &str) -> Value {
     json!({"name": name, "id": id, "role": role, "health": health, "lag": "None", "version": "0.1.0"})
 }
 
@@ -19,7 +19,7 @@ fn condition(kind: &str, status: &str, reason: &str, message: &str) -> Value {
     })
 }
 
-pub(in crate::plugin) fn healthy_status() -> Value {
+pub(crate) fn healthy_status() -> Value {
     json!({
         "observedGeneration": 7, "clusterID": "8f3c0000000000aa", "phase": "Healthy",
         "replicas": 3, "readyReplicas": 3, "voters": 3, "quorum": 2, "faultTolerance": 1,
@@ -51,7 +51,7 @@ fn pod(name: &str, node: &str, restarts: i32) -> Pod {
     serde_json::from_value(pod).unwrap()
 }
 
-pub(in crate::plugin) fn seen(status: &Value) -> Seen {
+pub(crate) fn seen(status: &Value) -> Seen {
     let cluster = json!({
         "apiVersion": "outrigger.dev/v1alpha1", "kind": "RaftCluster",
         "metadata": {"name": "orders", "namespace": "shop", "generation": 7},

@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn the_example_stands() {
-        let clusters = load(include_str!("../../../examples/orders.yaml")).unwrap();
+        let clusters = load(include_str!("../../../../examples/orders.yaml")).unwrap();
         assert_eq!(clusters.len(), 1);
         assert_eq!(clusters[0].metadata.name.as_deref(), Some("orders"));
         assert_eq!(clusters[0].spec.replicas, 3);

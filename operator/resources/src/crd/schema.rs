@@ -98,7 +98,7 @@ fn field_of<'a>(path: &'a str, message: &'a str) -> &'a str {
 /// None in practice: the definition is made of maps, strings and numbers.
 pub fn yaml(definition: &CustomResourceDefinition) -> Result<String, serde_yaml::Error> {
     let yaml = serde_yaml::to_string(definition)?;
-    Ok(format!("# Generated from operator/src/crd by `make generate`. Do not edit.\n{yaml}"))
+    Ok(format!("# Generated from operator/resources/src/crd by `make generate`. Do not edit.\n{yaml}"))
 }
 
 fn root_schema() -> Value {

@@ -5,17 +5,17 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, PostParams};
 use kube::{Api, Resource as _, ResourceExt as _};
+use outrigger_resources::certificates::for_worker;
+use outrigger_resources::cluster::build::archiver::{ARCHIVER_LABEL, deployment, name};
+use outrigger_resources::cluster::build::{JOB_LABEL, authority_name, job};
+use outrigger_resources::crd::backup::BackupSpec;
 use outrigger_tls::{Cluster, Identity, Who, Window};
 
 use super::job_start;
 use super::subject::Subject;
-use crate::certificates::for_worker;
-use crate::cluster::build::archiver::{ARCHIVER_LABEL, deployment, name};
-use crate::cluster::build::{JOB_LABEL, authority_name, job};
 use crate::controller::objects::apply::{Applier, MANAGER, Obstacle, Written};
 use crate::controller::objects::certificates;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::backup::BackupSpec;
 
 /// On the Secret: the Deployment, the version of the CA's Secret, and the day. A change renews the certificate.
 const ISSUED_ANNOTATION: &str = "outrigger.dev/issued-for";

@@ -4,20 +4,20 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::core::ObjectMeta;
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::backup::{SCHEDULED_LABEL, archive, base_name, review};
+use outrigger_resources::cluster::status::Context;
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::archive::ArchiveSummary;
+use outrigger_resources::crd::backup::{BackupSpec, RaftBackup, RaftBackupSpec};
+use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::{Phase, RaftClusterStatus, conditions};
 use outrigger_text::error_chain;
 
 use super::subject::Subject;
 use super::{archiver, verify_schedule};
-use crate::backup::{SCHEDULED_LABEL, archive, base_name, review};
-use crate::cluster::status::Context;
-use crate::cluster::validate::Wanted;
 use crate::controller::objects::apply::{MANAGER, Written};
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::status::note;
-use crate::crd::archive::ArchiveSummary;
-use crate::crd::backup::{BackupSpec, RaftBackup, RaftBackupSpec};
-use crate::crd::conditions::Verdict;
-use crate::crd::{Phase, RaftClusterStatus, conditions};
 
 /// Makes the backup that is due, and says in the new status what the newest ones are.
 ///

@@ -8,16 +8,16 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
+use outrigger_resources::backup::Report;
+use outrigger_resources::certificates::for_job;
+use outrigger_resources::cluster::build::job::{
+    GENERATION_ANNOTATION, JobBlueprint, TLS_VOLUME, WORKER, job, job_pods, secret,
+};
+use outrigger_resources::cluster::build::{JOB_LABEL, authority_name};
+use outrigger_resources::cluster::ids::ClusterName;
 use outrigger_tls::{Cluster, Identity, Who};
 
 use super::job_start;
-use crate::backup::Report;
-use crate::certificates::for_job;
-use crate::cluster::build::job::{
-    GENERATION_ANNOTATION, JobBlueprint, TLS_VOLUME, WORKER, job, job_pods, secret,
-};
-use crate::cluster::build::{JOB_LABEL, authority_name};
-use crate::cluster::ids::ClusterName;
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::certificates;
 use crate::controller::objects::errors::{Doing as _, PassError};

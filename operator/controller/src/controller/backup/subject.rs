@@ -1,11 +1,10 @@
 //! The cluster whose backups are reconciled.
 
 use kube::Client;
-
-use crate::cluster::build::Settings;
-use crate::cluster::facts::Archive;
-use crate::cluster::validate::Wanted;
-use crate::crd::RaftCluster;
+use outrigger_resources::cluster::build::Settings;
+use outrigger_resources::cluster::facts::Archive;
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::RaftCluster;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Subject<'a> {

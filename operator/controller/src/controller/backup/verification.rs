@@ -6,18 +6,18 @@
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
+use outrigger_resources::backup::{Report, Stored};
+use outrigger_resources::cluster::build::Settings;
+use outrigger_resources::cluster::build::job::{JobBlueprint, WORK_PATH};
+use outrigger_resources::cluster::recovery::{self, Verification};
+use outrigger_resources::cluster::validate;
+use outrigger_resources::crd::RaftCluster;
 use outrigger_tls::Who;
 use ring::digest;
 
 use super::jobs::{self, JobState};
 use super::restores;
-use crate::backup::{Report, Stored};
-use crate::cluster::build::Settings;
-use crate::cluster::build::job::{JobBlueprint, WORK_PATH};
-use crate::cluster::recovery::{self, Verification};
-use crate::cluster::validate;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::RaftCluster;
 
 /// How long a result counts. An older one belongs to a request that was withdrawn, and the file may have changed since.
 const VALID_FOR_SECONDS: i64 = 60;

@@ -2,17 +2,17 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Resource as _;
+use outrigger_resources::backup::{Report, home};
+use outrigger_resources::cluster::build::job::JobBlueprint;
+use outrigger_resources::cluster::schedule::Schedule;
+use outrigger_resources::crd::archive::VerificationSummary;
+use outrigger_resources::crd::backup::{BackupSpec, BackupSummary};
 use outrigger_tls::Who;
 
 use super::jobs::{self, JobState};
 use super::subject::Subject;
 use super::{restores, verification};
-use crate::backup::{Report, home};
-use crate::cluster::build::job::JobBlueprint;
-use crate::cluster::schedule::Schedule;
 use crate::controller::objects::errors::PassError;
-use crate::crd::archive::VerificationSummary;
-use crate::crd::backup::{BackupSpec, BackupSummary};
 
 /// The next `status.backup.verification`.
 pub(super) async fn follow(

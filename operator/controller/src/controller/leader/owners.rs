@@ -11,6 +11,8 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::conditions::{self, Verdict};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -18,8 +20,6 @@ use super::election::Sighting;
 use super::leadership::{Election, WATCHES_ANNOTATION};
 use crate::controller::objects::errors::PassError;
 use crate::controller::objects::status;
-use crate::crd::RaftCluster;
-use crate::crd::conditions::{self, Verdict};
 
 /// A release whose Lease has not changed for this long is gone; an upgrade passes the Lease on much sooner.
 const GONE_AFTER: Duration = Duration::from_secs(120);

@@ -6,6 +6,9 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::client::Body;
+use outrigger_resources::backup::archive::millis;
+use outrigger_resources::crd::Phase;
+use outrigger_resources::crd::backup::BackupSummary;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -14,10 +17,6 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use tonic::codegen::http::{Method, Request};
-
-use crate::backup::archive::millis;
-use crate::crd::Phase;
-use crate::crd::backup::BackupSummary;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ByResult {

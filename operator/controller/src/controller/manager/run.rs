@@ -15,6 +15,9 @@ use kube::runtime::controller::{Action, Config, Controller, Error};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_kube::with_deadline;
+use outrigger_resources::certificates::Lifetimes;
+use outrigger_resources::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL, Settings};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::timeout;
@@ -23,8 +26,6 @@ use tower::util::MapRequestLayer;
 use super::http;
 use super::metrics::{Metrics, Outcome};
 use super::scopes::{check_scopes, scopes, until_readable};
-use crate::certificates::Lifetimes;
-use crate::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL, Settings};
 use crate::controller::leader::leadership::{Election, Leadership};
 use crate::controller::leader::owners::Owners;
 use crate::controller::objects::errors::{ControllerError, PassError};
@@ -37,7 +38,6 @@ use crate::controller::reconcile::requeue::{
 };
 use crate::controller::reconcile::rollout_slots::RolloutSlots;
 use crate::controller::users::{UserIndex, watch_users};
-use crate::deadline::with_deadline;
 
 /// The time limit of a pass; each call to a member has its own deadline of a few seconds.
 const LONGEST_PASS: Duration = Duration::from_secs(60);

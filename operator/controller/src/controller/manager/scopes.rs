@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use kube::{Api, Client};
+use outrigger_resources::crd::{RaftBackup, RaftCluster};
 
 use crate::controller::objects::errors::ControllerError;
 use crate::controller::objects::watched::{Seen, api};
-use crate::crd::{RaftBackup, RaftCluster};
 
 /// How often a namespace is looked at that may not be read.
 const LOOKED_AGAIN: Duration = Duration::from_secs(15);
@@ -81,10 +81,10 @@ pub(crate) fn scopes(namespaces: &[String]) -> Vec<Option<&str>> {
 
 #[cfg(test)]
 mod tests {
+    use outrigger_kube::FakeApi;
     use serde_json::json;
 
     use super::*;
-    use crate::controller::objects::fake_api::FakeApi;
 
     #[tokio::test]
     async fn a_namespace_that_was_deleted_stops_nobody_but_a_missing_definition_does() {

@@ -16,6 +16,10 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client, Resource, ResourceExt as _};
+use outrigger_resources::cluster::build::{self, Budget, Children};
+use outrigger_resources::cluster::headless;
+use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::cluster::validate::Wanted;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -23,10 +27,6 @@ use serde_json::{Value, json};
 use super::diff::covers;
 use super::errors::{Doing as _, PassError, is_refusal};
 use super::fail_point;
-use crate::cluster::build::{self, Budget, Children};
-use crate::cluster::headless;
-use crate::cluster::ids::ClusterName;
-use crate::cluster::validate::Wanted;
 
 /// On a child: the hash of what was last applied, which alone shows that a field is no longer wanted.
 pub(super) const ASKED_ANNOTATION: &str = "outrigger.dev/asked-for";

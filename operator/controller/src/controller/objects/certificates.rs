@@ -11,18 +11,20 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::admin_client::{AdminClients, Deadlines};
+use outrigger_resources::certificates::{
+    BUNDLE, Certificates, Files, Lifetimes, Subjects, operators_ends, renew,
+};
+use outrigger_resources::cluster::build::{self, Settings};
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::KIND;
 use outrigger_tls::{Cluster, Issued};
 use tokio::time::Instant;
 
 use super::apply::{MANAGER, Obstacle, is_ours};
 use super::errors::{Doing as _, PassError};
 use super::fail_point;
-use crate::admin_client::{AdminClients, Deadlines};
-use crate::certificates::{BUNDLE, Certificates, Files, Lifetimes, Subjects, operators_ends, renew};
-use crate::cluster::build::{self, Settings};
-use crate::cluster::ids::Ordinal;
-use crate::cluster::validate::Wanted;
-use crate::crd::KIND;
 
 /// How long unchanged Secrets need no new check: time alone makes a renewal due only after weeks.
 const JUDGED_AGAIN: Duration = Duration::from_secs(10);
@@ -230,12 +232,12 @@ fn merged_metadata(live: &Secret, wanted: &Secret) -> ObjectMeta {
 
 #[cfg(test)]
 mod tests {
+    use outrigger_kube::FakeApi;
+    use outrigger_resources::cluster::validate::validate;
+    use outrigger_resources::crd::RaftCluster;
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::validate::validate;
-    use crate::controller::objects::fake_api::FakeApi;
-    use crate::crd::RaftCluster;
 
     const PATH: &str = "/api/v1/namespaces/shop/secrets/orders-ca";
 
@@ -250,7 +252,7 @@ mod tests {
             operator_namespace: "outrigger-system".into(),
             user_ids: true,
             network_policies: true,
-            default_access: crate::crd::AccessScope::Open,
+            default_access: outrigger_resources::crd::AccessScope::Open,
         };
         let owner = OwnerReference { uid: "2".into(), name: "orders".into(), ..OwnerReference::default() };
         let lifetimes = Lifetimes { authority: 900_000, leaf: 90_000, overlap: 3600 };

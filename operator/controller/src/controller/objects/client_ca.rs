@@ -4,15 +4,15 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::certificates::{Files, provided};
+use outrigger_resources::cluster::build::{self, CLIENT_CA_FILE, INSTANCE_LABEL};
+use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::crd::RaftCluster;
 use outrigger_tls::{BACKDATED_SECONDS, Validity};
 
 use super::apply::ASKED_ANNOTATION;
 use super::certificates::files;
 use super::events::Note;
-use crate::certificates::{Files, provided};
-use crate::cluster::build::{self, CLIENT_CA_FILE, INSTANCE_LABEL};
-use crate::cluster::ids::ClusterName;
-use crate::crd::RaftCluster;
 
 /// How far the operator's clock may be behind the API server's.
 const CLOCK_SKEW_SECONDS: i64 = 2;

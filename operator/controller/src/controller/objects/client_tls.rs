@@ -5,17 +5,17 @@
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
+use outrigger_resources::certificates::client::ClientIssuer;
+use outrigger_resources::certificates::provided::{self, Problem};
+use outrigger_resources::certificates::{BUNDLE, Files, issued};
+use outrigger_resources::cluster::build::{self, CLIENT_CA_FILE};
+use outrigger_resources::crd::{ClientCaSource, DeletionPolicy, TlsSpec};
 use outrigger_tls::{Cluster, Window};
 
 use super::apply::{Obstacle, is_ours};
 use super::certificates::{CertificateRequest, files, write};
 use super::client_ca::{CaChange, retain};
 use super::errors::{Doing as _, PassError};
-use crate::certificates::client::ClientIssuer;
-use crate::certificates::provided::{self, Problem};
-use crate::certificates::{BUNDLE, Files, issued};
-use crate::cluster::build::{self, CLIENT_CA_FILE};
-use crate::crd::{ClientCaSource, DeletionPolicy, TlsSpec};
 
 /// The last good copy of `spec.tls.clientCA`, which stays trusted while its source is missing.
 const PROVIDED_CA_FILE: &str = "provided-ca.crt";

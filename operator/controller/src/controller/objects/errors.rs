@@ -4,10 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kube::core::Status;
-
-use crate::admin_client::AdminError;
-use crate::certificates::UnusableError;
-use crate::cluster::register::RegisterError;
+use outrigger_resources::admin_client::AdminError;
+use outrigger_resources::certificates::UnusableError;
+use outrigger_resources::cluster::register::RegisterError;
 
 /// Why a pass ended early. The next one looks again.
 #[derive(Debug, thiserror::Error)]

@@ -11,16 +11,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, Resource, ResourceExt as _};
+use outrigger_resources::backup::stale_lock_risk;
+use outrigger_resources::cluster::plan::{Decision, RecoveryStep, Step};
+use outrigger_resources::cluster::recovery::Stage;
+use outrigger_resources::cluster::status::text;
+use outrigger_resources::crd::backup::BackupSummary;
+use outrigger_resources::crd::conditions;
+use outrigger_resources::crd::recovery::{RecoveryStage, RecoveryStatus};
+use outrigger_resources::crd::{
+    FoundingState, OperationStatus, OperationType, RaftClusterSpec, RaftClusterStatus,
+};
 
 use super::apply::MANAGER;
-use crate::backup::stale_lock_risk;
-use crate::cluster::plan::{Decision, RecoveryStep, Step};
-use crate::cluster::recovery::Stage;
-use crate::cluster::status::text;
-use crate::crd::backup::BackupSummary;
-use crate::crd::conditions;
-use crate::crd::recovery::{RecoveryStage, RecoveryStatus};
-use crate::crd::{FoundingState, OperationStatus, OperationType, RaftClusterSpec, RaftClusterStatus};
 
 /// The content of an Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -366,14 +368,14 @@ fn cut(mut text: String) -> String {
 mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use k8s_openapi::jiff::Timestamp;
+    use outrigger_kube::FakeApi;
+    use outrigger_resources::cluster::facts::Facts;
+    use outrigger_resources::cluster::plan::fixture::*;
+    use outrigger_resources::cluster::plan::plan;
+    use outrigger_resources::cluster::status::{Context, status};
+    use outrigger_resources::crd::RaftCluster;
 
     use super::*;
-    use crate::cluster::facts::Facts;
-    use crate::cluster::plan::fixture::*;
-    use crate::cluster::plan::plan;
-    use crate::cluster::status::{Context, status};
-    use crate::controller::objects::fake_api::FakeApi;
-    use crate::crd::RaftCluster;
 
     fn of(facts: &Facts, previous: &RaftClusterStatus) -> RaftClusterStatus {
         let now = Time(Timestamp::from_second(9).unwrap());

@@ -8,7 +8,5 @@ pub(crate) mod diff;
 pub(crate) mod errors;
 pub(crate) mod events;
 pub(crate) mod fail_point;
-#[cfg(test)]
-pub(crate) mod fake_api;
 pub(crate) mod status;
 pub(crate) mod watched;

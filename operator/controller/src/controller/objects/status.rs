@@ -7,14 +7,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::register;
 
 use super::apply::MANAGER;
 use super::errors::{Doing as _, PassError};
-use crate::cluster::founding::Founding;
-use crate::cluster::register;
-pub(crate) use crate::cluster::status::set_condition as note;
-use crate::crd::bootstrap::{RestoredStatus, SnapshotStatus};
-use crate::crd::{FoundingState, RaftCluster, RaftClusterStatus};
+pub(crate) use outrigger_resources::cluster::status::set_condition as note;
+use outrigger_resources::crd::bootstrap::{RestoredStatus, SnapshotStatus};
+use outrigger_resources::crd::{FoundingState, RaftCluster, RaftClusterStatus};
 
 /// Writes the status of `live` if it has changed; returns the object as it is stored then.
 pub(crate) async fn write(

@@ -9,9 +9,8 @@ use std::marker::PhantomData;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client, Resource};
+use outrigger_resources::crd::RaftCluster;
 use serde::Deserialize;
-
-use crate::crd::RaftCluster;
 
 /// A resource by name and version.
 #[derive(Clone, Debug, Deserialize)]

@@ -7,21 +7,21 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::build::SIDECAR;
+use outrigger_resources::cluster::facts::Facts;
+use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::in_place::REVISION_LABEL;
+use outrigger_resources::cluster::leader_service::labels::is_selected;
+use outrigger_resources::cluster::leader_service::reports::Leader as Reported;
+use outrigger_resources::cluster::rollout::{
+    ALLOW_DISRUPTION_ANNOTATION, Leader, REPLICA_CONNECTS_WITHIN, Rollout, STANDBY_READY_FOR,
+};
+use outrigger_resources::cluster::volumes::{is_kept, is_scaled_down};
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::conditions::LEADER_SERVICE_READY;
 
 use super::observe::Observed;
 use super::pod_status::app_down;
-use crate::cluster::build::SIDECAR;
-use crate::cluster::facts::Facts;
-use crate::cluster::ids::{ClusterName, Ordinal};
-use crate::cluster::in_place::REVISION_LABEL;
-use crate::cluster::leader_service::labels::is_selected;
-use crate::cluster::leader_service::reports::Leader as Reported;
-use crate::cluster::rollout::{
-    ALLOW_DISRUPTION_ANNOTATION, Leader, REPLICA_CONNECTS_WITHIN, Rollout, STANDBY_READY_FOR,
-};
-use crate::cluster::volumes::{is_kept, is_scaled_down};
-use crate::crd::RaftCluster;
-use crate::crd::conditions::LEADER_SERVICE_READY;
 
 impl Observed {
     /// The facts that a rolling update depends on, except `one_ready_for` and those of [`note_leader`].
@@ -156,10 +156,10 @@ fn since(pod: &Pod) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use outrigger_plan::decide::fixture::{healthy, learners, with_learners};
+    use outrigger_resources::cluster::build::LEADER_LABEL;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::cluster::build::LEADER_LABEL;
 
     /// The facts at second 100, while the ready pod orders-0 has the label and orders-1 is not ready.
     fn noted(metadata: &Value, service: &Value, reported: &Reported) -> Facts {

@@ -8,11 +8,10 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ListParams;
 use kube::core::{Selector, SelectorExt as _};
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::cluster::build::{budget_name, without_other_clusters};
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::conditions::Verdict;
 use tokio::time::Instant;
-
-use crate::cluster::build::{budget_name, without_other_clusters};
-use crate::cluster::validate::Wanted;
-use crate::crd::conditions::Verdict;
 
 /// Budgets rarely change, so they are not listed in every reconcile.
 const RECHECK_AFTER: Duration = Duration::from_secs(15);

@@ -5,18 +5,18 @@
 use k8s_openapi::api::core::v1::{Container, Pod as KubePod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::build::SIDECAR;
+use outrigger_resources::cluster::in_place::{Restart, patched_at, was_replaced};
+use outrigger_resources::cluster::status::Context;
+use outrigger_resources::crd::RaftClusterStatus;
+use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::quantity::bytes;
 use outrigger_settings::flags::{self, Setting};
 use outrigger_settings::memory::{ClientLimits, data_bytes, needed_bytes, needed_for_keyspace};
 
 use super::observe::Observed;
 use super::pod_status::{ended, statuses, waiting};
-use crate::cluster::build::SIDECAR;
-use crate::cluster::in_place::{Restart, patched_at, was_replaced};
-use crate::cluster::status::Context;
 use crate::controller::objects::status::note;
-use crate::crd::RaftClusterStatus;
-use crate::crd::conditions::{self, Verdict};
-use crate::crd::quantity::bytes;
 
 /// How long a patched sidecar may take to start before it counts as failing without an Event.
 const STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(1);

@@ -3,8 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use outrigger_plan::decide::fixture;
-
-use crate::cluster::facts::{Answer, FaultKind, MemberPhase, Report};
+use outrigger_resources::cluster::facts::{Answer, FaultKind, MemberPhase, Report};
 
 /// The response of a member whose pod has the annotation `member`.
 pub(super) fn scripted_answer(pod: &Pod, ordinal: u8) -> Option<Answer> {

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{Api, Client};
-
-use crate::cluster::build::SIDECAR;
-use crate::cluster::ids::Ordinal;
+use outrigger_resources::cluster::build::SIDECAR;
+use outrigger_resources::cluster::ids::Ordinal;
 
 const AFFECTED: [&str; 4] = ["v1.35.0", "v1.35.1", "v1.35.2", "v1.35.3"];
 
@@ -53,10 +52,10 @@ fn exited_application(pod: &Pod) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use k8s_openapi::api::core::v1::NodeSystemInfo;
+    use outrigger_kube::FakeApi;
     use serde_json::json;
 
     use super::*;
-    use crate::controller::objects::fake_api::FakeApi;
 
     #[tokio::test]
     async fn only_an_exited_application_under_an_affected_kubelet_is_reported() {

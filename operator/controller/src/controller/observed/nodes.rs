@@ -11,11 +11,11 @@ use k8s_openapi::api::core::v1::{
 };
 use kube::api::ListParams;
 use kube::{Api, Client};
+use outrigger_resources::cluster::facts::{Answer, Pod};
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::placement::is_ready;
 
 use super::observe::Observed;
-use crate::cluster::facts::{Answer, Pod};
-use crate::cluster::ids::Ordinal;
-use crate::cluster::placement::is_ready;
 use crate::controller::objects::errors::{Doing as _, PassError};
 
 /// A person sets this taint on a node that is switched off: Kubernetes then deletes its pods and detaches its volumes.

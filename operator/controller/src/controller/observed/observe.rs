@@ -11,18 +11,19 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
 #[cfg(test)]
+use outrigger_resources::admin_client::{AdminClients, Callee};
+use outrigger_resources::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
+use outrigger_resources::cluster::facts::{Answer, Pod};
+use outrigger_resources::cluster::ids::{ClusterId, ClusterName, Ordinal};
+use outrigger_resources::cluster::in_place::{REVISION_LABEL, Restart};
+use outrigger_resources::cluster::rollout::Rollout;
+use outrigger_resources::cluster::volumes::is_kept;
+use outrigger_resources::members::{Unwell, ask, now};
+
 use super::fake_member::scripted_answer;
 use super::kubelet::restart_warnings;
 use super::pod_status::{are_containers_ready, is_sidecar_ready, kubelet_messages, waiting, why_no_address};
-use crate::admin_client::{AdminClients, Callee};
-use crate::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
-use crate::cluster::facts::{Answer, Pod};
-use crate::cluster::ids::{ClusterId, ClusterName, Ordinal};
-use crate::cluster::in_place::{REVISION_LABEL, Restart};
-use crate::cluster::rollout::Rollout;
-use crate::cluster::volumes::is_kept;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::members::{Unwell, ask, now};
 
 /// The live objects of both StatefulSets.
 #[derive(Debug)]

@@ -4,12 +4,12 @@ use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::crd::conditions::Verdict;
 
 use super::observe::{Objects, Observed};
 use super::pod_status::{is_starting, unready_app};
 use crate::controller::objects::apply::Obstacle;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::conditions::Verdict;
 
 /// Older Events do not count: a refusal that lasts is reported again at least every 17 minutes, the longest back-off of the StatefulSet's
 /// controller.

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{Client, ResourceExt as _};
+use outrigger_resources::cluster::facts::{Answer, Pod};
+use outrigger_resources::cluster::ids::Ordinal;
 
 use super::nodes::lost_nodes_of;
 use super::observe::Observed;
-use crate::cluster::facts::{Answer, Pod};
-use crate::cluster::ids::Ordinal;
 
 /// What a person must decide about each such pod.
 pub(super) async fn find(
@@ -68,11 +68,11 @@ pub(super) async fn find(
 
 #[cfg(test)]
 mod tests {
+    use outrigger_kube::FakeApi;
     use outrigger_plan::decide::fixture::{healthy, silence};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::controller::objects::fake_api::FakeApi;
     use crate::controller::observed::observe::ApplicationClaim;
 
     /// The advice and the lost node for a silent pod that is on `node`, which is lost, or is not scheduled.

@@ -6,11 +6,11 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{Node, PodSpec};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::cluster::placement::{Majority, Topology, ZONE_LABEL};
+use outrigger_resources::crd::conditions::Verdict;
 use tokio::time::Instant;
 
 use super::observe::Observed;
-use crate::cluster::placement::{Majority, Topology, ZONE_LABEL};
-use crate::crd::conditions::Verdict;
 
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
 /// Nodes are listed in pages, because all nodes of a large cluster do not fit in the operator's memory.

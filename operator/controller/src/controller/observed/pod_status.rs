@@ -9,11 +9,10 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
-
-use crate::cluster::build::{GATES_READINESS_ANNOTATION, SIDECAR, SIDECAR_READY_LABEL};
-use crate::cluster::ids::Ordinal;
-use crate::cluster::in_place::{self, Restart};
-use crate::cluster::rollout::Down;
+use outrigger_resources::cluster::build::{GATES_READINESS_ANNOTATION, SIDECAR, SIDECAR_READY_LABEL};
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::in_place::{self, Restart};
+use outrigger_resources::cluster::rollout::Down;
 
 /// How long the end of a container is reported after the container runs again.
 const RECENT: SignedDuration = SignedDuration::from_mins(10);

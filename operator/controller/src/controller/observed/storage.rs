@@ -6,17 +6,19 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::cluster::build::{CLUSTER_LABEL, DATA_VOLUME};
+use outrigger_resources::cluster::claim_templates::{
+    Drift, drift, has_other_class, is_generated, requests_class,
+};
+use outrigger_resources::cluster::facts::{Pod, Volumes};
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::cluster::volumes::{is_unbound, templates};
+use outrigger_resources::crd::KIND;
 
 use super::observe::{ApplicationClaim, Observed};
 use super::pinned;
-use crate::cluster::build::{CLUSTER_LABEL, DATA_VOLUME};
-use crate::cluster::claim_templates::{Drift, drift, has_other_class, is_generated, requests_class};
-use crate::cluster::facts::{Pod, Volumes};
-use crate::cluster::ids::Ordinal;
-use crate::cluster::validate::Wanted;
-use crate::cluster::volumes::{is_unbound, templates};
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::KIND;
 
 /// Adds what a list by label does not find. It makes no request while the volumes are as the spec says.
 pub(crate) async fn complete(

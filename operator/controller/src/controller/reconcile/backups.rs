@@ -15,28 +15,28 @@ use kube::api::PostParams;
 use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::watcher;
 use kube::{Api, Resource as _, ResourceExt as _};
+use outrigger_resources::backup::archive::BASE_LABEL;
+use outrigger_resources::backup::{Admission, Report, admission, is_scheduled, slot};
+use outrigger_resources::cluster::build::JOB_LABEL;
+use outrigger_resources::cluster::build::job::{JobBlueprint, addresses, backup_job_name, encryption_flags};
+use outrigger_resources::cluster::schedule::Schedule;
+use outrigger_resources::cluster::validate;
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::backup::{
+    BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus, TAKE_OVER_ANNOTATION,
+};
+use outrigger_resources::crd::conditions::{self, Verdict};
 use outrigger_text::error_chain;
 use outrigger_tls::Who;
 use ring::digest;
 
 use super::pass::Tools;
 use super::requeue::LONGEST_BACKOFF;
-use crate::backup::archive::BASE_LABEL;
-use crate::backup::{Admission, Report, admission, is_scheduled, slot};
-use crate::cluster::build::JOB_LABEL;
-use crate::cluster::build::job::{JobBlueprint, addresses, backup_job_name, encryption_flags};
-use crate::cluster::schedule::Schedule;
-use crate::cluster::validate;
 use crate::controller::backup::jobs::{self, JobState};
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::events::Note;
 use crate::controller::objects::watched::{Seen, api};
-use crate::crd::RaftCluster;
-use crate::crd::backup::{
-    BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus, TAKE_OVER_ANNOTATION,
-};
-use crate::crd::conditions::{self, Verdict};
 
 /// How soon a backup that waits for its cluster, or whose Job is under way, is looked at again; the Job's end is seen at once.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);

@@ -5,20 +5,20 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_proto::v1::StagePreviousRequest;
+use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
+use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::cluster::plan::RecoveryStep;
+use outrigger_resources::cluster::recovery::{self, Record, Recovery, Stage, Verification};
+use outrigger_resources::cluster::register;
+use outrigger_resources::crd::{RaftCluster, RaftClusterStatus};
 
 use super::execute::Executor;
 use super::tools::Tools;
-use crate::admin_client::{AdminClients, AdminError, Callee};
-use crate::cluster::ids::ClusterName;
-use crate::cluster::plan::RecoveryStep;
-use crate::cluster::recovery::{self, Record, Recovery, Stage, Verification};
-use crate::cluster::register;
 use crate::controller::backup::verification;
 use crate::controller::objects::apply::Obstacle;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::{events, status};
 use crate::controller::observed::observe::Observed;
-use crate::crd::{RaftCluster, RaftClusterStatus};
 
 /// The request and the record, with what the PVCs and the verification Job add to them.
 pub(crate) async fn observe(

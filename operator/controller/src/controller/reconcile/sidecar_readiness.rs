@@ -12,14 +12,14 @@ use hyper_util::rt::TokioExecutor;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::cluster::build::{HTTP_PORT, SIDECAR_READY_LABEL};
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::conditions::Verdict;
 use serde_json::json;
 
-use crate::cluster::build::{HTTP_PORT, SIDECAR_READY_LABEL};
-use crate::cluster::validate::Wanted;
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::observed::observe::Objects;
 use crate::controller::observed::pod_status::{is_sidecar_container_ready, is_sidecar_ready, is_ungated};
-use crate::crd::conditions::Verdict;
 
 /// The same as the timeout of the kubelet's probe.
 const TIMEOUT: Duration = Duration::from_secs(2);

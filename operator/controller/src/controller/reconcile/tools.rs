@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use kube::Client;
+use outrigger_resources::certificates::Lifetimes;
+use outrigger_resources::cluster::build::Settings;
 
 use super::rollout_slots::RolloutSlots;
-use crate::certificates::Lifetimes;
-use crate::cluster::build::Settings;
 use crate::controller::leader::owners::Owners;
 use crate::controller::objects::events::Teller;
 use crate::controller::users::UserIndex;

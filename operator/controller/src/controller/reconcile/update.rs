@@ -5,11 +5,13 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::in_place::{
+    self, ImageChange, PodPatch, REVISION_LABEL, Recreate, Restart,
+};
 use serde_json::Value;
 
 use super::execute::Executor;
-use crate::cluster::ids::{ClusterName, Ordinal};
-use crate::cluster::in_place::{self, ImageChange, PodPatch, REVISION_LABEL, Recreate, Restart};
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::events::{self, Note};

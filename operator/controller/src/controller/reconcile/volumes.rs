@@ -9,21 +9,21 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions, PropagationPolicy};
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::cluster::build::{DATA_VOLUME, INSTANCE_LABEL};
+use outrigger_resources::cluster::claim_metadata;
+use outrigger_resources::cluster::claim_templates::Drift;
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::cluster::volumes::{
+    Growth, growth, is_kept, is_prunable, is_scaled_down, is_unbound, owners, still_growing, template_size,
+};
+use outrigger_resources::crd::{DeletionPolicy, Metadata};
 use serde_json::{Value, json};
 
 use super::execute::Executor;
-use crate::cluster::build::{DATA_VOLUME, INSTANCE_LABEL};
-use crate::cluster::claim_metadata;
-use crate::cluster::claim_templates::Drift;
-use crate::cluster::ids::Ordinal;
-use crate::cluster::validate::Wanted;
-use crate::cluster::volumes::{
-    Growth, growth, is_kept, is_prunable, is_scaled_down, is_unbound, owners, still_growing, template_size,
-};
 use crate::controller::objects::apply::{MANAGER, Obstacle};
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::fail_point;
-use crate::crd::{DeletionPolicy, Metadata};
 
 /// What a pass did about the claims.
 #[derive(Debug, Default)]

@@ -7,12 +7,13 @@ use k8s_openapi::jiff::Timestamp;
 use outrigger_proto::authpb::Permission;
 use outrigger_proto::etcdserverpb::auth_server::{Auth, AuthServer};
 use outrigger_proto::etcdserverpb::*;
+use outrigger_resources::admin_client::{AdminClients, Callee, Deadlines};
+use outrigger_resources::certificates::{
+    BUNDLE, Certificates, Lifetimes, Subjects, issued, operators_ends, pem, renew,
+};
 use outrigger_tls::{Cluster, Ends, Material};
 use tokio::net::TcpListener;
 use tonic::{Request, Response, Status};
-
-use crate::admin_client::{AdminClients, Callee, Deadlines};
-use crate::certificates::{BUNDLE, Certificates, Lifetimes, Subjects, issued, operators_ends, pem, renew};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Store {

@@ -6,17 +6,17 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::user::RaftUser;
+use outrigger_resources::users::certificates::CommonNames;
+use outrigger_resources::users::passwords::{Password, Passwords};
+use outrigger_resources::users::secret::{self, Credentials};
 use outrigger_tls::Window;
 
 use super::AuthRequest;
 use super::steps::{NotReady, UserSync};
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::conditions::Verdict;
-use crate::crd::user::RaftUser;
-use crate::users::certificates::CommonNames;
-use crate::users::passwords::{Password, Passwords};
-use crate::users::secret::{self, Credentials};
 
 pub(super) async fn password(sync: &UserSync<'_>) -> Result<(), NotReady> {
     let UserSync { request, user, .. } = *sync;

@@ -12,6 +12,8 @@ use futures::StreamExt as _;
 use kube::runtime::reflector::{self, Store};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::user::RaftUser;
 use outrigger_text::error_chain;
 use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -19,8 +21,6 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::status;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::watched::{Seen, api};
-use crate::crd::conditions::Verdict;
-use crate::crd::user::RaftUser;
 
 /// How long a deleted RaftCluster goes unnoticed in the status of its users.
 const RECHECK: Duration = Duration::from_secs(60);

@@ -19,22 +19,25 @@ use kube::Client;
 use outrigger_text::error_chain;
 
 pub(crate) use self::index::{UserIndex, watch_users};
+use outrigger_resources::admin_client::auth::{AuthApi, AuthStatus};
+use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
+use outrigger_resources::certificates::Lifetimes;
+use outrigger_resources::certificates::client::ClientIssuer;
+use outrigger_resources::cluster::build::{Settings, client_endpoint};
+use outrigger_resources::cluster::security::{
+    AuthGoal, AuthState, Pending, PodAuth, is_auth_enabled, unchecked_recovery,
+};
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::{RaftCluster, RaftClusterStatus};
+use outrigger_resources::users::local::LocalAccess;
+use outrigger_resources::users::passwords::Password;
+use outrigger_resources::users::plan::{self, Change, ROOT};
+use outrigger_resources::users::secret::Server;
+use outrigger_resources::users::tasks::LocalUser;
+
 use self::round::Round;
-use crate::admin_client::auth::{AuthApi, AuthStatus};
-use crate::admin_client::{AdminClients, AdminError, Callee};
-use crate::certificates::Lifetimes;
-use crate::certificates::client::ClientIssuer;
-use crate::cluster::build::{Settings, client_endpoint};
-use crate::cluster::security::{AuthGoal, AuthState, Pending, PodAuth, is_auth_enabled, unchecked_recovery};
-use crate::cluster::validate::Wanted;
 use crate::controller::objects::events::{Note, Teller};
-use crate::crd::conditions::Verdict;
-use crate::crd::{RaftCluster, RaftClusterStatus};
-use crate::users::local::LocalAccess;
-use crate::users::passwords::Password;
-use crate::users::plan::{self, Change, ROOT};
-use crate::users::secret::Server;
-use crate::users::tasks::LocalUser;
 
 /// The feature level that users and roles need.
 const AUTH_LEVEL: u32 = 2;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
+use outrigger_resources::crd::user::PasswordSecret;
+use outrigger_resources::users::plan::{AuthMode, Goal, Provided, plan};
+use outrigger_resources::users::provided::{self, Login};
 
 use super::steps::{NotReady, UserSync, describe, observe};
 use crate::controller::objects::errors::PassError;
-use crate::crd::user::PasswordSecret;
-use crate::users::plan::{AuthMode, Goal, Provided, plan};
-use crate::users::provided::{self, Login};
 
 pub(super) async fn reconcile(
     sync: &UserSync<'_>,

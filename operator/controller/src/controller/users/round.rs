@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::admin_client::auth::AuthStatus;
+use outrigger_resources::cluster::security::{AuthGoal, PodAuth};
+use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::user::RaftUser;
+use outrigger_resources::users::local::{self, LocalAccess, MARKER_ROLE};
+use outrigger_resources::users::plan::Change;
+use outrigger_resources::users::secret::Server;
+use outrigger_resources::users::tasks::{Task, tasks, tasks_with_owners};
 use tokio::time::{Instant, timeout};
 
 use super::sync::{self, Outcome};
 use super::{AuthRequest, failed};
-use crate::admin_client::auth::AuthStatus;
-use crate::cluster::security::{AuthGoal, PodAuth};
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::conditions::Verdict;
-use crate::crd::user::RaftUser;
-use crate::users::local::{self, LocalAccess, MARKER_ROLE};
-use crate::users::plan::Change;
-use crate::users::secret::Server;
-use crate::users::tasks::{Task, tasks, tasks_with_owners};
 
 /// How long one reconcile of the cluster works on users.
 const TIME_SLICE: Duration = Duration::from_secs(5);

@@ -4,12 +4,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::user::RaftUser;
+use outrigger_resources::users::secret;
 
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::conditions::{self, Verdict};
-use crate::crd::user::RaftUser;
-use crate::users::secret;
 
 /// Sets the condition `Ready`, and writes the status if it has changed.
 pub(super) async fn write(client: &Client, user: &RaftUser, ready: Verdict) -> Result<(), PassError> {

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::admin_client::auth::AuthApi;
+use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::user::RaftUser;
+use outrigger_resources::users::passwords::Password;
+use outrigger_resources::users::permissions::Grants;
+use outrigger_resources::users::plan::{Conflict, Goal, Observed, ROOT, plan};
 
 use super::AuthRequest;
-use crate::admin_client::auth::AuthApi;
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::crd::conditions::Verdict;
-use crate::crd::user::RaftUser;
-use crate::users::passwords::Password;
-use crate::users::permissions::Grants;
-use crate::users::plan::{Conflict, Goal, Observed, ROOT, plan};
 
 /// Why a RaftUser is not ready.
 pub(super) enum NotReady {

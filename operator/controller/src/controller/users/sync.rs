@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
+use outrigger_resources::crd::ClientCertificates;
+use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::user::{Authentication, RaftUser};
+use outrigger_resources::users::local::LocalAccess;
+use outrigger_resources::users::permissions::{Grants, grants};
+use outrigger_resources::users::plan::ROOT;
+use outrigger_resources::users::tasks::Task;
 
 use super::steps::{NotReady, UserSync, converge};
 use super::{AuthRequest, failed, generated, provided, status};
 use crate::controller::objects::errors::PassError;
-use crate::crd::ClientCertificates;
-use crate::crd::conditions::Verdict;
-use crate::crd::user::{Authentication, RaftUser};
-use crate::users::local::LocalAccess;
-use crate::users::permissions::{Grants, grants};
-use crate::users::plan::ROOT;
-use crate::users::tasks::Task;
 
 /// How a task ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
+use outrigger_kube::FakeApi;
+use outrigger_resources::certificates::Files;
+use outrigger_resources::cluster::validate;
+use outrigger_resources::crd::AccessScope;
+use outrigger_resources::crd::user::RaftUser;
 use outrigger_tls::{Cluster, Summary};
 use serde_json::{Value, json};
 
 use super::fake_auth::{FakeAuth, Store};
 use super::*;
-use crate::certificates::Files;
-use crate::cluster::validate;
 use crate::controller::objects::certificates::files;
-use crate::controller::objects::fake_api::FakeApi;
-use crate::crd::AccessScope;
-use crate::crd::user::RaftUser;
 
 const USERS: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftusers";
 const SECRET: &str = "/api/v1/namespaces/shop/secrets/billing-orders";

@@ -1,12 +1,12 @@
+use outrigger_kube::FakeApi;
+use outrigger_resources::cluster::facts::Staged;
+use outrigger_resources::cluster::founding::Permit;
+use outrigger_resources::cluster::ids::Sha256;
+use outrigger_resources::cluster::plan::fixture;
+use outrigger_resources::cluster::validate::validate;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::facts::Staged;
-use crate::cluster::founding::Permit;
-use crate::cluster::ids::Sha256;
-use crate::cluster::plan::fixture;
-use crate::cluster::validate::validate;
-use crate::controller::objects::fake_api::FakeApi;
 use crate::controller::objects::status::write_founding;
 
 const CLUSTER: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftclusters/orders";
@@ -34,7 +34,7 @@ async fn create_job(api: &FakeApi, live: &RaftCluster) -> String {
         operator_namespace: "outrigger-system".into(),
         user_ids: true,
         network_policies: true,
-        default_access: crate::crd::AccessScope::Open,
+        default_access: outrigger_resources::crd::AccessScope::Open,
     };
     assert_eq!(stage((&api.client(), &settings), (live, &wanted), (Ordinal(0), member)).await.unwrap(), None);
     let found = source(&live.spec.bootstrap.as_ref().unwrap().restore_from, None).unwrap();

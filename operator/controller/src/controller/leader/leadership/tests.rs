@@ -1,10 +1,10 @@
 use std::time::Duration;
 
+use outrigger_kube::FakeApi;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::controller::objects::fake_api::FakeApi;
 
 const PATH: &str = "/apis/coordination.k8s.io/v1/namespaces/system/leases/outrigger";
 

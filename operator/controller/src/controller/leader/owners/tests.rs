@@ -1,8 +1,8 @@
+use outrigger_kube::FakeApi;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::*;
-use crate::controller::objects::fake_api::FakeApi;
 
 const CLUSTER: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftclusters/orders";
 const FIRST: &str = "/apis/coordination.k8s.io/v1/namespaces/first/leases/outrigger";

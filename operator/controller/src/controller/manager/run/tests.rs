@@ -1,11 +1,11 @@
 use axum::http::Request;
 use kube::client::Body;
+use outrigger_kube::FakeApi;
+use outrigger_resources::crd::{AccessScope, Phase};
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::*;
-use crate::controller::objects::fake_api::FakeApi;
-use crate::crd::{AccessScope, Phase};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/system/leases/outrigger";
 

@@ -5,9 +5,9 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::build::LearnerChildren;
 
 use super::{Applier, Reach};
-use crate::cluster::build::LearnerChildren;
 use crate::controller::objects::errors::PassError;
 
 impl Applier<'_> {

@@ -6,16 +6,16 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use outrigger_resources::cluster::facts::{Facts, RaftRole};
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::plan::fixture::{edit, healthy, in_step, silence};
+use outrigger_resources::cluster::rollout::Down;
+use outrigger_resources::cluster::status::{Context, decide};
+use outrigger_resources::crd::Phase;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 
 use super::*;
-use crate::cluster::facts::{Facts, RaftRole};
-use crate::cluster::ids::Ordinal;
-use crate::cluster::plan::fixture::{edit, healthy, in_step, silence};
-use crate::cluster::rollout::Down;
-use crate::cluster::status::{Context, decide};
-use crate::crd::Phase;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum App {

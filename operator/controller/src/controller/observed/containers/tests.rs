@@ -1,10 +1,10 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
+use outrigger_resources::crd::{Health, Lag, MemberRole, MemberStatus};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::ids::Ordinal;
-use crate::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
-use crate::crd::{Health, Lag, MemberRole, MemberStatus};
 
 fn now() -> Timestamp {
     "2026-01-01T12:00:00Z".parse().unwrap()

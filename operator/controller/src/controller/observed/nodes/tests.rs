@@ -1,9 +1,9 @@
 use std::time::Duration;
 
+use outrigger_kube::FakeApi;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::controller::objects::fake_api::FakeApi;
 
 const VOLUME: &str = "/api/v1/persistentvolumes/pv-2";
 const NODES: &str = "/api/v1/nodes";

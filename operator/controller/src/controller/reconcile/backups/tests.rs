@@ -1,14 +1,14 @@
 use std::num::NonZeroU16;
 
+use outrigger_kube::FakeApi;
+use outrigger_resources::backup::SCHEDULED_LABEL;
+use outrigger_resources::certificates::Lifetimes;
+use outrigger_resources::cluster::build::Settings;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::backup::SCHEDULED_LABEL;
-use crate::certificates::Lifetimes;
-use crate::cluster::build::Settings;
 use crate::controller::leader::owners::Owners;
 use crate::controller::objects::events::Teller;
-use crate::controller::objects::fake_api::FakeApi;
 use crate::controller::reconcile::rollout_slots::RolloutSlots;
 
 const NAME: &str = "orders-20261129-1100";
@@ -68,7 +68,7 @@ async fn reconciled(api: &FakeApi) -> RaftBackupStatus {
             operator_namespace: "outrigger-system".into(),
             user_ids: true,
             network_policies: true,
-            default_access: crate::crd::AccessScope::Open,
+            default_access: outrigger_resources::crd::AccessScope::Open,
         },
         lifetimes: Lifetimes::default(),
         teller: Teller::new(client.clone(), "test"),
@@ -212,7 +212,7 @@ async fn an_image_that_ignores_the_pruning_of_replaced_clusters_causes_a_warning
         let report = json!({"key": "k", "revision": 1, "keys": 1, "bytes": 1, "sha256": "00", "prunes_replaced_clusters": is_supported});
         let mut ended = pod("first", "Succeeded");
         ended["status"]["containerStatuses"] = json!([{
-            "name": crate::cluster::build::job::WORKER, "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            "name": outrigger_resources::cluster::build::job::WORKER, "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": {"terminated": {"exitCode": 0, "message": report.to_string()}},
         }]);
         list(&api, PODS, &[ended]);

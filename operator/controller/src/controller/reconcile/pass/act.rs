@@ -1,15 +1,16 @@
 //! The last stage of a reconcile: carries out the step that was decided.
 
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::plan::{Decision, Step};
+use outrigger_resources::cluster::status::text;
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::members::{self, Work};
+
 use super::{Pool, Request, Snapshot, apply, report};
-use crate::cluster::ids::Ordinal;
-use crate::cluster::plan::{Decision, Step};
-use crate::cluster::status::text;
 use crate::controller::backup::restores;
 use crate::controller::objects::apply::{Obstacle, Written};
 use crate::controller::objects::errors::PassError;
 use crate::controller::objects::{events, fail_point, status};
-use crate::crd::RaftCluster;
-use crate::members::{self, Work};
 
 /// Carries out one step and emits its Event. Returns what prevented it. `live` has the status that names the step.
 pub(super) async fn act(

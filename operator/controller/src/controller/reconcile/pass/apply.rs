@@ -1,13 +1,14 @@
 //! The stage of a reconcile that maintains what the plan's steps do not cover: the objects and the PVCs of each pool.
 
+use outrigger_resources::cluster::budget;
+use outrigger_resources::cluster::build::{self, Blueprint};
+use outrigger_resources::cluster::plan::{Decision, are_voters_settled};
+use outrigger_resources::cluster::security::{AuthState, Posture};
+use outrigger_resources::cluster::validate::{Part, disables};
+use outrigger_resources::cluster::volumes::{kept_cluster, templates};
+
 use super::leader_service::{self, LeaderService};
 use super::{Memory, Pool, Request, Snapshot, learners};
-use crate::cluster::budget;
-use crate::cluster::build::{self, Blueprint};
-use crate::cluster::plan::{Decision, are_voters_settled};
-use crate::cluster::security::{AuthState, Posture};
-use crate::cluster::validate::{Part, disables};
-use crate::cluster::volumes::{kept_cluster, templates};
 use crate::controller::objects::apply::{Applied, Applier, Obstacle, Reach, Written};
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::obstacles;

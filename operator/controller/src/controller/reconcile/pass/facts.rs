@@ -1,21 +1,21 @@
 //! Gathers the facts of the voters and the learners.
 
 use futures::future::OptionFuture;
+use outrigger_resources::admin_client::AdminClients;
+use outrigger_resources::cluster::facts::Facts;
+use outrigger_resources::cluster::ids::ClusterId;
+use outrigger_resources::cluster::leader_service::reports::Leader;
+use outrigger_resources::cluster::recovery::Recovery;
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::members::{self, LostNodes, Unwell};
 
 use super::{Memory, Request, founding};
-use crate::admin_client::AdminClients;
-use crate::cluster::facts::Facts;
-use crate::cluster::ids::ClusterId;
-use crate::cluster::leader_service::reports::Leader;
-use crate::cluster::recovery::Recovery;
-use crate::cluster::validate::Wanted;
 use crate::controller::backup::restores;
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::{Objects, Observed};
 use crate::controller::observed::{availability, nodes, storage};
 use crate::controller::reconcile::recovery;
 use crate::controller::roles::RoleLabeler;
-use crate::members::{self, LostNodes, Unwell};
 
 /// How long the pods of one StatefulSet have been unhealthy.
 #[derive(Debug, Default)]

@@ -8,24 +8,24 @@ use k8s_openapi::api::core::v1::Service;
 use kube::{Api, ResourceExt as _};
 use outrigger_proto::v1::WatchLeaderRequest;
 use outrigger_proto::v1::watch_leader_request::Source;
+use outrigger_resources::admin_client::{AdminClients, Callee};
+use outrigger_resources::cluster::build;
+use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::leader_service::condition::{Routing, verdict};
+use outrigger_resources::cluster::leader_service::labels::{Roles, is_selected};
+use outrigger_resources::cluster::leader_service::reports::Leader;
+use outrigger_resources::cluster::status::Findings;
+use outrigger_resources::crd::RaftClusterStatus;
+use outrigger_resources::crd::conditions::{LEADER_SERVICE_READY, Verdict};
+use outrigger_resources::crd::leader_service::LeaderServiceStatus;
 
 use super::{Memory, Request, Snapshot, founding};
-use crate::admin_client::{AdminClients, Callee};
-use crate::cluster::build;
-use crate::cluster::founding::Founding;
-use crate::cluster::ids::Ordinal;
-use crate::cluster::leader_service::condition::{Routing, verdict};
-use crate::cluster::leader_service::labels::{Roles, is_selected};
-use crate::cluster::leader_service::reports::Leader;
-use crate::cluster::status::Findings;
 use crate::controller::objects::apply::{Applied, Applier, Obstacle, Written};
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::availability::is_endpoint;
 use crate::controller::observed::observe::Objects;
 use crate::controller::roles::{ClusterPods, RoleLabeler, Voters};
-use crate::crd::RaftClusterStatus;
-use crate::crd::conditions::{LEADER_SERVICE_READY, Verdict};
-use crate::crd::leader_service::LeaderServiceStatus;
 
 /// What one reconcile knows about the leader Service.
 #[derive(Debug, Default)]

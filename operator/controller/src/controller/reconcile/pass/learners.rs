@@ -2,9 +2,9 @@
 
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::build::{self, Blueprint};
 
 use super::{Pool, Request};
-use crate::cluster::build::{self, Blueprint};
 use crate::controller::objects::apply::{Applier, Obstacle, Reach};
 use crate::controller::objects::errors::PassError;
 

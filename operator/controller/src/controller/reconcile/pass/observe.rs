@@ -1,12 +1,12 @@
 //! The first stage of a reconcile: reads the objects, renews the certificates, and asks the members.
 
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::build;
+use outrigger_resources::cluster::keep;
+use outrigger_resources::cluster::validate::{Part, disables};
 
 use super::security::Security;
 use super::{Memory, Request, Snapshot, facts, leader_service};
-use crate::cluster::build;
-use crate::cluster::keep;
-use crate::cluster::validate::{Part, disables};
 use crate::controller::objects::apply::is_ours;
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::{self, Objects, Observed};

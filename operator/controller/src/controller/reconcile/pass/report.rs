@@ -1,21 +1,22 @@
 //! The stage of a reconcile that collects every feature's findings into the status, and writes it.
 
+use outrigger_resources::cluster::build;
+use outrigger_resources::cluster::facts::Archive;
+use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::plan::Decision;
+use outrigger_resources::cluster::status::{Findings, Severity, status_with};
+use outrigger_resources::cluster::validate::{Wanted, describe};
+use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::{Phase, RaftCluster, RaftClusterStatus};
+
 use super::apply::Changes;
 use super::{Memory, Request, Snapshot, Tools, leader_service, security, storage};
-use crate::cluster::build;
-use crate::cluster::facts::Archive;
-use crate::cluster::founding::Founding;
-use crate::cluster::plan::Decision;
-use crate::cluster::status::{Findings, Severity, status_with};
-use crate::cluster::validate::{Wanted, describe};
 use crate::controller::backup::{Subject, backup_schedule};
 use crate::controller::objects::apply::Obstacle;
 use crate::controller::objects::errors::PassError;
 use crate::controller::objects::{client_ca, events, status};
 use crate::controller::observed::observe::Observed;
 use crate::controller::observed::{containers, obstacles};
-use crate::crd::conditions::{self, Verdict};
-use crate::crd::{Phase, RaftCluster, RaftClusterStatus};
 
 pub(super) fn status(
     snapshot: &Snapshot<'_>,

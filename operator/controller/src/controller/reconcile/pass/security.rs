@@ -3,22 +3,22 @@
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::ListParams;
 use kube::{Api, Client};
-
-use super::{Request, Snapshot};
-use crate::admin_client::Callee;
-use crate::certificates::provided::Problem;
-use crate::cluster::build::without_other_clusters;
-use crate::cluster::security::{
+use outrigger_resources::admin_client::Callee;
+use outrigger_resources::certificates::provided::Problem;
+use outrigger_resources::cluster::build::without_other_clusters;
+use outrigger_resources::cluster::security::{
     AuthGoal, AuthState, Inputs, Posture, Workload, is_auth_enabled, unchecked_recovery, while_recovering,
 };
-use crate::cluster::status::{Findings, Severity};
-use crate::cluster::validate::Wanted;
+use outrigger_resources::cluster::status::{Findings, Severity};
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::crd::conditions::{self, Verdict};
+
+use super::{Request, Snapshot};
 use crate::controller::objects::certificates::{CertificateCache, CertificateRequest, Certified};
 use crate::controller::objects::client_tls::{self, ClientTls};
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::observed::observe::{Objects, Observed};
 use crate::controller::users::{self, AuthRequest, UsersMemory};
-use crate::crd::conditions::{self, Verdict};
 
 /// What one reconcile knows about the peer and client ports.
 #[derive(Debug)]

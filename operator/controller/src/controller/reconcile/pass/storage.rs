@@ -2,17 +2,17 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::claim_templates::Drift;
+use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::plan::is_available;
+use outrigger_resources::cluster::status::{Findings, Severity};
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::cluster::volumes::{is_unbound, provisioned};
+use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::{RaftClusterStatus, quantity};
 
 use super::{Pool, Snapshot};
-use crate::cluster::claim_templates::Drift;
-use crate::cluster::ids::Ordinal;
-use crate::cluster::plan::is_available;
-use crate::cluster::status::{Findings, Severity};
-use crate::cluster::validate::Wanted;
-use crate::cluster::volumes::{is_unbound, provisioned};
 use crate::controller::observed::observe::Observed;
-use crate::crd::conditions::{self, Verdict};
-use crate::crd::{RaftClusterStatus, quantity};
 
 /// Finds the conditions `VolumePinned` and `StorageClassChanging`.
 pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>) {

@@ -6,18 +6,18 @@ mod statuses;
 
 use std::num::NonZeroU16;
 
+use outrigger_kube::FakeApi;
+use outrigger_resources::certificates::Lifetimes;
+use outrigger_resources::cluster::build;
+use outrigger_resources::cluster::build::Settings;
+use outrigger_resources::crd::AccessScope;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::certificates::Lifetimes;
-use crate::cluster::build;
-use crate::cluster::build::Settings;
 use crate::controller::leader::owners::Owners;
 use crate::controller::objects::events::Teller;
-use crate::controller::objects::fake_api::FakeApi;
 use crate::controller::reconcile::rollout_slots::RolloutSlots;
 use crate::controller::users::UserIndex;
-use crate::crd::AccessScope;
 
 const CLUSTER: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftclusters/orders";
 const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/orders";

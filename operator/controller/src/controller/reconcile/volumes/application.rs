@@ -4,17 +4,17 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
+use outrigger_resources::cluster::build::claims;
+use outrigger_resources::cluster::claim_templates::{is_generated, is_obsolete};
+use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::cluster::volumes::{SCALED_DOWN_ANNOTATION, is_scaled_down, is_unbound};
+use outrigger_resources::crd::DeletionPolicy;
+use outrigger_resources::crd::volume_claims::ClaimTemplate;
 use serde_json::json;
 
 use super::{Family, Tended};
-use crate::cluster::build::claims;
-use crate::cluster::claim_templates::{is_generated, is_obsolete};
-use crate::cluster::validate::Wanted;
-use crate::cluster::volumes::{SCALED_DOWN_ANNOTATION, is_scaled_down, is_unbound};
 use crate::controller::objects::errors::PassError;
 use crate::controller::reconcile::execute::Executor;
-use crate::crd::DeletionPolicy;
-use crate::crd::volume_claims::ClaimTemplate;
 
 impl<'a> Executor<'a> {
     /// The PVCs of one template.

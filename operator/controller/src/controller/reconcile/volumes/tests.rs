@@ -1,13 +1,14 @@
 //! What a reconcile does to PVCs and to the StatefulSet, against a fake API server.
 
+use outrigger_kube::FakeApi;
+use outrigger_resources::cluster::budget::Needed;
+use outrigger_resources::cluster::build::{self, Blueprint, Exposure, Settings, TEMPLATE_LABEL};
+use outrigger_resources::cluster::validate::validate;
+use outrigger_resources::crd::{AccessScope, RaftCluster};
+
 use super::*;
-use crate::cluster::budget::Needed;
-use crate::cluster::build::{self, Blueprint, Exposure, Settings, TEMPLATE_LABEL};
-use crate::cluster::validate::validate;
-use crate::controller::objects::fake_api::FakeApi;
 use crate::controller::observed::observe::{Observed, observe};
 use crate::controller::observed::storage;
-use crate::crd::{AccessScope, RaftCluster};
 
 const CLAIMS: &str = "/api/v1/namespaces/shop/persistentvolumeclaims";
 const PODS: &str = "/api/v1/namespaces/shop/pods";
@@ -49,7 +50,7 @@ fn running() -> FakeApi {
         claim_templates: None,
         needed: Needed::None,
         ready_voters: None,
-        defaults: crate::cluster::build::Defaults::LATEST,
+        defaults: outrigger_resources::cluster::build::Defaults::LATEST,
         kept_cluster: None,
         exposure: Exposure::default(),
         server_ca: None,

@@ -1,10 +1,10 @@
 //! Peer certificates are renewed even while nothing else may be changed.
 
 use k8s_openapi::ByteString;
+use outrigger_resources::certificates::{BUNDLE, Certificates, Subjects, issued, pem, renew};
 use outrigger_tls::{Cluster, Material};
 
 use super::*;
-use crate::certificates::{BUNDLE, Certificates, Subjects, issued, pem, renew};
 use crate::controller::objects::certificates::files;
 
 /// Reconciles a cluster whose certificates have a tenth of their lifetime left, and asserts that the same CA renews them.
