@@ -177,7 +177,7 @@ impl Options {
     }
 
     fn sides(&self) -> Result<Vec<Side>> {
-        let outrigger = || self.outrigger.clone().map_or_else(crate::binaries::outrigger, Ok);
+        let outrigger = || self.outrigger.clone().map_or_else(outrigger_tests::binaries::outrigger, Ok);
         if let Some(baseline) = &self.baseline {
             return Ok(vec![
                 Side::new(Kind::Outrigger, baseline.clone(), " (baseline)")?,
@@ -187,7 +187,7 @@ impl Options {
         let mut sides: Vec<Side> = Vec::new();
         for kind in &self.systems {
             let (program, flag) = match kind {
-                Kind::Etcd => (self.etcd.clone().map_or_else(crate::binaries::etcd, Ok), "--etcd"),
+                Kind::Etcd => (self.etcd.clone().map_or_else(outrigger_tests::binaries::etcd, Ok), "--etcd"),
                 Kind::Outrigger => (outrigger(), "--outrigger"),
             };
             let program = program.with_context(|| format!("no executable; {flag} names one"))?;

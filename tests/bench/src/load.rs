@@ -25,11 +25,11 @@ use tonic::{Request, Status};
 
 pub use self::batches::Batches;
 use self::kv_client::KvClient;
-use crate::client_pki::ClientPki;
-use crate::etcd_wire::{PutRequest, RequestOp, RequestUnion, TxnRequest, lazy_channel};
 use crate::histogram::Histogram;
-use crate::http1::Connection;
-use crate::proc_stat::{self, Usage};
+use outrigger_tests::client_pki::ClientPki;
+use outrigger_tests::etcd_wire::{PutRequest, RequestOp, RequestUnion, TxnRequest, lazy_channel};
+use outrigger_tests::http1::Connection;
+use outrigger_tests::proc_stat::{self, Usage};
 
 /// A request that takes longer is an error.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(30);

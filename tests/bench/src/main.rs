@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use outrigger_tests::bench::{self, Options};
+use outrigger_bench::bench::{self, Options};
 
 /// The load generator shares its cores with the servers, and allocates for every request.
 #[global_allocator]

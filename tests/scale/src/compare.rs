@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use kube::{Api, Client};
-use outrigger_tests::bench::{Better, Kind, Side, System, Table, Tls};
+use outrigger_bench::bench::{Better, Kind, Side, System, Table, Tls};
 use outrigger_tests::proc_stat::Usage;
 use outrigger_tests::wait;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client};
-use outrigger_tests::bench::Tls;
+use outrigger_bench::bench::Tls;
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 use outrigger_tests::wait;
 

@@ -7,13 +7,13 @@ pub mod command;
 pub mod coverage;
 pub mod disk;
 pub mod generate;
-pub mod history;
 mod input;
 pub mod invariants;
-pub mod linearizability;
 pub mod observation;
 pub mod random;
 pub mod runs;
 pub mod schedule;
 pub mod shrink;
 pub mod world;
+
+use outrigger_history::{history, linearizability};

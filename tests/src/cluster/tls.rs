@@ -3,16 +3,19 @@
 //! Admin calls of the harness go through a local proxy that presents the operator's current certificate. The same
 //! reconnecting plaintext clients therefore work with and without TLS, and across a CA rotation.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Result;
-use outrigger_tls::{Expected, Who};
+use hyper_util::rt::TokioIo;
+use outrigger_tls::{Ends, Expected, Who};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tonic::transport::{Channel, Endpoint, Uri};
 
-use super::Cluster;
+use super::{Cluster, ClusterMember, STEP};
 use crate::client_pki::ClientPki;
 use crate::pki::Pki;
 
@@ -62,6 +65,26 @@ impl Cluster {
             ca.issue(&member.name, Who::Member(member.name.clone()), &[self.host(member)])?;
         }
         ca.issue(OPERATOR, Who::Operator, &[])
+    }
+}
+
+impl ClusterMember {
+    /// Opens one connection to the peer port with the certificate of `ends`. The channel does not reconnect.
+    ///
+    /// # Errors
+    /// When the member cannot be reached, or the handshake fails.
+    pub async fn connect_as(&self, ends: &Ends) -> Result<Channel> {
+        let connect = async {
+            let socket = TcpStream::connect(self.peer()).await?;
+            socket.set_nodelay(true)?;
+            let mut stream = Some(TokioIo::new(ends.connect(socket, Expected::AnyMember).await?));
+            let connector = tower::service_fn(move |_: Uri| {
+                std::future::ready(stream.take().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)))
+            });
+            let endpoint = Endpoint::from_shared(format!("http://{}", self.peer()))?;
+            anyhow::Ok(endpoint.connect_with_connector(connector).await?)
+        };
+        tokio::time::timeout(STEP, connect).await?
     }
 }
 

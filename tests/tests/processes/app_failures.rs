@@ -105,7 +105,7 @@ async fn condition(runner: &LocalRunner, kind: &str, parts: &[&str]) -> Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outrigger_local_names_an_exit_saves_early_and_skips() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/counter/counter.yaml");
+    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/counter/counter.yaml");
     let runner = LocalRunner::start_with(&manifest, folder.path(), &["--app", "no-such-program"])?;
     wait::until_ok("ready members without an application", STEP, async || {
         let status = runner.view().await?.status;

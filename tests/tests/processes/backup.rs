@@ -12,14 +12,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use outrigger_proto::v1::FoundRequest;
 use outrigger_proto::v1::admin_client::AdminClient;
-use outrigger_sidecar::runtime::transport::dial;
 use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::etcd_wire::{PutRequest, RangeRequest, is_leader};
 use outrigger_tests::pki::Pki;
 use outrigger_tests::process::Process;
 use outrigger_tests::s3_server::{KEY, S3Server, SECRET};
 use outrigger_tests::{binaries, wait};
-use outrigger_tls::{Ends, Expected, Material, Source, Who};
+use outrigger_tls::{Ends, Material, Source, Who};
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::process::Command;
@@ -243,8 +242,7 @@ async fn leader(cluster: &Cluster) -> Result<usize> {
 async fn refuses_to_found(cluster: &Cluster, place: usize, job: &Path) -> Result<()> {
     let source = Source { directory: job.to_owned(), name: "tls".to_owned() };
     let ends = Ends::new(Arc::new(Material::read(&source.read()?)?))?;
-    let at = cluster.member(place)?.peer();
-    let channel = dial::connect(&at.to_string(), at, Some((&ends, Expected::AnyMember))).await?;
+    let channel = cluster.member(place)?.connect_as(&ends).await?;
     let refused =
         AdminClient::new(channel).found(FoundRequest::default()).await.err().context("it may found")?;
     ensure!(refused.code() == tonic::Code::PermissionDenied, "{refused}");

@@ -3,6 +3,7 @@
 //! `make compat` gives the drawn ones more time. `COMPAT_SCRIPT=FILE` runs the cases of a file instead, for example those that a failure printed.
 
 mod drawn;
+pub(crate) mod pair;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -14,11 +15,12 @@ use outrigger_tests::addresses::AddressRange;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::compat::script::{self, Case};
-use outrigger_tests::compat::{Difference, Pair};
 use outrigger_tests::etcd_cluster::{EtcdCluster, Settings};
 use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle};
+
+use self::pair::{Difference, Pair};
 
 /// Both servers; they end with this.
 struct Servers {
@@ -47,7 +49,7 @@ impl Servers {
 
 /// The cases of all scripts.
 fn scripts() -> Result<Vec<Case>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat");
     let mut files = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     files.sort();
     let read = |file: PathBuf| {

@@ -190,7 +190,7 @@ async fn three_python_replicas_with_three_answers_degrade_the_local_cluster() ->
         &manifest,
         format!("apiVersion: outrigger.dev/v1alpha1\nkind: RaftCluster\nmetadata: {{name: seats}}\n{spec}\n"),
     )?;
-    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
     let app = format!(
         "PYTHONHASHSEED=${{POD_NAME##*-}} PYTHONPATH='{}' exec '{}' '{}'",
         root.join("sidecar/clients/python").display(),

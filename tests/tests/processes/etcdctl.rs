@@ -227,7 +227,7 @@ async fn the_script_describes_the_real_etcd() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unmodified_etcdctl_does_on_the_demos_cluster_what_it_does_on_etcd() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml");
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/orders.yaml");
     let runner = LocalRunner::start(&example, folder.path())?;
     runner.settled(3).await?;
     let endpoints = runner.endpoints(3);

@@ -35,7 +35,7 @@ async fn with_apps(folder: &Path, command: &Spec) -> Result<(Cluster, ExampleApp
 }
 
 fn root() -> &'static Path {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
 /// The hosts, beginning with another one for each caller.

@@ -13,7 +13,7 @@ use outrigger_tests::{binaries, verdict};
 async fn members_killed_at_random_lose_no_acknowledged_write() -> Result<()> {
     let killing = Killing::from_environment();
     let again = format!(
-        "again with: OUTRIGGER_KILLS={} OUTRIGGER_KILL_SECONDS={} OUTRIGGER_SEED={} cargo test -p outrigger-tests --test processes kill9",
+        "again with: OUTRIGGER_KILLS={} OUTRIGGER_KILL_SECONDS={} OUTRIGGER_SEED={} cargo test --workspace --test processes kill9",
         killing.kills,
         killing.duration.as_secs(),
         killing.seed

@@ -16,7 +16,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 
 /// The example's manifest for another number of members.
 fn manifest_of(replicas: u8, folder: &Path) -> Result<PathBuf> {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml");
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/orders.yaml");
     let text = std::fs::read_to_string(&example).context("reading the example")?;
     let (three, wanted) = ("replicas: 3", format!("replicas: {replicas}"));
     ensure!(text.matches(three).count() == 1, "the example says `{three}` once");

@@ -18,7 +18,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 
 /// The example's manifest, for one member and with volumes that are deleted with the cluster.
 fn manifest(folder: &Path) -> Result<PathBuf> {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml");
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/orders.yaml");
     let mut text = fs::read_to_string(&example).context("reading the example")?;
     for (from, to) in [("replicas: 3", "replicas: 1"), ("deletionPolicy: Retain", "deletionPolicy: Delete")] {
         ensure!(text.matches(from).count() == 1, "the example says `{from}` once");
@@ -88,7 +88,7 @@ async fn a_scale_stands_over_a_restart_and_a_stop_without_a_quorum_is_no_failure
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_not_wiped_one_after_the_other_without_force() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml");
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/orders.yaml");
     let runner = LocalRunner::start(&example, folder.path())?;
     let view = runner.settled(3).await?;
     let leader = view.status.members.iter().find(|member| member.role == "Leader").context("no leader")?;

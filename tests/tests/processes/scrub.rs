@@ -192,7 +192,8 @@ async fn value_files_that_nobody_reads_are_repaired_durably_on_an_idle_cluster()
 #[tokio::test]
 async fn the_runner_replaces_a_volume_after_three_episodes_and_a_scrub_of_the_others() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let example = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml"))?;
+    let example =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/orders.yaml"))?;
     let manifest = folder.path().join("orders.yaml");
     fs::write(&manifest, example.replace("unhealthyAfter: 5m", "unhealthyAfter: 1s"))?;
     let runner = LocalRunner::start(&manifest, folder.path())?;

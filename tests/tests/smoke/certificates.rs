@@ -7,11 +7,10 @@ use anyhow::{Result, ensure};
 use outrigger_proto::v1;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::peer_client::PeerClient;
-use outrigger_sidecar::runtime::transport::dial;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, OPERATOR, STEP};
 use outrigger_tests::pki::Pki;
-use outrigger_tls::{Ends, Expected, Who};
+use outrigger_tls::{Ends, Who};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tempfile::TempDir;
@@ -31,8 +30,7 @@ async fn started_with_tls() -> Result<(TempDir, Cluster, Arc<Pki>)> {
 }
 
 async fn connect(cluster: &Cluster, index: usize, ends: &Ends) -> Result<Channel> {
-    let peer = cluster.member(index)?.peer();
-    Ok(dial::connect(&peer.to_string(), peer, Some((ends, Expected::AnyMember))).await?)
+    cluster.member(index)?.connect_as(ends).await
 }
 
 /// The member's status, if a caller with this certificate gets it.

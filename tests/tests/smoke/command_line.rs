@@ -93,7 +93,7 @@ async fn progress_is_shown_only_on_a_terminal() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_local_cluster_is_listed_and_has_logs_while_running_and_stopped() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml");
+    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/orders.yaml");
     let mut runner = LocalRunner::start(&manifest, folder.path())?;
     runner.settled(3).await?;
     let mut list = Command::new(binaries::local_runner()?);

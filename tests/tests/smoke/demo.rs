@@ -19,7 +19,7 @@ fn checkout() -> Result<TempDir> {
     let (tests, bin) = (checkout.path().join("tests"), checkout.path().join("bin"));
     fs::create_dir(&tests)?;
     for script in ["demo.sh", "isolate.sh"] {
-        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join(script), tests.join(script))?;
+        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(script), tests.join(script))?;
     }
     fs::write(tests.join("build.sh"), "echo bin\n")?;
     fs::create_dir(&bin)?;

@@ -124,7 +124,7 @@ async fn the_local_runner_begins_a_cluster_with_a_snapshot_by_the_operators_own_
     let folder = tempfile::tempdir()?;
     let file = snapshot(folder.path()).await?;
     let file = file.to_str().context("a path that is no text")?;
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/orders.yaml");
+    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/orders.yaml");
     let excluding = folder.path().join("orders.yaml");
     let text = std::fs::read_to_string(manifest)?
         .replace("\nspec:\n", "\nspec:\n  onRestore: {excludePrefixes: [k1]}\n");

@@ -17,17 +17,17 @@ mod plan;
 mod queue;
 mod value_damage;
 
-use crate::availability::Availability;
-use crate::history::{Operation, Outcome};
-use crate::journal::Journal;
-use crate::nemesis::progress;
 use crate::watchers::Watchers;
 use crate::watchers::bundles::Bundles;
 use crate::watchers::chronicle::Chronicle;
-use crate::workload::{Plan, Workload};
-use crate::{binaries, process, verdict};
 use coverage::Past;
 use members::Members;
+use outrigger_tests::availability::Availability;
+use outrigger_tests::history::{Operation, Outcome};
+use outrigger_tests::journal::Journal;
+use outrigger_tests::nemesis::progress;
+use outrigger_tests::workload::{Plan, Workload};
+use outrigger_tests::{binaries, process, verdict};
 use plan::{Strike, Victim};
 use queue::Queue;
 
@@ -224,7 +224,7 @@ fn longest_gap(history: &[Operation]) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Call, KeyId, Revision, ValueId};
+    use outrigger_tests::history::{Call, KeyId, Revision, ValueId};
 
     #[test]
     fn the_longest_gap_is_between_acknowledged_writes_only() {

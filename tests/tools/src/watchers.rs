@@ -9,11 +9,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-
-use crate::cluster::STEP;
-use crate::process::{Process, Spec};
-use crate::wait;
 use judge::Seen;
+use outrigger_tests::cluster::STEP;
+use outrigger_tests::process::{Process, Spec};
+use outrigger_tests::wait;
 use truth::Truth;
 
 pub mod bundles;

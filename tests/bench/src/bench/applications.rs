@@ -8,6 +8,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use outrigger_client::{Application, LoadError, StateMachine};
+use outrigger_tests::binaries;
+use outrigger_tests::cluster::Cluster;
+use outrigger_tests::counter_app::connected;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
@@ -17,9 +20,6 @@ use tokio::task::JoinSet;
 
 use super::system::MEMBERS;
 use super::{Side, System};
-use crate::binaries;
-use crate::cluster::Cluster;
-use crate::counter_app::connected;
 use crate::histogram::Histogram;
 
 /// Notifies its waiters whenever a Rust application begins to save its state.
@@ -55,7 +55,7 @@ pub(super) async fn with_apps(
         ),
         Language::Go => Applications::spawn(&cluster, &mut Command::new(binaries::client_in("counter-go")?))?,
         Language::Python => {
-            let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+            let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
             let mut python = Command::new(binaries::client_in("application-python")?);
             python
                 .arg(tests.join("counters/counter.py"))

@@ -5,6 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use outrigger_tests::archiver::{Backups, KEYS, caught_up};
+use outrigger_tests::cluster::Cluster;
+use outrigger_tests::process::Process;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -12,11 +15,8 @@ use rand::seq::SliceRandom as _;
 use super::system::MEMBERS;
 use super::throughput::{label, plan_at};
 use super::{Better, Group, Kind, Run, Side, Table};
-use crate::archiver::{Backups, KEYS, caught_up};
-use crate::cluster::Cluster;
 use crate::histogram::Histogram;
 use crate::load::{self, Action, Plan};
-use crate::process::Process;
 
 const CLIENTS: u32 = 64;
 /// The control has no archiver either, so it shows the method's own error.
@@ -96,7 +96,7 @@ impl Subject {
             let status = procfs::process::Process::new(archiver.pid().cast_signed())?.status()?;
             let peak = f64::from(u32::try_from(status.vmhwm.unwrap_or(0))?) / 1024.0;
             table.add(self.place, "archiver", ("peak RSS MiB", Better::Lower), peak);
-            archiver.terminate(crate::cluster::STEP).await?;
+            archiver.terminate(outrigger_tests::cluster::STEP).await?;
             let windows = self.backups.run("backup list --archive").await?;
             let revision = self.cluster.leader_status().await?.revision;
             ensure!(

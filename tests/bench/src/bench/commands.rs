@@ -3,6 +3,8 @@
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use outrigger_tests::addresses::AddressRange;
+use outrigger_tests::binaries;
 use tokio::process::Command;
 
 use super::applications::{Applications, Language, Load, Report, with_apps};
@@ -11,8 +13,6 @@ use super::system::MEMBERS;
 use super::table::{Better, Table};
 use super::throughput::{label, measured};
 use super::{Group, Kind, NOISE_LIMIT, Run, Side, System};
-use crate::addresses::AddressRange;
-use crate::binaries;
 use crate::load::{Action, Meters};
 
 const ROW: &str = "put or command";

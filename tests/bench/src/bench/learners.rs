@@ -1,13 +1,13 @@
 //! Measures what permanent learners cost: the latency of puts, and the CPU time and memory of the leader.
 
 use anyhow::{Context, Result};
+use outrigger_tests::cluster::Cluster;
+use outrigger_tests::proc_stat::Usage;
 
 use super::system::MEMBERS;
 use super::throughput::{label, noise, plan};
 use super::{Better, Group, Kind, NOISE_LIMIT, Run, Side, System, Table};
-use crate::cluster::Cluster;
 use crate::load::{self, Action};
-use crate::proc_stat::Usage;
 
 /// The numbers of learners, which are the table's columns.
 const LEARNERS: [u8; 3] = [0, 5, 20];

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use outrigger_proto::etcdserverpb as pb;
+use outrigger_tests::etcd_wire::lazy_channel;
+use outrigger_tests::wait;
 use pb::lease_client::LeaseClient;
 use tonic::transport::Channel;
 
 use super::table::Better;
 use super::{Run, System};
-use crate::etcd_wire::lazy_channel;
 use crate::load::Meters;
-use crate::wait;
 
 const TTL: Duration = Duration::from_secs(6);
 /// As etcd's clients: three times within the time to live.

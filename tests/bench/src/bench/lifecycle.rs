@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use outrigger_tests::proc_stat::Usage;
+use outrigger_tests::survivors::Clients;
+use outrigger_tests::wait;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -13,9 +16,6 @@ use super::table::Better;
 use super::throughput::plan;
 use super::{Group, NOISE_LIMIT, Run, Side, System, leases, order};
 use crate::load::{self, Action, Caller, Meters};
-use crate::proc_stat::Usage;
-use crate::survivors::Clients;
-use crate::wait;
 
 /// After this long without an accepted write a fail-over has failed.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(60);

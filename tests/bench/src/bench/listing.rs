@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use outrigger_tests::etcd_wire::{Client, RangeRequest, RangeStreamResponse, prefix_end};
 
 use super::table::Better;
 use super::throughput::plan;
 use super::{Run, System};
-use crate::etcd_wire::{Client, RangeRequest, RangeStreamResponse, prefix_end};
 use crate::load::{self, Action, Meters};
 
 /// Keys of a page, as Kubernetes asks for them.

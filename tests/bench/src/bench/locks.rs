@@ -12,10 +12,10 @@ use outrigger_proto::etcdserverpb::LeaseGrantRequest;
 use outrigger_proto::etcdserverpb::lease_client::LeaseClient;
 use outrigger_proto::v3lockpb::lock_client::LockClient;
 use outrigger_proto::v3lockpb::{LockRequest, UnlockRequest};
+use outrigger_tests::etcd_wire::lazy_channel;
 
 use super::table::Better;
 use super::{Run, System};
-use crate::etcd_wire::lazy_channel;
 use crate::load::Meters;
 
 const CLIENTS: usize = 64;

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
+use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
+use outrigger_tests::stored_values::Values;
+use outrigger_tests::stored_values::copies::{REPAIRS, StoredCopy, check_undamaged};
 use tokio::process::Command;
 
 use super::lifecycle::synced;
 use super::system::MEMBERS;
 use super::throughput::{label, plan_at, record};
 use super::{Better, Group, Kind, Run, Side, Table, order};
-use crate::cluster::{Cluster, ClusterMember, STEP};
 use crate::load::{self, Action, Measurement, Plan};
-use crate::stored_values::Values;
-use crate::stored_values::copies::{REPAIRS, StoredCopy, check_undamaged};
 
 /// The table's columns.
 const BASE: usize = 0;

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outrigger_tests::addresses::AddressRange;
+use outrigger_tests::cluster::Cluster;
+use outrigger_tests::delay::Relay;
+use outrigger_tests::etcd_cluster::{EtcdCluster, Settings};
 
 use super::system::MEMBERS;
 use super::throughput::{label, noise, plan_at};
 use super::{Better, Kind, NOISE_LIMIT, Run, Side, System};
-use crate::addresses::AddressRange;
-use crate::cluster::Cluster;
-use crate::delay::Relay;
-use crate::etcd_cluster::{EtcdCluster, Settings};
 use crate::load::{self, Action, Plan};
 
 const KEYS: u32 = 64;

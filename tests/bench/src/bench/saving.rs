@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use outrigger_storage::snapshot_store::snapshot_dir;
+use outrigger_tests::cluster::{Cluster, ClusterMember};
 
 use super::applications::{Language, SAVE_BEGAN, with_apps};
 use super::table::{Better, Table};
 use super::throughput::{label, plan, record};
 use super::{Group, Kind, Run, Side, System, order};
-use crate::cluster::{Cluster, ClusterMember};
 use crate::load::{self, Action, Caller};
 
 const CLIENTS: u32 = 64;
@@ -108,5 +108,5 @@ async fn snapshots_written(cluster: &Cluster) -> Result<()> {
         std::fs::read_dir(snapshot_dir(&member.data)).is_ok_and(|files| files.flatten().any(is_unfinished))
     };
     let is_done = async || (!cluster.members.iter().any(is_writing)).then_some(());
-    crate::wait::until("the members' snapshots", DEADLINE, is_done).await
+    outrigger_tests::wait::until("the members' snapshots", DEADLINE, is_done).await
 }

@@ -12,16 +12,16 @@ use outrigger_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest,
 };
+use outrigger_tests::client_pki::ClientPki;
+use outrigger_tests::cluster::{Cluster, STEP};
+use outrigger_tests::etcd_wire::{Client, is_leader, prefix_end};
+use outrigger_tests::wait;
 use tonic::transport::Channel;
 
 use super::system::MEMBERS;
 use super::throughput::{measure_plan, plan_at};
 use super::{Better, Group, Kind, Run, Side, System, Table, Tls, order};
-use crate::client_pki::ClientPki;
-use crate::cluster::{Cluster, STEP};
-use crate::etcd_wire::{Client, is_leader, prefix_end};
 use crate::load::{Action, Login, PREFIX, Plan};
-use crate::wait;
 
 /// The name of the user and of its role, and the password.
 const USER: &str = "bench";

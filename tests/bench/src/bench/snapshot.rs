@@ -4,18 +4,18 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use outrigger_tests::addresses::AddressRange;
+use outrigger_tests::binaries;
+use outrigger_tests::cluster::Cluster;
+use outrigger_tests::etcd_cluster::EtcdCluster;
+use outrigger_tests::proc_stat::Usage;
+use outrigger_tests::process::Process;
 use tokio::process::Command;
 
 use super::table::Better;
 use super::throughput::plan;
 use super::{Kind, Run, Side, System};
-use crate::addresses::AddressRange;
-use crate::binaries;
-use crate::cluster::Cluster;
-use crate::etcd_cluster::EtcdCluster;
 use crate::load::{self, Action};
-use crate::proc_stat::Usage;
-use crate::process::Process;
 
 /// How often the member's memory is looked at while it makes the snapshot.
 const EACH: Duration = Duration::from_millis(10);

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use outrigger_tests::addresses::AddressRange;
+use outrigger_tests::client_pki::ClientPki;
+use outrigger_tests::cluster::{Cluster, ClusterMember};
+use outrigger_tests::etcd_cluster::{EtcdCluster, Settings};
+use outrigger_tests::etcd_wire::{Client, is_leader};
+use outrigger_tests::process::Process;
+use outrigger_tests::{http1, wait};
 
-use crate::addresses::AddressRange;
-use crate::client_pki::ClientPki;
-use crate::cluster::{Cluster, ClusterMember};
-use crate::etcd_cluster::{EtcdCluster, Settings};
-use crate::etcd_wire::{Client, is_leader};
 use crate::load::Action;
-use crate::process::Process;
-use crate::{http1, wait};
 
 /// Members of every measured cluster.
 pub(super) const MEMBERS: u8 = 3;

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use outrigger_tests::addresses::AddressRange;
+use outrigger_tests::cluster::Cluster;
+use outrigger_tests::delay::Relay;
+use outrigger_tests::process::Process;
 
 use super::system::MEMBERS;
 use super::throughput::plan_at;
 use super::{Better, Group, Kind, Run, Side, Table, order};
-use crate::addresses::AddressRange;
-use crate::cluster::Cluster;
-use crate::delay::Relay;
 use crate::load::{self, Action, Plan};
-use crate::process::Process;
 
 const ELECTION_TIMEOUTS: [&str; 2] = ["1s", "500ms"];
 const ROUND_TRIP: Duration = Duration::from_millis(20);

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use outrigger_tests::etcd_wire::{Client, PutRequest, WatchCreateRequest, prefix_end};
+use outrigger_tests::proc_stat::Usage;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
@@ -12,10 +14,8 @@ use super::table::Better;
 use super::throughput::plan;
 use super::watchers::{Arrival, Watchers};
 use super::{NOISE_LIMIT, Run, System};
-use crate::etcd_wire::{Client, PutRequest, WatchCreateRequest, prefix_end};
 use crate::histogram::Histogram;
 use crate::load::{self, Action, Meters};
-use crate::proc_stat::Usage;
 
 /// Deadline of a put.
 const PUT: Duration = Duration::from_secs(30);

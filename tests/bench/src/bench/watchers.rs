@@ -7,11 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::StreamExt;
+use outrigger_tests::etcd_wire::{Client, WatchCreateRequest, WatchRequest, WatchResponse};
+use outrigger_tests::wait;
 use tokio::task::JoinSet;
 use tonic::Streaming;
-
-use crate::etcd_wire::{Client, WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::wait;
 
 /// Events that are on their way may take this long.
 const DELIVERY: Duration = Duration::from_secs(60);

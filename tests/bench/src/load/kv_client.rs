@@ -14,6 +14,9 @@ use std::time::Duration;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use h2::client::SendRequest;
 use outrigger_proto::Message;
+use outrigger_tests::etcd_wire::{
+    PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+};
 use outrigger_tls::Connector;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 use tokio::net::TcpStream;
@@ -23,7 +26,6 @@ use tonic::codegen::http::header::{CONTENT_TYPE, TE};
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
 
 use super::{Login, REQUEST_DEADLINE};
-use crate::etcd_wire::{PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 
 /// [`REQUEST_DEADLINE`] in gRPC's notation.
 const GRPC_TIMEOUT: HeaderValue = HeaderValue::from_static("30000000u");

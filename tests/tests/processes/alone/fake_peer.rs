@@ -9,11 +9,10 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::{ExchangeRequest, Frame, Hello, exchange_request, exchange_response};
+use outrigger_tests::etcd_wire::lazy_channel;
 use prost::Message as _;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
-
-use crate::etcd_wire::lazy_channel;
 
 /// Deadline of an exchange; generous, so that a loaded machine does not fail a test.
 const WITHIN: Duration = Duration::from_secs(20);
@@ -27,19 +26,19 @@ const COMMAND: u8 = 1;
 
 /// The boots of sender and receiver, which precede every message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Boots {
+pub(crate) struct Boots {
     /// How often the sender has started.
-    pub count: u64,
+    pub(crate) count: u64,
     /// The sender's nonce.
-    pub nonce: u64,
+    pub(crate) nonce: u64,
     /// The receiver's nonce.
-    pub to_nonce: u64,
+    pub(crate) to_nonce: u64,
 }
 
 /// The values of `eraftpb.MessageType` that tests send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A member's message to itself that starts an election.
     Hup = 0,
     /// A proposal.
@@ -66,73 +65,73 @@ pub enum Kind {
 
 /// `eraftpb.Entry`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Its term.
     #[prost(uint64, tag = "2")]
-    pub term: u64,
+    pub(crate) term: u64,
     /// Its index.
     #[prost(uint64, tag = "3")]
-    pub index: u64,
+    pub(crate) index: u64,
     /// Its payload.
     #[prost(bytes = "bytes", tag = "4")]
-    pub data: Bytes,
+    pub(crate) data: Bytes,
 }
 
 /// `eraftpb.Message`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct RaftMessage {
+pub(crate) struct RaftMessage {
     /// Its [`Kind`].
     #[prost(enumeration = "Kind", tag = "1")]
-    pub kind: i32,
+    pub(crate) kind: i32,
     /// The receiver.
     #[prost(uint64, tag = "2")]
-    pub to: u64,
+    pub(crate) to: u64,
     /// The sender.
     #[prost(uint64, tag = "3")]
-    pub from: u64,
+    pub(crate) from: u64,
     /// The sender's term.
     #[prost(uint64, tag = "4")]
-    pub term: u64,
+    pub(crate) term: u64,
     /// The term at `index`.
     #[prost(uint64, tag = "5")]
-    pub log_term: u64,
+    pub(crate) log_term: u64,
     /// The index before the entries.
     #[prost(uint64, tag = "6")]
-    pub index: u64,
+    pub(crate) index: u64,
     /// The entries after `index`.
     #[prost(message, repeated, tag = "7")]
-    pub entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
     /// The sender's commit index.
     #[prost(uint64, tag = "8")]
-    pub commit: u64,
+    pub(crate) commit: u64,
     /// Whether the sender rejects an append.
     #[prost(bool, tag = "10")]
-    pub reject: bool,
+    pub(crate) reject: bool,
     /// An index from which an append might be accepted.
     #[prost(uint64, tag = "11")]
-    pub reject_hint: u64,
+    pub(crate) reject_hint: u64,
     /// The index from which the sender requests a snapshot.
     #[prost(uint64, tag = "13")]
-    pub request_snapshot: u64,
+    pub(crate) request_snapshot: u64,
 }
 
 impl RaftMessage {
     /// Encodes the message for a [`Frame`].
     #[must_use]
-    pub fn framed(&self, boots: Boots) -> Bytes {
+    pub(crate) fn framed(&self, boots: Boots) -> Bytes {
         framed(RAFT, boots, &self.encode_to_vec())
     }
 }
 
 /// `bytes` in the place of a raft message (`is_raft`) or of one of Outrigger's own messages.
 #[must_use]
-pub fn garbage(is_raft: bool, boots: Boots, bytes: &[u8]) -> Bytes {
+pub(crate) fn garbage(is_raft: bool, boots: Boots, bytes: &[u8]) -> Bytes {
     framed(if is_raft { RAFT } else { CORE }, boots, bytes)
 }
 
 /// A proposal with a command of the client API, forwarded to the leader of `term` in the name of `member`.
 #[must_use]
-pub fn forwarded(term: u64, member: u64, boots: Boots, command: &[u8]) -> Bytes {
+pub(crate) fn forwarded(term: u64, member: u64, boots: Boots, command: &[u8]) -> Bytes {
     // Id of the proposal: member, boot, nonce, sequence.
     let id = [member, 1, 1, 1].map(u64::to_le_bytes).concat();
     let entry = [&[COMMAND][..], &id, command].concat();
@@ -163,13 +162,13 @@ fn framed(kind: u8, boots: Boots, message: &[u8]) -> Bytes {
 
 /// A stream's first message.
 #[must_use]
-pub fn hello(hello: Hello) -> ExchangeRequest {
+pub(crate) fn hello(hello: Hello) -> ExchangeRequest {
     ExchangeRequest { kind: Some(exchange_request::Kind::Hello(hello)) }
 }
 
 /// A later message of a stream.
 #[must_use]
-pub fn frame(messages: Vec<Bytes>) -> ExchangeRequest {
+pub(crate) fn frame(messages: Vec<Bytes>) -> ExchangeRequest {
     ExchangeRequest { kind: Some(exchange_request::Kind::Frame(Frame { messages })) }
 }
 
@@ -177,7 +176,7 @@ pub fn frame(messages: Vec<Bytes>) -> ExchangeRequest {
 ///
 /// # Errors
 /// Never for an address of this form.
-pub fn client(address: SocketAddr) -> Result<PeerClient<Channel>> {
+pub(crate) fn client(address: SocketAddr) -> Result<PeerClient<Channel>> {
     Ok(PeerClient::new(lazy_channel(address).context("making a channel")?))
 }
 
@@ -185,7 +184,7 @@ pub fn client(address: SocketAddr) -> Result<PeerClient<Channel>> {
 ///
 /// # Errors
 /// The member's refusal.
-pub async fn speak(address: SocketAddr, requests: Vec<ExchangeRequest>) -> Result<Hello, Status> {
+pub(crate) async fn speak(address: SocketAddr, requests: Vec<ExchangeRequest>) -> Result<Hello, Status> {
     let spoken = async {
         let mut client = client(address).map_err(|error| Status::internal(error.to_string()))?;
         let mut request = Request::new(futures::stream::iter(requests));

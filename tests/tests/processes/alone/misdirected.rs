@@ -13,12 +13,13 @@ use anyhow::{Context, Result, ensure};
 use outrigger_proto::v1::{Hello, Phase, StatusResponse};
 use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::etcd_wire::PutRequest;
-use outrigger_tests::fake_peer::{hello, speak};
 use outrigger_tests::nemesis::progress;
 use outrigger_tests::wal_damage::{self, Frame};
 use outrigger_tests::workload::{Plan, Workload};
 use outrigger_tests::{binaries, verdict, wait};
 use tonic::Code;
+
+use super::fake_peer::{hello, speak};
 
 const WITHIN: Duration = Duration::from_secs(10);
 const BLOCK_BYTES: usize = 4096;

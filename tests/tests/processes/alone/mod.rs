@@ -3,6 +3,7 @@
 mod bad_bodies;
 mod bad_input;
 mod deletions;
+mod fake_peer;
 mod large_answers;
 mod leader_lost;
 mod learners;

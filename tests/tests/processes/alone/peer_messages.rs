@@ -10,11 +10,12 @@ use bytes::Bytes;
 use outrigger_core::mvcc::{Command, KvOp, Put};
 use outrigger_proto::v1::{Hello, SnapshotChunk, SnapshotOffsetRequest, SnapshotTarget, StatusResponse};
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
-use outrigger_tests::fake_peer::{self, Boots, Entry, Kind, RaftMessage, forwarded, frame, hello, speak};
 use outrigger_tests::nemesis::progress;
 use outrigger_tests::workload::{Plan, Workload};
 use outrigger_tests::{binaries, verdict, wait};
 use tonic::{Code, Status};
+
+use super::fake_peer::{self, Boots, Entry, Kind, RaftMessage, forwarded, frame, hello, speak};
 
 const WITHIN: Duration = Duration::from_secs(10);
 /// An id that no member ever had.

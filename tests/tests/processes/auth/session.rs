@@ -10,8 +10,9 @@ use outrigger_proto::etcdserverpb::auth_client::AuthClient;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::compat::protocol;
-use outrigger_tests::compat::server::{Received, Server, Stream};
 use outrigger_tests::etcd_wire::lazy_channel;
+
+use crate::compat::pair::server::{Received, Server, Stream};
 
 pub(crate) const WITHIN: Duration = Duration::from_secs(30);
 

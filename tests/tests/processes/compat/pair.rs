@@ -14,32 +14,31 @@ use outrigger_proto::Message as _;
 use outrigger_proto::etcdserverpb::{
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus, PutResponse, ResponseHeader,
 };
+use outrigger_tests::compat::protocol;
+use outrigger_tests::compat::script::{self, Action, Case, Places, Step};
 use prost_reflect::MethodDescriptor;
 
-use self::script::{Action, Case, Places, Step};
 use self::server::{Received, Server};
 use self::streams::{OpenStream, Patience};
 
 mod http;
-pub mod protocol;
-pub mod script;
-pub mod server;
+pub(crate) mod server;
 mod streams;
 mod users;
-pub mod watches;
+mod watches;
 
 /// Time for what a script waits for; both servers grant leases of at least two seconds.
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// An answer that is not etcd's, or that is although it was said to differ.
 #[derive(Clone, Debug)]
-pub struct Difference {
+pub(crate) struct Difference {
     /// The line of the script.
-    pub step: String,
+    pub(crate) step: String,
     /// What etcd answered.
-    pub etcd: String,
+    pub(crate) etcd: String,
     /// What Outrigger answered.
-    pub here: String,
+    pub(crate) here: String,
 }
 
 impl Difference {
@@ -121,7 +120,7 @@ impl Attempt {
 
 /// The real etcd, and Outrigger.
 #[derive(Clone, Debug)]
-pub struct Pair {
+pub(crate) struct Pair {
     sides: [Side; 2],
 }
 
@@ -130,7 +129,7 @@ impl Pair {
     ///
     /// # Errors
     /// When one does not answer.
-    pub async fn at(etcd: SocketAddr, here: SocketAddr) -> Result<Self> {
+    pub(crate) async fn at(etcd: SocketAddr, here: SocketAddr) -> Result<Self> {
         let side = async |address| {
             let server = Server::at(address)?;
             let member = put(&server).await?.member_id;
@@ -146,7 +145,7 @@ impl Pair {
     ///
     /// # Errors
     /// When a server does not answer, or a line of the case has no meaning.
-    pub async fn run(&self, case: &Case) -> Result<Vec<Difference>> {
+    pub(crate) async fn run(&self, case: &Case) -> Result<Vec<Difference>> {
         let found = self.attempt(case, Patience::SHORT).await?;
         let has_streams = case
             .steps

@@ -10,7 +10,7 @@ use outrigger_tests::{binaries, wait};
 
 use super::{WITHIN, ended};
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// The command that runs Python with the library, in the directory of an example.
 fn python(example: &str, arguments: &str) -> Result<String> {

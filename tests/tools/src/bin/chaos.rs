@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use outrigger_tests::chaos::{self, Options};
+use outrigger_tools::chaos::{self, Options};
 
 fn main() -> ExitCode {
     match outrigger_tests::isolation::enter().and_then(|()| run(Options::parse())) {

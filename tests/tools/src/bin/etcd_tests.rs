@@ -8,7 +8,7 @@ use std::io::{BufReader, stdin, stdout};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use outrigger_tests::etcd_tests::{report, stand_in};
+use outrigger_tools::etcd_tests::{report, stand_in};
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

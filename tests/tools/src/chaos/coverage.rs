@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Revision;
+use outrigger_tests::history::Revision;
+
 use crate::watchers::judge::Call;
 
 /// A fault that is over.

@@ -1,14 +1,14 @@
 //! Starts the members of a cluster in the private network, injects faults into them, and heals them.
 
 use anyhow::{Context, Result, ensure};
+use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
+use outrigger_tests::journal::Journal;
+use outrigger_tests::process::{Process, Spec};
+use outrigger_tests::wait;
 
 use super::network::{Network, range};
 use super::plan::{Kind, Strike};
 use super::value_damage::ValueDamage;
-use crate::cluster::{Cluster, ClusterMember, STEP};
-use crate::journal::Journal;
-use crate::process::{Process, Spec};
-use crate::wait;
 
 /// Small segments and frequent snapshots, so that a short run allocates and releases segments and sends snapshots.
 const FLAGS: [&str; 8] = [

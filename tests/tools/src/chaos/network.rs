@@ -9,11 +9,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-
-use crate::addresses::AddressRange;
-use crate::cluster::STEP;
-use crate::process::{Process, Spec};
-use crate::wait;
+use outrigger_tests::addresses::AddressRange;
+use outrigger_tests::cluster::STEP;
+use outrigger_tests::process::{Process, Spec};
+use outrigger_tests::wait;
 
 /// The first three bytes of all addresses.
 const NETWORK: [u8; 3] = [10, 77, 0];

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::Result;
+use outrigger_tests::binaries;
+use outrigger_tests::example_app::{Callers, ExampleApps, beside, hosts, judge_queue, push_and_take};
+use outrigger_tests::process::Spec;
 
 use super::members::Members;
-use crate::binaries;
-use crate::example_app::{Callers, ExampleApps, beside, hosts, judge_queue, push_and_take};
-use crate::process::Spec;
 
 /// Callers at once.
 const CALLERS: u64 = 4;

@@ -9,13 +9,12 @@ use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use outrigger_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use outrigger_proto::v1::Phase;
-
-use crate::cluster::{Cluster, ClusterMember, STEP};
-use crate::etcd_wire::RangeRequest;
-use crate::journal::{Change, Journal, shortened};
-use crate::stored_values::Values;
-use crate::stored_values::copies::{REPAIRS, StoredCopy, check_undamaged};
-use crate::wait;
+use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
+use outrigger_tests::etcd_wire::RangeRequest;
+use outrigger_tests::journal::{Change, Journal, shortened};
+use outrigger_tests::stored_values::Values;
+use outrigger_tests::stored_values::copies::{REPAIRS, StoredCopy, check_undamaged};
+use outrigger_tests::wait;
 
 const VALUES_PER_MEMBER: usize = 4;
 const VALUE_BYTES: usize = 2048;

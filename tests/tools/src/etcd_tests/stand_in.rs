@@ -9,14 +9,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use outrigger_tests::binaries::{self, ETCD_VERSION};
+use outrigger_tests::dns::DnsServer;
+use outrigger_tests::pki::Pki;
+use outrigger_tests::process::{Process, Spec};
+use outrigger_tests::{http1, wait};
 use outrigger_tls::Who;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::binaries::{self, ETCD_VERSION};
-use crate::dns::DnsServer;
-use crate::pki::Pki;
-use crate::process::{Process, Spec};
-use crate::{http1, wait};
 
 /// The members' DNS zone.
 const ZONE: &str = "members.test";

@@ -1,4 +1,4 @@
-//! Clients that write several keys in one revision, and delete ranges; `crate::workload` has single keys only.
+//! Clients that write several keys in one revision, and delete ranges; `outrigger_tests::workload` has single keys only.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,16 +7,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use outrigger_tests::etcd_wire::{
+    Client, DeleteRangeRequest, PutRequest, RequestOp, RequestUnion, ResponseUnion, TxnRequest, TxnResponse,
+};
+use outrigger_tests::history::{Revision, ValueId};
+use outrigger_tests::journal::{Change, Journal, Write, shortened};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
-
-use crate::etcd_wire::{
-    Client, DeleteRangeRequest, PutRequest, RequestOp, RequestUnion, ResponseUnion, TxnRequest, TxnResponse,
-};
-use crate::history::{Revision, ValueId};
-use crate::journal::{Change, Journal, Write, shortened};
 
 const CLIENTS: u32 = 2;
 /// The clients' numbers in the journal begin here; those of a workload are smaller.

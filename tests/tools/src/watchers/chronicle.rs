@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use outrigger_tests::cluster::STEP;
+use outrigger_tests::etcd_wire::{Client, KeyValue, RangeRequest, RangeResponse};
+use outrigger_tests::history::Revision;
+use outrigger_tests::journal::{Change, Journal, Write, shortened};
+use outrigger_tests::wait;
 use tonic::{Code, Status};
 
 use super::record::Pair;
 use super::truth::Truth;
-use crate::cluster::STEP;
-use crate::etcd_wire::{Client, KeyValue, RangeRequest, RangeResponse};
-use crate::history::Revision;
-use crate::journal::{Change, Journal, Write, shortened};
-use crate::wait;
 
 /// The deadline of a call; after it, the next member is asked.
 const DEADLINE: Duration = Duration::from_secs(2);

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 
 use anyhow::{Context, Result};
+use outrigger_tests::history::Revision;
 use thiserror::Error;
 
 use super::record::{Complete, Line, Opened};
 use super::session::{Broken, Rule, Session, shown};
 use super::truth::Truth;
-use crate::history::Revision;
 
 /// A watcher that saw a wrong history.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

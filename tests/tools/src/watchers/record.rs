@@ -87,7 +87,7 @@ pub enum Kind {
     Delete,
 }
 
-/// A pair, with its value as [`crate::journal::shortened`].
+/// A pair, with its value as [`outrigger_tests::journal::shortened`].
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Pair {
     /// The key.

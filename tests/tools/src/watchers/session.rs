@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use outrigger_tests::history::Revision;
+
 use super::record::{Event, Kind, Opened, Saw};
 use super::truth::Truth;
-use crate::history::Revision;
 
 /// What a watcher may rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

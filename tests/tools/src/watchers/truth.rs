@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use outrigger_tests::history::Revision;
+use outrigger_tests::journal::{Change, shortened};
+
 use super::record::{Event, Kind, Pair};
-use crate::history::Revision;
-use crate::journal::{Change, shortened};
 
 /// The whole history of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

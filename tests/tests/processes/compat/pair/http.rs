@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
+use outrigger_tests::compat::protocol;
+use outrigger_tests::http1::{Connection, Head};
 use serde_json::{Deserializer, Map, Value, json};
-
-use super::protocol;
-use crate::http1::{Connection, Head};
 
 /// The headers that clients act on.
 const HEADERS: [&str; 3] = ["content-type", "location", "www-authenticate"];

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use futures::stream;
+use outrigger_tests::etcd_wire::lazy_channel;
 use tokio::sync::{mpsc, watch};
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -15,7 +16,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use super::http;
-use crate::etcd_wire::lazy_channel;
 
 /// Time for an answer; both servers give up earlier by themselves.
 const ANSWER: Duration = Duration::from_secs(20);
@@ -23,20 +23,20 @@ const ANSWER: Duration = Duration::from_secs(20);
 const UNSENT: usize = 16;
 
 /// How a call ended: with OK, or with a code and its text.
-pub type End = Result<(), (Code, String)>;
+pub(crate) type End = Result<(), (Code, String)>;
 
 /// What a call or a stream has answered so far.
 #[derive(Clone, Debug, Default)]
-pub struct Received {
+pub(crate) struct Received {
     /// The messages in order.
-    pub messages: Vec<Bytes>,
+    pub(crate) messages: Vec<Bytes>,
     /// Set once the answer has ended.
-    pub end: Option<End>,
+    pub(crate) end: Option<End>,
 }
 
 /// One of the two servers.
 #[derive(Clone, Debug)]
-pub struct Server {
+pub(crate) struct Server {
     pub(super) address: SocketAddr,
     /// `NAME: VALUE`, sent with every request as a header or as gRPC metadata.
     pub(super) header: Option<String>,
@@ -48,14 +48,14 @@ impl Server {
     ///
     /// # Errors
     /// Never for an address of this form.
-    pub fn at(address: SocketAddr) -> Result<Self> {
+    pub(crate) fn at(address: SocketAddr) -> Result<Self> {
         let channel = lazy_channel(address).context("making a channel")?;
         Ok(Self { address, header: None, grpc: Grpc::new(channel).max_decoding_message_size(256 << 20) })
     }
 
     /// The same server, with `NAME: VALUE` in every request.
     #[must_use]
-    pub fn with_header(self, header: Option<String>) -> Self {
+    pub(crate) fn with_header(self, header: Option<String>) -> Self {
         Self { header, ..self }
     }
 
@@ -63,7 +63,7 @@ impl Server {
     ///
     /// # Errors
     /// When the answer does not end in time.
-    pub async fn call(&self, path: PathAndQuery, message: Bytes) -> Result<Received> {
+    pub(crate) async fn call(&self, path: PathAndQuery, message: Bytes) -> Result<Received> {
         let mut stream = self.open(path.clone());
         stream.send(message).await;
         stream.end();
@@ -73,7 +73,7 @@ impl Server {
 
     /// Begins a stream.
     #[must_use]
-    pub fn open(&self, path: PathAndQuery) -> Stream {
+    pub(crate) fn open(&self, path: PathAndQuery) -> Stream {
         let (messages, unsent) = mpsc::channel::<Bytes>(UNSENT);
         let (answer, received) = watch::channel(Received::default());
         let server = self.clone();
@@ -138,7 +138,7 @@ async fn receive(
 
 /// A stream to one of the servers; dropping it ends it.
 #[derive(Debug)]
-pub struct Stream {
+pub(crate) struct Stream {
     /// `None` once the client has said that it sends nothing more.
     messages: Option<mpsc::Sender<Bytes>>,
     received: watch::Receiver<Received>,
@@ -146,7 +146,7 @@ pub struct Stream {
 
 impl Stream {
     /// Sends a message, unless the stream has ended.
-    pub async fn send(&self, message: Bytes) {
+    pub(crate) async fn send(&self, message: Bytes) {
         if let Some(messages) = &self.messages {
             // A server that ended the stream receives nothing more; its end is in what was received.
             drop(messages.send(message).await);
@@ -154,25 +154,25 @@ impl Stream {
     }
 
     /// Says that nothing more will be sent; the server may go on answering.
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.messages = None;
     }
 
     /// What was received until now.
     #[must_use]
-    pub fn received(&self) -> Received {
+    pub(crate) fn received(&self) -> Received {
         self.received.borrow().clone()
     }
 
     /// Waits until more has come than [`Stream::received`] had when this was last waited for; for ever once the stream has ended.
-    pub async fn changed(&mut self) {
+    pub(crate) async fn changed(&mut self) {
         if self.received.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
     /// Waits until what was received satisfies `is_enough`; `None` when it does not in time.
-    pub async fn wait(
+    pub(crate) async fn wait(
         &mut self,
         within: Duration,
         is_enough: impl Fn(&Received) -> bool,

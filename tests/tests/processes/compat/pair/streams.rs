@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use outrigger_tests::compat::protocol;
+use outrigger_tests::compat::script::Step;
 use prost_reflect::MethodDescriptor;
 
-use super::script::Step;
 use super::server::{Received, Stream};
-use super::{Difference, protocol, watches};
+use super::{Difference, watches};
 
 /// Time given to the servers.
 #[derive(Clone, Copy, Debug)]

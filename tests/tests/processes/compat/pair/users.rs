@@ -6,8 +6,8 @@ use outrigger_proto::Message as _;
 use outrigger_proto::etcdserverpb::{
     AuthRoleListResponse, AuthStatusResponse, AuthUserListResponse, AuthenticateResponse,
 };
+use outrigger_tests::compat::protocol;
 
-use super::protocol;
 use super::server::Server;
 
 /// A new token of a user.

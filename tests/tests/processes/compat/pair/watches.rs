@@ -9,9 +9,9 @@ use bytes::Bytes;
 use outrigger_proto::Message as _;
 use outrigger_proto::etcdserverpb::watch_request::RequestUnion;
 use outrigger_proto::etcdserverpb::{WatchRequest, WatchResponse};
+use outrigger_tests::compat::protocol;
 use prost_reflect::MessageDescriptor;
 
-use super::protocol;
 use super::server::Received;
 
 /// The responses of one watcher.
@@ -52,7 +52,7 @@ impl Watcher {
 
 /// The answer to `sent`, as text.
 #[must_use]
-pub fn text(kind: &MessageDescriptor, sent: &[Bytes], received: &Received) -> String {
+pub(crate) fn text(kind: &MessageDescriptor, sent: &[Bytes], received: &Received) -> String {
     let mut starts = sent.iter().filter_map(start);
     let mut created = Vec::new();
     let mut watchers: BTreeMap<i64, Watcher> = BTreeMap::new();
@@ -94,7 +94,7 @@ fn start(request: &Bytes) -> Option<i64> {
 
 /// Whether the answer to the last request has come, as far as it can be told from the answers so far; `None` if there may be no answer.
 #[must_use]
-pub fn is_answered(sent: &[Bytes], received: &Received) -> Option<bool> {
+pub(crate) fn is_answered(sent: &[Bytes], received: &Received) -> Option<bool> {
     let last = WatchRequest::decode(sent.last()?.clone()).ok()?.request_union?;
     let responses = || received.messages.iter().filter_map(|one| WatchResponse::decode(one.clone()).ok());
     match last {

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use outrigger_tests::journal::Change;
+
 use super::*;
-use crate::journal::Change;
 use crate::watchers::record::{Closed, Event, Saw};
 
 fn put(key: &str, value: &str) -> Change {
