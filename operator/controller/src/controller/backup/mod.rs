@@ -4,6 +4,7 @@ mod archiver;
 pub(crate) mod backup_schedule;
 pub(crate) mod job_start;
 pub(crate) mod jobs;
+mod restore_name;
 pub(crate) mod restores;
 mod subject;
 pub(crate) mod verification;

@@ -23,9 +23,9 @@ use outrigger_resources::crd::bootstrap::{BootstrapSpec, RestoreSource, Snapshot
 use outrigger_resources::crd::recovery::file_key;
 use outrigger_resources::crd::restore::OnRestore;
 use outrigger_tls::Who;
-use ring::digest;
 
 use super::jobs::{self, JobState};
+use super::restore_name;
 use crate::controller::objects::errors::{Doing as _, PassError};
 
 /// How long a failure or an empty listing stands before the store is asked again: it may be back, or have the file now.
@@ -84,7 +84,7 @@ pub(crate) async fn wanted(
     if let Some(founder) = founder {
         restore.staging = match &found.stored {
             Some(_) => {
-                let name = job_name(wanted, &found, founder.member);
+                let (name, job) = find_job(client, live, wanted, &found, founder.member).await?;
                 let progress = Progress {
                     founder: founder.member,
                     has_file: founder.staged.as_ref().is_some_and(|staged| restore.wants(staged)),
@@ -92,7 +92,7 @@ pub(crate) async fn wanted(
                     generation: live.metadata.generation,
                     now: Timestamp::now(),
                 };
-                staging(job_state(client, live, &name).await?, &name, progress)
+                staging(job, &name, progress)
             }
             None => Staging::ByHand,
         };
@@ -198,6 +198,27 @@ pub(super) async fn job_state(
     jobs::state(client, (&live.namespace().unwrap_or_default(), name), &owner, Who::RestoreJob).await
 }
 
+/// The name and state of the Job that brings `source` to `founder`. A Job that an earlier release created is adopted.
+async fn find_job(
+    client: &Client,
+    live: &RaftCluster,
+    wanted: &Wanted,
+    source: &Source,
+    founder: MemberId,
+) -> Result<(String, JobState), PassError> {
+    let name = restore_name::current(&wanted.name, source, founder);
+    let job = job_state(client, live, &name).await?;
+    if job == JobState::Missing {
+        for earlier in restore_name::earlier(&wanted.name, source, founder) {
+            let job = job_state(client, live, &earlier).await?;
+            if !matches!(job, JobState::Missing | JobState::Foreign) {
+                return Ok((earlier, job));
+            }
+        }
+    }
+    Ok((name, job))
+}
+
 /// Translates the state of the Job `name` for the plan. `Idle` makes the plan recreate the Job if the founder lacks the file.
 fn staging(job: JobState, name: &str, progress: Progress) -> Staging {
     let Progress { founder, has_file, is_permitted, generation: current, now } = progress;
@@ -250,7 +271,7 @@ pub(crate) async fn permitted_snapshot(
     let staged = founder.and_then(|(_, report)| report.staged.as_ref());
     let Some(staged) = staged.filter(|staged| Some(staged.sha256) == permit.staged) else { return Ok(None) };
     let Ok(found) = find(client, &wanted.namespace, bootstrap).await? else { return Ok(None) };
-    let job = job_state(client, live, &job_name(wanted, &found, permit.founder_member)).await?;
+    let (_, job) = find_job(client, live, wanted, &found, permit.founder_member).await?;
     let keys = i64::try_from(staged.keys).unwrap_or(i64::MAX);
     let mut snapshot = SnapshotStatus {
         file: found.name,
@@ -278,9 +299,9 @@ pub(crate) async fn stage(
     let Ok(found) = find(client, &wanted.namespace, &bootstrap).await? else { return Ok(None) };
     let Some(stored) = &found.stored else { return Ok(None) };
     let owner = live.controller_owner_ref(&()).unwrap_or_default();
-    let name = job_name(wanted, &found, member);
+    let (name, job) = find_job(client, live, wanted, &found, member).await?;
     let place = (wanted.namespace.as_str(), name.as_str());
-    if job_state(client, live, &name).await? != JobState::Missing {
+    if job != JobState::Missing {
         // Its name is free in the next pass.
         jobs::delete(client, place).await?;
         return Ok(None);
@@ -330,13 +351,6 @@ fn options(live: &RaftCluster, stored: &Stored) -> Vec<(&'static str, String)> {
     let mut options = vec![("OUTRIGGER_ALLOW_NONE", "true".to_owned())];
     options.extend(own_folder(live, stored).map(|folder| ("OUTRIGGER_OWN_FOLDER", folder)));
     options
-}
-
-/// One Job for each file and disk: after an edit of the spec, or on a new disk, there is another one.
-fn job_name(wanted: &Wanted, found: &Source, founder: MemberId) -> String {
-    let digest = digest::digest(&digest::SHA256, format!("{founder} {found:?}").as_bytes());
-    let short: String = digest.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
-    format!("{}-restore-{short}", wanted.name)
 }
 
 #[cfg(test)]
