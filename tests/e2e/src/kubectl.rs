@@ -1,8 +1,8 @@
 //! `kubectl` and `helm`, as people run them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Stdio;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -66,12 +66,29 @@ pub(crate) async fn tell(program: &str, args: &[&str], input: Option<&str>) -> R
 #[derive(Clone, Debug)]
 pub(crate) struct Kubectl {
     namespace: String,
+    /// This namespace and its siblings.
+    namespaces: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Kubectl {
     #[must_use]
     pub(crate) fn new(namespace: &str) -> Self {
-        Self { namespace: namespace.to_owned() }
+        let namespaces = Arc::new(Mutex::new(BTreeSet::from([namespace.to_owned()])));
+        Self { namespace: namespace.to_owned(), namespaces }
+    }
+
+    /// `kubectl` in a further namespace of the same scenario. The runner cleans it up after a failure.
+    #[must_use]
+    pub(crate) fn sibling(&self, suffix: &str) -> Self {
+        let namespace = format!("{}-{suffix}", self.namespace);
+        self.namespaces.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone());
+        Self { namespace, namespaces: Arc::clone(&self.namespaces) }
+    }
+
+    /// This namespace and its siblings, which need not exist.
+    #[must_use]
+    pub(crate) fn namespaces(&self) -> Vec<String> {
+        self.namespaces.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
     #[must_use]

@@ -13,21 +13,25 @@ mod pod_process;
 mod policy;
 mod prometheus;
 mod relay;
+mod runner;
 mod scenarios;
+mod schedule;
 mod store;
 mod subject;
 mod user;
 mod writer;
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 
 use crate::kubectl::{Kubectl, tell};
 use crate::scenarios::{Scenario, SoakOptions};
+use crate::schedule::Shard;
 
 /// Runs the scenarios on the cluster that tests/e2e.sh has prepared.
 #[derive(Parser, Debug)]
@@ -37,6 +41,12 @@ struct Args {
     /// List the scenarios that would run, and exit.
     #[arg(long)]
     list: bool,
+    /// How many scenarios may run at once. Those that would disturb others always run alone.
+    #[arg(long, default_value = "3", value_name = "COUNT")]
+    jobs: NonZeroUsize,
+    /// Divide the scenarios into N parts that take about equally long, and run part I, counted from 1.
+    #[arg(long, default_value = "1/1", value_name = "I/N", value_parser = Shard::parse)]
+    shard: Shard,
     /// The API server's audit log, where its requests can be counted.
     #[arg(long, value_name = "FILE")]
     audit_log: Option<PathBuf>,
@@ -126,9 +136,8 @@ struct Outcome {
     notes: Vec<String>,
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    match run().await {
+fn main() -> ExitCode {
+    match run() {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -138,19 +147,19 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Runs the chosen scenarios up to the first that fails; returns whether all went well.
-async fn run() -> Result<bool> {
+/// Runs the chosen scenarios; returns whether all passed.
+fn run() -> Result<bool> {
     let args = Args::parse();
     let on_request = if args.scenarios.is_empty() { &[] } else { scenarios::ON_REQUEST };
-    let all: Vec<&Scenario> = scenarios::ALL.iter().chain(on_request).collect();
+    let mut all: Vec<&Scenario> = scenarios::ALL.iter().chain(on_request).collect();
     if let Some(unknown) = args.scenarios.iter().find(|name| all.iter().all(|found| found.name != **name)) {
         bail!("there is no scenario {unknown}: --list names them");
     }
     let Args { audit_log, operator, velero, many, plugin, chart, released, soak, .. } = args;
     let world = World { audit_log, operator, velero, many, plugin, chart, released, soak };
-    let chosen = all
-        .iter()
-        .filter(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));
+    all.retain(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));
+    let chosen = args.shard.select(&all);
+    ensure!(!chosen.is_empty(), "this shard has no scenario: use fewer shards");
     if args.list {
         for scenario in chosen {
             println!("{:<17} {}", scenario.name, scenario.about);
@@ -161,56 +170,25 @@ async fn run() -> Result<bool> {
         outrigger_tests::isolation::is_active(),
         "the scenarios do not use your current kube context: run tests/e2e.sh, with --context NAME for another cluster"
     );
-    let (mut rows, mut left_out, mut failed) = (Vec::new(), Vec::new(), None);
-    for scenario in chosen {
-        if failed.is_some() {
-            left_out.push(scenario.name);
-            continue;
-        }
-        println!("=== {}: {}", scenario.name, scenario.about);
-        let begun = Instant::now();
-        match in_a_namespace(scenario, &world).await {
-            Ok(outcome) => rows.push(row(scenario.name, begun.elapsed(), &outcome)),
-            Err(error) => failed = Some(format!("FAILED {}: {error:#}", scenario.name)),
-        }
-    }
+    let finished = runner::run_all(chosen, &world, args.jobs)?;
     println!("\n{:<17} {:>8} {:>10} {:>20}", "scenario", "seconds", "writes", "longest without one");
-    for row in rows {
-        println!("{row}");
+    for one in &finished {
+        if let Ok(outcome) = &one.result {
+            println!("{}", row(one.scenario.name, one.took, outcome));
+        }
     }
-    if !left_out.is_empty() {
-        println!("NOT RUN, after the failure: {}", left_out.join(", "));
-    }
-    // Last, where whoever reads only the end of a log sees it.
-    if let Some(failure) = &failed {
+    // Last, where whoever reads only the end of a log sees them.
+    let failures = runner::failures(&finished);
+    for failure in &failures {
         println!("{failure}");
     }
-    Ok(failed.is_none())
+    Ok(failures.is_empty())
 }
 
 fn row(name: &str, took: Duration, outcome: &Outcome) -> String {
     let outage = outcome.outage.map_or("-".to_owned(), |outage| format!("{} ms", outage.as_millis()));
     let row = format!("{name:<17} {:>8.1} {:>10} {outage:>20}", took.as_secs_f64(), outcome.acknowledged);
     outcome.notes.iter().fold(row, |row, note| format!("{row}\n                  {note}"))
-}
-
-/// Runs a scenario in its own namespace, which is deleted on success and kept for inspection on failure.
-async fn in_a_namespace(scenario: &Scenario, world: &World) -> Result<Outcome> {
-    let namespace = format!("e2e-{}", scenario.name);
-    let kubectl = Kubectl::new(&namespace);
-    kubectl.reset_namespace().await?;
-    let outcome = (scenario.run)(world, &kubectl).await;
-    if let Err(error) = &outcome {
-        println!("FAILED: {error:#}");
-        for what in
-            [["get", "raftclusters,pods,pvc"].as_slice(), &["get", "events", "--sort-by=.lastTimestamp"]]
-        {
-            println!("{}", kubectl.run(what).await.unwrap_or_else(|error| error.to_string()));
-        }
-        return outcome;
-    }
-    kubectl.run(&["delete", "namespace", &namespace, "--wait=false"]).await?;
-    outcome
 }
 
 /// Combines the results of independent cases. The error names every case that failed.
@@ -223,9 +201,12 @@ fn all_passed<'a>(results: impl IntoIterator<Item = (&'a str, Result<()>)>) -> R
     Ok(Outcome::default())
 }
 
-/// Prints a line of progress.
+/// Prints progress, each line after the scenario's name, which the runner gives to all of its threads.
 fn seen(what: &str) {
-    println!("    {what}");
+    let thread = std::thread::current();
+    let name = thread.name().unwrap_or_default();
+    let lines: Vec<String> = what.lines().map(|line| format!("[{name}] {line}")).collect();
+    println!("{}", lines.join("\n"));
 }
 
 impl Outcome {

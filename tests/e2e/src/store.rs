@@ -20,10 +20,8 @@ pub(crate) const PORT: u16 = 7070;
 /// # Errors
 /// It does not become ready.
 pub(crate) async fn start(kubectl: &Kubectl) -> Result<()> {
-    let folder = std::env::temp_dir().join(format!("outrigger-e2e-store-{}", std::process::id()));
-    let applied = apply(kubectl, &folder).await;
-    tokio::fs::remove_dir_all(&folder).await.ok();
-    applied?;
+    let folder = tempfile::tempdir()?;
+    apply(kubectl, folder.path()).await?;
     kubectl.run(&["wait", "--for=condition=Ready", "pod/store", "--timeout=60s"]).await.map(drop)
 }
 

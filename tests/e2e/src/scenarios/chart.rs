@@ -35,7 +35,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 async fn dependency(world: &World, outside: &Kubectl) -> Result<()> {
-    let inside = Kubectl::new(&format!("{}-release", outside.namespace()));
+    let inside = outside.sibling("release");
     let cluster = Subject { kubectl: inside.clone(), name: "gateway-etcd".to_owned() };
     let client = HttpClient::new(outside, &cluster);
     recreate_namespace(&inside, outside).await?;

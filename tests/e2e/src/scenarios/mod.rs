@@ -1,4 +1,4 @@
-//! The scenarios, in the order in which they run.
+//! The scenarios. Those that run alone do so in the order of [`ALL`].
 
 mod application;
 mod archive_pvc;
@@ -53,10 +53,12 @@ mod volumes;
 
 use std::future::Future;
 use std::pin::Pin;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use outrigger_tests::wait;
 
+use self::Isolation::{Alone, EveryShard, Shared};
 pub(crate) use self::soak::SoakOptions;
 use crate::kubectl::Kubectl;
 use crate::subject::CHANGE;
@@ -67,212 +69,415 @@ const OPERATOR: &str = "deployment/outrigger";
 
 type Running<'a> = Pin<Box<dyn Future<Output = Result<Outcome>> + 'a>>;
 
+/// Whether other scenarios may run at the same time. A reason completes the sentence "It ...".
+#[derive(Clone, Copy)]
+pub(crate) enum Isolation {
+    /// It changes and observes only its own namespaces, uses little CPU and disk, and its time bounds hold beside two others.
+    Shared,
+    /// No other scenario runs beside it.
+    Alone(&'static str),
+    /// As `Alone`, and in every shard, because it checks what the scenarios before it have caused.
+    EveryShard(&'static str),
+}
+
+impl Isolation {
+    /// Why the scenario runs alone, if it does.
+    pub(crate) const fn reason(self) -> Option<&'static str> {
+        match self {
+            Self::Shared => None,
+            Self::Alone(reason) | Self::EveryShard(reason) => Some(reason),
+        }
+    }
+}
+
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
+    /// Roughly how long it takes on two cores. This balances the shards and sets the timeout.
+    pub(crate) seconds: u64,
+    /// How much longer the command line's options make it.
+    extra_time: fn(&World) -> Duration,
+    pub(crate) isolation: Isolation,
     pub(crate) about: &'static str,
     pub(crate) run: for<'a> fn(&'a World, &'a Kubectl) -> Running<'a>,
 }
 
+impl Scenario {
+    pub(crate) const fn is_shared(&self) -> bool {
+        self.isolation.reason().is_none()
+    }
+
+    /// Leaves time for one of the scenario's own waits to expire first, because their errors say more.
+    pub(crate) fn timeout(&self, world: &World) -> Duration {
+        Duration::from_secs(600) + 3 * (Duration::from_secs(self.seconds) + (self.extra_time)(world))
+    }
+}
+
 macro_rules! scenario {
-    ($module:ident, $name:literal, $about:literal) => {
-        Scenario { name: $name, about: $about, run: |world, kubectl| Box::pin($module::run(world, kubectl)) }
+    ($module:ident, $name:literal, $seconds:literal, $isolation:expr, $about:literal) => {
+        Scenario {
+            name: $name,
+            seconds: $seconds,
+            extra_time: |_| Duration::ZERO,
+            isolation: $isolation,
+            about: $about,
+            run: |world, kubectl| Box::pin($module::run(world, kubectl)),
+        }
     };
 }
 
 /// The scenarios that run only if they are named.
-pub(crate) const ON_REQUEST: &[Scenario] =
-    &[scenario!(soak, "soak", "random edits and faults, while Patroni writes rows")];
+pub(crate) const ON_REQUEST: &[Scenario] = &[Scenario {
+    extra_time: |world| world.soak.duration(),
+    ..scenario!(
+        soak,
+        "soak",
+        180,
+        Alone("creates StorageClasses and bounds the failovers of PostgreSQL"),
+        "random edits and faults, while Patroni writes rows"
+    )
+}];
 
 pub(crate) const ALL: &[Scenario] = &[
     scenario!(
         story,
         "story",
+        60,
+        Shared,
         "the example is founded, serves stock etcdctl, and survives its leader's death twice"
     ),
     scenario!(
         election,
         "election",
+        40,
+        Shared,
         "the example of a leader election: its leading pod is deleted, and another one leads"
     ),
     scenario!(
         leader_service,
         "leader-service",
+        100,
+        Alone("kills the operator's pods and times a Service to 2 s"),
         "a Service follows the raft leader, a key and an election within 2 s"
     ),
     scenario!(
         application,
         "application",
+        120,
+        Alone("loads both cores with 40 senders"),
         "the example of a state machine: nothing is lost or done twice while pods, a volume and its version change"
     ),
     scenario!(
         versions,
         "versions",
+        150,
+        Shared,
         "the scheduler example is upgraded and rolled back; after the rise, a rollback stops at one pod"
     ),
     scenario!(
         scale,
         "scale",
+        150,
+        Alone("kills the operator's pods and cordons the nodes"),
         "3 → 5 → 3, with the operator killed on the way; 5 without room, taken back; 3 → 0 → 3"
     ),
     scenario!(
         learners,
         "learners",
+        120,
+        Alone("kills the operator's pods"),
         "0 → 2 → 0 learners; no write waits for them; a learner loses its volume"
     ),
-    scenario!(learners_update, "learners-update", "learners get updates first, and hibernate"),
+    scenario!(
+        learners_update,
+        "learners-update",
+        120,
+        Alone("kills the operator's pods"),
+        "learners get updates first, and hibernate"
+    ),
     scenario!(
         learners_volumes,
         "learners-volumes",
+        90,
+        Alone("kills the operator's pods and creates a StorageClass"),
         "learners have volumes that grow and change class, and are updated in place"
     ),
     scenario!(
         replace,
         "replace",
+        90,
+        Alone("stops the operator and cordons nodes"),
         "a lost volume is replaced under a new id; no second cluster, whatever is lost"
     ),
     scenario!(
         volumes,
         "volumes",
+        120,
+        Alone("kills the operator's pods"),
         "application volumes grow, refuse bad edits, and follow their retention policy"
     ),
     scenario!(
         takeover,
         "takeover",
+        150,
+        Alone("kills the operator's pods"),
         "the guide's commands move a StatefulSet with its data into a RaftCluster"
     ),
     scenario!(
         storage_class,
         "storage-class",
+        150,
+        Alone("kills the operator's pods and creates StorageClasses"),
         "the sidecars' volumes move to another class; a bad class is reverted"
     ),
     scenario!(
         backup,
         "backup",
+        120,
+        Alone("kills the operator's pods"),
         "backups go to an S3 server, by hand and by a schedule, whoever is killed; a new cluster begins with one"
     ),
     scenario!(
         restore,
         "restore",
+        150,
+        Shared,
         "revisions rise across a rollback and a restore; keys are excluded; a drill does not become the latest backup"
     ),
     scenario!(
         point_in_time,
         "point-in-time",
+        240,
+        Alone("bounds the lost writes to 10 s"),
         "rows are archived through failures; a deleted prefix and a deleted namespace are restored"
     ),
     scenario!(
         archive_pvc,
         "archive-pvc",
+        150,
+        Alone("writes 300 MiB, which delays the fsyncs of other clusters"),
         "an archive on a PVC reports a gap, takes a new base, and survives hibernation"
     ),
     scenario!(
         recreate,
         "recreate",
+        180,
+        Shared,
         "one manifest starts empty and later restores; recreated RaftBackups do not run; Jobs have their own settings"
     ),
     scenario!(
         damage,
         "damage",
+        100,
+        Shared,
         "a scrub repairs all members; a lost key is reported, survives a replaced volume, and is cured"
     ),
     scenario!(
         quorum_lost,
         "quorum-lost",
+        80,
+        Shared,
         "two of three volumes are lost for good: export and upload move the data to another RaftCluster"
     ),
-    scenario!(recover, "recover", "two of three volumes are lost: recover survives every interruption"),
+    scenario!(
+        recover,
+        "recover",
+        120,
+        Alone("kills the operator's pods"),
+        "two of three volumes are lost: recover survives every interruption"
+    ),
     scenario!(
         rollback,
         "rollback",
+        120,
+        Alone("kills the operator's pods"),
         "recover --from-backup refuses unusable files before any pod stops, and then rolls back without the excluded keys"
     ),
     scenario!(
         recover_status_lost,
         "recover-status-lost",
+        180,
+        Shared,
         "the RaftCluster is recreated in mid-recovery and without a quorum: the advised commands work"
     ),
     scenario!(
         monitoring,
         "monitoring",
+        180,
+        Alone("checks the operator's metrics and alerts"),
         "Prometheus finds every series of the alerts and the dashboard; a lost quorum fires its alert"
     ),
     scenario!(
         report,
         "report",
+        90,
+        Alone("checks the operator's logs"),
         "kubectl outrigger report leaks no planted secret, and lists what it cannot collect"
     ),
-    scenario!(roll, "roll", "a changed template rolls leader last; a node is drained"),
-    scenario!(in_place, "in-place", "a new sidecar image restarts no application"),
-    scenario!(postgres, "postgres", "the Patroni example loses no row in six faults, and its status tells"),
-    scenario!(postgres_edits, "postgres-edits", "a bad image, a rollout and a scale-down spare the primary"),
+    scenario!(
+        roll,
+        "roll",
+        90,
+        Alone("drains a node"),
+        "a changed template rolls leader last; a node is drained"
+    ),
+    scenario!(
+        in_place,
+        "in-place",
+        150,
+        Alone("kills the operator's pods and creates an admission policy"),
+        "a new sidecar image restarts no application"
+    ),
+    scenario!(
+        postgres,
+        "postgres",
+        420,
+        Alone("cuts off a node and bounds the failovers of PostgreSQL"),
+        "the Patroni example loses no row in six faults, and its status tells"
+    ),
+    scenario!(
+        postgres_edits,
+        "postgres-edits",
+        300,
+        Alone("bounds the failovers of up to five PostgreSQL pods"),
+        "a bad image, a rollout and a scale-down spare the primary"
+    ),
     scenario!(
         postgres_rollback,
         "postgres-rollback",
+        150,
+        Alone("bounds the restart of three PostgreSQL pods"),
         "a rollback of Patroni's keys promotes no lagging standby"
     ),
     scenario!(
         bad_rollout,
         "bad-rollout",
+        90,
+        Shared,
         "an update to a template that is never ready stops, and is reverted"
     ),
     scenario!(
         nats,
         "nats",
+        120,
+        Alone("kills the operator's pods"),
         "NATS as its Helm chart runs it: own headless Service and budget, minReadySeconds"
     ),
     scenario!(
         service_name,
         "service-name",
+        150,
+        Alone("kills the operator's pods"),
         "spec.serviceName with TLS, backups and a rename; metadata of Services and PVCs"
     ),
-    scenario!(stay_ready, "stay-ready", "the application stays in its Service during a quorum loss"),
-    scenario!(bad_input, "bad-input", "what is wrong is said, with the fix, and hurts nobody else"),
+    scenario!(
+        stay_ready,
+        "stay-ready",
+        120,
+        Alone("kills the operator's pods"),
+        "the application stays in its Service during a quorum loss"
+    ),
+    scenario!(
+        bad_input,
+        "bad-input",
+        150,
+        Alone("edits the CRD and kills the operator's pods"),
+        "what is wrong is said, with the fix, and hurts nobody else"
+    ),
     scenario!(
         certificates,
         "certificates",
+        210,
+        Alone("reconfigures the operator"),
         "who may ask a member what; an authority is replaced without a restart"
     ),
-    scenario!(secure, "secure", "a running cluster gets TLS, auth and RaftUsers under load"),
+    scenario!(secure, "secure", 150, Shared, "a running cluster gets TLS, auth and RaftUsers under load"),
     scenario!(
         network,
         "network",
+        180,
+        Shared,
         "each scope admits only its clients; backup and recovery under default-deny"
     ),
-    scenario!(velero, "velero", "Velero restores a secured cluster, without and with its volumes"),
+    scenario!(
+        velero,
+        "velero",
+        210,
+        Alone("installs Velero's CRDs and edits PersistentVolumes"),
+        "Velero restores a secured cluster, without and with its volumes"
+    ),
     scenario!(
         credentials,
         "credentials",
+        150,
+        Alone("runs nine clusters at once"),
         "own passwords, administrators, revocation and lockouts; the runbooks in a secured cluster"
     ),
     scenario!(
         chart,
         "chart",
+        150,
+        Shared,
         "the cluster chart as a dependency survives the loss of its namespace, and takes over etcd's data"
     ),
     scenario!(
         crashes,
         "crashes",
+        240,
+        Alone("replaces the operator"),
         "the operator dies at every boundary of every step, and the next one goes on"
     ),
-    scenario!(upgrade, "upgrade", "the chart is upgraded, rolled back, uninstalled and installed again"),
+    scenario!(
+        upgrade,
+        "upgrade",
+        240,
+        Alone("upgrades and uninstalls the operator"),
+        "the chart is upgraded, rolled back, uninstalled and installed again"
+    ),
     scenario!(
         from_release,
         "from-release",
+        480,
+        Alone("installs earlier operators and CRDs"),
         "helm upgrade from the releases' charts and images, with RaftUsers and in mid-recovery"
     ),
-    scenario!(lost_node, "lost-node", "a node is cut off for good, and its member replaced elsewhere"),
-    scenario!(pinned_volume, "pinned-volume", "a lost node has an application's volume: a person decides"),
+    scenario!(
+        lost_node,
+        "lost-node",
+        120,
+        Alone("cuts off a node"),
+        "a node is cut off for good, and its member replaced elsewhere"
+    ),
+    scenario!(
+        pinned_volume,
+        "pinned-volume",
+        120,
+        Alone("cuts off a node and kills the operator's pods"),
+        "a lost node has an application's volume: a person decides"
+    ),
     scenario!(
         recover_lost_node,
         "recover-lost-node",
+        180,
+        Alone("cuts off a node"),
         "recover goes on without a node, and its member returns"
     ),
-    scenario!(rest, "rest", "at rest nothing is written, and the operator was never denied anything"),
     scenario!(
-        many,
-        "many",
-        "500 RaftClusters (--many) whose pods never run: what they cost the operator and the API server"
+        rest,
+        "rest",
+        75,
+        EveryShard("checks the operator's requests of all scenarios before it"),
+        "at rest nothing is written, and the operator was never denied anything"
     ),
+    Scenario {
+        extra_time: |world| Duration::from_secs(world.many.saturating_sub(500) as u64),
+        ..scenario!(
+            many,
+            "many",
+            480,
+            Alone("counts the operator's requests and measures its CPU"),
+            "500 RaftClusters (--many) whose pods never run: what they cost the operator and the API server"
+        )
+    },
 ];
 
 /// Scales the operator to none, and waits until its pods have ended.

@@ -43,8 +43,7 @@ struct Clients<'a> {
 }
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let [other, monitoring] =
-        ["other", "monitoring"].map(|name| Kubectl::new(&format!("{}-{name}", kubectl.namespace())));
+    let [other, monitoring] = ["other", "monitoring"].map(|name| kubectl.sibling(name));
     tokio::try_join!(other.reset_namespace(), monitoring.reset_namespace())?;
     let clients = Clients {
         voter: Client { kubectl, pod: VOTERS[0] },

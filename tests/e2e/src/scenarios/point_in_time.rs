@@ -19,7 +19,7 @@ use crate::{Outcome, World, policy, seen, store};
 const POD: &str = "orders-0";
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let shop = Kubectl::new(&format!("{}-shop", kubectl.namespace()));
+    let shop = kubectl.sibling("shop");
     store::start(kubectl).await?;
     let orders = install(kubectl, &shop).await?;
     let ((), written) = with_rows(&orders, "rows", faults(kubectl, &orders)).await?;

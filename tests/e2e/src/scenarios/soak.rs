@@ -36,19 +36,21 @@ pub(crate) struct SoakOptions {
     steps: Option<Script>,
 }
 
+impl SoakOptions {
+    /// For how long the soak starts new rounds.
+    pub(crate) fn duration(&self) -> Duration {
+        Duration::from_secs(60 * if self.steps.is_some() { 120 } else { self.minutes })
+    }
+}
+
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let SoakOptions { seed, minutes, steps } = world.soak.clone();
-    let (origin, duration, rounds): (_, _, Box<dyn Iterator<Item = Round>>) = match steps {
-        Some(script) => {
-            ("the given steps".to_owned(), Duration::from_secs(120 * 60), Box::new(script.0.into_iter()))
-        }
+    let duration = world.soak.duration();
+    let (origin, rounds): (_, Box<dyn Iterator<Item = Round>>) = match steps {
+        Some(script) => ("the given steps".to_owned(), Box::new(script.0.into_iter())),
         None => {
             let seed = seed.unwrap_or_else(|| rand::random::<u32>().into());
-            (
-                format!("SEED={seed} MINUTES={minutes}"),
-                Duration::from_secs(minutes * 60),
-                Box::new(Generator::new(seed)),
-            )
+            (format!("SEED={seed} MINUTES={minutes}"), Box::new(Generator::new(seed)))
         }
     };
     seen(&format!("running {origin}"));

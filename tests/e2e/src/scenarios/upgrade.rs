@@ -122,7 +122,7 @@ impl Roll {
 async fn one_namespace_only(world: &World, kubectl: &Kubectl) -> Result<()> {
     let here = kubectl.namespace();
     upgrade(world, &[&format!("--set-json=watchNamespaces=[\"{here}\"]")]).await?;
-    let elsewhere = Kubectl::new(&format!("{here}-elsewhere"));
+    let elsewhere = kubectl.sibling("elsewhere");
     let cleanup = ["delete", "namespace", elsewhere.namespace(), "--ignore-not-found"];
     kubectl.run(&cleanup).await?;
     kubectl.run(&["create", "namespace", elsewhere.namespace()]).await?;

@@ -43,7 +43,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     .await;
     let log = velero.stop().await;
     if let (Err(_), Ok(log)) = (&result, &log) {
-        println!("Velero's log:\n{log}");
+        seen(&format!("Velero's log:\n{log}"));
     }
     result.and(log).map(|_| Outcome::default())
 }
@@ -67,7 +67,7 @@ struct Before {
 
 impl<'a> Drill<'a> {
     async fn prepare(world: &'a World, outside: &'a Kubectl, velero: &'a Velero) -> Result<Self> {
-        let shop = Kubectl::new(&format!("{}-shop", outside.namespace()));
+        let shop = outside.sibling("shop");
         shop.reset_namespace().await?;
         store::share(outside, &shop).await?;
         let clients = json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": outside.namespace()}}});

@@ -226,15 +226,12 @@ impl Postgres {
     /// Ends a scenario: deletes the example as the guide says, or prints what explains the failure.
     pub(crate) async fn finish(self, result: Result<()>) -> Result<Outcome> {
         if let Err(error) = result {
-            println!("{}", self.phases.history());
+            seen(&self.phases.history());
             let logs =
                 ["logs", "-l", "app.kubernetes.io/instance=pg", "-c", "postgres", "--prefix", "--tail=40"];
             let status = ["get", "raftcluster/pg", "-o", "jsonpath={.status}"];
             for command in [logs.as_slice(), &status] {
-                println!(
-                    "{}",
-                    self.kubectl().try_run(command, None).await.map(|said| said.out).unwrap_or_default()
-                );
+                seen(&self.kubectl().try_run(command, None).await.map(|said| said.out).unwrap_or_default());
             }
             return Err(error);
         }
