@@ -8,7 +8,7 @@ use outrigger_resources::admin_client::Callee;
 use outrigger_resources::cluster::facts::{Answer, Report};
 use outrigger_resources::cluster::ids::Ordinal;
 use outrigger_resources::cluster::status::Context;
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::crd::{ApplicationState, Phase, RaftClusterStatus};
 use outrigger_resources::members::ask;
 use tokio::time::{sleep, timeout};
@@ -140,7 +140,7 @@ impl Runner {
         let log = self.ground.layout.log(&format!("{pod}-app"));
         let message =
             format!("the application of {} exits; {pod}: {exit}; see {}", pods.join(", "), log.display());
-        let verdict = Verdict::yes("Exited", message);
+        let verdict = Verdict::yes(Reason::Exited, message);
         conditions::upsert(
             &mut status.conditions,
             conditions::APP_NOT_READY,

@@ -12,7 +12,7 @@ use outrigger_resources::cluster::plan::{Decision, Step};
 use outrigger_resources::cluster::rollout::Rollout;
 use outrigger_resources::cluster::status::{Context, decide, text};
 use outrigger_resources::crd::RaftClusterStatus;
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::members::{self, Work};
 use outrigger_text::error_chain;
 
@@ -195,17 +195,17 @@ impl Runner {
         let message = format!("local processes do not enforce {}", fields.join(", "));
         let wanted = &self.manifest.wanted;
         let not_enforced = if wanted.tls.is_some() || wanted.auth.is_some() {
-            Verdict::yes("SecurityIgnored", message)
+            Verdict::yes(Reason::SecurityIgnored, message)
         } else {
-            Verdict::yes("LocalRun", message)
+            Verdict::yes(Reason::LocalRun, message)
         };
         conditions::upsert(&mut made.conditions, conditions::NOT_ENFORCED, not_enforced, generation, now);
         let invalid = self.manifest_error.as_ref().map(|error| {
-            Verdict::yes("Refused", format!("the last valid manifest stays in effect: {error}"))
+            Verdict::yes(Reason::Refused, format!("the last valid manifest stays in effect: {error}"))
         });
         let gone = self.manifest_gone.then(|| {
             let path = self.options.manifest.display();
-            Verdict::yes("Gone", format!("{path} is gone: the last one that was read stays in effect"))
+            Verdict::yes(Reason::Gone, format!("{path} is gone: the last one that was read stays in effect"))
         });
         for (kind, verdict) in [(conditions::MANIFEST_INVALID, invalid), (conditions::MANIFEST_GONE, gone)] {
             match verdict {

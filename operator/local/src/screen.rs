@@ -5,7 +5,7 @@
 
 use std::io::{self, Write};
 
-use outrigger_resources::crd::conditions::{AVAILABLE, NOT_ENFORCED, READY};
+use outrigger_resources::crd::conditions::{AVAILABLE, NOT_ENFORCED, READY, Reason};
 use outrigger_resources::crd::{Health, Lag, Phase};
 use outrigger_resources::output::{CLEAR, add_column, age, line_of, role};
 use outrigger_text::table;
@@ -158,7 +158,9 @@ fn conditions(view: &View, counters: Counters) -> String {
         .filter(|condition| {
             condition.status != "False" || [READY, AVAILABLE].contains(&condition.type_.as_str())
         })
-        .filter(|condition| shown || condition.type_ != NOT_ENFORCED || condition.reason == "SecurityIgnored")
+        .filter(|condition| {
+            shown || condition.type_ != NOT_ENFORCED || condition.reason == Reason::SecurityIgnored.as_str()
+        })
         .map(|condition| {
             let has_message = shown || condition.type_ == NOT_ENFORCED;
             let message = if has_message { condition.message.replace('\n', " ") } else { String::new() };

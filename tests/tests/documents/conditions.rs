@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use outrigger_resources::cluster::plan::Wait;
+use outrigger_resources::crd::conditions::Reason;
 
 use crate::crd;
 use crate::page::Page;
-use crate::repository::{source, sources};
+use crate::repository::source;
 
 const PAGE: &str = "docs/reference/conditions.md";
 
@@ -19,9 +19,7 @@ fn every_condition_is_documented() -> Result<()> {
 
 #[test]
 fn every_reason_has_a_meaning_and_an_action() -> Result<()> {
-    let mut reasons = names_after(&sources("operator")?, &["Verdict::yes(", "Verdict::no("]);
-    reasons.extend(names_after(&source("operator/resources/src/cluster/status/verdicts.rs")?, &["=>"]));
-    reasons.extend(Wait::REASONS.iter().copied().map(str::to_owned));
+    let reasons: BTreeSet<String> = Reason::names().map(str::to_owned).collect();
     let page = Page::read(PAGE)?;
     for row in page.rows("Reason")? {
         row.get(2).with_context(|| format!("{PAGE}: no action in {row:?}"))?;

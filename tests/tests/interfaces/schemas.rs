@@ -4,7 +4,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
-use outrigger_resources::cluster::plan::Wait;
+use outrigger_resources::crd::conditions::Reason;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use serde_json::Value;
 
@@ -72,7 +72,7 @@ fn protobuf_methods_and_fields_are_kept() -> Result<()> {
     product.check("proto", &items)
 }
 
-/// No short run reaches every condition, so they are read from the reference page and from the string literals of the source.
+/// No short run reaches every condition, so they are read from the reference page, from `Reason` and from the source.
 #[test]
 fn condition_types_and_reasons_are_kept() -> Result<()> {
     let (product, mut items) = (Product::selected()?, Items::new());
@@ -81,7 +81,9 @@ fn condition_types_and_reasons_are_kept() -> Result<()> {
             items.insert(format!("{kind} {word}"));
         }
     };
-    let types = fs::read_to_string(product.src.join("operator/src/crd/conditions.rs"))?;
+    let is_one_crate = product.predates("operator/resources");
+    let crd = product.src.join(if is_one_crate { "operator/src/crd" } else { "operator/resources/src/crd" });
+    let types = fs::read_to_string(crd.join("conditions.rs"))?;
     literals(&types, ": &str =").for_each(|word| add("type", word));
     for (kind, heading) in [("type", "Condition"), ("reason", "Reason"), ("event", "Event")] {
         let rows = product.reference_rows("conditions.md", heading)?;
@@ -93,28 +95,33 @@ fn condition_types_and_reasons_are_kept() -> Result<()> {
         let names = literals(arms.split('}').next().unwrap_or_default(), "=>");
         names.for_each(|name| add("event", &format!("{name}Begun")));
     }
-    for (kind, prefix) in [
-        ("reason", "Verdict::yes("),
-        ("reason", "Verdict::no("),
-        ("event", "Note::normal("),
-        ("event", "Note::warning("),
-    ] {
-        literals(&source, prefix).for_each(|word| add(kind, word));
+    for prefix in ["Note::normal(", "Note::warning("] {
+        literals(&source, prefix).for_each(|word| add("event", word));
+    }
+    // A release is not linked into this test. After 0.2.0, its reference page has every `Reason`.
+    if product.recording.is_none() {
+        Reason::names().for_each(|word| add("reason", word));
+    } else if is_one_crate {
+        reasons_in_source(&product, &source)?.iter().for_each(|word| add("reason", word));
+    }
+    product.check("conditions", &items)
+}
+
+/// The reasons of a release up to 0.2.0, which has them as string literals and as the variants of `Wait`.
+fn reasons_in_source(product: &Product, source: &str) -> Result<Vec<String>> {
+    let mut reasons = Vec::new();
+    for prefix in ["Verdict::yes(", "Verdict::no("] {
+        reasons.extend(literals(source, prefix).map(str::to_owned));
     }
     let status = product.sources("operator/src/cluster")?.concat();
     for arms in status.split("let reason = match").skip(1).filter_map(|rest| rest.split("};").next()) {
-        literals(arms, "=>").for_each(|word| add("reason", word));
+        reasons.extend(literals(arms, "=>").map(str::to_owned));
     }
-    if product.recording.is_some() {
-        // A release is not linked into this test. The names of its variants are its reasons.
-        let (_, rest) = source.split_once("pub enum Wait {").context("no enum Wait")?;
-        let lines = rest.lines().take_while(|line| *line != "}");
-        let variants = lines.filter_map(|line| line.strip_prefix("    ")?.split([' ', ',', '(']).next());
-        variants.for_each(|word| add("reason", word));
-    } else {
-        Wait::REASONS.iter().for_each(|word| add("reason", word));
-    }
-    product.check("conditions", &items)
+    let (_, rest) = source.split_once("pub enum Wait {").context("no enum Wait")?;
+    let lines = rest.lines().take_while(|line| *line != "}");
+    let variants = lines.filter_map(|line| line.strip_prefix("    ")?.split([' ', ',', '(']).next());
+    reasons.extend(variants.map(str::to_owned));
+    Ok(reasons)
 }
 
 /// A scrape omits the metrics that have no sample yet. The reference page lists all.

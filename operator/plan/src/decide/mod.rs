@@ -27,7 +27,7 @@ mod words;
 pub use by_hand::ByHand;
 pub use step::{Decision, RecoveryStep, Step};
 pub use storage_class::is_available;
-pub use wait::Wait;
+pub use wait::{Wait, WaitReason};
 
 use crate::facts::Facts;
 use crate::founding::Founding;

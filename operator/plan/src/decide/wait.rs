@@ -11,7 +11,12 @@ use crate::rollout::STANDBY_READY_FOR;
 /// Why nothing is done; the texts go into the status, for people.
 ///
 /// The name of a variant is a condition reason, so renaming one changes the API.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr, strum::VariantNames)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, strum::EnumDiscriminants, strum::VariantNames)]
+#[strum_discriminants(
+    name(WaitReason),
+    derive(strum::IntoStaticStr),
+    doc = "A [`Wait`] without its details."
+)]
 pub enum Wait {
     /// `spec.paused`.
     #[error("spec.paused is true: nothing is changed")]
@@ -477,6 +482,6 @@ impl Wait {
     /// One CamelCase word, for a condition's reason.
     #[must_use]
     pub fn reason(&self) -> &'static str {
-        self.into()
+        WaitReason::from(self).into()
     }
 }

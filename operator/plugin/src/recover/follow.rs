@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use outrigger_resources::cluster::recovery;
+use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::conditions::{self, Reason, WaitReason};
 use outrigger_resources::crd::recovery::RecoveryStage;
-use outrigger_resources::crd::{RaftCluster, conditions};
 use tokio::time::{Instant, sleep};
 
 use super::{Refusal, annotate, say};
@@ -69,8 +70,10 @@ pub(super) async fn follow(
             | RecoveryStage::Founding
             | RecoveryStage::Canceling => {
                 // An unrelated error in the spec, or a refused pod that was given up, sets `Stalled` too while the recovery advances.
-                let is_its_own =
-                    |stalled: &Condition| cluster.spec.paused || stalled.reason == "RecoveryBlocked";
+                let is_its_own = |stalled: &Condition| {
+                    cluster.spec.paused
+                        || stalled.reason == Reason::Wait(WaitReason::RecoveryBlocked).as_str()
+                };
                 match stalled.filter(|stalled| is_its_own(stalled) || stage_since.elapsed() > PATIENCE) {
                     Some(stalled) => return Err(Refusal::Blocked(stalled.message.clone()).into()),
                     None => None,
@@ -123,8 +126,8 @@ fn summary(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> String {
 /// What to print while the operator verifies the backup of a pending request. An obstacle may replace the reason of `Ready`.
 fn verifying(cluster: &RaftCluster) -> Option<&str> {
     let conditions = &cluster.status.as_ref()?.conditions;
-    let is_verifying =
-        recovery::active(cluster).is_none() && conditions.iter().any(|found| found.reason == "Recovering");
+    let is_verifying = recovery::active(cluster).is_none()
+        && conditions.iter().any(|found| found.reason == Reason::Wait(WaitReason::Recovering).as_str());
     is_verifying.then_some("Verifying the backup. No pod is stopped before that has succeeded.")
 }
 

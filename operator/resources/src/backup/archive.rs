@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use crate::cluster::facts::Archive;
 use crate::crd::archive::ArchiveSummary;
 use crate::crd::backup::{BackupPhase, RaftBackup};
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 
 /// On a RaftBackup that also stores a base of the archive; the value is the cluster ID.
 pub const BASE_LABEL: &str = "outrigger.dev/base-of";
@@ -77,7 +77,7 @@ pub fn verdict(summary: &ArchiveSummary, report: &Archive, base: Option<&RaftBac
     if let Some(Time(since)) = &summary.unarchived_since {
         let why = if report.problem.is_empty() { "the archiver is catching up" } else { &report.problem };
         return Verdict::no(
-            "ArchiveBehind",
+            Reason::ArchiveBehind,
             format!("commits since {since} may be missing from the archive: {why}"),
         );
     }
@@ -85,7 +85,7 @@ pub fn verdict(summary: &ArchiveSummary, report: &Archive, base: Option<&RaftBac
     if let Some(failed) = status.filter(|status| status.phase == Some(BackupPhase::Failed)) {
         let why = failed.message.as_deref().unwrap_or_default();
         return Verdict::no(
-            "BackupFailed",
+            Reason::BackupFailed,
             format!("the archive's base backup failed, and is retried after five minutes: {why}"),
         );
     }
@@ -96,11 +96,11 @@ pub fn verdict(summary: &ArchiveSummary, report: &Archive, base: Option<&RaftBac
             .map(|after| format!("has a gap after {after}, and "))
             .unwrap_or_default();
         return Verdict::no(
-            "NoBaseBackup",
+            Reason::NoBaseBackup,
             format!("the archive {gap}waits for a base backup: see kubectl get rbk -o wide"),
         );
     };
-    Verdict::yes("Archiving", format!("every commit since {from} is archived"))
+    Verdict::yes(Reason::Archiving, format!("every commit since {from} is archived"))
 }
 
 /// The newest base backup of a cluster ID.
@@ -154,7 +154,7 @@ mod tests {
     fn a_busy_window_is_written_twice_a_minute_and_a_quiet_one_exactly() {
         let revision = |report| summarize(&healthy(), Some(&report), at(140)).revision.unwrap();
         assert_eq!([report(105, 3), report(130, 3), report(105, 0)].map(revision), [100, 130, 105]);
-        assert_eq!(verdict(&healthy(), &report(100, 3), None).reason, "Archiving");
+        assert_eq!(verdict(&healthy(), &report(100, 3), None).reason, Reason::Archiving);
     }
 
     #[test]
@@ -165,7 +165,10 @@ mod tests {
             Archive { lag: Duration::from_secs(2), problem: "no bucket".to_owned(), ..Archive::default() };
         assert_eq!(summarize(&down, Some(&restarted), at(500)), down);
         let behind = verdict(&down, &restarted, None);
-        assert!(behind.reason == "ArchiveBehind" && behind.message.ends_with("no bucket"), "{behind:?}");
+        assert!(
+            behind.reason == Reason::ArchiveBehind && behind.message.ends_with("no bucket"),
+            "{behind:?}"
+        );
         for recovered in [report(100, 0), report(499, 3)] {
             assert_eq!(summarize(&down, Some(&recovered), at(500)).unarchived_since, None);
         }
@@ -202,7 +205,7 @@ mod tests {
         assert_eq!(due(Some(&ended("Failed"))), [false, false, true]);
         assert_eq!(
             [None, Some(&ended("Failed"))].map(|base| verdict(&summary, &gap, base).reason),
-            ["NoBaseBackup", "BackupFailed"]
+            [Reason::NoBaseBackup, Reason::BackupFailed]
         );
     }
 }

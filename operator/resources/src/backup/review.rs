@@ -8,7 +8,7 @@ use super::slot::{Admission, admission, is_scheduled, name_for};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::schedule::Schedule;
 use crate::crd::backup::{BackupPhase, BackupSpec, BackupSummary, KeepSpec, RaftBackup};
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 
 /// How many records of the schedule's complete backups are kept, whatever becomes of their files.
 const COMPLETE_RECORDS: usize = 14;
@@ -44,9 +44,9 @@ pub fn review(
         unread => {
             // Times that pass while there is no schedule are not made up for.
             summary.last_scheduled = None;
-            let verdict = unread
-                .and_then(Result::err)
-                .map(|error| Verdict::no("BackupOverdue", format!("no scheduled backup runs: {error}")));
+            let verdict = unread.and_then(Result::err).map(|error| {
+                Verdict::no(Reason::BackupOverdue, format!("no scheduled backup runs: {error}"))
+            });
             return Review { summary, create: None, delete: old, verdict };
         }
     };
@@ -67,16 +67,19 @@ pub fn review(
     let waited_since = begun.map_or(since, |time| time.0);
     let verdict = if summary.last_failure > summary.last_success {
         let why = summary.failure.clone().unwrap_or_default();
-        Verdict::no("BackupFailed", format!("the newest backup failed: {why}"))
+        Verdict::no(Reason::BackupFailed, format!("the newest backup failed: {why}"))
     } else if schedule.missed_two(waited_since, now) {
         let said = "two scheduled times have passed without a complete backup: check the RaftBackups (kubectl get rbk)";
-        Verdict::no("BackupOverdue", said)
+        Verdict::no(Reason::BackupOverdue, said)
     } else if let (Some(backup), Some(revision)) = (&summary.name, summary.revision) {
         let warning =
             summary.warning.as_ref().map(|warning| format!("; warning: {warning}")).unwrap_or_default();
-        Verdict::yes("BackupComplete", format!("{backup} has every key up to revision {revision}{warning}"))
+        Verdict::yes(
+            Reason::BackupComplete,
+            format!("{backup} has every key up to revision {revision}{warning}"),
+        )
     } else {
-        Verdict::no("NoBackupYet", "the first scheduled backup is not due yet, or is in progress")
+        Verdict::no(Reason::NoBackupYet, "the first scheduled backup is not due yet, or is in progress")
     };
     Review { summary, create, delete: old, verdict: Some(verdict) }
 }
@@ -199,7 +202,7 @@ mod tests {
     }
 
     fn reason(review: &Review) -> &str {
-        review.verdict.as_ref().unwrap().reason
+        review.verdict.as_ref().unwrap().reason.as_str()
     }
 
     #[test]

@@ -5,6 +5,8 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
+pub use super::reasons::{Reason, WaitReason};
+
 /// The cluster is as the spec says, and serves.
 pub const READY: &str = "Ready";
 /// A quorum answers and there is a leader: writes are accepted.
@@ -88,7 +90,7 @@ pub struct Verdict {
     /// Whether it holds.
     pub holds: bool,
     /// One CamelCase word for machines.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// One sentence for people.
     pub message: String,
 }
@@ -96,13 +98,13 @@ pub struct Verdict {
 impl Verdict {
     /// It holds.
     #[must_use]
-    pub fn yes(reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn yes(reason: Reason, message: impl Into<String>) -> Self {
         Self { holds: true, reason, message: message.into() }
     }
 
     /// It does not hold.
     #[must_use]
-    pub fn no(reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn no(reason: Reason, message: impl Into<String>) -> Self {
         Self { holds: false, reason, message: message.into() }
     }
 }
@@ -126,7 +128,7 @@ pub fn upsert(
                 condition.last_transition_time = now.clone();
                 status.clone_into(&mut condition.status);
             }
-            reason.clone_into(&mut condition.reason);
+            reason.as_str().clone_into(&mut condition.reason);
             condition.message = message;
             condition.observed_generation = generation;
         }
@@ -134,7 +136,7 @@ pub fn upsert(
             last_transition_time: now.clone(),
             message,
             observed_generation: generation,
-            reason: reason.to_owned(),
+            reason: reason.as_str().to_owned(),
             status: status.to_owned(),
             type_: kind.to_owned(),
         }),
@@ -169,24 +171,24 @@ mod tests {
     #[test]
     fn the_time_changes_only_when_the_condition_turns() {
         let mut conditions = Vec::new();
-        upsert(&mut conditions, READY, Verdict::no("Founding", "a"), Some(1), &at(1));
-        upsert(&mut conditions, READY, Verdict::no("Waiting", "b"), Some(2), &at(2));
+        upsert(&mut conditions, READY, Verdict::no(Reason::Changing, "a"), Some(1), &at(1));
+        upsert(&mut conditions, READY, Verdict::no(Reason::WakingUp, "b"), Some(2), &at(2));
         assert_eq!(conditions.len(), 1);
         assert_eq!(conditions[0].last_transition_time, at(1));
-        assert_eq!(conditions[0].reason, "Waiting");
+        assert_eq!(conditions[0].reason, "WakingUp");
         assert_eq!(conditions[0].observed_generation, Some(2));
-        upsert(&mut conditions, READY, Verdict::yes("Healthy", "c"), Some(2), &at(3));
+        upsert(&mut conditions, READY, Verdict::yes(Reason::Settled, "c"), Some(2), &at(3));
         assert_eq!(conditions[0].last_transition_time, at(3));
     }
 
     #[test]
     fn a_condition_that_turns_and_turns_back_has_not_turned() {
         let mut before = Vec::new();
-        upsert(&mut before, STALLED, Verdict::yes("Refused", "a"), Some(1), &at(1));
+        upsert(&mut before, STALLED, Verdict::yes(Reason::Refused, "a"), Some(1), &at(1));
         let mut conditions = before.clone();
-        upsert(&mut conditions, STALLED, Verdict::no("Changing", "b"), Some(1), &at(5));
-        upsert(&mut conditions, STALLED, Verdict::yes("Refused", "a"), Some(1), &at(5));
-        upsert(&mut conditions, READY, Verdict::no("Refused", "a"), Some(1), &at(5));
+        upsert(&mut conditions, STALLED, Verdict::no(Reason::Changing, "b"), Some(1), &at(5));
+        upsert(&mut conditions, STALLED, Verdict::yes(Reason::Refused, "a"), Some(1), &at(5));
+        upsert(&mut conditions, READY, Verdict::no(Reason::Refused, "a"), Some(1), &at(5));
         keep_times(&mut conditions, &before);
         assert_eq!(conditions[0], before[0], "nothing is written while nothing changes");
         assert_eq!(conditions[1].last_transition_time, at(5));
@@ -195,8 +197,8 @@ mod tests {
     #[test]
     fn conditions_of_other_types_are_left_alone() {
         let mut conditions = Vec::new();
-        upsert(&mut conditions, READY, Verdict::yes("Healthy", ""), None, &at(1));
-        upsert(&mut conditions, STALLED, Verdict::no("Healthy", ""), None, &at(1));
+        upsert(&mut conditions, READY, Verdict::yes(Reason::Settled, ""), None, &at(1));
+        upsert(&mut conditions, STALLED, Verdict::no(Reason::Settled, ""), None, &at(1));
         remove(&mut conditions, STALLED);
         assert_eq!(conditions.len(), 1);
         assert_eq!(conditions[0].type_, READY);

@@ -17,6 +17,7 @@ pub mod leader_service;
 pub mod load;
 mod meta_schema;
 pub mod quantity;
+mod reasons;
 pub mod recovery;
 pub mod restore;
 pub mod schema;

@@ -4,7 +4,7 @@
 //! there was one, because a recreated RaftCluster has neither the old spec nor the old status.
 
 use super::plan::{Observed, local_role, role, user_of};
-use crate::crd::conditions::{APPLICATION_LOCKED_OUT, Verdict};
+use crate::crd::conditions::{APPLICATION_LOCKED_OUT, Reason, Verdict};
 use crate::crd::{AuthSpec, RaftClusterStatus};
 
 /// An empty role that exists while the application relies on `spec.auth.localUser`.
@@ -46,7 +46,8 @@ impl LocalAccess {
     pub fn recorded(status: &RaftClusterStatus) -> Self {
         let found = status.conditions.iter().find(|found| found.type_ == APPLICATION_LOCKED_OUT);
         let is_found = |access: &Self| {
-            access.lockout().map(|verdict| verdict.reason) == found.map(|found| found.reason.as_str())
+            access.lockout().map(|verdict| verdict.reason.as_str())
+                == found.map(|found| found.reason.as_str())
         };
         [Self::NoSpec, Self::NoPermissions].into_iter().find(is_found).unwrap_or(Self::AsDeclared)
     }
@@ -59,12 +60,12 @@ impl LocalAccess {
             Self::NoSpec => {
                 let message = "the pods' application has no user: the data has authentication enabled and had a local user, but \
                                spec.auth is missing; set spec.auth.localUser again, or set spec.auth.enabled to false";
-                Some(Verdict::yes("AuthNotInSpec", message))
+                Some(Verdict::yes(Reason::AuthNotInSpec, message))
             }
             Self::NoPermissions => {
                 let message = "the pods' application can access no key: create or fix the RaftUser that is named like \
                                spec.auth.localUser, or remove that field";
-                Some(Verdict::yes("LocalUserHasNoAccess", message))
+                Some(Verdict::yes(Reason::LocalUserHasNoAccess, message))
             }
         }
     }

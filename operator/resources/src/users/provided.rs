@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use super::passwords::{MAX_PASSWORD_BYTES, Password};
 use super::plan::ROOT;
 use super::secret::USERNAME;
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 use crate::crd::user::{MAX_USERNAME_CHARS, PasswordSecret, RaftUser};
 
 /// A user name and its password.
@@ -27,9 +27,12 @@ pub struct Login {
 pub fn read(user: &RaftUser, source: &PasswordSecret, secret: Option<&Secret>) -> Result<Login, Verdict> {
     let PasswordSecret { name, key } = source;
     let message = |problem: &str| format!("Secret {name} {problem}; until then, the password is not changed");
-    let invalid = |problem: String| Verdict::no("SecretInvalid", message(&problem));
+    let invalid = |problem: String| Verdict::no(Reason::SecretInvalid, message(&problem));
     let secret = secret.ok_or_else(|| {
-        Verdict::no("SecretNotFound", message("does not exist: create it, or fix spec.passwordSecret.name"))
+        Verdict::no(
+            Reason::SecretNotFound,
+            message("does not exist: create it, or fix spec.passwordSecret.name"),
+        )
     })?;
     let value = |key: &str| Some(secret.data.as_ref()?.get(key)?.0.as_slice());
     let password = value(key)
@@ -49,7 +52,7 @@ pub fn read(user: &RaftUser, source: &PasswordSecret, secret: Option<&Secret>) -
     };
     if username == ROOT && user.spec.administrator != Some(true) {
         let message = "the user root always has full access: set spec.administrator to true, or choose another spec.username";
-        return Err(Verdict::no("InvalidUser", message));
+        return Err(Verdict::no(Reason::InvalidUser, message));
     }
     Ok(Login { username, password })
 }

@@ -9,7 +9,7 @@ use outrigger_resources::cluster::status::Context;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::archive::ArchiveSummary;
 use outrigger_resources::crd::backup::{BackupSpec, RaftBackup, RaftBackupSpec};
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::{Phase, RaftClusterStatus, conditions};
 use outrigger_text::error_chain;
 
@@ -66,21 +66,22 @@ async fn follow_all(
         let previous = previous.unwrap_or(ArchiveSummary { cluster_id: Some(cluster), ..<_>::default() });
         let archive = summary.archive.insert(archive::summarize(&previous, subject.report, context.now.0));
         let verdict = follow_archive(subject, &spec, archive, scheduled.as_deref().ok(), written).await;
-        verdicts
-            .push(verdict.unwrap_or_else(|error| Verdict::no("ArchiverUnavailable", error_chain(&error))));
+        verdicts.push(
+            verdict.unwrap_or_else(|error| Verdict::no(Reason::ArchiverUnavailable, error_chain(&error))),
+        );
     }
     let verified = verify_schedule::follow(subject, &spec, summary, context.now)
         .await
         .map(|next| summary.verification = next);
     let failed = summary.verification.as_ref().filter(|last| last.passed == Some(false));
     verdicts.extend(
-        failed.map(|last| Verdict::no("VerificationFailed", last.message.clone().unwrap_or_default())),
+        failed.map(|last| Verdict::no(Reason::VerificationFailed, last.message.clone().unwrap_or_default())),
     );
     for verdict in verdicts {
         // The first problem stays, and so does the schedule's own reason while there is none.
         let current = status.conditions.iter().find(|found| found.type_ == conditions::BACKED_UP);
         if current.is_none_or(|current| {
-            !verdict.holds && (current.status == "True" || current.reason == "NoBackupYet")
+            !verdict.holds && (current.status == "True" || current.reason == Reason::NoBackupYet.as_str())
         }) {
             note(status, conditions::BACKED_UP, Some(verdict), context);
         }
@@ -110,7 +111,7 @@ async fn follow_archive(
     Ok(match (subject.report, problem) {
         (Some(report), None) => archive::verdict(summary, report, base),
         (_, problem) => Verdict::no(
-            "ArchiverUnavailable",
+            Reason::ArchiverUnavailable,
             format!("the archiver is unavailable: {}", problem.unwrap_or_default()),
         ),
     })

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::crd::RaftCluster;
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -115,7 +115,7 @@ impl Owners {
             "the operator {release} watches this RaftCluster, too, and does nothing: {owner} manages it; uninstall one of the two, \
              or give them watchNamespaces that do not overlap"
         );
-        let (said, now) = (Verdict::yes("TwoOperators", said), Time(Timestamp::now()));
+        let (said, now) = (Verdict::yes(Reason::TwoOperators, said), Time(Timestamp::now()));
         let generation = live.metadata.generation;
         conditions::upsert(&mut status.conditions, conditions::OPERATOR_CONFLICT, said, generation, &now);
         status::write(&self.client, live, status).await.map(drop)

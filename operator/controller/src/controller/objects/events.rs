@@ -16,7 +16,7 @@ use outrigger_resources::cluster::plan::{Decision, RecoveryStep, Step};
 use outrigger_resources::cluster::recovery::Stage;
 use outrigger_resources::cluster::status::text;
 use outrigger_resources::crd::backup::BackupSummary;
-use outrigger_resources::crd::conditions;
+use outrigger_resources::crd::conditions::{self, Reason, WaitReason};
 use outrigger_resources::crd::recovery::{RecoveryStage, RecoveryStatus};
 use outrigger_resources::crd::{
     FoundingState, OperationStatus, OperationType, RaftClusterSpec, RaftClusterStatus,
@@ -67,8 +67,9 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     notes.extend(operation(before, now));
     notes.extend(rollout(before, now));
     // Hibernation clears the condition `QuorumLost` and restores nothing.
-    let is_awake = found(now, conditions::QUORUM_LOST)
-        .is_some_and(|lost| !matches!(lost.reason.as_str(), "Hibernated" | "WakingUp"));
+    let asleep = [Reason::Wait(WaitReason::Hibernated), Reason::WakingUp].map(Reason::as_str);
+    let is_awake =
+        found(now, conditions::QUORUM_LOST).is_some_and(|lost| !asleep.contains(&lost.reason.as_str()));
     for (kind, when_true, when_false) in [
         (conditions::QUORUM_LOST, Some("QuorumLost"), Some("QuorumRestored").filter(|_| is_awake)),
         (conditions::ROLLOUT_STUCK, Some("RolloutStuck"), None),
@@ -240,7 +241,7 @@ fn turn(
 fn writes_refused(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option<Note> {
     let refused = |status| {
         let condition = found(status, conditions::AVAILABLE)?;
-        (condition.reason == "WritesRefused").then_some(&condition.message)
+        (condition.reason == Reason::WritesRefused.as_str()).then_some(&condition.message)
     };
     match (refused(before), refused(now)) {
         (None, Some(why)) => Some(Note::warning("WritesRefused", why.clone())),
@@ -469,7 +470,7 @@ mod tests {
         let before = RaftClusterStatus::default();
         let stalled = |message: &str| {
             let mut status = before.clone();
-            let verdict = conditions::Verdict::yes("Refused", message);
+            let verdict = conditions::Verdict::yes(Reason::Refused, message);
             let now = Time(Timestamp::from_second(9).unwrap());
             conditions::upsert(&mut status.conditions, conditions::STALLED, verdict, None, &now);
             status

@@ -10,7 +10,7 @@ use kube::core::{Selector, SelectorExt as _};
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::cluster::build::{budget_name, without_other_clusters};
 use outrigger_resources::cluster::validate::Wanted;
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use tokio::time::Instant;
 
 /// Budgets rarely change, so they are not listed in every reconcile.
@@ -77,7 +77,7 @@ fn blocked(budgets: &[PodDisruptionBudget], pods: &[&Pod], generated: &str) -> O
     let message = format!(
         "the PodDisruptionBudgets {names} select the same pods, so evictions and node drains fail: {remedy}"
     );
-    Some(Verdict::yes("MultipleBudgets", message))
+    Some(Verdict::yes(Reason::MultipleBudgets, message))
 }
 
 /// An absent selector matches no pod, and an empty one matches all.

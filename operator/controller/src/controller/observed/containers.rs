@@ -9,7 +9,7 @@ use outrigger_resources::cluster::build::SIDECAR;
 use outrigger_resources::cluster::in_place::{Restart, patched_at, was_replaced};
 use outrigger_resources::cluster::status::Context;
 use outrigger_resources::crd::RaftClusterStatus;
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::crd::quantity::bytes;
 use outrigger_settings::flags::{self, Setting};
 use outrigger_settings::memory::{ClientLimits, data_bytes, needed_bytes, needed_for_keyspace};
@@ -67,16 +67,16 @@ pub(crate) fn tell(
     let failing = (!troubles.is_empty()).then(|| {
         let message = troubles.join("; ");
         if out_of_memory {
-            Verdict::yes("OutOfMemory", message)
+            Verdict::yes(Reason::OutOfMemory, message)
         } else {
-            Verdict::yes("ContainerFailed", message)
+            Verdict::yes(Reason::ContainerFailed, message)
         }
     });
     note(status, conditions::CONTAINERS_FAILING, failing, context);
     let undersized = (!small.is_empty()).then(|| {
         let fix = "it may be OOM-killed under load, or refuse writes as the data grows: raise spec.sidecar.resources.limits.memory, without which a LimitRange of the \
                    namespace may give less";
-        Verdict::yes("MemoryLimit", format!("{}; {fix}", small.join("; ")))
+        Verdict::yes(Reason::MemoryLimit, format!("{}; {fix}", small.join("; ")))
     });
     note(status, conditions::UNDERSIZED, undersized, context);
 }

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 
 use super::observe::{Objects, Observed};
 use super::pod_status::{is_starting, unready_app};
@@ -68,7 +68,7 @@ pub(crate) fn unready_apps(objects: &Objects) -> Option<Verdict> {
     let message = format!(
         "the sidecar is ready and the container beside it is not: {unready}; see its logs and its readiness probe"
     );
-    Some(Verdict::yes("ContainersNotReady", message))
+    Some(Verdict::yes(Reason::ContainersNotReady, message))
 }
 
 /// Members are in sync seconds before the client Service has them and the application runs.
@@ -79,7 +79,7 @@ pub(crate) fn starting_pods(objects: &Objects) -> Option<Verdict> {
     let message = format!(
         "all members are in sync; waiting for containers to start, or for the sidecar's readiness probe, in {pods}"
     );
-    Some(Verdict::yes("PodsStarting", message))
+    Some(Verdict::yes(Reason::PodsStarting, message))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Node, PodSpec};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::cluster::placement::{Majority, Topology, ZONE_LABEL};
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use tokio::time::Instant;
 
 use super::observe::Observed;
@@ -84,14 +84,14 @@ impl Placement {
         let Majority { topology, domain, .. } = self.avoidable.as_ref()?;
         Some(match topology {
             Topology::Node => Verdict::yes(
-                "VotersNotSpread",
+                Reason::VotersNotSpread,
                 format!(
                     "node {domain} runs a majority of the voters, so the quorum is lost with it; other nodes are available: cordon it and \
                      delete one of its pods at a time, and the sidecar's PVC too if that volume is local"
                 ),
             ),
             Topology::Zone => Verdict::yes(
-                "VotersInOneZone",
+                Reason::VotersInOneZone,
                 format!(
                     "zone {domain} runs a majority of the voters, so the quorum is lost with it; other zones have nodes: cordon its nodes \
                      and delete one of its pods at a time, and the sidecar's PVC too if that volume is tied to the zone"

@@ -362,7 +362,7 @@ async fn end(tools: &Tools, live: RaftBackup, report: Report) -> Result<(), Pass
     let generation = live.metadata.generation;
     let said = status.message.clone().unwrap_or_default();
     for (kind, holds) in [("Complete", is_complete), ("Failed", !is_complete)] {
-        let reason = if is_complete { "BackupComplete" } else { "BackupFailed" };
+        let reason = if is_complete { Reason::BackupComplete } else { Reason::BackupFailed };
         let verdict = Verdict { holds, reason, message: said.clone() };
         conditions::upsert(&mut status.conditions, kind, verdict, generation, &now);
     }

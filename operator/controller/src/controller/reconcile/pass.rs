@@ -33,7 +33,7 @@ use outrigger_resources::cluster::register::{self, RegisterError};
 use outrigger_resources::cluster::status::{Context, Findings, Severity};
 use outrigger_resources::cluster::validate::{self, Invalid, Wanted};
 use outrigger_resources::crd::backup::BackupSummary;
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::{Phase, RaftCluster, RaftClusterStatus};
 use outrigger_resources::members::{Stuck, Topology};
 
@@ -292,7 +292,7 @@ async fn invalid_status(
     }
     .await;
     let (mut status, mut findings) = (request.previous.clone(), Findings::default());
-    findings.raise(Severity::Stopped, Some(Verdict::yes("RegisterInvalid", wrong.to_string())));
+    findings.raise(Severity::Stopped, Some(Verdict::yes(Reason::RegisterInvalid, wrong.to_string())));
     findings.write(&mut status, request.context());
     report::write(request, status, None, memory).await?;
     // An error here must not keep the status from being written.

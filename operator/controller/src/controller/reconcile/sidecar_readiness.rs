@@ -14,7 +14,7 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::cluster::build::{HTTP_PORT, SIDECAR_READY_LABEL};
 use outrigger_resources::cluster::validate::Wanted;
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use serde_json::json;
 
 use crate::controller::objects::apply::MANAGER;
@@ -75,14 +75,14 @@ pub(crate) async fn label_pods(
             "no sidecar responds to the operator on port {HTTP_PORT}, so the pods keep their label {SIDECAR_READY_LABEL}: \
              allow this traffic from the operator's namespace"
         );
-        Verdict::yes("ProbesFailing", message)
+        Verdict::yes(Reason::ProbesFailing, message)
     });
     for (pod, is_ready) in pods.iter_mut().zip(results(&probes, may_be_blocked)) {
         let Some(is_ready) = is_ready else { continue };
         if let Err(error) = label(&api, pod, is_ready).await {
             let message =
                 format!("cannot set the label {SIDECAR_READY_LABEL} on pod {}: {error}", pod.name_any());
-            problem = Some(Verdict::yes("LabelRefused", message));
+            problem = Some(Verdict::yes(Reason::LabelRefused, message));
         }
     }
     problem

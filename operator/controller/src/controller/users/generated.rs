@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::user::RaftUser;
 use outrigger_resources::users::certificates::CommonNames;
 use outrigger_resources::users::passwords::{Password, Passwords};
@@ -84,7 +84,7 @@ pub(super) async fn certificate(sync: &UserSync<'_>) -> Result<(), NotReady> {
                 "certificates for the name {local} stay valid until they expire, because the pods use it as \
                  spec.auth.localUser: change that field to revoke them"
             );
-            Err(NotReady::Invalid(Verdict::no("CertificateNotRevoked", message)))
+            Err(NotReady::Invalid(Verdict::no(Reason::CertificateNotRevoked, message)))
         }
         Some(_) | None => Ok(()),
     }
@@ -135,7 +135,7 @@ impl<'a> UserSecret<'a> {
                 "Secret {name} does not belong to this RaftUser and is left unchanged: to use its password, name it in \
                  spec.passwordSecret; otherwise give this RaftUser another name"
             );
-            return Err(NotReady::Secret(Verdict::no("SecretExists", message)));
+            return Err(NotReady::Secret(Verdict::no(Reason::SecretExists, message)));
         }
         // The Secret would lose its `ca.crt`.
         if self.request.cluster.spec.tls.is_some() && self.request.issuer.is_none() {
@@ -150,7 +150,7 @@ impl<'a> UserSecret<'a> {
         };
         match written.doing(|| format!("writing Secret {name}")) {
             Ok(written) => self.live = Some(written),
-            Err(error) => return Err(NotReady::Secret(Verdict::no("Refused", error.refusal()?))),
+            Err(error) => return Err(NotReady::Secret(Verdict::no(Reason::Refused, error.refusal()?))),
         }
         tracing::info!(namespace = self.request.wanted.namespace, secret = name, "wrote a user's Secret");
         Ok(())
@@ -159,5 +159,5 @@ impl<'a> UserSecret<'a> {
 
 fn waiting_for_ca() -> NotReady {
     let message = "the cluster's client CA cannot be stored: see the conditions of the RaftCluster";
-    NotReady::Secret(Verdict::no("WaitingForCA", message))
+    NotReady::Secret(Verdict::no(Reason::WaitingForCA, message))
 }

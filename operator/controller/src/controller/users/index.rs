@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use kube::runtime::reflector::{self, Store};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, ResourceExt as _};
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::user::RaftUser;
 use outrigger_text::error_chain;
 use tokio::sync::Notify;
@@ -160,7 +160,7 @@ pub(super) async fn report_missing(
         "there is no RaftCluster {name} in namespace {namespace}: create it, or recreate this RaftUser with another spec.cluster"
     );
     for user in users {
-        status::write(client, user, Verdict::no("ClusterNotFound", message.clone())).await?;
+        status::write(client, user, Verdict::no(Reason::ClusterNotFound, message.clone())).await?;
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ use outrigger_resources::cluster::security::{
     AuthGoal, AuthState, Pending, PodAuth, is_auth_enabled, unchecked_recovery,
 };
 use outrigger_resources::cluster::validate::Wanted;
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict, WaitReason};
 use outrigger_resources::crd::{RaftCluster, RaftClusterStatus};
 use outrigger_resources::users::local::LocalAccess;
 use outrigger_resources::users::passwords::Password;
@@ -90,12 +90,13 @@ impl AuthRequest<'_> {
     fn writable(&self) -> Result<AuthApi<'_>, Verdict> {
         let name = &self.wanted.name;
         match self.api() {
-            _ if !self.writes => {
-                Err(Verdict::no("Paused", format!("RaftCluster {name} is paused or has an invalid spec")))
-            }
+            _ if !self.writes => Err(Verdict::no(
+                Reason::Wait(WaitReason::Paused),
+                format!("RaftCluster {name} is paused or has an invalid spec"),
+            )),
             Some(api) => Ok(api),
             None if self.leader.is_none() => {
-                Err(Verdict::no("WaitingForLeader", format!("RaftCluster {name} has no leader")))
+                Err(Verdict::no(Reason::WaitingForLeader, format!("RaftCluster {name} has no leader")))
             }
             None => {
                 let message = format!(
@@ -103,7 +104,7 @@ impl AuthRequest<'_> {
                      image on all members; the level rises 10 minutes after the last one is updated",
                     self.feature_level
                 );
-                Err(Verdict::no("FeatureLevelTooLow", message))
+                Err(Verdict::no(Reason::FeatureLevelTooLow, message))
             }
         }
     }
@@ -208,7 +209,7 @@ async fn set_enabled(api: AuthApi<'_>, enable: bool) -> Result<(), AdminError> {
 }
 
 fn failed(error: &dyn std::error::Error) -> Verdict {
-    Verdict::no("SyncFailed", error_chain(error))
+    Verdict::no(Reason::SyncFailed, error_chain(error))
 }
 
 fn state(enabled: Option<bool>, pending: Option<Verdict>) -> AuthState {

@@ -10,7 +10,7 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::admin_client::auth::AuthStatus;
 use outrigger_resources::cluster::security::{AuthGoal, PodAuth};
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::user::RaftUser;
 use outrigger_resources::users::local::{self, LocalAccess, MARKER_ROLE};
 use outrigger_resources::users::plan::Change;
@@ -84,7 +84,8 @@ impl Round {
         let round = memory.insert(round);
         // A task that is cut off runs again from its start, and keeps what it has changed.
         let is_done = timeout(TIME_SLICE, round.work(request)).await.is_ok();
-        let unfinished = (!is_done).then(|| Verdict::no("SyncingUsers", "users and roles are being created"));
+        let unfinished =
+            (!is_done).then(|| Verdict::no(Reason::SyncingUsers, "users and roles are being created"));
         round.inputs.obstacle.clone().or_else(|| round.failure.clone()).or(unfinished)
     }
 
@@ -161,7 +162,7 @@ impl Round {
                 Ok(Outcome::InvalidLocalUser) => {
                     self.repeat_within(RESYNC);
                     let message = "the RaftUser of spec.auth.localUser is invalid: see its status";
-                    self.failure.get_or_insert(Verdict::no("InvalidUser", message));
+                    self.failure.get_or_insert(Verdict::no(Reason::InvalidUser, message));
                 }
                 Err(error) => self.fail(request, &error),
             }

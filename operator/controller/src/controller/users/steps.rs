@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::admin_client::auth::AuthApi;
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::user::RaftUser;
 use outrigger_resources::users::passwords::Password;
 use outrigger_resources::users::permissions::Grants;
@@ -137,19 +137,19 @@ pub(super) fn describe(conflict: Conflict, name: &str) -> Verdict {
                 "the etcd user {name} was not created by the operator and is left unchanged: delete it with etcdctl, choose \
                  another name, or take it over with spec.passwordSecret and spec.adoptExisting"
             );
-            Verdict::no("UserExists", message)
+            Verdict::no(Reason::UserExists, message)
         }
         Conflict::OtherOwner => {
             let message = format!(
                 "the etcd user {name} belongs to another RaftUser or to spec.auth.localUser, and is left unchanged: choose \
                  another name, or delete the other RaftUser"
             );
-            Verdict::no("UsernameConflict", message)
+            Verdict::no(Reason::UsernameConflict, message)
         }
         Conflict::RootWithoutPassword => {
             let message = "root was created without a password, and recreating it now would open the cluster: choose \
                            another spec.username, or hibernate the cluster once while spec.auth is enabled";
-            Verdict::no("RootHasNoPassword", message)
+            Verdict::no(Reason::RootHasNoPassword, message)
         }
     }
 }

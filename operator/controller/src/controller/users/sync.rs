@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
 use outrigger_resources::crd::ClientCertificates;
-use outrigger_resources::crd::conditions::Verdict;
+use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::user::{Authentication, RaftUser};
 use outrigger_resources::users::local::LocalAccess;
 use outrigger_resources::users::permissions::{Grants, grants};
@@ -46,12 +46,12 @@ pub(super) async fn run(
     };
     let (verdict, outcome) = match reconcile_user(request, user, existing, is_enabled).await {
         Ok(()) if is_enabled => {
-            (Verdict::yes("Synced", "the user and its Secret match the spec"), Ok(Outcome::Done))
+            (Verdict::yes(Reason::Synced, "the user and its Secret match the spec"), Ok(Outcome::Done))
         }
         Ok(()) => {
             let message = "the user and its Secret match the spec; permissions are not enforced until the cluster's \
                            spec.auth takes effect";
-            (Verdict::yes("Synced", message), Ok(Outcome::Done))
+            (Verdict::yes(Reason::Synced, message), Ok(Outcome::Done))
         }
         Err(NotReady::Invalid(verdict))
             if request.local_user().name == Some(user.name_any().as_str())
@@ -74,7 +74,7 @@ pub(super) async fn run(
 fn validate(request: &AuthRequest<'_>, user: &RaftUser) -> Result<Grants, Verdict> {
     if user.name_any() == ROOT && user.spec.password_secret.is_none() {
         let message = "the user root needs spec.passwordSecret: set it, or give this RaftUser another name and spec.administrator";
-        return Err(Verdict::no("InvalidUser", message));
+        return Err(Verdict::no(Reason::InvalidUser, message));
     }
     let tls = request.cluster.spec.tls.as_ref();
     let accepts_certificates = tls.is_some_and(|tls| tls.client_certificates != ClientCertificates::None);
@@ -84,9 +84,9 @@ fn validate(request: &AuthRequest<'_>, user: &RaftUser) -> Result<Grants, Verdic
              Required, or use authentication: Password",
             user.spec.cluster
         );
-        return Err(Verdict::no("CertificatesNotAccepted", message));
+        return Err(Verdict::no(Reason::CertificatesNotAccepted, message));
     }
-    grants(&user.spec.permissions).map_err(|error| Verdict::no("InvalidUser", error.to_string()))
+    grants(&user.spec.permissions).map_err(|error| Verdict::no(Reason::InvalidUser, error.to_string()))
 }
 
 async fn check_local_user(request: &AuthRequest<'_>, has_raft_user: bool) -> Result<Outcome, PassError> {

@@ -151,7 +151,7 @@ fn secured() -> Value {
 async fn auth_follows_the_spec_and_needs_no_raft_user_crd() {
     let mut world = World::new(secured(), AuthGoal::Enable).await;
     world.feature_level = 1;
-    assert_eq!(world.reconcile().await.pending.unwrap().reason, "FeatureLevelTooLow");
+    assert_eq!(world.reconcile().await.pending.unwrap().reason.as_str(), "FeatureLevelTooLow");
     world.feature_level = 2;
     assert_eq!(world.reconcile().await, AuthState { enabled: Some(true), pending: None });
     assert_eq!(world.usernames(), ["app", "root"]);
@@ -173,7 +173,7 @@ async fn auth_follows_the_spec_and_needs_no_raft_user_crd() {
 async fn auth_stays_off_while_the_raft_users_cannot_be_read() {
     let mut world = World::new(secured(), AuthGoal::Enable).await;
     world.api.refuse(USERS, 500);
-    assert_eq!(world.reconcile().await.pending.unwrap().reason, "SyncFailed");
+    assert_eq!(world.reconcile().await.pending.unwrap().reason.as_str(), "SyncFailed");
     assert_eq!(*world.auth.store(), Store::default());
 }
 
@@ -267,7 +267,7 @@ async fn auth_waits_while_the_local_users_raft_user_is_invalid() {
     world.user = "app";
     world.apply(json!({"permissions": [{"access": "ReadWrite", "prefix": ""}]}));
     let state = world.reconcile().await;
-    assert_eq!((state.enabled, state.pending.unwrap().reason), (Some(false), "InvalidUser"));
+    assert_eq!((state.enabled, state.pending.unwrap().reason.as_str()), (Some(false), "InvalidUser"));
     world.apply(json!({"permissions": [{"access": "ReadWrite", "prefix": "/app/"}]}));
     assert_eq!(world.reconcile().await, AuthState { enabled: Some(true), pending: None });
 }

@@ -1,7 +1,7 @@
 //! The condition `LeaderServiceReady`.
 
 use super::reports::Leader;
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 use crate::crd::leader_service::LeaderServiceStatus;
 
 /// What the condition is derived from.
@@ -28,32 +28,35 @@ pub fn verdict(routing: Routing<'_>) -> Option<Verdict> {
     };
     Some(match (leader, label_error) {
         (Leader::Pending, _) => return None,
-        (Leader::Unconfirmed, _) => {
-            Verdict::no("LeaderUnconfirmed", format!("no voter is reachable and has a quorum; {unchanged}"))
-        }
+        (Leader::Unconfirmed, _) => Verdict::no(
+            Reason::LeaderUnconfirmed,
+            format!("no voter is reachable and has a quorum; {unchanged}"),
+        ),
         (Leader::Unsupported, _) => Verdict::no(
-            "LeaderServiceUnsupported",
+            Reason::LeaderServiceUnsupported,
             format!(
                 "the sidecars are too old for spec.leaderService: update or remove spec.sidecar.image; {unchanged}"
             ),
         ),
         (Leader::Pod(_) | Leader::Nobody | Leader::Unknown, Some(error)) => {
-            Verdict::no("LabelFailed", format!("{error}; {unchanged}"))
+            Verdict::no(Reason::LabelFailed, format!("{error}; {unchanged}"))
         }
-        (Leader::Nobody, None) => {
-            Verdict::no("NoLeaderKey", format!("Service {name} has no endpoint: {source} does not exist"))
-        }
+        (Leader::Nobody, None) => Verdict::no(
+            Reason::NoLeaderKey,
+            format!("Service {name} has no endpoint: {source} does not exist"),
+        ),
         (Leader::Unknown, None) => Verdict::no(
-            "LeaderNotAPod",
+            Reason::LeaderNotAPod,
             format!(
                 "Service {name} has no endpoint: the value of {source} must begin with the name of a pod of this cluster"
             ),
         ),
-        (Leader::Pod(pod), None) if service.pod.as_ref() == Some(pod) && is_ready => {
-            Verdict::yes("LeaderSelected", format!("Service {name} follows {source} and routes to {pod}"))
-        }
+        (Leader::Pod(pod), None) if service.pod.as_ref() == Some(pod) && is_ready => Verdict::yes(
+            Reason::LeaderSelected,
+            format!("Service {name} follows {source} and routes to {pod}"),
+        ),
         (Leader::Pod(pod), None) => Verdict::no(
-            "LeaderNotReady",
+            Reason::LeaderNotReady,
             format!("Service {name} follows {source} and waits for pod {pod} to be ready"),
         ),
     })
@@ -80,7 +83,7 @@ mod tests {
         ] {
             let verdict =
                 verdict(Routing { service: &service, is_ready, leader: &leader, label_error }).unwrap();
-            assert_eq!((verdict.reason, verdict.holds), (reason, reason == "LeaderSelected"));
+            assert_eq!((verdict.reason.as_str(), verdict.holds), (reason, reason == "LeaderSelected"));
         }
     }
 }

@@ -19,6 +19,7 @@ use self::workload::PodPort;
 pub use self::workload::Workload;
 use super::build::{Exposure, PortFlags, Settings};
 use super::validate::Wanted;
+use crate::crd::conditions::Reason;
 use crate::crd::{AccessScope, RaftCluster};
 
 /// What to do about authentication in this reconcile.
@@ -45,7 +46,7 @@ pub struct AuthState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pending {
     /// The condition's reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// The condition's message.
     pub message: String,
 }

@@ -135,7 +135,7 @@ impl World {
 
     fn open_access(&self) -> (bool, &'static str) {
         let verdict = self.posture().open_access(&self.settings, false);
-        (verdict.holds, verdict.reason)
+        (verdict.holds, verdict.reason.as_str())
     }
 
     /// The sources of the generated policy's rules for a TCP port. A rule without `from` gives `"everyone"`.
@@ -411,16 +411,16 @@ fn the_tls_condition_names_the_most_serious_problem() {
     assert!(world.posture().tls_ready(None, &facts).holds);
     world.edit(json!({"tls": {"secretName": "own"}}));
     assert!(world.posture().serves_other_certificate());
-    assert_eq!(world.posture().tls_ready(None, &facts).reason, "WaitingForPods");
+    assert_eq!(world.posture().tls_ready(None, &facts).reason.as_str(), "WaitingForPods");
     world.restart(3);
     let (posture, expiring) = (world.posture(), Problem::Expiring(String::new()));
-    assert_eq!(posture.tls_ready(Some(&expiring), &facts).reason, "CertificateExpiring");
+    assert_eq!(posture.tls_ready(Some(&expiring), &facts).reason.as_str(), "CertificateExpiring");
     if let Answer::Report(report) = &mut facts.pods.get_mut(&Ordinal(1)).unwrap().answer {
         report.tls_problem = "no key".to_owned();
     }
     assert_eq!(posture.tls_ready(Some(&expiring), &facts).message, "orders-1: no key");
     assert_eq!(
-        posture.tls_ready(Some(&Problem::Missing(String::new())), &facts).reason,
+        posture.tls_ready(Some(&Problem::Missing(String::new())), &facts).reason.as_str(),
         "CertificateMissing"
     );
 }
@@ -433,15 +433,19 @@ fn the_auth_condition_is_true_only_if_a_leader_said_so() {
         (json!({}), None, true, Some((true, "AuthEnabled"))),
         (secured(), None, false, Some((false, "WaitingForLeader"))),
         (secured(), None, true, Some((true, "AuthEnabled"))),
-        (secured(), Some(false), true, Some((false, "FeatureLevel"))),
-        (disabled.clone(), Some(true), true, Some((true, "FeatureLevel"))),
+        (secured(), Some(false), true, Some((false, "FeatureLevelTooLow"))),
+        (disabled.clone(), Some(true), true, Some((true, "FeatureLevelTooLow"))),
         (disabled, Some(false), true, Some((false, "AuthDisabled"))),
     ] {
         let world = World::running(spec.clone());
-        let pending = enabled.map(|_| Pending { reason: "FeatureLevel", message: String::new() });
+        let pending = enabled.map(|_| Pending { reason: Reason::FeatureLevelTooLow, message: String::new() });
         let verdict =
             world.posture().auth_enabled(&world.wanted(), &AuthState { enabled, pending }, was_enabled);
-        assert_eq!(verdict.map(|verdict| (verdict.holds, verdict.reason)), expected, "{spec} {enabled:?}");
+        assert_eq!(
+            verdict.map(|verdict| (verdict.holds, verdict.reason.as_str())),
+            expected,
+            "{spec} {enabled:?}"
+        );
     }
 }
 

@@ -7,7 +7,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::recovery::Stage;
 use crate::cluster::validate::Wanted;
 use crate::crd::RaftClusterStatus;
-use crate::crd::conditions::{AUTH_ENABLED, Verdict};
+use crate::crd::conditions::{AUTH_ENABLED, Reason, Verdict};
 use crate::crd::recovery::RecoveryStatus;
 
 /// Whether authentication was enabled when a leader last reported it.
@@ -20,7 +20,7 @@ pub fn is_auth_enabled(status: &RaftClusterStatus) -> bool {
 #[must_use]
 pub fn while_recovering() -> Verdict {
     Verdict::yes(
-        "EnabledBeforeRecovery",
+        Reason::EnabledBeforeRecovery,
         "authentication was enabled before the recovery, and is checked once there is a leader",
     )
 }
@@ -28,7 +28,7 @@ pub fn while_recovering() -> Verdict {
 /// The recovery that may have replaced the data since a leader last reported on authentication.
 #[must_use]
 pub fn unchecked_recovery(status: &RaftClusterStatus) -> Option<&RecoveryStatus> {
-    let reason = while_recovering().reason;
+    let reason = while_recovering().reason.as_str();
     let is_unchecked =
         status.conditions.iter().any(|found| found.type_ == AUTH_ENABLED && found.reason == reason);
     status.recovery.as_ref().filter(|recovery| is_unchecked || Stage::from(recovery.stage).is_active())
@@ -40,32 +40,32 @@ impl Posture {
     pub fn plaintext_credentials(&self) -> Option<Verdict> {
         let message = "clients may send passwords and tokens unencrypted: set spec.tls with mode Required once all clients support TLS";
         (!self.enforces(|flags| flags.requires_tls() || flags.binds_loopback()))
-            .then(|| Verdict::yes("TLSNotRequired", message))
+            .then(|| Verdict::yes(Reason::TLSNotRequired, message))
     }
 
     /// The condition `OpenAccess`: whether any pod can connect and needs no credentials.
     #[must_use]
     pub fn open_access(&self, settings: &Settings, is_auth_enabled: bool) -> Verdict {
         if is_auth_enabled {
-            Verdict::no("AuthEnabled", "clients outside the pod must authenticate")
+            Verdict::no(Reason::AuthEnabled, "clients outside the pod must authenticate")
         } else if self.enforces(PortFlags::requires_auth) {
-            Verdict::no("AuthRequired", "clients are rejected until authentication is enabled")
+            Verdict::no(Reason::AuthRequired, "clients are rejected until authentication is enabled")
         } else if self.enforces(PortFlags::requires_certificates) {
-            Verdict::no("ClientCertificatesRequired", "clients outside the pod need a certificate")
+            Verdict::no(Reason::ClientCertificatesRequired, "clients outside the pod need a certificate")
         } else if self.enforces(PortFlags::binds_loopback) {
-            Verdict::no("PodOnly", "the client port listens on loopback only")
+            Verdict::no(Reason::PodOnly, "the client port listens on loopback only")
         } else if self.is_restricted {
             let message = "NetworkPolicies restrict the client port, if the network plugin enforces them; \
                            admitted clients need no credentials";
-            Verdict::no("NetworkPolicy", message)
+            Verdict::no(Reason::NetworkPolicy, message)
         } else if settings.network_policies {
             let message = "any pod in the Kubernetes cluster can read and write every key: set spec.access or \
                            spec.auth, and check that no other NetworkPolicy admits everyone to port 2379";
-            Verdict::yes("NoAuthentication", message)
+            Verdict::yes(Reason::NoAuthentication, message)
         } else {
             let message = "any pod in the Kubernetes cluster can read and write every key, and the operator creates \
                            no NetworkPolicies: set spec.auth, or spec.access.scope: Pod, or add your own policy";
-            Verdict::yes("NetworkPoliciesDisabled", message)
+            Verdict::yes(Reason::NetworkPoliciesDisabled, message)
         }
     }
 
@@ -79,16 +79,16 @@ impl Posture {
             && self.live.iter().all(|port| port.flags.tls().eq(self.wanted.flags.tls()));
         let kept = |message: &str| format!("{message}; running pods keep their template until it is fixed");
         match (problem, reported) {
-            (Some(Problem::Missing(message)), _) => Verdict::no("CertificateMissing", kept(message)),
-            (Some(Problem::Unusable(message)), _) => Verdict::no("CertificateUnusable", kept(message)),
-            (_, Some(message)) => Verdict::no("CertificateNotLoaded", message),
-            (Some(Problem::Expiring(message)), None) => Verdict::no("CertificateExpiring", message),
-            (Some(Problem::WrongNames(message)), None) => Verdict::no("WrongNames", message),
+            (Some(Problem::Missing(message)), _) => Verdict::no(Reason::CertificateMissing, kept(message)),
+            (Some(Problem::Unusable(message)), _) => Verdict::no(Reason::CertificateUnusable, kept(message)),
+            (_, Some(message)) => Verdict::no(Reason::CertificateNotLoaded, message),
+            (Some(Problem::Expiring(message)), None) => Verdict::no(Reason::CertificateExpiring, message),
+            (Some(Problem::WrongNames(message)), None) => Verdict::no(Reason::WrongNames, message),
             (None, None) if is_rolled_out => {
-                Verdict::yes("CertificateValid", "all pods have the settings of spec.tls")
+                Verdict::yes(Reason::CertificateValid, "all pods have the settings of spec.tls")
             }
             (None, None) => {
-                Verdict::no("WaitingForPods", "some pods do not have the settings of spec.tls yet")
+                Verdict::no(Reason::WaitingForPods, "some pods do not have the settings of spec.tls yet")
             }
         }
     }
@@ -100,17 +100,18 @@ impl Posture {
         let Some(auth) = &wanted.auth else {
             let message =
                 "authentication is enabled without spec.auth, by a client or by a restored snapshot";
-            return is_enabled.then(|| Verdict::yes("AuthEnabled", message));
+            return is_enabled.then(|| Verdict::yes(Reason::AuthEnabled, message));
         };
         let verdict = match (auth.enabled, &state.pending) {
-            (true, _) if is_enabled => Verdict::yes("AuthEnabled", "authentication is enabled"),
-            (false, _) if !is_enabled => Verdict::no("AuthDisabled", "spec.auth.enabled is false"),
-            _ if self.auth_goal(wanted) == AuthGoal::Leave => {
-                Verdict::no("WaitingForPods", "spec.auth takes effect when all pods run with its settings")
-            }
+            (true, _) if is_enabled => Verdict::yes(Reason::AuthEnabled, "authentication is enabled"),
+            (false, _) if !is_enabled => Verdict::no(Reason::AuthDisabled, "spec.auth.enabled is false"),
+            _ if self.auth_goal(wanted) == AuthGoal::Leave => Verdict::no(
+                Reason::WaitingForPods,
+                "spec.auth takes effect when all pods run with its settings",
+            ),
             (_, Some(pending)) => Verdict::no(pending.reason, &pending.message),
             (_, None) => {
-                Verdict::no("WaitingForLeader", "spec.auth takes effect when the cluster has a leader")
+                Verdict::no(Reason::WaitingForLeader, "spec.auth takes effect when the cluster has a leader")
             }
         };
         Some(Verdict { holds: is_enabled, ..verdict })

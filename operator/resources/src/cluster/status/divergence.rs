@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::facts::{Facts, Side};
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 
 /// How many pods a message names.
 const MAX_NAMES: usize = 9;
@@ -25,7 +25,7 @@ fn changed_result(facts: &Facts) -> Option<Verdict> {
     let (found, name) = (&newest.application.as_ref()?.changed_result, &facts.name);
     (!found.is_empty()).then(|| {
         Verdict::yes(
-            "ResultChanged",
+            Reason::ResultChanged,
             format!(
                 "{found}; deploy the build that gave the acknowledged result, check the application's data, and run \
                  `kubectl outrigger app clear-divergence {name}`"
@@ -54,14 +54,14 @@ fn between_replicas(facts: &Facts) -> Option<Verdict> {
         format!("the state machines of {} differ, first in {subject} command {}", names(&all), first.command);
     Some(if outvoted.is_empty() {
         Verdict::yes(
-            "NoMajorityAgrees",
+            Reason::NoMajorityAgrees,
             format!(
                 "{found}; no majority agrees, so the next saved state prevails: make the application deterministic, then restart it in every pod"
             ),
         )
     } else {
         Verdict::yes(
-            "MinorityDiverged",
+            Reason::MinorityDiverged,
             format!(
                 "{found}; a majority disagrees with {}: make the application deterministic, then restart it there",
                 names(&outvoted)
@@ -107,7 +107,7 @@ mod tests {
         report(&mut facts, 0, 7, Side::Majority, &[2]);
         report(&mut facts, 1, 9, Side::Undecided, &[2]);
         let found = verdict(&facts).unwrap();
-        assert_eq!(found.reason, "MinorityDiverged");
+        assert_eq!(found.reason, Reason::MinorityDiverged);
         let expected = "the state machines of orders-0, orders-1, orders-2 differ, first in the result of command 7; a majority disagrees with orders-2:";
         assert!(found.message.starts_with(expected), "{}", found.message);
     }
@@ -121,7 +121,7 @@ mod tests {
         }
         assert_eq!(status(&facts, &RaftClusterStatus::default()).phase, Some(Phase::Degraded));
         let Verdict { reason, message, .. } = verdict(&facts).unwrap();
-        assert_eq!(reason, "ResultChanged");
+        assert_eq!(reason, Reason::ResultChanged);
         assert!(message.contains("command 7") && message.contains("clear-divergence orders"), "{message}");
         facts.pods.values_mut().take(2).for_each(|pod| pod.outdated = true);
         assert!(matches!(plan(&facts), Decision::Act(Step::RestartPod { .. })));

@@ -3,7 +3,7 @@
 use outrigger_proto::integrity::{AWAITED_VALUE_REMEDY, DAMAGE_REMEDY, LOST_KEYS_REMEDY};
 
 use crate::cluster::facts::{Facts, Integrity};
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 
 /// The most urgent finding gives the reason, and the message has all of them.
 pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
@@ -21,19 +21,22 @@ pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
     let findings = [
         pods(|found| found.awaited_value.is_some()).map(|pods| {
             Verdict::yes(
-                "ValueAwaited",
+                Reason::ValueAwaited,
                 format!("{pods} cannot apply writes without a damaged value: {AWAITED_VALUE_REMEDY}"),
             )
         }),
         lost_keys.map(|keys| {
-            Verdict::yes("KeysLost", format!("keys whose value no member has: {keys}; {LOST_KEYS_REMEDY}"))
+            Verdict::yes(
+                Reason::KeysLost,
+                format!("keys whose value no member has: {keys}; {LOST_KEYS_REMEDY}"),
+            )
         }),
         pods(|found| found.failing_for.is_some()).map(|pods| {
-            Verdict::yes("VolumeFailing", format!("the volume of {pods} keeps failing: {replacement}"))
+            Verdict::yes(Reason::VolumeFailing, format!("the volume of {pods} keeps failing: {replacement}"))
         }),
         pods(|found| found.damaged_files > 0).map(|pods| {
             Verdict::yes(
-                "FilesDamaged",
+                Reason::FilesDamaged,
                 format!("damaged files of {pods} are not repaired yet: {DAMAGE_REMEDY}"),
             )
         }),

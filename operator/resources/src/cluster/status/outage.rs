@@ -2,7 +2,7 @@
 
 use crate::cluster::facts::{Application, Facts};
 use crate::cluster::rollout::Down;
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 
 /// Why the application works in no pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,15 +38,15 @@ impl Outage {
     pub(super) fn verdict(self) -> Verdict {
         match self {
             Self::Starting | Self::NotReady => Verdict::yes(
-                "NoReadyPod",
+                Reason::NoReadyPod,
                 "the application is not ready in any pod; check its logs and its readiness probe",
             ),
             Self::Crashing => Verdict::yes(
-                "ApplicationCrashing",
+                Reason::ApplicationCrashing,
                 "the application crashes in every pod; check its logs with `kubectl logs --previous`",
             ),
             Self::StateMachines => Verdict::yes(
-                "StateMachinesFailing",
+                Reason::StateMachinesFailing,
                 "no state machine applies commands; see the condition StateMachineNotReady",
             ),
         }

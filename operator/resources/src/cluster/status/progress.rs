@@ -9,7 +9,7 @@ use super::{Context, count, has_elapsed, text};
 use crate::cluster::facts::Facts;
 use crate::cluster::plan::{Decision, Wait};
 use crate::cluster::readiness::failing_updated_pods;
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict};
 use crate::crd::{OperationStatus, OperationType, RolloutStatus};
 
 /// An update without progress for this long is stuck. A Deployment's `progressDeadlineSeconds` has the same default.
@@ -63,6 +63,6 @@ pub(super) fn stuck(
             Decision::Act(_) | Decision::Wait(_) => text(decision),
         };
         let minutes = PROGRESS_DEADLINE.as_secs() / 60;
-        Verdict::yes("ProgressDeadlineExceeded", format!("no progress for {minutes} minutes: {cause}"))
+        Verdict::yes(Reason::ProgressDeadlineExceeded, format!("no progress for {minutes} minutes: {cause}"))
     })
 }

@@ -10,7 +10,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Wait};
 use crate::crd::Phase;
-use crate::crd::conditions::Verdict;
+use crate::crd::conditions::{Reason, Verdict, WaitReason};
 
 /// How long the pods have to start after hibernation before the quorum counts as lost.
 const WAKE_UP_WITHIN: Duration = Duration::from_secs(300);
@@ -55,11 +55,13 @@ impl Quorum {
             )
         );
         match self {
-            Self::Hibernated => Some(Verdict::no("Hibernated", Wait::Hibernated.to_string())),
-            Self::WakingUp => Some(Verdict::no("WakingUp", "the pods are starting after hibernation")),
+            Self::Hibernated => {
+                Some(Verdict::no(Reason::Wait(WaitReason::Hibernated), Wait::Hibernated.to_string()))
+            }
+            Self::WakingUp => Some(Verdict::no(Reason::WakingUp, "the pods are starting after hibernation")),
             Self::Lost if !is_explained => {
                 let message = format!("too few voters respond for a quorum: {}", counts.responding);
-                Some(Verdict::yes("QuorumSilent", message))
+                Some(Verdict::yes(Reason::Wait(WaitReason::QuorumSilent), message))
             }
             Self::Lost | Self::NotLost => None,
         }

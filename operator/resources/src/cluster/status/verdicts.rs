@@ -10,7 +10,7 @@ use crate::cluster::facts::{Application, Facts};
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Step, Wait, plan};
 use crate::crd::RaftClusterStatus;
-use crate::crd::conditions::{self, Verdict};
+use crate::crd::conditions::{self, Reason, Verdict, WaitReason};
 
 /// Sets a condition, or removes it if there is no verdict.
 pub fn set(status: &mut RaftClusterStatus, kind: &str, verdict: Option<Verdict>, context: Context<'_>) {
@@ -30,13 +30,14 @@ pub(super) fn diverged(facts: &Facts) -> Option<Verdict> {
         set.name.pod(pod),
         report.fault
     );
-    Some(Verdict::yes("Diverged", said))
+    Some(Verdict::yes(Reason::Wait(WaitReason::Diverged), said))
 }
 
 /// The condition `VolumesTerminating`: nothing shows otherwise that a healthy cluster loses its data with its pods.
 pub(super) fn volumes_terminating(facts: &Facts) -> Option<Verdict> {
     let pods = Vec::from_iter(facts.terminating.iter().map(|pod| facts.name.pod(*pod)));
-    (!pods.is_empty()).then(|| Verdict::yes("ClaimsDeleted", Wait::VolumesTerminating { pods }.to_string()))
+    (!pods.is_empty())
+        .then(|| Verdict::yes(Reason::ClaimsDeleted, Wait::VolumesTerminating { pods }.to_string()))
 }
 
 /// Percentage of the quota from which space is low.
@@ -61,14 +62,14 @@ pub(super) fn space_low(
             return;
         };
         let found = previous.conditions.iter().find(|condition| condition.type_ == conditions::SPACE_LOW);
-        quota_low(space, found.is_some_and(|condition| condition.reason == "QuotaNearlyUsed"))
+        quota_low(space, found.is_some_and(|condition| condition.reason == Reason::QuotaNearlyUsed.as_str()))
     } else {
         let pods: Vec<_> = full.into_iter().map(|(pod, _)| pod).collect();
         let said = format!(
             "the disk is full in {}: writes continue while a majority of the members has free space; raise spec.storage.size, or free space",
             pods.join(", ")
         );
-        Some(Verdict::yes("DiskFull", said))
+        Some(Verdict::yes(Reason::DiskFull, said))
     };
     findings.set(conditions::SPACE_LOW, verdict);
 }
@@ -84,7 +85,7 @@ fn memory_low(facts: &Facts) -> Option<Verdict> {
          spec.sidecar.resources.limits.memory, or delete keys in batches and compact",
         pods.join(", ")
     );
-    (!pods.is_empty()).then(|| Verdict::yes("MemoryLow", message))
+    (!pods.is_empty()).then(|| Verdict::yes(Reason::MemoryLow, message))
 }
 
 fn quota_low((used, quota): (u64, u64), was_low: bool) -> Option<Verdict> {
@@ -99,7 +100,7 @@ fn quota_low((used, quota): (u64, u64), was_low: bool) -> Option<Verdict> {
         percent / 5 * 5,
         quota >> 20
     );
-    Some(Verdict::yes("QuotaNearlyUsed", said))
+    Some(Verdict::yes(Reason::QuotaNearlyUsed, said))
 }
 
 /// The condition `StateMachineNotReady`, which names the pods whose applications are not up to date.
@@ -111,13 +112,13 @@ pub(super) fn state_machines(facts: &Facts) -> Option<Verdict> {
     };
     let worst = unready().map(|(_, found)| found).max()?;
     let reason = match worst {
-        Application::Well => "",
-        Application::Behind => "Behind",
-        Application::NotSaved => "StateNotSaved",
-        Application::Absent => "NotConnected",
-        Application::Hung(_) => "Hung",
-        Application::Crashing(_) => "Crashing",
-        Application::UnsupportedVersion => "UnsupportedVersion",
+        Application::Well => return None,
+        Application::Behind => Reason::Behind,
+        Application::NotSaved => Reason::StateNotSaved,
+        Application::Absent => Reason::NotConnected,
+        Application::Hung(_) => Reason::Hung,
+        Application::Crashing(_) => Reason::Crashing,
+        Application::UnsupportedVersion => Reason::UnsupportedVersion,
     };
     let said: Vec<_> = unready().map(|(pod, found)| format!("{pod} {found}")).collect();
     let mut parts = vec![format!("the application's state machine: {}", said.join(", "))];
@@ -145,7 +146,7 @@ fn application_failures(facts: &Facts) -> impl Iterator<Item = String> {
 fn is_retried(decision: &Decision, context: Context<'_>) -> bool {
     let is_staging =
         matches!(decision, Decision::Act(Step::Stage { .. }) | Decision::Wait(Wait::Staging { .. }));
-    let failed = Wait::RestoreFailed { snapshot: String::new(), problem: String::new() }.reason();
+    let failed = Reason::Wait(WaitReason::RestoreFailed).as_str();
     let is_same = |condition: &Condition| {
         condition.type_ == conditions::STALLED
             && condition.status == "True"
@@ -162,7 +163,7 @@ fn no_leader_endpoint(facts: &Facts, tolerance: &str) -> Option<Verdict> {
         let message = format!(
             "the leader Service has had no endpoint for over {seconds} s, see the condition LeaderServiceReady; {tolerance}"
         );
-        Verdict::yes("NoLeaderEndpoint", message)
+        Verdict::yes(Reason::NoLeaderEndpoint, message)
     })
 }
 
@@ -177,9 +178,9 @@ pub(super) fn of_plan(
     let quorum = Quorum::of(facts, decision, counts, context);
     let said = text(decision);
     let reason = match decision {
-        Decision::Settled => "Settled",
-        Decision::Act(_) => "Changing",
-        Decision::Wait(wait) => wait.reason(),
+        Decision::Settled => Reason::Settled,
+        Decision::Act(_) => Reason::Changing,
+        Decision::Wait(wait) => Reason::Wait(wait.into()),
     };
     let of_quorum = quorum.verdict(decision, counts);
     // While the pods start, the plan waits for a quorum, which is not worth a warning.
@@ -207,7 +208,7 @@ pub(super) fn of_plan(
         (
             conditions::AVAILABLE,
             match counts.writes_refused() {
-                Some(why) if available => Verdict::no("WritesRefused", why),
+                Some(why) if available => Verdict::no(Reason::WritesRefused, why),
                 _ => verdict(available, &tolerance),
             },
         ),

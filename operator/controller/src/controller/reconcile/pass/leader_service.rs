@@ -17,7 +17,7 @@ use outrigger_resources::cluster::leader_service::labels::{Roles, is_selected};
 use outrigger_resources::cluster::leader_service::reports::Leader;
 use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::crd::RaftClusterStatus;
-use outrigger_resources::crd::conditions::{LEADER_SERVICE_READY, Verdict};
+use outrigger_resources::crd::conditions::{LEADER_SERVICE_READY, Reason, Verdict, WaitReason};
 use outrigger_resources::crd::leader_service::LeaderServiceStatus;
 
 use super::{Memory, Request, Snapshot, founding};
@@ -144,14 +144,19 @@ pub(super) fn find(
     };
     let verdict = match obstacle {
         Some(Obstacle::NameConflict(object)) => Some(Verdict::no(
-            "NameTaken",
+            Reason::NameTaken,
             format!("{object} has another owner: delete it, or change spec.leaderService.name"),
         )),
-        Some(Obstacle::Refused(why) | Obstacle::Headless(why)) => Some(Verdict::no("Refused", why.clone())),
-        None if request.wanted.hibernated => Some(Verdict::no("Hibernated", "spec.hibernated is true")),
-        None if labeler.is_none() => {
-            Some(Verdict::no("Changing", format!("waiting for the members to report {}", service.source())))
+        Some(Obstacle::Refused(why) | Obstacle::Headless(why)) => {
+            Some(Verdict::no(Reason::Refused, why.clone()))
         }
+        None if request.wanted.hibernated => {
+            Some(Verdict::no(Reason::Wait(WaitReason::Hibernated), "spec.hibernated is true"))
+        }
+        None if labeler.is_none() => Some(Verdict::no(
+            Reason::Changing,
+            format!("waiting for the members to report {}", service.source()),
+        )),
         None => verdict(routing),
     };
     // After a restart of the operator, the previous condition stays until a member has answered.

@@ -6,7 +6,7 @@ use outrigger_resources::cluster::founding::Founding;
 use outrigger_resources::cluster::plan::Decision;
 use outrigger_resources::cluster::status::{Findings, Severity, status_with};
 use outrigger_resources::cluster::validate::{Wanted, describe};
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict, WaitReason};
 use outrigger_resources::crd::{Phase, RaftCluster, RaftClusterStatus};
 
 use super::apply::Changes;
@@ -39,7 +39,8 @@ pub(super) fn status(
     findings.set(conditions::EVICTIONS_BLOCKED, memory.budgets.verdict());
     findings.set(conditions::SIDECAR_READINESS_UNKNOWN, snapshot.readiness_unknown.clone());
     let errors = Some(&request.errors).filter(|errors| !errors.is_empty());
-    let invalid = errors.map(|errors| Verdict::yes("SpecInvalid", describe(errors, snapshot.is_stopped)));
+    let invalid =
+        errors.map(|errors| Verdict::yes(Reason::SpecInvalid, describe(errors, snapshot.is_stopped)));
     let severity = if snapshot.is_stopped { Severity::Stopped } else { Severity::Blocked };
     findings.set_and_raise(conditions::SPEC_INVALID, severity, invalid);
 
@@ -85,12 +86,12 @@ pub(super) async fn emit_events(tools: &Tools, live: &RaftCluster, before: &Raft
 fn find_changes(findings: &mut Findings, snapshot: &Snapshot<'_>, changes: &Changes) {
     if changes.differed && !snapshot.acts() {
         let message = "spec.paused is true, and objects differ from what the spec asks for";
-        findings.raise(Severity::Paused, Some(Verdict::no("Paused", message)));
+        findings.raise(Severity::Paused, Some(Verdict::no(Reason::Wait(WaitReason::Paused), message)));
     } else if changes.differed || !snapshot.objects.iter().all(Observed::is_set_taken_up) {
         let message = "waiting for Kubernetes to observe the updated resources";
-        findings.raise(Severity::Changing, Some(Verdict::yes("Changing", message)));
+        findings.raise(Severity::Changing, Some(Verdict::yes(Reason::Changing, message)));
     }
-    let growing = changes.growing.as_ref().map(|message| Verdict::yes("Growing", message));
+    let growing = changes.growing.as_ref().map(|message| Verdict::yes(Reason::Growing, message));
     findings.set_and_raise(conditions::STORAGE_RESIZING, Severity::Changing, growing);
 }
 
@@ -103,13 +104,13 @@ fn find_obstacles(findings: &mut Findings, obstacles: &[Obstacle]) {
             Obstacle::Headless(why) => headless.push(why.as_str()),
         }
     }
-    let refused = (!refusals.is_empty()).then(|| Verdict::yes("Refused", refusals.join("; ")));
+    let refused = (!refusals.is_empty()).then(|| Verdict::yes(Reason::Refused, refusals.join("; ")));
     findings.set_and_raise(conditions::OBJECT_REFUSED, Severity::Refused, refused);
     let remedy = "is not this RaftCluster's and is not touched: rename or delete it, or give the RaftCluster another name";
     let conflict = (!conflicts.is_empty())
-        .then(|| Verdict::yes("NameTaken", format!("{} {remedy}", conflicts.join(", "))));
+        .then(|| Verdict::yes(Reason::NameTaken, format!("{} {remedy}", conflicts.join(", "))));
     findings.set_and_raise(conditions::NAME_CONFLICT, Severity::Refused, conflict);
-    let headless = headless.first().map(|why| Verdict::yes("NoPeerRecords", *why));
+    let headless = headless.first().map(|why| Verdict::yes(Reason::NoPeerRecords, *why));
     findings.set_and_raise(conditions::HEADLESS_SERVICE_INVALID, Severity::Refused, headless);
 }
 
@@ -119,7 +120,7 @@ fn skipped_restore(Snapshot { request, facts, .. }: &Snapshot<'_>) -> Option<Ver
     let message = "the existing volumes hold a cluster, which was adopted with its own data: spec.bootstrap.restoreFrom has no effect; \
                    for the snapshot, create a RaftCluster of another name, or delete this one with its sidecars' PVCs first";
     let is_skipped = request.wanted.restores && exists && request.previous.restored.is_none();
-    is_skipped.then(|| Verdict::yes("VolumesHadACluster", message))
+    is_skipped.then(|| Verdict::yes(Reason::VolumesHadACluster, message))
 }
 
 /// Adds the command that diagnoses a lost quorum to the condition `QuorumLost`.

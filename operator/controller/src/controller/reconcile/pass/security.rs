@@ -11,7 +11,7 @@ use outrigger_resources::cluster::security::{
 };
 use outrigger_resources::cluster::status::{Findings, Severity};
 use outrigger_resources::cluster::validate::Wanted;
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict, WaitReason};
 
 use super::{Request, Snapshot};
 use crate::controller::objects::certificates::{CertificateCache, CertificateRequest, Certified};
@@ -136,7 +136,8 @@ pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>, auth: &Auth
         auth_enabled = Some(while_recovering());
     }
     if awaits_auth && wanted.paused {
-        let paused = Verdict::no("Paused", "spec.auth takes effect when spec.paused is false");
+        let paused =
+            Verdict::no(Reason::Wait(WaitReason::Paused), "spec.auth takes effect when spec.paused is false");
         auth_enabled = Some(Verdict { holds: is_enabled, ..paused });
     }
     let tls_ready = wanted.tls.as_ref().map(|_| posture.tls_ready(tls.problem.as_ref(), facts));

@@ -8,7 +8,7 @@ use outrigger_resources::cluster::plan::is_available;
 use outrigger_resources::cluster::status::{Findings, Severity};
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::cluster::volumes::{is_unbound, provisioned};
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::crd::{RaftClusterStatus, quantity};
 
 use super::{Pool, Snapshot};
@@ -18,7 +18,7 @@ use crate::controller::observed::observe::Observed;
 pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>) {
     let advice =
         Vec::from_iter(snapshot.facts.sets().flat_map(|set| set.volumes.pinned.values()).map(String::as_str));
-    let pinned = (!advice.is_empty()).then(|| Verdict::yes("NodeLost", advice.join(". ")));
+    let pinned = (!advice.is_empty()).then(|| Verdict::yes(Reason::NodeLost, advice.join(". ")));
     findings.set(conditions::VOLUME_PINNED, pinned);
     let change = snapshot.pools().find_map(change);
     findings.set(conditions::STORAGE_CLASS_CHANGING, change.clone().map(|(_, verdict)| verdict));
@@ -26,7 +26,8 @@ pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>) {
         _ if snapshot.request.wanted.paused => {}
         Some((severity, verdict)) => findings.raise(severity, Some(verdict)),
         None if snapshot.pools().any(|pool| pool.observed.drift(pool.wanted) != Drift::None) => {
-            let verdict = Verdict::yes("Changing", "the StatefulSet is recreated with new claim templates");
+            let verdict =
+                Verdict::yes(Reason::Changing, "the StatefulSet is recreated with new claim templates");
             findings.raise(Severity::Changing, Some(verdict));
         }
         None => {}
@@ -54,7 +55,7 @@ fn change(Pool { wanted, observed, facts, .. }: Pool<'_>) -> Option<(Severity, V
         let message = format!(
             "spec.storage.storageClassName: {problem}, so no volume is replaced; create it, or revert the field"
         );
-        return Some((Severity::Blocked, Verdict::yes("StorageClassMissing", message)));
+        return Some((Severity::Blocked, Verdict::yes(Reason::StorageClassMissing, message)));
     }
     // Volumes are replaced after the cluster wakes up.
     if wanted.hibernated || !observed.is_class_changing(wanted) {
@@ -75,14 +76,14 @@ fn change(Pool { wanted, observed, facts, .. }: Pool<'_>) -> Option<(Severity, V
             "the volume of {left} has the only copy of the data, so it is not replaced by one of {class}: set spec.replicas to 3, and \
              back to 1 when the cluster is Ready; or revert spec.storage.storageClassName"
         );
-        return Some((Severity::Blocked, Verdict::yes("SoleVoter", message)));
+        return Some((Severity::Blocked, Verdict::yes(Reason::SoleVoter, message)));
     }
     if !facts.volumes.other_class.is_empty() && !wanted.restart_outdated {
         let message = format!(
             "spec.updateStrategy.type is OnDelete: to move {left} to {class}, delete the sidecar's PVC and then the pod, one member at a \
              time, and wait until all members are in sync after each"
         );
-        return Some((Severity::Blocked, Verdict::yes("ReplaceByHand", message)));
+        return Some((Severity::Blocked, Verdict::yes(Reason::ReplaceByHand, message)));
     }
     let mut parts = vec![format!("the sidecars' volumes move to {class}, one at a time")];
     parts.extend((!left.is_empty()).then(|| format!("left: {left}")));
@@ -95,5 +96,5 @@ fn change(Pool { wanted, observed, facts, .. }: Pool<'_>) -> Option<(Severity, V
             claim.name_any()
         )
     }));
-    Some((Severity::Changing, Verdict::yes("ReplacingVolumes", parts.join("; "))))
+    Some((Severity::Changing, Verdict::yes(Reason::ReplacingVolumes, parts.join("; "))))
 }
