@@ -16,9 +16,6 @@ mod sync;
 mod tests;
 
 use kube::Client;
-use outrigger_text::error_chain;
-
-pub(crate) use self::index::{UserIndex, watch_users};
 use outrigger_resources::admin_client::auth::{AuthApi, AuthStatus};
 use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
 use outrigger_resources::certificates::Lifetimes;
@@ -35,7 +32,9 @@ use outrigger_resources::users::passwords::Password;
 use outrigger_resources::users::plan::{self, Change, ROOT};
 use outrigger_resources::users::secret::Server;
 use outrigger_resources::users::tasks::LocalUser;
+use outrigger_text::error_chain;
 
+pub(crate) use self::index::{UserIndex, watch_users};
 use self::round::Round;
 use crate::controller::objects::events::{Note, Teller};
 
