@@ -7,9 +7,9 @@ use std::time::Duration;
 use outrigger_resources::admin_client::Callee;
 use outrigger_resources::cluster::facts::{Answer, Report};
 use outrigger_resources::cluster::ids::Ordinal;
-use outrigger_resources::cluster::status::Context;
+use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
-use outrigger_resources::crd::{ApplicationState, Phase, RaftClusterStatus};
+use outrigger_resources::crd::{ApplicationState, RaftClusterStatus};
 use outrigger_resources::members::ask;
 use tokio::time::{sleep, timeout};
 
@@ -106,15 +106,12 @@ impl Runner {
         })
     }
 
-    /// Sets `AppNotReady` for applications that exit, the phase `Degraded` if all do, and words the remedies without kubectl.
-    pub(crate) fn note_apps(&self, status: &mut RaftClusterStatus, context: Context<'_>) {
+    /// Finds `AppNotReady` for applications that exit, the phase `Degraded` if all do, and words the remedies without kubectl.
+    pub(crate) fn find_apps(&self, findings: &mut Findings, status: &RaftClusterStatus) {
         let name = &self.manifest.wanted.name;
-        for condition in &mut status.conditions {
-            for verb in ["show", "skip", "clear-divergence"] {
-                let local = format!("outrigger-local exec {name} -- outrigger app {verb}");
-                condition.message =
-                    condition.message.replace(&format!("kubectl outrigger app {verb} {name}"), &local);
-            }
+        for verb in ["show", "skip", "clear-divergence"] {
+            let local = format!("outrigger-local exec {name} -- outrigger app {verb}");
+            findings.reword(format!("kubectl outrigger app {verb} {name}"), local);
         }
         let is_down = |pod: &str| {
             let state =
@@ -132,21 +129,14 @@ impl Runner {
             self.apps.iter().filter_map(|(ordinal, app)| Some((name.pod(*ordinal), app.last_exit()?)));
         let (pods, exits): (Vec<String>, Vec<String>) = exits.filter(|(pod, _)| is_down(pod)).unzip();
         let Some((pod, exit)) = pods.first().zip(exits.first()) else {
-            return conditions::remove(&mut status.conditions, conditions::APP_NOT_READY);
+            return findings.set(conditions::APP_NOT_READY, None);
         };
-        if pods.len() == self.apps.len() && status.phase == Some(Phase::Healthy) {
-            status.phase = Some(Phase::Degraded);
+        if pods.len() == self.apps.len() {
+            findings.degrade_phase();
         }
         let log = self.ground.layout.log(&format!("{pod}-app"));
         let message =
             format!("the application of {} exits; {pod}: {exit}; see {}", pods.join(", "), log.display());
-        let verdict = Verdict::yes(Reason::Exited, message);
-        conditions::upsert(
-            &mut status.conditions,
-            conditions::APP_NOT_READY,
-            verdict,
-            context.generation,
-            context.now,
-        );
+        findings.set(conditions::APP_NOT_READY, Some(Verdict::yes(Reason::Exited, message)));
     }
 }

@@ -8,9 +8,9 @@ use outrigger_resources::admin_client::{AdminError, Callee};
 use outrigger_resources::cluster::facts::{Facts, Volumes};
 use outrigger_resources::cluster::founding::Founding;
 use outrigger_resources::cluster::ids::{ClusterId, Ordinal};
-use outrigger_resources::cluster::plan::{Decision, Step};
+use outrigger_resources::cluster::plan::{Decision, Step, plan};
 use outrigger_resources::cluster::rollout::Rollout;
-use outrigger_resources::cluster::status::{Context, decide, text};
+use outrigger_resources::cluster::status::{Context, Findings, draft, text};
 use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::members::{self, Work};
@@ -54,8 +54,8 @@ impl Runner {
         let now = Self::now();
         let previous = self.record.content().status.clone();
         let context = Context { previous: &previous, generation: Some(self.generation), now: &now };
-        let (decision, made) = decide(&facts, context);
-        let status = self.complete(made, context);
+        let decision = plan(&facts);
+        let status = self.make_status(&facts, &decision, context);
         // The status is written before the step is carried out, so that after a crash it says what was in progress.
         let mut trouble = self.record.set_status(status).err().map(|error| error_chain(&error));
         if let Err(error) = self.match_pods().await {
@@ -186,11 +186,12 @@ impl Runner {
         }
     }
 
-    /// Adds what only a local run knows to the status.
-    fn complete(&self, mut made: RaftClusterStatus, context: Context<'_>) -> RaftClusterStatus {
-        let Context { generation, now, .. } = context;
+    /// Makes the status from the facts and from what only a local run knows.
+    fn make_status(&self, facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftClusterStatus {
+        let mut findings = Findings::default();
+        let mut made = draft(facts, decision, &mut findings, context);
         made.provisioned_storage = Some(self.manifest.wanted.storage_size.clone());
-        self.note_apps(&mut made, context);
+        self.find_apps(&mut findings, &made);
         let fields = self.manifest.not_enforced();
         let message = format!("local processes do not enforce {}", fields.join(", "));
         let wanted = &self.manifest.wanted;
@@ -199,7 +200,7 @@ impl Runner {
         } else {
             Verdict::yes(Reason::LocalRun, message)
         };
-        conditions::upsert(&mut made.conditions, conditions::NOT_ENFORCED, not_enforced, generation, now);
+        findings.set(conditions::NOT_ENFORCED, Some(not_enforced));
         let invalid = self.manifest_error.as_ref().map(|error| {
             Verdict::yes(Reason::Refused, format!("the last valid manifest stays in effect: {error}"))
         });
@@ -207,14 +208,9 @@ impl Runner {
             let path = self.options.manifest.display();
             Verdict::yes(Reason::Gone, format!("{path} is gone: the last one that was read stays in effect"))
         });
-        for (kind, verdict) in [(conditions::MANIFEST_INVALID, invalid), (conditions::MANIFEST_GONE, gone)] {
-            match verdict {
-                Some(verdict) => {
-                    conditions::upsert(&mut made.conditions, kind, verdict, generation, now);
-                }
-                None => conditions::remove(&mut made.conditions, kind),
-            }
-        }
+        findings.set(conditions::MANIFEST_INVALID, invalid);
+        findings.set(conditions::MANIFEST_GONE, gone);
+        findings.write(&mut made, context);
         made
     }
 

@@ -1,44 +1,45 @@
 //! A cluster's part in its backups: it creates the one that is due by the schedule, and says in its status what the newest ones are.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::core::ObjectMeta;
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::backup::{SCHEDULED_LABEL, archive, base_name, review};
-use outrigger_resources::cluster::status::Context;
+use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::archive::ArchiveSummary;
 use outrigger_resources::crd::backup::{BackupSpec, RaftBackup, RaftBackupSpec};
-use outrigger_resources::crd::conditions::{Reason, Verdict};
-use outrigger_resources::crd::{Phase, RaftClusterStatus, conditions};
+use outrigger_resources::crd::conditions::{BACKED_UP, Reason, Verdict};
+use outrigger_resources::crd::{Phase, RaftClusterStatus};
 use outrigger_text::error_chain;
 
 use super::subject::Subject;
 use super::{archiver, verify_schedule};
 use crate::controller::objects::apply::{MANAGER, Written};
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::controller::objects::status::note;
 
-/// Makes the backup that is due, and says in the new status what the newest ones are.
+/// Makes the backup that is due, updates `status.backup`, and finds the condition `BackedUp`.
 ///
 /// A schedule begins with the cluster, and goes on while the cluster is paused. Nothing else waits for backups, so an error is only logged.
 pub(crate) async fn follow(
     subject: Subject<'_>,
     status: &mut RaftClusterStatus,
-    context: Context<'_>,
+    findings: &mut Findings,
+    now: &Time,
     written: &mut Written,
 ) {
-    if let Err(error) = follow_all(subject, status, context, written).await {
+    if let Err(error) = follow_all(subject, status, findings, now, written).await {
         let (namespace, name, error) = (&subject.wanted.namespace, &subject.wanted.name, error_chain(&error));
         tracing::warn!(namespace, %name, error, "cannot reconcile the backups of this RaftCluster");
     }
-    conditions::keep_times(&mut status.conditions, &context.previous.conditions);
 }
 
 async fn follow_all(
     subject: Subject<'_>,
     status: &mut RaftClusterStatus,
-    context: Context<'_>,
+    findings: &mut Findings,
+    now: &Time,
     written: &mut Written,
 ) -> Result<(), PassError> {
     let spec = subject.live.spec.backup.as_ref();
@@ -53,39 +54,29 @@ async fn follow_all(
     }
     let Some(spec) = spec else {
         status.backup = None;
-        conditions::remove(&mut status.conditions, conditions::BACKED_UP);
+        findings.set(BACKED_UP, None);
         return Ok(());
     };
     let Some(cluster) = status.cluster_id.clone() else { return Ok(()) };
     let spec = BackupSpec { suspend: spec.suspend || subject.wanted.hibernated, ..spec.clone() };
-    let scheduled = try_to_follow(subject, &spec, status, context).await;
+    let scheduled = try_to_follow(subject, &spec, status, findings).await;
     let summary = status.backup.get_or_insert_default();
-    let mut verdicts = Vec::new();
     if archives {
         let previous = summary.archive.take().filter(|archive| archive.cluster_id.as_ref() == Some(&cluster));
         let previous = previous.unwrap_or(ArchiveSummary { cluster_id: Some(cluster), ..<_>::default() });
-        let archive = summary.archive.insert(archive::summarize(&previous, subject.report, context.now.0));
+        let archive = summary.archive.insert(archive::summarize(&previous, subject.report, now.0));
         let verdict = follow_archive(subject, &spec, archive, scheduled.as_deref().ok(), written).await;
-        verdicts.push(
-            verdict.unwrap_or_else(|error| Verdict::no(Reason::ArchiverUnavailable, error_chain(&error))),
-        );
+        let verdict =
+            verdict.unwrap_or_else(|error| Verdict::no(Reason::ArchiverUnavailable, error_chain(&error)));
+        findings.merge(BACKED_UP, Some(verdict));
     }
-    let verified = verify_schedule::follow(subject, &spec, summary, context.now)
-        .await
-        .map(|next| summary.verification = next);
+    let verified =
+        verify_schedule::follow(subject, &spec, summary, now).await.map(|next| summary.verification = next);
     let failed = summary.verification.as_ref().filter(|last| last.passed == Some(false));
-    verdicts.extend(
+    findings.merge(
+        BACKED_UP,
         failed.map(|last| Verdict::no(Reason::VerificationFailed, last.message.clone().unwrap_or_default())),
     );
-    for verdict in verdicts {
-        // The first problem stays, and so does the schedule's own reason while there is none.
-        let current = status.conditions.iter().find(|found| found.type_ == conditions::BACKED_UP);
-        if current.is_none_or(|current| {
-            !verdict.holds && (current.status == "True" || current.reason == Reason::NoBackupYet.as_str())
-        }) {
-            note(status, conditions::BACKED_UP, Some(verdict), context);
-        }
-    }
     scheduled.and(verified)
 }
 
@@ -136,7 +127,7 @@ async fn try_to_follow(
     Subject { client, wanted, .. }: Subject<'_>,
     spec: &BackupSpec,
     status: &mut RaftClusterStatus,
-    context: Context<'_>,
+    findings: &mut Findings,
 ) -> Result<Vec<RaftBackup>, PassError> {
     let namespace = &wanted.namespace;
     let api: Api<RaftBackup> = Api::namespaced(client.clone(), namespace);
@@ -146,7 +137,7 @@ async fn try_to_follow(
     let cluster = status.cluster_id.as_deref();
     let mut review = review((&wanted.name, cluster, spec), &backups.items, &previous, Timestamp::now());
     // Said also if what follows is refused.
-    note(status, conditions::BACKED_UP, review.verdict.clone(), context);
+    findings.set(BACKED_UP, review.verdict.clone());
     if let Some(name) = &review.create {
         let backup = scheduled(wanted, name);
         let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };

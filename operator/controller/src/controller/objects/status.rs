@@ -9,12 +9,11 @@ use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::cluster::founding::Founding;
 use outrigger_resources::cluster::register;
+use outrigger_resources::crd::bootstrap::{RestoredStatus, SnapshotStatus};
+use outrigger_resources::crd::{FoundingState, RaftCluster, RaftClusterStatus};
 
 use super::apply::MANAGER;
 use super::errors::{Doing as _, PassError};
-pub(crate) use outrigger_resources::cluster::status::set_condition as note;
-use outrigger_resources::crd::bootstrap::{RestoredStatus, SnapshotStatus};
-use outrigger_resources::crd::{FoundingState, RaftCluster, RaftClusterStatus};
 
 /// Writes the status of `live` if it has changed; returns the object as it is stored then.
 pub(crate) async fn write(

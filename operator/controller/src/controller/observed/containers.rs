@@ -7,8 +7,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use outrigger_resources::cluster::build::SIDECAR;
 use outrigger_resources::cluster::in_place::{Restart, patched_at, was_replaced};
-use outrigger_resources::cluster::status::Context;
-use outrigger_resources::crd::RaftClusterStatus;
+use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::crd::quantity::bytes;
 use outrigger_settings::flags::{self, Setting};
@@ -16,7 +15,6 @@ use outrigger_settings::memory::{ClientLimits, data_bytes, needed_bytes, needed_
 
 use super::observe::Observed;
 use super::pod_status::{ended, statuses, waiting};
-use crate::controller::objects::status::note;
 
 /// How long a patched sidecar may take to start before it counts as failing without an Event.
 const STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
@@ -30,20 +28,18 @@ struct Trouble {
     out_of_memory: bool,
 }
 
-/// Says in the members' rows and in the conditions what is wrong with their containers.
+/// Finds what is wrong with the members' containers, for their rows and for the conditions.
 ///
-/// `keyspace_bytes` is the most memory that a member reports for its keyspace.
-pub(crate) fn tell(
-    status: &mut RaftClusterStatus,
+/// `keyspace_bytes` is the most memory that a member reports for its keyspace. Without it, the whole quota counts.
+pub(crate) fn find(
+    findings: &mut Findings,
     observed: &[&Observed],
-    keyspace_bytes: u64,
-    context: Context<'_>,
+    keyspace_bytes: Option<u64>,
+    now: Timestamp,
 ) {
     let mut troubles = Vec::new();
     let mut out_of_memory = false;
     let mut small = Vec::new();
-    // Below level 2, all values are in memory, and a member may run an older sidecar without a memory budget.
-    let keyspace_bytes = (status.feature_level >= Some(2)).then_some(keyspace_bytes);
     for (observed, (ordinal, pod)) in
         observed.iter().flat_map(|set| set.pods.iter().map(move |pod| (set, pod)))
     {
@@ -51,18 +47,10 @@ pub(crate) fn tell(
         small.extend(too_small(pod, keyspace_bytes).map(|said| format!("{name}: {said}")));
         let event = observed.kubelet_messages.get(ordinal).map(String::as_str);
         let warning = observed.restart_warnings.get(ordinal).map(String::as_str);
-        let Some(trouble) = with_warning(trouble(pod, event, context.now.0), warning) else { continue };
-        if let Some(member) = status.members.iter_mut().find(|member| member.name == name) {
-            let said = member.message.take().unwrap_or_default();
-            // The message of a silent member may be this text already.
-            member.message = Some(match said.as_str() {
-                "" => trouble.text.clone(),
-                said if said.contains(&trouble.text) => said.to_owned(),
-                said => format!("{said}; {}", trouble.text),
-            });
-        }
+        let Some(trouble) = with_warning(trouble(pod, event, now), warning) else { continue };
         out_of_memory |= trouble.out_of_memory;
         troubles.push(format!("{name}: {}", trouble.text));
+        findings.add_member_problem(name, trouble.text);
     }
     let failing = (!troubles.is_empty()).then(|| {
         let message = troubles.join("; ");
@@ -72,13 +60,13 @@ pub(crate) fn tell(
             Verdict::yes(Reason::ContainerFailed, message)
         }
     });
-    note(status, conditions::CONTAINERS_FAILING, failing, context);
+    findings.set(conditions::CONTAINERS_FAILING, failing);
     let undersized = (!small.is_empty()).then(|| {
         let fix = "it may be OOM-killed under load, or refuse writes as the data grows: raise spec.sidecar.resources.limits.memory, without which a LimitRange of the \
                    namespace may give less";
         Verdict::yes(Reason::MemoryLimit, format!("{}; {fix}", small.join("; ")))
     });
-    note(status, conditions::UNDERSIZED, undersized, context);
+    findings.set(conditions::UNDERSIZED, undersized);
 }
 
 /// Appends the warning about the kubelet, which also applies to a container that exited without an error.

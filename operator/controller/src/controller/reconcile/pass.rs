@@ -17,12 +17,6 @@ use std::time::{Duration, Instant};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, OwnerReference, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Resource as _};
-
-use self::apply::Changes;
-use self::facts::Trackers;
-use self::security::Security;
-use super::execute::Executor;
-pub(crate) use super::tools::Tools;
 use outrigger_resources::backup::archive;
 use outrigger_resources::cluster::facts::{Archive, Facts};
 use outrigger_resources::cluster::founding::Founding;
@@ -37,6 +31,11 @@ use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::{Phase, RaftCluster, RaftClusterStatus};
 use outrigger_resources::members::{Stuck, Topology};
 
+use self::apply::Changes;
+use self::facts::Trackers;
+use self::security::Security;
+use super::execute::Executor;
+pub(crate) use super::tools::Tools;
 use super::volumes::Due;
 use crate::controller::leader::owners::Rivals;
 use crate::controller::objects::apply::{Obstacle, Written};
@@ -230,7 +229,9 @@ async fn reconcile(request: &Request<'_>, memory: &mut Memory) -> Result<Duratio
         changes.auth = security::authenticate(&snapshot, &mut memory.users).await;
     }
 
-    let mut status = report::status(&snapshot, &decision, &changes, memory);
+    let mut findings = Findings::default();
+    let draft = report::draft(&snapshot, &decision, &changes, memory, &mut findings);
+    let mut status = report::complete(request, draft, findings, snapshot.archiver(), memory).await;
     // The status then differs, and is written first. An operator that has lost the Lease and does not know it yet is rejected at that
     // write, because its successor has written since.
     status.disruptions += i64::from(snapshot.acts() && (is_disruptive || changes.has_deletions()));
@@ -239,7 +240,7 @@ async fn reconcile(request: &Request<'_>, memory: &mut Memory) -> Result<Duratio
         status.observed_generation = request.previous.observed_generation;
     }
     // The status is written before the step, so that it names the step even if the operator dies in between.
-    let live = report::write(request, status, snapshot.archiver(), memory).await?;
+    let live = report::write(request, status, memory).await?;
     if let Some(error) = failed {
         return Err(error);
     }
@@ -291,10 +292,10 @@ async fn invalid_status(
         Security::read(request, &objects, &mut memory.certificates).await.map(drop)
     }
     .await;
-    let (mut status, mut findings) = (request.previous.clone(), Findings::default());
+    let mut findings = Findings::default();
     findings.raise(Severity::Stopped, Some(Verdict::yes(Reason::RegisterInvalid, wrong.to_string())));
-    findings.write(&mut status, request.context());
-    report::write(request, status, None, memory).await?;
+    let status = report::complete(request, request.previous.clone(), findings, None, memory).await;
+    report::write(request, status, memory).await?;
     // An error here must not keep the status from being written.
     protected
 }

@@ -26,7 +26,6 @@ use self::counts::Counts;
 pub use self::findings::{Findings, Severity};
 use self::outage::Outage;
 use self::quorum::Quorum;
-pub use self::verdicts::set as set_condition;
 use super::facts::Facts;
 use super::founding::Founding;
 use super::plan::{Decision, Step, plan};
@@ -55,15 +54,20 @@ pub fn decide(facts: &Facts, context: Context<'_>) -> (Decision, RaftClusterStat
 /// Makes the status from the facts alone.
 #[must_use]
 pub fn status(facts: &Facts, decision: &Decision, context: Context<'_>) -> RaftClusterStatus {
-    status_with(facts, decision, Findings::default(), context)
+    let mut findings = Findings::default();
+    let mut status = draft(facts, decision, &mut findings, context);
+    findings.write(&mut status, context);
+    status
 }
 
-/// Makes the status from the facts and from what only the caller can find.
+/// Makes the status without its new conditions, and adds those to `findings`.
+///
+/// The caller adds what only it can find, and then completes the status with [`Findings::write`].
 #[must_use]
-pub fn status_with(
+pub fn draft(
     facts: &Facts,
     decision: &Decision,
-    mut findings: Findings,
+    findings: &mut Findings,
     context: Context<'_>,
 ) -> RaftClusterStatus {
     let previous = context.previous;
@@ -74,7 +78,7 @@ pub fn status_with(
     let members: Vec<_> = rows.collect();
     let quorum = Quorum::of(facts, decision, &counts, context);
     let operation = operation::operation(facts, decision, &counts, context);
-    let mut status = RaftClusterStatus {
+    let status = RaftClusterStatus {
         observed_generation: context.generation,
         cluster_id: match &facts.founding {
             Founding::Latched(cluster) => Some(cluster.to_string()),
@@ -118,10 +122,10 @@ pub fn status_with(
         disruptions: previous.disruptions,
         conditions: previous.conditions.clone(),
     };
-    verdicts::of_plan(&mut findings, facts, decision, &counts, context);
+    verdicts::of_plan(findings, facts, decision, &counts, context);
     findings.set(conditions::DIVERGED, verdicts::diverged(facts));
     findings.set(conditions::VOLUMES_TERMINATING, verdicts::volumes_terminating(facts));
-    verdicts::space_low(&mut findings, facts, &counts, previous);
+    verdicts::space_low(findings, facts, &counts, previous);
     findings.set(conditions::STATE_MACHINE_NOT_READY, verdicts::state_machines(facts));
     findings.set(conditions::STATE_MACHINE_DIVERGED, divergence::verdict(facts));
     let outage = Outage::of(facts);
@@ -131,7 +135,6 @@ pub fn status_with(
         .raise(Severity::Crashing, outage.filter(|outage| *outage == Outage::Crashing).map(Outage::verdict));
     findings
         .set(conditions::ROLLOUT_STUCK, progress::stuck(facts, decision, status.rollout.as_ref(), context));
-    findings.write(&mut status, context);
     status
 }
 

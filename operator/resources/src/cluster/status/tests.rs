@@ -452,12 +452,9 @@ fn a_finding_degrades_a_healthy_cluster_and_does_not_hide_a_lost_voter() {
     for is_shown in [true, false] {
         let mut findings = Findings::default();
         findings.degrade(crate::users::local::LocalAccess::NoSpec.lockout());
-        let status = status_with(
-            &facts,
-            &plan(&facts),
-            findings,
-            Context { previous: &previous, generation: None, now: &now },
-        );
+        let context = Context { previous: &previous, generation: None, now: &now };
+        let mut status = draft(&facts, &plan(&facts), &mut findings, context);
+        findings.write(&mut status, context);
         assert!(holds(&status, "Degraded") && status.phase == Some(Phase::Degraded));
         assert_eq!(status.conditions.iter().any(|found| found.reason == "AuthNotInSpec"), is_shown);
         silence(&mut facts, 2);

@@ -12,16 +12,6 @@ use crate::cluster::plan::{Decision, Step, Wait, plan};
 use crate::crd::RaftClusterStatus;
 use crate::crd::conditions::{self, Reason, Verdict, WaitReason};
 
-/// Sets a condition, or removes it if there is no verdict.
-pub fn set(status: &mut RaftClusterStatus, kind: &str, verdict: Option<Verdict>, context: Context<'_>) {
-    match verdict {
-        Some(verdict) => {
-            conditions::upsert(&mut status.conditions, kind, verdict, context.generation, context.now);
-        }
-        None => conditions::remove(&mut status.conditions, kind),
-    }
-}
-
 /// The condition `Diverged`, whatever else is decided or waited for, because it must not be overlooked.
 pub(super) fn diverged(facts: &Facts) -> Option<Verdict> {
     let (set, (pod, report)) = facts.sets().find_map(|set| Some((set, set.diverged()?)))?;

@@ -1,7 +1,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use outrigger_resources::cluster::ids::Ordinal;
 use outrigger_resources::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
-use outrigger_resources::crd::{Health, Lag, MemberRole, MemberStatus};
+use outrigger_resources::cluster::status::Context;
+use outrigger_resources::crd::{Health, Lag, MemberRole, MemberStatus, RaftClusterStatus};
 use serde_json::{Value, json};
 
 use super::*;
@@ -83,8 +84,9 @@ fn the_kubelet_warning_is_part_of_containers_failing() {
             restart_warnings: [(Ordinal(0), "warning".to_owned())].into(),
             ..Observed::default()
         };
-        let mut status = previous.clone();
-        tell(&mut status, &[&observed], 0, context);
+        let (mut status, mut findings) = (previous.clone(), Findings::default());
+        find(&mut findings, &[&observed], None, now());
+        findings.write(&mut status, context);
         assert_eq!(status.conditions[0].type_, "ContainersFailing");
         assert!(status.conditions[0].message.ends_with(expected), "{:?}", status.conditions);
     }
@@ -170,15 +172,20 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     };
     let previous = RaftClusterStatus::default();
     let context = Context { previous: &previous, generation: Some(1), now: &Time(now()) };
-    let observed = |pod: KubePod| Observed { pods: [(Ordinal(0), pod)].into(), ..Observed::default() };
+    let report = |status: &mut RaftClusterStatus, pod: KubePod| {
+        let observed = Observed { pods: [(Ordinal(0), pod)].into(), ..Observed::default() };
+        let mut findings = Findings::default();
+        find(&mut findings, &[&observed], None, now());
+        findings.write(status, context);
+    };
     let mut status = RaftClusterStatus { members: vec![row(Some("no answer"))], ..previous.clone() };
     let killed = pod("64Mi", &json!({"running": {}}), &end(137, "OOMKilled", JUST_NOW));
-    tell(&mut status, &[&observed(killed)], 0, context);
+    report(&mut status, killed);
     let message = status.members[0].message.clone().unwrap();
     assert!(message.starts_with("no answer; container outrigger-sidecar ran out"), "{message}");
     let told: Vec<(&str, &str)> =
         status.conditions.iter().map(|found| (found.type_.as_str(), found.reason.as_str())).collect();
     assert_eq!(told, [("ContainersFailing", "OutOfMemory"), ("Undersized", "MemoryLimit")]);
-    tell(&mut status, &[&observed(pod("2Gi", &json!({"running": {}}), &json!({})))], 0, context);
+    report(&mut status, pod("2Gi", &json!({"running": {}}), &json!({})));
     assert!(status.conditions.is_empty(), "{:?}", status.conditions);
 }

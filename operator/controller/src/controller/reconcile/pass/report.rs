@@ -4,7 +4,7 @@ use outrigger_resources::cluster::build;
 use outrigger_resources::cluster::facts::Archive;
 use outrigger_resources::cluster::founding::Founding;
 use outrigger_resources::cluster::plan::Decision;
-use outrigger_resources::cluster::status::{Findings, Severity, status_with};
+use outrigger_resources::cluster::status::{self as cluster_status, Findings, Severity};
 use outrigger_resources::cluster::validate::{Wanted, describe};
 use outrigger_resources::crd::conditions::{self, Reason, Verdict, WaitReason};
 use outrigger_resources::crd::{Phase, RaftCluster, RaftClusterStatus};
@@ -18,21 +18,22 @@ use crate::controller::objects::{client_ca, events, status};
 use crate::controller::observed::observe::Observed;
 use crate::controller::observed::{containers, obstacles};
 
-pub(super) fn status(
+/// Makes the status without its new conditions, and adds those to `findings`.
+pub(super) fn draft(
     snapshot: &Snapshot<'_>,
     decision: &Decision,
     changes: &Changes,
     memory: &Memory,
+    findings: &mut Findings,
 ) -> RaftClusterStatus {
     let Snapshot { request, objects, facts, .. } = snapshot;
     let (wanted, context) = (&request.wanted, request.context());
-    let mut findings = Findings::default();
-    storage::find(&mut findings, snapshot);
-    find_changes(&mut findings, snapshot, changes);
+    storage::find(findings, snapshot);
+    find_changes(findings, snapshot, changes);
     findings.raise(Severity::Changing, obstacles::starting_pods(objects));
-    security::find(&mut findings, snapshot, &changes.auth, &memory.users);
-    let leader_service = leader_service::find(&mut findings, snapshot, &changes.leader_service, memory);
-    find_obstacles(&mut findings, &changes.obstacles);
+    security::find(findings, snapshot, &changes.auth, &memory.users);
+    let leader_service = leader_service::find(findings, snapshot, &changes.leader_service, memory);
+    find_obstacles(findings, &changes.obstacles);
     findings.set(conditions::RESTORE_SKIPPED, skipped_restore(snapshot));
     findings.set(conditions::APP_NOT_READY, obstacles::unready_apps(objects));
     findings.set(conditions::QUORUM_ON_ONE_NODE, memory.placement.verdict());
@@ -44,27 +45,43 @@ pub(super) fn status(
     let severity = if snapshot.is_stopped { Severity::Stopped } else { Severity::Blocked };
     findings.set_and_raise(conditions::SPEC_INVALID, severity, invalid);
 
-    let mut status = status_with(facts, decision, findings, context);
+    let mut status = cluster_status::draft(facts, decision, findings, context);
     status.selector = Some(build::selector(&wanted.name));
     status.leader_service = leader_service;
     storage::write_sizes(&mut status, wanted, &objects.voters);
     let keyspace_bytes = facts.all_reports().map(|(_, report)| report.keyspace_memory_bytes).max();
-    containers::tell(&mut status, &Vec::from_iter(objects.iter()), keyspace_bytes.unwrap_or(0), context);
-    add_quorum_command(&mut status, wanted);
+    // Below level 2, all values are in memory, and a member may run an older sidecar without a memory budget.
+    let keyspace_bytes = (status.feature_level >= Some(2)).then_some(keyspace_bytes.unwrap_or(0));
+    containers::find(findings, &Vec::from_iter(objects.iter()), keyspace_bytes, context.now.0);
+    if status.phase != Some(Phase::Recovering) {
+        findings.advise(conditions::QUORUM_LOST, quorum_command(wanted));
+    }
     status
 }
 
-/// Follows the backup schedule, writes the status, and emits Events for what changed. Returns the object as it is stored then.
-pub(super) async fn write(
+/// Follows the backup schedule, which is the last feature with findings, and ranks all findings into the status.
+pub(super) async fn complete(
     request: &Request<'_>,
     mut status: RaftClusterStatus,
+    mut findings: Findings,
     report: Option<&Archive>,
     memory: &mut Memory,
-) -> Result<RaftCluster, PassError> {
-    let Request { tools, live, wanted, previous, .. } = request;
+) -> RaftClusterStatus {
+    let Request { tools, live, wanted, now, .. } = request;
     // Members keep running under an invalid spec, and so do their backups.
     let subject = Subject { client: &tools.client, settings: &tools.settings, live, wanted, report };
-    Box::pin(backup_schedule::follow(subject, &mut status, request.context(), &mut memory.written)).await;
+    Box::pin(backup_schedule::follow(subject, &mut status, &mut findings, now, &mut memory.written)).await;
+    findings.write(&mut status, request.context());
+    status
+}
+
+/// Writes the status, and emits Events for what changed. Returns the object as it is stored then.
+pub(super) async fn write(
+    request: &Request<'_>,
+    status: RaftClusterStatus,
+    memory: &mut Memory,
+) -> Result<RaftCluster, PassError> {
+    let Request { tools, live, previous, .. } = request;
     (memory.phase, memory.backup) = (status.phase, status.backup.clone());
     memory.conditions.clone_from(&status.conditions);
     let live = status::write(&tools.client, (*live).clone(), status).await?;
@@ -123,12 +140,9 @@ fn skipped_restore(Snapshot { request, facts, .. }: &Snapshot<'_>) -> Option<Ver
     is_skipped.then(|| Verdict::yes(Reason::VolumesHadACluster, message))
 }
 
-/// Adds the command that diagnoses a lost quorum to the condition `QuorumLost`.
-fn add_quorum_command(status: &mut RaftClusterStatus, Wanted { name, namespace, .. }: &Wanted) {
-    let lost = status.conditions.iter_mut().find(|found| found.type_ == conditions::QUORUM_LOST);
-    if let Some(lost) = lost.filter(|lost| lost.status == "True" && status.phase != Some(Phase::Recovering)) {
-        lost.message += &format!(
-            "; do not delete any PVC: `kubectl outrigger quorum {name} -n {namespace}` tells whether the quorum can return or `recover` is needed"
-        );
-    }
+/// The advice that names the command that diagnoses a lost quorum.
+fn quorum_command(Wanted { name, namespace, .. }: &Wanted) -> String {
+    format!(
+        "do not delete any PVC: `kubectl outrigger quorum {name} -n {namespace}` tells whether the quorum can return or `recover` is needed"
+    )
 }
