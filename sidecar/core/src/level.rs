@@ -18,7 +18,8 @@ impl Level {
     /// The level of release c27cb4c8, which is closed too. It adds automatic compactions with a summary, users and roles, the time, seed,
     /// reserve and skipping of application commands, value files, and snapshot formats 2 and 3.
     pub const SECOND: Self = Self(2);
-    /// Adds lost values, application versions, batches of application commands, and snapshot format 4.
+    /// The level of release d33a03ca (0.2.0), which is closed too. It adds lost values, application versions, batches of application
+    /// commands, and snapshot format 4.
     pub const THIRD: Self = Self(3);
     /// The highest level that this build understands.
     pub const UNDERSTOOD: Self = Self::THIRD;

@@ -60,7 +60,7 @@ pub(crate) fn of_founders(membership: &Membership, conf_state: &ConfState) -> Le
 mod tests {
     use super::*;
     use crate::auth::{AuthCommand, AuthOp, Principal};
-    use crate::mvcc::{Command, KvOp, Put, SkipApp};
+    use crate::mvcc::{AppBatch, Command, DeclareLoss, KvOp, Put, SetAppVersion, SkipApp};
     use crate::roster::Route;
     use crate::types::MemberId;
     use crate::wire;
@@ -115,16 +115,20 @@ mod tests {
             let command = |tag| Command::from_bytes(&only_field(tag)).filter(|command| command.op.is_some());
             (1..1000).filter(|tag| command(*tag).is_some_and(|command| command.needs() == level)).collect()
         };
-        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 3");
-        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 3");
-        assert_eq!(tags_of(Level::SECOND), [11, 12, 13], "a new command needs level 3");
-        assert_eq!(known_tags::<AuthCommand>(), Vec::from_iter(1..=11), "a new auth command needs level 3");
-        assert_eq!(known_tags::<SkipApp>(), [1, 2, 3, 4], "a new step of a skip needs level 3");
+        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 4");
+        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 4");
+        assert_eq!(tags_of(Level::SECOND), [11, 12, 13], "a new command needs level 4");
+        assert_eq!(tags_of(Level::THIRD), [14, 16, 17], "a new command needs level 4");
+        assert_eq!(known_tags::<AuthCommand>(), Vec::from_iter(1..=11), "a new auth command needs level 4");
+        assert_eq!(known_tags::<SkipApp>(), [1, 2, 3, 4], "a new step of a skip needs level 4");
+        assert_eq!(known_tags::<DeclareLoss>(), [1, 2, 3, 4], "a new field of a loss needs level 4");
+        assert_eq!(known_tags::<SetAppVersion>(), [1, 2], "a new field of a rise needs level 4");
+        assert_eq!(known_tags::<AppBatch>(), [1], "a new field of a batch needs level 4");
     }
 
     #[test]
     fn released_levels_gain_no_other_kinds_of_entries() {
-        const REMEDY: &str = "propose a new kind of entry only from level 3 on, then list it here";
+        const REMEDY: &str = "propose a new kind of entry only from level 4 on, then list it here";
         let is_entry = |kind: &u8| {
             [0, 64]
                 .into_iter()
@@ -188,10 +192,11 @@ mod tests {
     fn a_command_of_the_next_level_waits_until_the_cluster_has_it() {
         let put = Put { key: "next-level/a".into(), ..Put::default() };
         let command = Command::new(KvOp::Put(put)).encode_to_bytes();
+        let (newest, next) = (Level::UNDERSTOOD.0, Level::UNDERSTOOD.0 + 1);
         assert!(matches!(
-            refuses(&members(3, &[4, 3]), Level(4), &command),
-            Some(Refusal::LevelTooLow { needed: Level(4), level: Level(3), .. })
+            refuses(&members(newest, &[next, newest]), Level(next), &command),
+            Some(Refusal::LevelTooLow { needed, level, .. }) if (needed.0, level.0) == (next, newest)
         ));
-        assert_eq!(refuses(&members(4, &[4, 4]), Level(4), &command), None);
+        assert_eq!(refuses(&members(next, &[next, next]), Level(next), &command), None);
     }
 }

@@ -225,3 +225,28 @@ impl Counts {
             .collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A fixture cannot show this, because a new kind of chunk may be written only for new data.
+    #[test]
+    fn released_layouts_gain_no_kinds_of_chunks() {
+        for (layout, format, last_kind) in [
+            (Layout::First, 1, 5),
+            (Layout::Second, 1, 10),
+            (Layout::Third, 2, 12),
+            (Layout::Fourth, 3, 14),
+            (Layout::Fifth, 4, 16),
+        ] {
+            let kinds: Vec<u8> = (0..=u8::MAX).filter(|byte| layout.kind_of(*byte).is_some()).collect();
+            assert_eq!(
+                kinds,
+                Vec::from_iter(1..=last_kind),
+                "{layout:?} is released: add a layout at level 4"
+            );
+            assert_eq!(layout.format(), format, "{layout:?}");
+        }
+    }
+}
