@@ -12,6 +12,8 @@ use crate::etcd_wire::lazy_channel;
 
 pub mod application;
 pub mod contents;
+pub mod losses;
+pub mod store;
 pub mod users;
 pub mod writes;
 
@@ -21,8 +23,10 @@ pub const FIRST: Release = Release { commit: "7259569", features: Features::Keys
 pub const SECOND: Release = Release { commit: "696bd0b", features: Features::Level1 };
 /// The third release, which closes feature level 2.
 pub const THIRD: Release = Release { commit: "c27cb4c8", features: Features::Level2 };
+/// Version 0.2.0, which closes feature level 3.
+pub const FOURTH: Release = Release { commit: "d33a03ca", features: Features::Level3 };
 /// All releases, oldest first.
-pub const ALL: [Release; 3] = [FIRST, SECOND, THIRD];
+pub const ALL: [Release; 4] = [FIRST, SECOND, THIRD, FOURTH];
 
 /// Small limits, so that little data fills a WAL segment and triggers a snapshot. Every release has these flags.
 pub const SMALL_WAL_FLAGS: [&str; 3] =
@@ -46,6 +50,8 @@ pub enum Features {
     Level1,
     /// Also users and roles, value files, compaction summaries, and the time and seed of application commands.
     Level2,
+    /// Also lost values, application versions, batches of commands, and log archives.
+    Level3,
 }
 
 impl Release {

@@ -16,7 +16,9 @@ use outrigger_tests::etcd_wire::lazy_channel;
 use outrigger_tests::nemesis::progress;
 use outrigger_tests::releases::application::{ListApp, STAMPED};
 use outrigger_tests::releases::contents::{self, Contents};
-use outrigger_tests::releases::{FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes};
+use outrigger_tests::releases::{
+    FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes,
+};
 use outrigger_tests::stored_values::{self, Values};
 use outrigger_tests::workload::{Plan, Workload};
 use outrigger_tests::{binaries, counter_app, verdict};
@@ -42,6 +44,11 @@ async fn cold_upgrade_from_c27cb4c8_keeps_all_data() -> Result<()> {
 }
 
 #[tokio::test]
+async fn cold_upgrade_from_d33a03ca_keeps_all_data() -> Result<()> {
+    cold_upgrade(FOURTH).await
+}
+
+#[tokio::test]
 async fn rolling_upgrade_from_7259569_keeps_all_data() -> Result<()> {
     rolling_upgrade(FIRST).await
 }
@@ -54,6 +61,16 @@ async fn rolling_upgrade_from_696bd0b_keeps_all_data() -> Result<()> {
 #[tokio::test]
 async fn rolling_upgrade_from_c27cb4c8_keeps_all_data() -> Result<()> {
     rolling_upgrade(THIRD).await
+}
+
+#[tokio::test]
+async fn rolling_upgrade_from_d33a03ca_keeps_all_data() -> Result<()> {
+    rolling_upgrade(FOURTH).await
+}
+
+#[tokio::test]
+async fn rollback_to_d33a03ca_works_until_the_feature_level_rises() -> Result<()> {
+    rollback(FOURTH).await
 }
 
 #[tokio::test]
@@ -277,7 +294,7 @@ impl Version {
     }
 
     fn current() -> Result<Self> {
-        Ok(Self { program: binaries::outrigger()?, features: Features::Level2, raise_level_after: "0s" })
+        Ok(Self { program: binaries::outrigger()?, features: Features::Level3, raise_level_after: "0s" })
     }
 
     /// Members that start from now on run this version.
@@ -318,6 +335,9 @@ impl Upgrade {
         }
         writes::force_snapshot(&cluster).await?;
         writes::round(member, version.features, 2).await?;
+        if version.features >= Features::Level3 {
+            ListApp::connect(member).await?.append_at_once("batched", 8).await?;
+        }
         let before = Contents::of_member(member, version.features, None).await?;
         // The pause leaves CPU time for the unoptimized members.
         let plan = Plan { pause: Duration::from_millis(40), ..Plan::contended(cluster.endpoints(), 34) };

@@ -9,10 +9,16 @@
 //! | `wal` | the same volumes later, with more entries of every kind after the snapshot |
 //! | `backup` | the file of `outrigger snapshot save` |
 //! | `local` | the manifest and data directory of `outrigger-local` |
-//! | `keys` | from level 2: one volume without an application, so its snapshot has the third layout |
+//! | `keys` | from level 2: one volume without an application, so its snapshot has the third layout at that level |
 //! | `retired` | from level 2: that volume during a recovery, with its data retired and an export staged |
+//! | `lost` | from level 3: one volume with lost values, application versions and batches, in its snapshot and in its WAL |
+//! | `versioned-backup` | from level 3: a backup of format 3 |
+//! | `store` | from level 3: a backup store with bases, segments, encrypted files and two cluster IDs |
 
 mod application;
+mod lost;
+mod store;
+mod versions;
 
 use std::fs;
 use std::path::Path;
@@ -22,12 +28,13 @@ use anyhow::{Context, Result, ensure};
 use outrigger_proto::etcdserverpb::{AlarmType, PutRequest};
 use outrigger_proto::v1::{AdmitRequest, RosterEntry, StagePreviousRequest};
 use outrigger_tests::addresses::AddressRange;
-use outrigger_tests::cluster::{Cluster, STEP};
+use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 use outrigger_tests::process::{Process, Spec};
 use outrigger_tests::releases::contents::{Contents, current_revision};
 use outrigger_tests::releases::{self, Features, Release, SMALL_WAL_FLAGS, users, writes};
 use outrigger_tests::stored_values::Values;
 use outrigger_tests::wait;
+use serde::Serialize;
 
 /// How many revisions an automatic compaction keeps.
 const RETENTION: i64 = 10;
@@ -61,6 +68,10 @@ async fn main() -> Result<()> {
     record_wal(release, &mut cluster, folder.path()).await.context("recording the WAL")?;
     if release.features >= Features::Level2 {
         record_keys(release).await.context("recording a volume without an application")?;
+    }
+    if release.features >= Features::Level3 {
+        lost::record(release).await.context("recording lost values")?;
+        store::record(release).await.context("recording the store")?;
     }
     record_local(release, folder.path()).await.context("recording the local runner")
 }
@@ -109,16 +120,20 @@ async fn record_wal(release: Release, cluster: &mut Cluster, folder: &Path) -> R
     if release.features >= Features::Level1 {
         save(release, cluster, "saved-in-wal").await?;
         let contents = Contents::of_member(member, release.features, None).await?;
-        let mut backup = Command::new(&cluster.program);
-        backup.args(["snapshot", "save", "backup.db"]).env("OUTRIGGER_DATA_DIR", &member.data);
-        run(backup.current_dir(folder))?;
-        archive(release, "backup", folder, &["backup.db"], &contents)?;
+        record_backup(release, "backup", member, &contents)?;
         writes::raise_alarm(member.address, AlarmType::Nospace, 0xa2).await?;
         writes::raise_alarm(member.address, AlarmType::Corrupt, 0xa3).await?;
     }
     ensure!(member.status().await?.snapshot_index == snapshot_index, "a snapshot covers the WAL tail");
     let contents = stop(release, cluster).await?;
     archive(release, "wal", folder, &VOLUMES, &contents)
+}
+
+fn record_backup(release: Release, name: &str, member: &ClusterMember, contents: &Contents) -> Result<()> {
+    let (folder, mut backup) = (tempfile::tempdir()?, Command::new(release.program("outrigger")?));
+    backup.args(["snapshot", "save", "backup.db"]).env("OUTRIGGER_DATA_DIR", &member.data);
+    run(backup.current_dir(&folder))?;
+    archive(release, name, folder.path(), &["backup.db"], contents)
 }
 
 /// The cluster is scaled on the command line, so that only the data directory says that it has three members.
@@ -163,10 +178,7 @@ async fn record_local(release: Release, folder: &Path) -> Result<()> {
 /// The snapshot refers to the files of two processes. The WAL after it reads one of their values, and adds more.
 async fn record_keys(release: Release) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::prepare(&release.program("outrigger")?, folder.path(), 1).await?;
-    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
-    cluster.extra_environment = users::environment();
-    cluster.has_apps = true;
+    let mut cluster = prepare_single(release, folder.path()).await?;
     cluster.spawn_all()?;
     let id = cluster.found_and_form().await?;
     // The first file is more than two thirds live, so it is not rewritten.
@@ -191,6 +203,22 @@ async fn record_keys(release: Release) -> Result<()> {
     cluster.until(0, "the staged export", |status| status.staged.is_some()).await?;
     cluster.kill_all()?;
     archive(release, "retired", folder.path(), &["orders-0", &format!("orders-0-{id:016x}")], &contents)
+}
+
+async fn prepare_single(release: Release, folder: &Path) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(&release.program("outrigger")?, folder, 1).await?;
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
+    cluster.extra_environment = users::environment();
+    cluster.has_apps = true;
+    Ok(cluster)
+}
+
+/// Lets the only member bootstrap itself, as `--restore-from` requires, and returns the cluster ID once it has feature level 3.
+async fn found_single(cluster: &mut Cluster) -> Result<u64> {
+    cluster.extra_flags.extend(["--found".to_owned(), "--raise-level-after=0s".to_owned()]);
+    cluster.spawn_all()?;
+    cluster.serving().await?;
+    Ok(cluster.until(0, "feature level 3", |status| status.level >= 3 && status.formed).await?.cluster_id)
 }
 
 async fn save(release: Release, cluster: &Cluster, prefix: &str) -> Result<()> {
@@ -268,14 +296,29 @@ async fn stop(release: Release, cluster: &mut Cluster) -> Result<Contents> {
     Ok(contents)
 }
 
-/// Needs GNU tar.
 fn archive(release: Release, name: &str, folder: &Path, paths: &[&str], contents: &Contents) -> Result<()> {
-    let fixture = release.fixtures().join(name);
-    fs::write(fixture.with_extension("yaml"), serde_yaml::to_string(contents)?)?;
+    pack_volumes(release, name, folder, paths)?;
+    write_expected(release, name, contents)
+}
+
+fn write_expected(release: Release, name: &str, expected: &impl Serialize) -> Result<()> {
+    Ok(fs::write(release.fixtures().join(name).with_extension("yaml"), serde_yaml::to_string(expected)?)?)
+}
+
+fn pack_volumes(release: Release, name: &str, folder: &Path, paths: &[&str]) -> Result<()> {
+    let excluded = EXCLUDED.map(|pattern| format!("--exclude={pattern}"));
+    let mut arguments = vec!["--mtime=2000-01-01"];
+    arguments.extend(excluded.iter().map(String::as_str));
+    arguments.extend(paths);
+    pack(release, name, folder, &arguments)
+}
+
+/// Needs GNU tar.
+fn pack(release: Release, name: &str, folder: &Path, arguments: &[&str]) -> Result<()> {
     let mut tar = Command::new("tar");
-    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mtime=2000-01-01"]);
-    tar.args(EXCLUDED.map(|pattern| format!("--exclude={pattern}")));
-    run(tar.arg("-czf").arg(fixture.with_extension("tar.gz")).args(paths).current_dir(folder)).map(drop)
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-czf"]);
+    tar.arg(release.fixtures().join(name).with_extension("tar.gz"));
+    run(tar.args(arguments).current_dir(folder)).map(drop)
 }
 
 fn run(command: &mut Command) -> Result<Vec<u8>> {

@@ -1,4 +1,4 @@
-# The specs whose pod templates are recorded for a release (operator/src/cluster/build/tests/released.rs).
+# The specs whose pod templates are recorded for a release (operator/resources/src/cluster/build/tests/released.rs).
 minimal: {}
 application:
   application: {limit: 16Mi}
@@ -31,3 +31,11 @@ stateful:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
   template: {spec: {containers: [{name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}]}}
+audited:
+  audit: {writePrefixes: [/orders/]}
+  tls: {}
+  auth: {}
+  consensus: {shortRevisions: true}
+versioned:
+  application: {limit: 16Mi, raiseVersionAfter: never}
+  template: *app

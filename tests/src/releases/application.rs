@@ -2,8 +2,12 @@
 //!
 //! The fixtures contain its commands and saved states, so their encoding must not change.
 
+use std::io::{self, BufRead, Write};
+use std::ops::RangeInclusive;
+
 use anyhow::{Result, ensure};
-use outrigger_client::{Application, Context, LoadError, StateMachine};
+use futures::future::try_join_all;
+use outrigger_client::{Application, Context, LoadError, SaveError, StateMachine};
 
 use crate::cluster::{ClusterMember, STEP};
 use crate::wait;
@@ -13,12 +17,15 @@ const COMMAND_SIZE_BYTES: usize = 20 << 10;
 /// Items that start with this keep the time and seed of their command, after a space.
 pub const STAMPED: &str = "stamped";
 
-/// The application beside one member; it disconnects on drop.
+/// The application beside one member, which supports the versions 0 to `NEWEST`. It disconnects on drop.
 #[derive(Debug)]
-pub struct ListApp(Application<List>);
+pub struct ListApp<const NEWEST: u32 = 0>(Application<List<NEWEST>>);
+
+/// The application for the fixtures whose version is above 0. As the first replica of an unused log, it would set the version to 2.
+pub type VersionedListApp = ListApp<2>;
 
 #[derive(Debug, Default)]
-struct List(Vec<String>);
+struct List<const NEWEST: u32>(Vec<String>);
 
 impl ListApp {
     /// Starts with an empty state, without waiting for the member.
@@ -34,9 +41,27 @@ impl ListApp {
     /// # Errors
     /// When it does not catch up in time.
     pub async fn connect(member: &ClusterMember) -> Result<Self> {
-        let app = Self::start(member)?;
+        Self::connect_with_versions(member).await
+    }
+}
+
+impl<const NEWEST: u32> ListApp<NEWEST> {
+    /// As [`ListApp::connect`], for any range of versions.
+    ///
+    /// # Errors
+    /// When it does not catch up in time.
+    pub async fn connect_with_versions(member: &ClusterMember) -> Result<Self> {
+        let app = Self(Application::start(&member.app().to_string())?);
         wait::until_ok("the application's state", STEP, async || app.items().await).await?;
         Ok(app)
+    }
+
+    /// The application version in force.
+    ///
+    /// # Errors
+    /// When the read times out.
+    pub async fn version(&self) -> Result<u32> {
+        Ok(self.0.version().await?)
     }
 
     /// Reads the list linearizably.
@@ -60,6 +85,16 @@ impl ListApp {
         Ok(())
     }
 
+    /// As [`ListApp::append`], with small concurrent commands, which share a log entry from feature level 3 on.
+    ///
+    /// # Errors
+    /// When a command fails.
+    pub async fn append_at_once(&self, prefix: &str, count: usize) -> Result<()> {
+        let items: Vec<String> = (0..count).map(|number| format!("{prefix}-{number}")).collect();
+        try_join_all(items.iter().map(|item| self.0.propose_as(item.as_bytes(), item.as_bytes()))).await?;
+        Ok(())
+    }
+
     /// Checks that a retry in each session returns the original result and is not applied.
     ///
     /// # Errors
@@ -79,18 +114,21 @@ impl ListApp {
     }
 }
 
-impl StateMachine for List {
+impl<const NEWEST: u32> StateMachine for List<NEWEST> {
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
         self.0.push(String::from_utf8_lossy(command.trim_ascii_end()).into_owned());
         self.0.len().to_string().into_bytes()
     }
 
     fn apply_with(&mut self, command: &[u8], context: &Context) -> Vec<u8> {
-        if !command.starts_with(STAMPED.as_bytes()) {
-            return self.apply(command);
+        let mut item = command.trim_ascii_end().to_vec();
+        if command.starts_with(STAMPED.as_bytes()) {
+            item.extend(format!(" time={} seed={}", context.time_millis, context.seed).bytes());
         }
-        let stamp = format!(" time={} seed={}", context.time_millis, context.seed);
-        self.apply(&[command.trim_ascii_end(), stamp.as_bytes()].concat())
+        if context.version > 0 {
+            item.extend(format!(" version={}", context.version).bytes());
+        }
+        self.apply(&item)
     }
 
     fn save(&self) -> Vec<u8> {
@@ -100,4 +138,24 @@ impl StateMachine for List {
     fn load(state: &[u8]) -> Result<Self, LoadError> {
         Ok(Self(std::str::from_utf8(state)?.lines().map(str::to_owned).collect()))
     }
+
+    fn supported_versions() -> RangeInclusive<u32> {
+        0..=NEWEST
+    }
+
+    fn save_version(&self, writer: &mut dyn Write, version: u32) -> Result<(), SaveError> {
+        writer.write_all(header(version).as_bytes())?;
+        Ok(writer.write_all(&self.save())?)
+    }
+
+    fn load_version(reader: &mut dyn BufRead, version: u32) -> Result<Self, LoadError> {
+        let state = io::read_to_string(reader)?;
+        let items = state.strip_prefix(header(version).as_str());
+        Self::load(items.ok_or_else(|| format!("the state was not saved at version {version}"))?.as_bytes())
+    }
+}
+
+/// The start of a saved state, so that loading it with another version fails.
+fn header(version: u32) -> String {
+    if version == 0 { String::new() } else { format!("version {version}\n") }
 }

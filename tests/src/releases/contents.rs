@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use super::application::ListApp;
+use super::application::{ListApp, VersionedListApp};
 use super::{Features, channel, users};
 use crate::cluster::{ClusterMember, HTTP_PORT, STEP};
 use crate::wait;
@@ -105,6 +105,18 @@ impl Contents {
         if features >= Features::Level1 {
             contents.application = ListApp::connect(member).await?.items().await?;
         }
+        Ok(contents)
+    }
+
+    /// As [`Contents::read`], with the state of a [`VersionedListApp`] and then its version.
+    ///
+    /// # Errors
+    /// As [`Contents::read`].
+    pub async fn with_versions(member: &ClusterMember) -> Result<Self> {
+        let mut contents = Self::read(member.address, Features::Level3, None).await?;
+        let app = VersionedListApp::connect_with_versions(member).await?;
+        contents.application = app.items().await?;
+        contents.application.push(format!("version {}", app.version().await?));
         Ok(contents)
     }
 

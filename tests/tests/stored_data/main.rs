@@ -4,6 +4,7 @@
 //! record a fixture again to make a test pass.
 
 mod archive;
+mod store;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,11 +20,12 @@ use outrigger_storage::snapshot_store::SnapshotStore;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, ClusterMember};
 use outrigger_tests::local_runner::LocalRunner;
-use outrigger_tests::releases::application::ListApp;
+use outrigger_tests::releases::application::{ListApp, VersionedListApp};
 use outrigger_tests::releases::contents::Contents;
 use outrigger_tests::releases::{
-    ALL, FIRST, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes,
+    ALL, FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, losses, users, writes,
 };
+use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
 /// The fixtures contain rounds 1 and 2.
@@ -31,30 +33,47 @@ const NEW_ROUND: i64 = 3;
 
 #[tokio::test]
 async fn snapshots_of_every_release_open() -> Result<()> {
-    for_each_release(async |release| check_volumes(release, "snapshot").await).await
+    for_each_release(Features::KeysOnly, async |release| check_volumes(release, "snapshot").await).await
 }
 
 #[tokio::test]
 async fn wal_entries_of_every_release_replay() -> Result<()> {
-    for_each_release(async |release| check_volumes(release, "wal").await).await
+    for_each_release(Features::KeysOnly, async |release| check_volumes(release, "wal").await).await
 }
 
 #[tokio::test]
 async fn local_data_directories_of_every_release_open() -> Result<()> {
-    for_each_release(check_local).await
+    for_each_release(Features::KeysOnly, check_local).await
 }
 
 #[tokio::test]
 async fn backups_of_every_release_restore() -> Result<()> {
-    for release in ALL.into_iter().filter(|release| release.features >= Features::Level1) {
-        check_backup(release).await.context(release.commit)?;
-    }
-    Ok(())
+    for_each_release(Features::Level1, check_backup).await
+}
+
+#[tokio::test]
+async fn a_backup_of_format_3_restores() -> Result<()> {
+    let (folder, expected) = unpack(FOURTH, "versioned-backup")?;
+    ensure!(expected.application.last().is_some_and(|last| last == "version 1"), "it has another format");
+    check_versioned_restore(&folder, expected).await
+}
+
+#[tokio::test]
+async fn lost_values_application_versions_and_batches_open() -> Result<()> {
+    let (folder, expected) = unpack(FOURTH, "lost")?;
+    let mut cluster = prepare(&folder, 1).await?;
+    start(&mut cluster).await?;
+    losses::delete_and_read(&cluster).await?.check(&expected)?;
+    VersionedListApp::connect_with_versions(cluster.member(0)?).await?.check_sessions().await
 }
 
 #[tokio::test]
 async fn value_files_and_their_snapshot_open() -> Result<()> {
-    let (folder, expected) = unpack(THIRD, "keys")?;
+    for_each_release(Features::Level2, check_value_files).await
+}
+
+async fn check_value_files(release: Release) -> Result<()> {
+    let (folder, expected) = unpack(release, "keys")?;
     let store = snapshot_store(&folder, &expected)?;
     let files = store.values_of(&store.open(store.list()?.pop().context("no snapshot")?)?)?.files;
     let count = files.keys().filter(|id| **id != outrigger_core::values::NO_FILE).count();
@@ -67,7 +86,11 @@ async fn value_files_and_their_snapshot_open() -> Result<()> {
 
 #[tokio::test]
 async fn a_retired_data_directory_is_resumed() -> Result<()> {
-    let (folder, expected) = unpack(THIRD, "retired")?;
+    for_each_release(Features::Level2, check_resumed).await
+}
+
+async fn check_resumed(release: Release) -> Result<()> {
+    let (folder, expected) = unpack(release, "retired")?;
     let mut cluster = prepare(&folder, 1).await?;
     cluster.extra_flags.push(format!("--resumed-cluster={:016x}", cluster_id(&expected)?.0));
     start(&mut cluster).await?;
@@ -76,12 +99,16 @@ async fn a_retired_data_directory_is_resumed() -> Result<()> {
 
 #[tokio::test]
 async fn a_recovery_continues_from_a_staged_export_or_from_the_retired_data() -> Result<()> {
-    tokio::try_join!(check_recovery(None), check_recovery(Some("a new export"))).map(drop)
+    let check = async |release| {
+        tokio::try_join!(check_recovery(release, None), check_recovery(release, Some("a new export")))
+            .map(drop)
+    };
+    for_each_release(Features::Level2, check).await
 }
 
 /// Bootstraps from the export that the release staged, or from a new one with the name `source`.
-async fn check_recovery(source: Option<&str>) -> Result<()> {
-    let (folder, expected) = unpack(THIRD, "retired")?;
+async fn check_recovery(release: Release, source: Option<&str>) -> Result<()> {
+    let (folder, expected) = unpack(release, "retired")?;
     let mut cluster = prepare(&folder, 1).await?;
     cluster.extra_flags.push(format!("--retired-clusters={:016x}", cluster_id(&expected)?.0));
     cluster.spawn_all()?;
@@ -116,6 +143,8 @@ fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
         // The fourth layout has the other kinds of the third.
         (THIRD, "keys", 2, vec![1, 2, 4, 5, 10, 11, 12]),
         (THIRD, "snapshot", 3, (1..=14).collect()),
+        (FOURTH, "snapshot", 4, (1..=14).collect()),
+        (FOURTH, "lost", 4, vec![15, 16]),
     ] {
         let (folder, expected) = unpack(release, name)?;
         let store = snapshot_store(&folder, &expected)?;
@@ -143,10 +172,10 @@ fn cluster_id(contents: &Contents) -> Result<ClusterId> {
     Ok(ClusterId(u64::from_str_radix(id.context("no cluster id")?, 16)?))
 }
 
-/// The checks run concurrently, because they mostly wait for elections.
-async fn for_each_release(check: impl AsyncFn(Release) -> Result<()>) -> Result<()> {
-    let check = &check;
-    try_join_all(ALL.map(|release| async move { check(release).await.context(release.commit) })).await?;
+/// Checks each release that has these features. The checks run concurrently, because they mostly wait for elections.
+async fn for_each_release(features: Features, check: impl AsyncFn(Release) -> Result<()>) -> Result<()> {
+    let (check, releases) = (&check, ALL.into_iter().filter(|release| release.features >= features));
+    try_join_all(releases.map(|release| async move { check(release).await.context(release.commit) })).await?;
     Ok(())
 }
 
@@ -163,16 +192,32 @@ async fn check_volumes(release: Release, name: &str) -> Result<()> {
 
 async fn check_backup(release: Release) -> Result<()> {
     let (folder, expected) = unpack(release, "backup")?;
-    let mut cluster = prepare(&folder, 1).await?;
-    let restore = format!("--restore-from={}", folder.path().join("backup.db").display());
-    cluster.extra_flags.extend(["--found".to_owned(), restore]);
-    start(&mut cluster).await?;
+    let mut cluster = restore(&folder).await?;
     check_restored(&cluster, expected).await?;
     write_and_restart(&mut cluster).await
 }
 
+async fn check_versioned_restore(folder: &TempDir, expected: Contents) -> Result<()> {
+    let cluster = restore(folder).await?;
+    let member = cluster.member(0)?;
+    compare_restored(&Contents::with_versions(member).await?, expected)?;
+    VersionedListApp::connect_with_versions(member).await?.check_sessions().await
+}
+
+/// Bootstraps one member from the folder's `backup.db`.
+async fn restore(folder: &TempDir) -> Result<Cluster> {
+    let mut cluster = prepare(folder, 1).await?;
+    let restore = format!("--restore-from={}", folder.path().join("backup.db").display());
+    cluster.extra_flags.extend(["--found".to_owned(), restore]);
+    start(&mut cluster).await?;
+    Ok(cluster)
+}
+
 async fn check_restored(cluster: &Cluster, expected: Contents) -> Result<()> {
-    let found = read(cluster.member(0)?).await?;
+    compare_restored(&read(cluster.member(0)?).await?, expected)
+}
+
+fn compare_restored(found: &Contents, expected: Contents) -> Result<()> {
     ensure!(found.revision > expected.revision, "revision {} was used before", found.revision);
     // A restore creates a new cluster at a higher revision, without history.
     let Contents { keys, leases, alarms, metadata, application, users, .. } = expected;
@@ -250,6 +295,10 @@ async fn start(cluster: &mut Cluster) -> Result<()> {
 
 /// Extracts a fixture and reads its expected contents.
 fn unpack(release: Release, name: &str) -> Result<(TempDir, Contents)> {
+    unpack_as(release, name)
+}
+
+fn unpack_as<T: DeserializeOwned>(release: Release, name: &str) -> Result<(TempDir, T)> {
     let (fixture, folder) = (release.fixtures().join(name), tempfile::tempdir()?);
     let archive = fixture.with_extension("tar.gz");
     let status = Command::new("tar").arg("-xzf").arg(&archive).current_dir(folder.path()).status()?;
