@@ -57,6 +57,18 @@ def test_an_upgrade_renders_the_same_objects() -> None:
     assert helm(AUTH, "template", "store", CLUSTER) == helm(AUTH, "template", "store", CLUSTER, "--is-upgrade")
 
 
+def test_the_reused_defaults_of_each_release_render_the_same_objects(tmp_path: Path) -> None:
+    """`helm upgrade --reuse-values` renders with a release's defaults, which lack every value that was added since."""
+    shutil.copytree(CLUSTER, tmp_path, dirs_exist_ok=True)
+    released = sorted(ROOT.glob("tests/releases/*/cluster-values.yaml"))
+    assert released
+    optional = {"audit": {"enabled": True}, "backup": {"to": {"s3": S3}}, "restore": {"mode": "Latest"}, "metrics": {"podMonitor": {"enabled": True}}}
+    for defaults in released:
+        shutil.copy(defaults, tmp_path / "values.yaml")
+        for values in ({}, optional):
+            assert render(values, tmp_path) == render(values), defaults
+
+
 def test_values_reach_their_fields() -> None:
     same = {
         "replicas": 5,

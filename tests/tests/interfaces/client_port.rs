@@ -8,8 +8,15 @@ use outrigger_tests::cluster::ClusterMember;
 use crate::http;
 use crate::product::{Items, Product, json_fields, literals, recorded};
 
+/// The directory of the server's source, which was `sidecar/src` up to 0.2.0.
+pub(crate) fn server_source(product: &Product) -> &'static str {
+    if product.predates("sidecar/server") { "sidecar/src" } else { "sidecar/server/src" }
+}
+
 /// The directory of the routes' source. It is read only when recording.
-pub(crate) const SOURCE: &str = "sidecar/src/api/etcd/gateway";
+pub(crate) fn source(product: &Product) -> String {
+    format!("{}/api/etcd/gateway", server_source(product))
+}
 
 /// One response of each shape. The other messages of the JSON API follow from the recorded protobuf definitions.
 const REQUESTS: [(&str, &str); 5] = [
@@ -61,9 +68,9 @@ fn candidates(product: &Product) -> Result<Items> {
     let recorded = recorded("client-port")?.into_iter().map(|(_, item)| item);
     let mut paths: Items = recorded.filter(|item| item.starts_with('/')).collect();
     if product.recording.is_some() {
-        let routes = fs::read_to_string(product.src.join(SOURCE).join("routes.rs"))?;
+        let routes = fs::read_to_string(product.src.join(source(product)).join("routes.rs"))?;
         paths.extend(literals(&routes, "\n    (").map(|path| format!("/v3/{path}")));
-        let probes = fs::read_to_string(product.src.join(SOURCE).join("probes.rs"))?;
+        let probes = fs::read_to_string(product.src.join(source(product)).join("probes.rs"))?;
         paths.extend(["/version", "/health", "/metrics", "/livez", "/readyz"].map(str::to_owned));
         paths.extend(
             literals(&probes, "=>").flat_map(|check| [format!("/livez/{check}"), format!("/readyz/{check}")]),

@@ -104,6 +104,7 @@ pub(crate) async fn application(
 ) -> Result<()> {
     application.propose_as(b"key", b"command").await?;
     add(product, leader, "app show", "1", items).await?;
+    add(product, leader, "app version", "", items).await?;
     add(product, leader, "app save", "", items).await.map(drop)
 }
 
@@ -115,6 +116,8 @@ pub(crate) async fn last(
     items: &mut Items,
 ) -> Result<()> {
     add(product, leader, "status", "", items).await?;
+    // A scrub runs in the background, so it would make the fields of that status vary.
+    add(product, leader, "scrub", "", items).await?;
     add(product, leader, "member remove", stopped, items).await?;
     add(product, leader, "drain", "", items).await.map(drop)
 }

@@ -14,6 +14,7 @@ use outrigger_tests::releases;
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use crate::cluster_chart;
 use crate::product::{Product, RELEASES, files};
 
 /// The `orders.yaml` of the release that is being recorded, or else of the first release.
@@ -22,7 +23,7 @@ pub(crate) fn orders(product: &Product) -> PathBuf {
     (if product.recording.is_some() { &product.src } else { &first }).join("examples/orders.yaml")
 }
 
-/// When recording, it first copies the manifests, the programs and the chart's values. Build files are left out, so that no tool
+/// When recording, it first copies the manifests, the programs and the charts' values. Build files are left out, so that no tool
 /// takes a copy for a project.
 #[test]
 fn released_manifests_are_accepted() -> Result<()> {
@@ -33,11 +34,15 @@ fn released_manifests_are_accepted() -> Result<()> {
             fs::create_dir_all(copy.parent().context("no parent directory")?)?;
             fs::copy(path, copy)?;
         }
-        let values = fs::read_to_string(product.src.join("charts/outrigger/values.yaml"))?;
-        let values = values
-            .split_inclusive('\n')
-            .filter(|line| !line.trim().is_empty() && !line.trim().starts_with('#'));
-        fs::write(directory.join("values.yaml"), values.collect::<String>())?;
+        for (chart, copy) in
+            [("charts/outrigger", "values.yaml"), (cluster_chart::CHART, "cluster-values.yaml")]
+        {
+            let values = fs::read_to_string(product.src.join(chart).join("values.yaml"))?;
+            let values = values
+                .split_inclusive('\n')
+                .filter(|line| !line.trim().is_empty() && !line.trim().starts_with('#'));
+            fs::write(directory.join(copy), values.collect::<String>())?;
+        }
         return check_manifests(&directory);
     }
     releases::ALL.iter().try_for_each(|release| check_manifests(&Path::new(RELEASES).join(release.commit)))

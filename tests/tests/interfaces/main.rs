@@ -12,6 +12,7 @@
 mod api_server;
 mod cli;
 mod client_port;
+mod cluster_chart;
 mod commands;
 mod defaults;
 mod examples;

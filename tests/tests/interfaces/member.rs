@@ -48,8 +48,9 @@ async fn routes_metrics_and_json_fields_are_kept() -> Result<()> {
         json_fields(&format!("{line} "), &serde_json::from_str(&response)?, &mut json);
     }
     send_rejected_requests(leader).await?;
-    product.check("sidecar-routes", &http::routes(leader.http(), &product.sources("sidecar/src")?).await?)?;
-    if !product.predates(client_port::SOURCE) {
+    let sources = product.sources(client_port::server_source(&product))?;
+    product.check("sidecar-routes", &http::routes(leader.http(), &sources).await?)?;
+    if !product.predates(&client_port::source(&product)) {
         let application = Application::<Diverging<0>>::start(&leader.app().to_string())?;
         commands::application(&product, leader, &application, &mut json).await?;
         client_port::check(&product, leader).await?;
