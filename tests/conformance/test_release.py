@@ -21,7 +21,7 @@ from checks import (
     wait_refused,
 )
 from cluster import Member
-from driver import LANGUAGES, PADDING, V1, Build, Driver
+from driver import LANGUAGES, PADDING, V1, V2, Build, Driver
 from example import Example, Program
 from load import Stamp, trail_of
 from processes import PATIENCE_SECONDS, ROOT, Process, holds, run, until
@@ -30,9 +30,11 @@ from test_python import deposit, request
 
 pytestmark = pytest.mark.release
 
-# The first release with libraries, and the first with contexts, digests, streaming and clients that only propose.
-BASIC, EXTENDED = "696bd0b", "c27cb4c8"
-every_release = pytest.mark.parametrize("release", [BASIC, EXTENDED])
+# The first release with libraries, the first with contexts, digests, streaming and clients that only propose, and the first with versions and batches.
+BASIC, EXTENDED, VERSIONED = "696bd0b", "c27cb4c8", "d33a03ca"
+every_release = pytest.mark.parametrize("release", [BASIC, EXTENDED, VERSIONED])
+from_extended = pytest.mark.parametrize("release", [EXTENDED, VERSIONED])
+before_versions = pytest.mark.parametrize("release", [BASIC, EXTENDED])
 
 
 @pytest.fixture(scope="session")
@@ -89,14 +91,15 @@ def test_released_and_current_replicas_agree_and_exchange_states(release: str, l
     assert_agreement(members, ["result"] if release == BASIC else ["result", "state"])
 
 
-@pytest.mark.parametrize(("release", "mode"), [(BASIC, "bytes"), (BASIC, "stream"), (EXTENDED, "stream")])
+@pytest.mark.parametrize(("release", "mode"), [(BASIC, "bytes"), (BASIC, "stream"), (EXTENDED, "stream"), (VERSIONED, "stream")])
 def test_current_libraries_apply_commands_once_on_the_released_sidecar(release: str, mode: str, start_cluster) -> None:
     replicas = start_replicas(LANGUAGES, start_cluster(3, program=released_sidecar(release)), mode)
     count_through_kills(replicas, replicas)
 
 
-def test_released_features_work_on_the_released_sidecar(start_cluster) -> None:
-    members = start_cluster(3, program=released_sidecar(EXTENDED))
+@from_extended
+def test_released_features_work_on_the_released_sidecar(release: str, start_cluster) -> None:
+    members = start_cluster(3, program=released_sidecar(release))
     for replica, language in zip(start_replicas(LANGUAGES, members), LANGUAGES, strict=True):
         until("a command with a time", lambda replica=replica: replica.propose("context").split()[1] != "0")
         replica.propose("add 1", key=language, check=True)
@@ -134,8 +137,9 @@ def start_python(member: Member, library: Path, *arguments: str | Path, pipe_std
     return member.processes[-1]
 
 
-def test_the_file_of_the_released_ledger_opens_with_the_current_library(member: Member, released_tree) -> None:
-    tree = released_tree(EXTENDED)
+@from_extended
+def test_the_file_of_the_released_ledger_opens_with_the_current_library(release: str, member: Member, released_tree) -> None:
+    tree = released_tree(release)
     ledger = start_python(member, tree, tree / "examples/sqlite/ledger.py")
     assert [deposit([member], key) for key in "ab"] == [1, 2]
     member.save()
@@ -167,7 +171,7 @@ def test_a_released_python_program_exchanges_states_whatever_its_methods_are_cal
         process.kill()
 
 
-@every_release
+@before_versions
 def test_a_released_replica_runs_until_the_version_rises(release: str, language: str, released_tree, declaring_tree, build, members) -> None:
     tree, data = released_tree(release), members[0].folder / "data"
     data.mkdir()
@@ -230,7 +234,7 @@ def test_the_released_ledger_keeps_its_file_while_its_version_is_refused(member:
     assert request([member]) == (200, {"ann": 4, "marker": 0})
 
 
-@every_release
+@before_versions
 def test_the_released_sidecar_restores_a_backup_only_until_the_version_rises(release: str, member: Member, start_cluster) -> None:
     replica = Driver("go", member)
     replica.propose("add 1")
@@ -251,7 +255,28 @@ def test_the_released_sidecar_restores_a_backup_only_until_the_version_rises(rel
     assert "backup.db" in restored.sidecar.log().splitlines()[-1]
 
 
-@every_release
+def test_the_first_sidecar_with_versions_restores_a_backup_after_a_rise(member: Member, start_cluster) -> None:
+    replica, build = Driver("go", member), Build(2, min_version=0)
+    replica.propose("add 1")
+    replica = replica.replaced(build).ready()
+    member.save()
+    member.raise_version(2)
+    replica.propose("add 1")
+    (restored,) = start_cluster(1, program=released_sidecar(VERSIONED), flags=[f"--restore-from={member.back_up('backup.db')}"])
+    replica = Driver("go", restored, build=build)
+    assert (replica.value(), replica.version()) == (2, 2)
+
+
+def test_a_declaring_library_raises_its_version_on_the_first_sidecar_with_versions(language: str, start_cluster) -> None:
+    (member,) = start_cluster(1, program=released_sidecar(VERSIONED))
+    replica = Driver(language, member, build=V1)
+    assert Stamp.parse(replica.propose("version")).version == 1
+    replica = replica.replaced(V2).ready()
+    member.raise_version(2)
+    assert Stamp.parse(replica.propose("version")).version == 2
+
+
+@before_versions
 def test_a_declaring_library_runs_at_version_0_on_the_released_sidecar(release: str, language: str, start_cluster) -> None:
     (member,) = start_cluster(1, program=released_sidecar(release))
     replica = Driver(language, member, build=Build(2, min_version=0))

@@ -1,5 +1,6 @@
 //! `helm upgrade` from the chart and images of each release, under load.
 
+mod cluster_chart;
 mod recovery;
 mod users;
 
@@ -10,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use outrigger_tests::releases::{self, Features};
 use serde_json::{Value, json};
 
+use self::cluster_chart::ChartCluster;
 use self::recovery::HeldRecovery;
 use self::users::SecuredCluster;
 use super::end_operators;
@@ -35,7 +37,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 
 async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let known = releases::ALL.into_iter().find(|known| known.commit == release.commit);
-    let has_level_2 = known.context("it is not in releases::ALL")?.features >= Features::Level2;
+    let features = known.context("it is not in releases::ALL")?.features;
     apply_example(release, kubectl, "orders.yaml").await?;
     // Without an affinity of their own, the pods get the release's default spread.
     let shop = Subject::create(kubectl, "shop", &json!({"template": {"spec": {"affinity": null}}})).await?;
@@ -46,7 +48,9 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
         "the operator of {} has bootstrapped its example and a cluster with an application",
         release.commit
     ));
-    let level_2 = if has_level_2 {
+    let chart =
+        if features >= Features::Level3 { Some(ChartCluster::start(release, kubectl).await?) } else { None };
+    let level_2 = if features >= Features::Level2 {
         Some((SecuredCluster::start(release, kubectl).await?, HeldRecovery::start(release, kubectl).await?))
     } else {
         None
@@ -77,6 +81,9 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     if let Some((secured, recovery)) = level_2 {
         secured.check().await?;
         recovery.finish().await?;
+    }
+    if let Some(chart) = chart {
+        chart.check().await?;
     }
     Ok(outcome)
 }
