@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
-use super::faults::eio;
-
 /// The number of bytes that a power cut keeps or loses as a whole.
 pub const SECTOR: usize = 512;
 /// The block that a disk with emulated sectors writes as a whole.
@@ -91,4 +89,8 @@ impl Content {
         }
         self.now.clone_from(&self.durable);
     }
+}
+
+pub(super) fn eio() -> io::Error {
+    io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error())
 }

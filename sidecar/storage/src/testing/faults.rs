@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::content::eio;
 use super::inodes::Number;
 use super::{SimFs, State};
 
@@ -208,10 +209,6 @@ impl State {
 fn fail_if(fails: bool, counter: &mut u64) -> io::Result<()> {
     *counter += u64::from(fails);
     if fails { Err(eio()) } else { Ok(()) }
-}
-
-pub(super) fn eio() -> io::Error {
-    io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error())
 }
 
 pub(super) fn is_value_file(path: &Path) -> bool {
