@@ -4,14 +4,7 @@
 //! The code is synchronous and uses storage's `FileSystem`, so that the simulator runs the same code as production.
 
 pub mod admission;
-pub mod app_admission;
-pub mod app_divergence;
-pub mod app_evidence;
-pub mod app_feed;
-pub mod app_health;
-pub mod app_rise;
-pub mod app_saver;
-pub mod app_version;
+pub mod app;
 pub mod archive;
 pub mod callers;
 pub mod change_queue;

@@ -9,7 +9,7 @@ use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::types::{ClusterId, Index, Term};
 use outrigger_proto::v1::apply_request::Kind;
 use outrigger_proto::v1::{Answer, Answers, AppHello, ApplyRequest};
-use outrigger_shell::app_feed::{AppFeed, Given};
+use outrigger_shell::app::feed::{AppFeed, Given};
 use prost::Message as _;
 
 use crate::draw::{framed, unframed};

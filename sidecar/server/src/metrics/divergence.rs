@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use outrigger_proto::v1;
-use outrigger_shell::app_divergence::{Detector, Report, Side, Subject};
+use outrigger_shell::app::divergence::{Detector, Report, Side, Subject};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use outrigger_core::admin::AdminRequest;
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::MemberId;
-use outrigger_shell::app_divergence::{Point, Subject};
+use outrigger_shell::app::divergence::{Point, Subject};
 
 use crate::handle::inbox::NodeHandle;
 use crate::handle::process_state::ProcessHandle;

@@ -8,8 +8,8 @@ use outrigger_core::event::Event;
 use outrigger_core::mvcc::SetAppVersion;
 use outrigger_core::status::ReplicaReport;
 use outrigger_proto::v1;
-use outrigger_shell::app_health::HealthMeter;
-use outrigger_shell::app_rise::{Next, RiseTimer, When};
+use outrigger_shell::app::health::HealthMeter;
+use outrigger_shell::app::rise::{Next, RiseTimer, When};
 
 use crate::handle::inbox::NodeHandle;
 use crate::handle::process_state::ProcessHandle;

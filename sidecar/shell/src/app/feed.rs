@@ -11,7 +11,7 @@ use outrigger_core::app_log::{AppLog, AppSnapshot, Applied, Caller, Position};
 use outrigger_core::types::ClusterId;
 use outrigger_mutants::mutant;
 
-use crate::app_version::{Supported, Unsupported};
+use super::version::{Supported, Unsupported};
 
 /// Commands that an application may have without having answered them, and their bytes.
 const MAX_UNANSWERED: usize = 1024;

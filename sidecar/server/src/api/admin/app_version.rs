@@ -5,7 +5,7 @@ use std::time::Duration;
 use outrigger_core::error::Refusal;
 use outrigger_core::status::Role;
 use outrigger_proto::v1;
-use outrigger_shell::app_rise;
+use outrigger_shell::app::rise;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -57,7 +57,7 @@ async fn raise(context: &AdminContext, node: &NodeHandle, version: u32, force: b
         return Ok(());
     }
     let deadline = Instant::now() + STEADY_WITHIN;
-    while let Err(blocker) = app_rise::check(&node.status(), version, force) {
+    while let Err(blocker) = rise::check(&node.status(), version, force) {
         if node.status().role != Role::Leader {
             return Err(context.refused(&Refusal::LeaderChanged));
         }

@@ -12,7 +12,7 @@ use outrigger_core::mvcc::{Command, KvRefusal, SkipApp};
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1;
-use outrigger_shell::app_evidence::Objection;
+use outrigger_shell::app::evidence::Objection;
 use tokio::time::Instant;
 use tonic::Status;
 

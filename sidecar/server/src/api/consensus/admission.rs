@@ -7,7 +7,7 @@ use outrigger_core::app_log::{AppLog, MAX_LIMIT_BYTES, ReserveUse};
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::AppCommand;
 use outrigger_proto::v1;
-use outrigger_shell::app_admission::{ReserveGate, SMALL_COMMAND_BYTES, SMALL_COMMAND_INTERVAL};
+use outrigger_shell::app::admission::{ReserveGate, SMALL_COMMAND_BYTES, SMALL_COMMAND_INTERVAL};
 use tonic::Status;
 
 use super::{ConsensusContext, no_application};

@@ -7,9 +7,9 @@ use outrigger_core::status::NodeStatus;
 use outrigger_proto::v1;
 use outrigger_proto::v1::apply_response::Kind;
 use outrigger_proto::v1::report_failure_request::Operation;
-use outrigger_shell::app_divergence::ClusterView;
-use outrigger_shell::app_feed::AppFeed;
-use outrigger_shell::app_saver;
+use outrigger_shell::app::divergence::ClusterView;
+use outrigger_shell::app::feed::AppFeed;
+use outrigger_shell::app::saver;
 use outrigger_shell::digest_pace::DigestPace;
 use tonic::Status;
 
@@ -123,6 +123,6 @@ impl<'a> Digests<'a> {
         let leader = status.members.iter().find(|member| Some(member.route.id) == status.leader);
         let skips_leader = leader
             .and_then(|leader| self.monitor.with(|detector| detector.is_peer_outvoted(&leader.route.name)));
-        Some(app_saver::turn(status).saturating_sub(u32::from(skips_leader == Some(true))))
+        Some(saver::turn(status).saturating_sub(u32::from(skips_leader == Some(true))))
     }
 }

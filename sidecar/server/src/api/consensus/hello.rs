@@ -7,8 +7,8 @@ use outrigger_core::level::Level;
 use outrigger_core::mvcc::SetAppVersion;
 use outrigger_core::types::{ClusterId, Term};
 use outrigger_proto::v1;
-use outrigger_shell::app_feed::AppFeed;
-use outrigger_shell::app_version::{Supported, Unsupported};
+use outrigger_shell::app::feed::AppFeed;
+use outrigger_shell::app::version::{Supported, Unsupported};
 use tonic::{Status, Streaming};
 
 use super::ConsensusContext;

@@ -21,7 +21,7 @@ use outrigger_proto::v1;
 use outrigger_proto::v1::batching_server::BatchingServer;
 use outrigger_proto::v1::consensus_server::{Consensus, ConsensusServer};
 use outrigger_proto::v1::report_failure_request::Operation;
-use outrigger_shell::app_feed::ReadBarrier;
+use outrigger_shell::app::feed::ReadBarrier;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use outrigger_core::app_log::{AppLog, AppSnapshot, Applied, Position};
 use outrigger_proto::v1;
 use outrigger_proto::v1::apply_response::Kind;
-use outrigger_shell::app_feed::{AppFeed, Given};
+use outrigger_shell::app::feed::{AppFeed, Given};
 
 /// The next messages.
 pub(super) struct Outgoing {

@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use outrigger_proto::v1::ReportFailureRequest;
 use outrigger_proto::v1::report_failure_request::Operation;
-use outrigger_shell::app_evidence::Evidence;
+use outrigger_shell::app::evidence::Evidence;
 
 use super::demand::SaveDemand;
 

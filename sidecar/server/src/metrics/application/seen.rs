@@ -7,7 +7,7 @@ use outrigger_core::app_log::AppLog;
 use outrigger_proto::v1::ReportFailureRequest;
 use outrigger_proto::v1::application_status::State;
 use outrigger_proto::v1::report_failure_request::Operation;
-use outrigger_shell::app_version::{Supported, Unsupported};
+use outrigger_shell::app::version::{Supported, Unsupported};
 
 use super::problems::{self, Problems};
 

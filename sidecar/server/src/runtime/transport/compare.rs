@@ -6,7 +6,7 @@ use std::time::Duration;
 use outrigger_core::roster::Route;
 use outrigger_proto::v1;
 use outrigger_proto::v1::peer_client::PeerClient;
-use outrigger_shell::app_divergence::{ClusterView, Point, Reminder, Request, Response, Sample, Subject};
+use outrigger_shell::app::divergence::{ClusterView, Point, Reminder, Request, Response, Sample, Subject};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use outrigger_shell::app_divergence::{ClusterView, Detector, Request, Response, Subject};
+use outrigger_shell::app::divergence::{ClusterView, Detector, Request, Response, Subject};
 
 use crate::random::Random;
 use crate::world::{MS, SECOND, Time, World};

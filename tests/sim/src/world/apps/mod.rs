@@ -17,9 +17,9 @@ use outrigger_core::level::Level;
 use outrigger_core::mvcc::{AppBatch, AppCommand, Command, KvOp, KvRefusal, OpAnswer, SetAppLimit};
 use outrigger_core::status::Role;
 use outrigger_core::types::ClusterId;
-use outrigger_shell::app_admission::ReserveGate;
-use outrigger_shell::app_feed::{AppFeed, Given, StateRefusal};
-use outrigger_shell::app_saver::AppSaver;
+use outrigger_shell::app::admission::ReserveGate;
+use outrigger_shell::app::feed::{AppFeed, Given, StateRefusal};
+use outrigger_shell::app::saver::AppSaver;
 
 use self::context::Context;
 use self::divergence::Comparisons;

@@ -1,7 +1,7 @@
 //! Linearizable reads of an application's memory: each sees every command that was accepted before it began.
 
 use outrigger_core::app_log::AppLog;
-use outrigger_shell::app_feed::ReadBarrier;
+use outrigger_shell::app::feed::ReadBarrier;
 
 use super::{App, CALLER};
 use crate::world::World;

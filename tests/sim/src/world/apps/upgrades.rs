@@ -8,9 +8,9 @@ use outrigger_core::event::Event;
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::SetAppVersion;
 use outrigger_core::status::{NodeStatus, ReplicaReport, Role};
-use outrigger_shell::app_health::HealthMeter;
-use outrigger_shell::app_rise::{self, Next, RiseTimer, When};
-use outrigger_shell::app_version::Supported;
+use outrigger_shell::app::health::HealthMeter;
+use outrigger_shell::app::rise::{self, Next, RiseTimer, When};
+use outrigger_shell::app::version::Supported;
 
 use super::App;
 use crate::random::Random;
@@ -190,7 +190,7 @@ impl World {
             self.coverage.note("application's version rose");
         } else if self.nemesis.is_over
             || !self.apps.upgrades.random.chance(10)
-            || app_rise::check(status, version, true).is_err()
+            || rise::check(status, version, true).is_err()
         {
             return;
         }
