@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use outrigger_cli::Cli;
 use outrigger_nss as _;
-use outrigger_sidecar::cli::{self, Cli};
 
 /// Each put allocates and frees a row and a few tree nodes: with the C library's allocator this took a third of a member's time.
 #[global_allocator]
@@ -15,5 +15,5 @@ fn main() -> ExitCode {
     #[cfg(target_os = "linux")]
     rustix::thread::disable_transparent_huge_pages(true).ok();
     let matches = Cli::command().version(outrigger_version::version!()).get_matches();
-    cli::main(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()))
+    outrigger_cli::main(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()))
 }

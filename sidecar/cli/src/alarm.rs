@@ -9,7 +9,7 @@ use super::args::AlarmVerb;
 use super::connect::Endpoints;
 use super::error::CliError;
 use super::kv::header_json;
-use crate::cli::output::{Format, Output, note};
+use crate::output::{Format, Output, note};
 
 pub(super) async fn run(endpoints: &Endpoints, verb: AlarmVerb, output: &mut Output) -> Result<(), CliError> {
     let standing = ask(endpoints, &request(AlarmAction::Get, pb::AlarmMember::default())).await?;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use outrigger_proto::{Message as _, v1};
+use outrigger_sidecar::runtime::app_replay;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -16,8 +17,7 @@ use super::args::app::AppVerb;
 use super::connect::Endpoints;
 use super::error::CliError;
 use super::{app_version, metadata};
-use crate::cli::output::{Format, Output, insert_bytes, note};
-use crate::runtime::app_replay;
+use crate::output::{Format, Output, insert_bytes, note};
 
 /// How much of a command the table shows.
 const PREVIEW_BYTES: usize = 2048;

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::connect::Endpoints;
 use super::error::CliError;
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 /// The leader first waits a few seconds for replicas that have just started.
 const TIMEOUT: Duration = Duration::from_secs(20);

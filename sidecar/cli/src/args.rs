@@ -10,12 +10,12 @@ pub(super) mod store;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use outrigger_sidecar::config::RunArgs;
 
 use self::app::AppVerb;
 use self::backup::BackupVerb;
 use self::endpoints::{ASKING, EndpointArgs};
-use crate::cli::output::Format;
-use crate::config::RunArgs;
+use crate::output::Format;
 
 /// The consensus sidecar, and the CLI for a running one.
 #[derive(Debug, Parser)]

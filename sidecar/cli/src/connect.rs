@@ -10,7 +10,11 @@ use outrigger_proto::etcdserverpb::lease_client::LeaseClient;
 use outrigger_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::v1::admin_client::AdminClient;
-use outrigger_settings::{CLIENT_PORT, PEER_PORT};
+use outrigger_settings::{CLIENT_PORT, PEER_PORT, parse};
+use outrigger_sidecar::config;
+use outrigger_sidecar::net::admin_socket;
+use outrigger_sidecar::net::tls::{PeerTls, TlsError};
+use outrigger_sidecar::runtime::transport::dial;
 use outrigger_tls::{Ends, Expected, Source};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -20,10 +24,6 @@ use super::client_port::{self, ClientChannel, ClientPort, Token};
 use super::error::CliError;
 use super::failover;
 use super::output::note;
-use crate::config::parse;
-use crate::net::admin_socket;
-use crate::net::tls::{PeerTls, TlsError};
-use crate::runtime::transport::dial;
 
 /// The largest accepted answer, because a range over all keys may be large.
 const MAX_ANSWER_BYTES: usize = 1 << 30;
@@ -365,7 +365,7 @@ fn host_port(flag: &str, given: &str) -> Result<String, CliError> {
     let usage = |problem: &str| CliError::Usage(format!("{flag} {given:?}: {problem}; {FIX}"));
     let rest = given.strip_prefix("http://").or_else(|| given.strip_prefix("https://"));
     let rest = rest.unwrap_or(given).trim_end_matches('/');
-    let (host, port) = parse::host_port(rest, FIX).map_err(|found| usage(&found.problem))?;
+    let (host, port) = config::host_port(rest, FIX).map_err(|found| usage(&found.problem))?;
     let port = port.ok_or_else(|| usage("it has no port"))?;
     Ok(format!("{host}:{port}"))
 }

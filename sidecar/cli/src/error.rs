@@ -5,15 +5,16 @@ use std::path::PathBuf;
 
 use outrigger_backup::StoreError;
 use outrigger_backup::name::NameError;
+use outrigger_etcd_file::FileError;
+use outrigger_restore::RestoreError;
 use outrigger_shell::recovery::RecoveryError;
+use outrigger_sidecar::api::{AUTH_REQUIRED, FAULTED};
+use outrigger_sidecar::config::ConfigErrors;
+use outrigger_sidecar::net::tls::TlsError;
 use outrigger_storage::identity::IdentityError;
 use tonic::{Code, Status};
 
-use crate::api::{AUTH_REQUIRED, FAULTED};
-use crate::cli::telemetry::TelemetryError;
-use crate::config::ConfigErrors;
-use crate::etcd_file::FileError;
-use crate::net::tls::TlsError;
+use crate::telemetry::TelemetryError;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -21,17 +22,7 @@ pub(super) enum CliError {
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
-    /// A stored file cannot be decrypted with the given keys.
-    #[error("cannot read {key}")]
-    Key {
-        key: String,
-        #[source]
-        source: outrigger_backup::encryption::KeyError,
-    },
-    /// A stored file is missing or invalid.
-    #[error("cannot use {key}: {problem}")]
-    Unusable { key: String, problem: String },
-    /// An archive or an extract does not have what was asked for.
+    /// An extract does not have all of its keys.
     #[error("{0}")]
     Incomplete(String),
     /// The settings are invalid.
@@ -137,16 +128,6 @@ pub(super) enum CliError {
         #[source]
         source: io::Error,
     },
-    /// The stream of a snapshot ended too early.
-    #[error("the snapshot ended after {got} of {total} bytes: nothing was kept at {path:?}; save it again")]
-    CutShort {
-        /// The file that was not written.
-        path: PathBuf,
-        /// Bytes that were received.
-        got: u64,
-        /// Bytes that the member announced.
-        total: u64,
-    },
     /// The member sent more of a snapshot than it announced.
     #[error(
         "the member sends more than the {total} bytes of the snapshot that it announced: nothing was kept at {path:?}"
@@ -205,30 +186,9 @@ pub(super) enum CliError {
     /// A backup cannot have such a name.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// No member could be asked for a snapshot.
-    #[error("no member provided a snapshot: {}", problems.join("; "))]
-    NoSnapshot {
-        /// What each of them said.
-        problems: Vec<String>,
-    },
-    /// The store gives other bytes than it was sent.
-    #[error(
-        "the data read back from {key:?} differs from what was uploaded: that file was not kept; check the store's disks"
-    )]
-    Altered {
-        /// The file.
-        key: String,
-    },
-    /// A file is not the one that is wanted.
-    #[error("the file {key:?} has the SHA-256 {found}, and {expected} is wanted: name the right one")]
-    OtherFile {
-        /// The file.
-        key: String,
-        /// Its digest.
-        found: String,
-        /// The one that was asked for.
-        expected: String,
-    },
+    /// A backup, a restore or a local snapshot file failed.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
     /// A data directory cannot be read.
     #[error("the data directory cannot be read: check that it exists and may be read")]
     Disk(#[source] outrigger_storage::fs::IoFailure),
@@ -239,15 +199,12 @@ impl CliError {
     pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::Config(_) | Self::Name(_) => 2,
+            Self::Restore(error) if error.is_usage() => 2,
             Self::Unreachable { .. }
             | Self::NoEndpoint { .. }
             | Self::Silent { .. }
             | Self::Store(_)
-            | Self::NoSnapshot { .. }
-            | Self::Altered { .. }
-            | Self::OtherFile { .. }
-            | Self::Key { .. }
-            | Self::Unusable { .. }
+            | Self::Restore(_)
             | Self::Incomplete(_)
             | Self::Unbelieved { .. }
             | Self::Certificates { .. }
@@ -260,7 +217,6 @@ impl CliError {
             | Self::WatchCancelled(_)
             | Self::OtherCluster { .. }
             | Self::File { .. }
-            | Self::CutShort { .. }
             | Self::Overlong { .. }
             | Self::Output(_)
             | Self::Runtime(_)
@@ -282,13 +238,11 @@ impl CliError {
     pub(super) fn is_temporary(&self) -> bool {
         match self {
             Self::Store(error) => error.is_temporary(),
+            Self::Restore(error) => error.is_temporary(),
             Self::Unreachable { .. }
             | Self::NoEndpoint { .. }
             | Self::Unbelieved { .. }
-            | Self::Silent { .. }
-            | Self::CutShort { .. }
-            | Self::NoSnapshot { .. }
-            | Self::Altered { .. } => true,
+            | Self::Silent { .. } => true,
             Self::Refused { code, .. } => matches!(
                 code,
                 Code::Unavailable
@@ -301,9 +255,6 @@ impl CliError {
             Self::Usage(_)
             | Self::Config(_)
             | Self::Name(_)
-            | Self::OtherFile { .. }
-            | Self::Key { .. }
-            | Self::Unusable { .. }
             | Self::Incomplete(_)
             | Self::Certificates { .. }
             | Self::ClientTls(_)
@@ -392,7 +343,7 @@ impl CliError {
             | Code::DataLoss
             | Code::Unauthenticated => "",
         };
-        let remedy = crate::api::refusals::remedy(status).map(|remedy| format!(" ({remedy})"));
+        let remedy = outrigger_sidecar::api::remedy(status).map(|remedy| format!(" ({remedy})"));
         let text = format!("{}{}", status.message(), remedy.unwrap_or_default());
         let is_transport = std::error::Error::source(status).is_some();
         Self::Refused { endpoint: endpoint.to_owned(), text, code, hint, is_transport }

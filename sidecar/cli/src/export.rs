@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::error::CliError;
 use super::snapshot;
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 /// Writes the snapshot of a stopped member's data to standard output, by way of a file in `work`.
 ///

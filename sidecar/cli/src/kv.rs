@@ -5,13 +5,14 @@ use std::io::Read;
 use bytes::Bytes;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
+use outrigger_text::lease_hex;
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::args::{DelArgs, GetArgs, KeyArgs, PutArgs, SortBy};
 use super::connect::Endpoints;
 use super::error::CliError;
-use crate::cli::output::{Format, Output, insert_bytes};
+use crate::output::{Format, Output, insert_bytes};
 
 /// The end of a range that has no end.
 const NO_END: &[u8] = &[0];
@@ -156,12 +157,6 @@ pub(super) fn lease_id(text: &str) -> Result<i64, CliError> {
     i64::from_str_radix(text, 16).map_err(|_| {
         CliError::Usage(format!("the lease {text:?} is not a hexadecimal id: write it as it was granted"))
     })
-}
-
-/// A lease's id as `etcdctl` prints it.
-pub(super) fn lease_hex(id: i64) -> String {
-    let sign = if id < 0 { "-" } else { "" };
-    format!("{sign}{:016x}", id.unsigned_abs())
 }
 
 pub(super) async fn del(endpoints: &Endpoints, args: DelArgs, output: &mut Output) -> Result<(), CliError> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outrigger_proto::etcdserverpb as pb;
+use outrigger_text::lease_hex as hex;
 use pb::lease_client::LeaseClient;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -11,9 +12,9 @@ use super::args::LeaseVerb;
 use super::client_port::ClientChannel;
 use super::connect::{Asked, Endpoints};
 use super::error::CliError;
-use super::kv::{header_json, lease_hex as hex, lease_id};
+use super::kv::{header_json, lease_id};
 use super::watch::output_closed;
-use crate::cli::output::{Format, Output, insert_bytes, note};
+use crate::output::{Format, Output, insert_bytes, note};
 
 /// How long the command waits before it tries again to keep a lease alive.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

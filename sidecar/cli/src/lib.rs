@@ -41,8 +41,8 @@ use args::{AskVerb, LostVerb, MemberVerb, MetadataVerb, RetiredVerb, SnapshotVer
 use clap::CommandFactory as _;
 use connect::Endpoints;
 use error::CliError;
-
 use output::{Output, complain};
+use outrigger_restore::RestoreError;
 
 /// Does what the command line says.
 #[must_use]
@@ -71,7 +71,11 @@ pub fn main(cli: Cli) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         // The reader has closed the pipe, as in `outrigger get … | head`: that is no failure.
-        Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(CliError::Output(error) | CliError::Restore(RestoreError::Output(error)))
+            if error.kind() == std::io::ErrorKind::BrokenPipe =>
+        {
+            ExitCode::SUCCESS
+        }
         Err(error) => {
             complain(&error);
             ExitCode::from(error.exit_code())

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::connect::Endpoints;
 use super::error::CliError;
 use super::status;
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 pub(super) async fn list(endpoints: &Endpoints, output: &mut Output) -> Result<(), CliError> {
     let members = StatusJson::from(&status::fetch(endpoints).await?).members;

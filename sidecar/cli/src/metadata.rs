@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::connect::Endpoints;
 use super::error::CliError;
 use super::kv;
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 pub(super) async fn list(endpoints: &Endpoints, output: &mut Output) -> Result<(), CliError> {
     let mut asked = endpoints.admin().await?;

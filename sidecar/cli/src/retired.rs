@@ -6,7 +6,7 @@ use outrigger_storage::fs::RealFs;
 use outrigger_storage::identity::{DataDir, delete_retired, retired_dirs};
 
 use super::error::CliError;
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 pub(super) fn list(dir: &Path, output: &mut Output) -> Result<(), CliError> {
     let dirs = retired_dirs(&RealFs, dir)?;

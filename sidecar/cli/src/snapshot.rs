@@ -1,17 +1,17 @@
 //! `snapshot save FILE` streams a member's snapshot into a file that is there whole or not at all; `snapshot export DIR FILE` makes one of a stopped
 //! member's data; `snapshot status FILE` reads one.
 
-use std::fs::File;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::{Index, MemberId, Term};
+use outrigger_etcd_file::{self as etcd_file, Found, Origin};
 use outrigger_proto::v1;
 use outrigger_proto::v1::admin_client::AdminClient;
+use outrigger_restore::{Content, Draft};
 use outrigger_shell::offline;
+use outrigger_sidecar::lifecycle::draw;
 use outrigger_storage::WalOptions;
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::identity::DataDir;
@@ -24,9 +24,7 @@ use tonic::transport::Channel;
 use super::connect::{Asked, Endpoints};
 use super::error::CliError;
 use super::lost;
-use crate::cli::output::{Format, Output};
-use crate::etcd_file::{self, Found, Origin};
-use crate::lifecycle::draw;
+use crate::output::{Format, Output};
 
 pub(super) async fn save(endpoints: &Endpoints, path: &Path, output: &mut Output) -> Result<(), CliError> {
     let mut asked = endpoints.admin().await?;
@@ -36,13 +34,6 @@ pub(super) async fn save(endpoints: &Endpoints, path: &Path, output: &mut Output
         Format::Table => output.line(&format!("{written} bytes saved at {}", path.display()))?,
     }
     Ok(())
-}
-
-/// The form in which a member sends its state.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Content {
-    Snapshot,
-    Base,
 }
 
 /// Streams a member's snapshot into a file, and returns its length.
@@ -67,11 +58,11 @@ pub(super) async fn receive(
         draft.write(&part.chunk)?;
         progress.set_total(total);
         progress.add(part.chunk.len());
-        if draft.written > total {
+        if draft.written() > total {
             return Err(CliError::Overlong { path: path.to_owned(), total });
         }
     }
-    draft.finish(total)
+    Ok(draft.finish(total)?)
 }
 
 pub(super) fn export(
@@ -200,167 +191,4 @@ pub(super) fn status(path: &Path, output: &mut Output) -> Result<(), CliError> {
         }
     }
     Ok(())
-}
-
-/// The file under a temporary name until it is complete and synced.
-///
-/// If this is dropped before, the temporary file is removed.
-#[derive(Debug)]
-pub(super) struct Draft {
-    file: File,
-    draft: PathBuf,
-    target: PathBuf,
-    written: u64,
-    finished: bool,
-}
-
-impl Draft {
-    pub(super) fn create(target: &Path) -> Result<Self, CliError> {
-        let target = &regular_file(target)?;
-        let mut name = target.file_name().map(ToOwned::to_owned).unwrap_or_default();
-        if name.is_empty() {
-            return Err(CliError::Usage(format!("{target:?} is not a file name: name the file to write")));
-        }
-        name.push(".part");
-        let draft = target.with_file_name(name);
-        // It has every key: for its owner alone, from the beginning. What an interrupted run left may have other rights.
-        let removed = std::fs::remove_file(&draft);
-        drop(removed);
-        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&draft);
-        let file = file.map_err(|source| CliError::File { path: draft.clone(), done: "created", source })?;
-        Ok(Self { file, draft, target: target.to_owned(), written: 0, finished: false })
-    }
-
-    fn write(&mut self, chunk: &[u8]) -> Result<(), CliError> {
-        self.append(chunk).map_err(|source| self.failed(source))
-    }
-
-    pub(super) fn append(&mut self, chunk: &[u8]) -> std::io::Result<()> {
-        self.file.write_all(chunk)?;
-        self.written += chunk.len() as u64;
-        Ok(())
-    }
-
-    /// Lets `write` fill the empty file.
-    pub(super) fn fill<T>(
-        &mut self,
-        write: impl FnOnce(&mut File) -> std::io::Result<T>,
-    ) -> Result<T, CliError> {
-        let result = write(&mut self.file).map_err(|source| self.failed(source))?;
-        self.written = self.file.metadata().map_err(|source| self.failed(source))?.len();
-        Ok(result)
-    }
-
-    /// Where it is until it is finished.
-    pub(super) fn path(&self) -> &Path {
-        &self.draft
-    }
-
-    /// How much was written.
-    pub(super) fn written(&self) -> u64 {
-        self.written
-    }
-
-    pub(super) fn finish(mut self, total: u64) -> Result<u64, CliError> {
-        if self.written != total || total == 0 {
-            return Err(CliError::CutShort { path: self.target.clone(), got: self.written, total });
-        }
-        self.file.sync_all().map_err(|source| self.failed(source))?;
-        std::fs::rename(&self.draft, &self.target).map_err(|source| self.failed(source))?;
-        // Until the directory is synced, a power cut could undo the rename.
-        let directory = self.target.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let synced =
-            File::open(directory.unwrap_or(Path::new("."))).and_then(|directory| directory.sync_all());
-        synced.map_err(|source| self.failed(source))?;
-        self.finished = true;
-        Ok(self.written)
-    }
-
-    fn failed(&self, source: std::io::Error) -> CliError {
-        CliError::File { path: self.draft.clone(), done: "written", source }
-    }
-}
-
-/// The file to write: a symbolic link stays, and its target is replaced.
-///
-/// Anything but a regular file (a device, a pipe) is refused.
-fn regular_file(path: &Path) -> Result<PathBuf, CliError> {
-    let refused = |problem: &str| CliError::Usage(format!("{path:?} {problem}: name a file to write"));
-    match std::fs::metadata(path) {
-        Ok(found) if found.is_file() => Ok(std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())),
-        Ok(found) if found.is_dir() => Err(refused("is a directory")),
-        Ok(_) => Err(refused("is not a regular file and would be replaced by one")),
-        Err(_) if path.is_symlink() => Err(refused("is a dangling symbolic link")),
-        // If no file can be created there, creating it fails later.
-        Err(_) => Ok(path.to_owned()),
-    }
-}
-
-impl Drop for Draft {
-    fn drop(&mut self) {
-        if !self.finished {
-            // Best effort: the first error is the one to report.
-            drop(std::fs::remove_file(&self.draft));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
-    use super::*;
-
-    #[test]
-    fn a_whole_snapshot_takes_the_place_of_the_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("backup");
-        std::fs::write(&path, "old").unwrap();
-        let mut draft = Draft::create(&path).unwrap();
-        draft.write(b"abc").unwrap();
-        draft.write(b"def").unwrap();
-        assert_eq!(std::fs::read(&path).unwrap(), b"old");
-        assert_eq!(draft.finish(6).unwrap(), 6);
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(std::fs::read(&path).unwrap(), b"abcdef");
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
-    }
-
-    #[test]
-    fn a_snapshot_that_ends_early_leaves_what_was_there() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("backup");
-        std::fs::write(&path, "old").unwrap();
-        let mut draft = Draft::create(&path).unwrap();
-        draft.write(b"abc").unwrap();
-        assert!(matches!(draft.finish(6), Err(CliError::CutShort { got: 3, total: 6, .. })));
-        assert_eq!(std::fs::read(&path).unwrap(), b"old");
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
-        assert!(matches!(Draft::create(Path::new("/")), Err(CliError::Usage(_))));
-    }
-
-    #[test]
-    fn a_link_stays_and_what_is_no_file_is_left_alone() {
-        let dir = tempfile::tempdir().unwrap();
-        let (path, link, socket) =
-            (dir.path().join("backup"), dir.path().join("link"), dir.path().join("socket"));
-        std::fs::write(&path, "old").unwrap();
-        std::os::unix::fs::symlink(&path, &link).unwrap();
-        let mut draft = Draft::create(&link).unwrap();
-        draft.write(b"abc").unwrap();
-        draft.finish(3).unwrap();
-        assert!(link.is_symlink());
-        assert_eq!(std::fs::read(&path).unwrap(), b"abc");
-        let _listening = std::os::unix::net::UnixListener::bind(&socket).unwrap();
-        std::fs::remove_file(&path).unwrap();
-        for (given, problem) in [
-            (socket, "not a regular file"),
-            (link, "dangling symbolic link"),
-            (dir.path().to_owned(), "a directory"),
-        ] {
-            let refusal = Draft::create(&given).unwrap_err().to_string();
-            assert!(refusal.contains(problem), "{refusal}");
-        }
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
-    }
 }

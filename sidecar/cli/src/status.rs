@@ -8,7 +8,7 @@ use outrigger_proto::v1;
 use super::app_version;
 use super::connect::Endpoints;
 use super::error::CliError;
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 pub(super) async fn fetch(endpoints: &Endpoints) -> Result<v1::StatusResponse, CliError> {
     let mut asked = endpoints.admin().await?;

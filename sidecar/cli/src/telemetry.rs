@@ -1,8 +1,7 @@
 //! Logging: where lines go and what they look like.
 
+use outrigger_sidecar::config::LogFormat;
 use tracing_subscriber::EnvFilter;
-
-use crate::config::LogFormat;
 
 /// Logging could not be set up.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +57,71 @@ pub(super) fn init(directives: &str, format: LogFormat) -> Result<(), TelemetryE
 
 #[cfg(test)]
 mod tests {
-    use super::own_lines;
+    use std::fs;
+    use std::path::{Path, PathBuf};
+
+    use outrigger_core::snapshot::SavedState;
+    use outrigger_core::types::{ClusterId, Index, MemberId, Term};
+    use outrigger_etcd_file::{self as etcd_file, Origin};
+
+    use super::*;
+    use crate::output::tests::Captured;
+
+    #[test]
+    fn directives_select_the_lines_of_other_crates_by_the_servers_name() {
+        let (state, mut file) = (SavedState::default(), tempfile::NamedTempFile::new().unwrap());
+        let origin = Origin { cluster: ClusterId(1), member: MemberId(1), applied: Index(1), term: Term(1) };
+        etcd_file::save(&state, origin, file.as_file_mut()).unwrap();
+        let found = etcd_file::read(file.path()).unwrap();
+        for (directives, is_logged) in [
+            ("debug", true),
+            ("off,outrigger_sidecar=debug", true),
+            ("off,outrigger_sidecar::etcd_file=info", true),
+            ("info,outrigger_sidecar::etcd_file=off", false),
+        ] {
+            let captured = Captured::default();
+            let writer = captured.clone();
+            let lines = tracing_subscriber::fmt()
+                .with_env_filter(EnvFilter::new(own_lines(directives)))
+                .with_ansi(false)
+                .with_writer(move || writer.clone());
+            tracing::subscriber::with_default(lines.finish(), || etcd_file::tell_of(&found, &state, "a.db"));
+            let has_line = captured.text().contains("outrigger_sidecar::etcd_file: a snapshot was read");
+            assert_eq!(has_line, is_logged, "{directives}: {}", captured.text());
+        }
+    }
+
+    /// Directives and log queries name targets under `outrigger_sidecar`. A line's default target starts with its own crate instead.
+    #[test]
+    fn every_line_outside_the_server_has_a_target_under_the_servers_name() {
+        let mut checked = 0;
+        for (folder, module) in [("cli", "cli"), ("restore", "cli::backup"), ("etcd-file", "etcd_file")] {
+            let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder).join("src");
+            for path in sources(&src) {
+                let text = fs::read_to_string(&path).unwrap();
+                let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+                let name = path.strip_prefix(&src).unwrap().with_extension("");
+                let parts = name.to_str().unwrap().split('/').filter(|part| !["lib", "mod"].contains(part));
+                let target = ["outrigger_sidecar", module].into_iter().chain(parts).collect::<Vec<_>>();
+                let constant = format!("const LOG_TARGET: &str = {:?};", target.join("::"));
+                for call in ["error!(", "warn!(", "info!(", "debug!(", "trace!("] {
+                    for arguments in code.split(call).skip(1) {
+                        let has_target = arguments.trim_start().starts_with("target: LOG_TARGET,");
+                        assert!(has_target && code.contains(&constant), "{path:?}: {call} needs {constant}");
+                        checked += 1;
+                    }
+                }
+            }
+        }
+        assert!(checked > 0, "no log line was found");
+    }
+
+    fn sources(path: &Path) -> Vec<PathBuf> {
+        if path.is_dir() {
+            return fs::read_dir(path).unwrap().flat_map(|entry| sources(&entry.unwrap().path())).collect();
+        }
+        Vec::from_iter(path.extension().is_some_and(|end| end == "rs").then(|| path.to_owned()))
+    }
 
     #[test]
     fn a_bare_level_below_info_is_this_programs_own_and_directives_are_taken_as_they_are() {

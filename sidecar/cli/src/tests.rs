@@ -11,18 +11,18 @@ use outrigger_core::types::{Index, MemberId};
 use outrigger_proto::etcdserverpb::AlarmRequest;
 use outrigger_proto::etcdserverpb::alarm_request::AlarmAction;
 use outrigger_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use outrigger_sidecar::api::admin::{self, AdminContext};
+use outrigger_sidecar::api::{ClientContext, serve_clients, testing};
+use outrigger_sidecar::handle::inbox::Input;
+use outrigger_sidecar::handle::process_state::ProcessHandle;
+use outrigger_sidecar::metrics::Metrics;
+use outrigger_sidecar::net::listener::Limits;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::api::admin::{self, AdminContext};
-use crate::api::{ClientContext, serve_clients, testing};
-use crate::cli::output::Format;
-use crate::cli::output::tests::Captured;
-use crate::handle::inbox::Input;
-use crate::handle::process_state::ProcessHandle;
-use crate::metrics::Metrics;
-use crate::net::listener::Limits;
+use crate::output::Format;
+use crate::output::tests::Captured;
 
 #[test]
 fn the_command_line_is_well_formed() {

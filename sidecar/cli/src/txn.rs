@@ -8,7 +8,7 @@ use super::args::TxnArgs;
 use super::connect::Endpoints;
 use super::error::CliError;
 use super::{kv, txn_syntax};
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 pub(super) async fn run(endpoints: &Endpoints, args: TxnArgs, output: &mut Output) -> Result<(), CliError> {
     let text = if args.lines.is_empty() {

@@ -8,7 +8,7 @@ use outrigger_storage::fs::RealFs;
 use serde_json::{Value, json};
 
 use super::error::CliError;
-use crate::cli::output::{Format, Output};
+use crate::output::{Format, Output};
 
 /// Prints every segment, frame and damaged place of the log in `dir`, and a line that sums them up.
 ///
@@ -205,7 +205,7 @@ mod tests {
     use outrigger_storage::{Wal, WalOptions};
 
     use super::*;
-    use crate::cli::output::tests::Captured;
+    use crate::output::tests::Captured;
 
     #[test]
     fn a_wal_of_a_newer_format_is_to_be_kept() {

@@ -22,7 +22,7 @@ use super::client_port::ClientChannel;
 use super::connect::{Asked, Endpoints};
 use super::error::CliError;
 use super::kv::key_range;
-use crate::cli::output::{Output, note};
+use crate::output::{Output, note};
 use position::Position;
 
 /// How long the command waits before it tries again to resume.

@@ -6,6 +6,18 @@ use std::path::{Path, PathBuf};
 use outrigger_bolt::ReadError;
 use outrigger_core::auth::LoadError;
 use outrigger_core::mvcc::ImportError;
+use outrigger_core::values::Unreadable;
+
+/// Why a member cannot hand out a snapshot.
+#[derive(Debug)]
+pub enum HandOutError {
+    /// Too many snapshots are being taken already.
+    ManySnapshots,
+    /// The snapshot needs a value that cannot be read.
+    Unreadable(Unreadable),
+    /// The disk failed, or is too full.
+    Disk(io::Error),
+}
 
 /// Why a file cannot be restored.
 #[derive(Debug, thiserror::Error)]

@@ -16,6 +16,9 @@ use super::open::Buckets;
 use super::{KEYS, LEASES, StoredLease, parse_revision_key};
 use crate::exclusions::Exclusions;
 
+/// The name that `--log-level` directives use for this module.
+const LOG_TARGET: &str = "outrigger_sidecar::etcd_file::keys";
+
 /// 96 bits of a randomly keyed hash of a key. Among a billion keys, two collide with a probability below 10^-11.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Fingerprint(u32, u32, u32);
@@ -90,6 +93,7 @@ impl LiveKeys {
         })?;
         for prefix in unmatched {
             tracing::warn!(
+                target: LOG_TARGET,
                 ?prefix,
                 "no key starts with this excluded prefix; a prefix is literal, without wildcards or lists"
             );

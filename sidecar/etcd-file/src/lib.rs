@@ -7,6 +7,7 @@
 mod auth;
 mod draft;
 mod errors;
+mod exclusions;
 mod extras;
 mod keys;
 mod open;
@@ -26,11 +27,13 @@ use outrigger_proto::Message;
 use outrigger_storage::identity::Sha256;
 use ring::digest;
 
-pub use crate::exclusions::Exclusions;
-pub use errors::FileError;
-pub(crate) use read::read_just_saved;
-pub use read::{Found, Verified, empty_state, read, read_within, restore, restore_in};
-pub use write::{Origin, hand_out, hand_out_base, save, save_as_of};
+pub use errors::{FileError, HandOutError};
+pub use exclusions::Exclusions;
+pub use read::{Found, Verified, empty_state, read, read_just_saved, read_within, restore, restore_in};
+pub use write::{Origin, SnapshotFile, hand_out, hand_out_base, save, save_as_of};
+
+/// The name that `--log-level` directives use for this module.
+const LOG_TARGET: &str = "outrigger_sidecar::etcd_file";
 
 /// Length of the SHA-256 after the pages.
 pub const CHECKSUM_BYTES: u64 = 32;
@@ -127,6 +130,7 @@ pub fn sha256(path: &Path) -> io::Result<Sha256> {
 /// Logs what a new cluster begins with, and what the file does not say or is not taken from it.
 pub fn tell_of(found: &Found, state: &SavedState, file: &str) {
     tracing::info!(
+        target: LOG_TARGET,
         file,
         keys = found.keys,
         leases = found.leases,
@@ -139,17 +143,24 @@ pub fn tell_of(found: &Found, state: &SavedState, file: &str) {
     );
     if !found.has_checksum {
         tracing::warn!(
+            target: LOG_TARGET,
             file,
             "the snapshot has no checksum: the integrity of its keys and values cannot be verified"
         );
     }
     if found.has_users {
-        tracing::info!("auth is enabled in the snapshot, so clients of this cluster need credentials");
+        tracing::info!(
+            target: LOG_TARGET,
+            "auth is enabled in the snapshot, so clients of this cluster need credentials"
+        );
     }
 }
 
 /// The SHA-256 of what is left to read.
-pub(crate) fn checksum(from: impl io::Read) -> io::Result<digest::Digest> {
+///
+/// # Errors
+/// When reading fails.
+pub fn checksum(from: impl io::Read) -> io::Result<digest::Digest> {
     hash(from).map(digest::Context::finish)
 }
 

@@ -10,6 +10,9 @@ use super::errors::{FileError, Problem};
 use super::unpack::{Compression, Unpacker, head};
 use super::{CHECKSUM_BYTES, MAX_QUOTA_BYTES, SECTOR_BYTES, longest};
 
+/// The first bytes of a file that age has encrypted. Importing them from `outrigger-backup` would make the server wait for that crate.
+const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+
 /// A bbolt file whose checksum, if it has one, is correct.
 #[derive(Debug)]
 pub(super) struct Opened<'a> {
@@ -34,7 +37,7 @@ impl<'a> Opened<'a> {
         let bytes = file.metadata().map_err(failed)?.len();
         let head = head(&mut file).map_err(failed)?;
         file.rewind().map_err(failed)?;
-        if head.starts_with(outrigger_backup::encryption::MAGIC) {
+        if head.starts_with(AGE_MAGIC) {
             return Err(Problem::Content("it is encrypted; decrypt it with `age --decrypt` first").at(path));
         }
         let mut unpacked_bytes = None;

@@ -81,7 +81,10 @@ pub fn read_within(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
 }
 
 /// As [`read_within`], for a file that this process has just saved.
-pub(crate) fn read_just_saved(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
+///
+/// # Errors
+/// As [`read_within`].
+pub fn read_just_saved(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
     restorable(&Opened::just_saved(path)?, quota_bytes)
 }
 

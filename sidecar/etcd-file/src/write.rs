@@ -18,12 +18,11 @@ use ring::digest;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::draft::Draft;
-use super::errors::FileError;
+use super::errors::HandOutError;
 use super::{
     APP_COMMANDS, APP_STATE, APP_STATE_AT, COMPACTED, COMPACTION_BEGUN, FILE_VERSION, KEYS, LEASES, META,
     METADATA, OTHERS, OWN, StoredLease, TAKEN, revision_key,
 };
-use crate::handle::lifecycle_commands::{LifecycleRefusal, SnapshotFile};
 
 /// What the fields of a pair take beside its key and value, at most.
 const FIELDS_BYTES: usize = 64;
@@ -34,10 +33,16 @@ const AT_ONCE: usize = 2;
 
 static PLACES: Semaphore = Semaphore::const_new(AT_ONCE);
 
-impl From<FileError> for LifecycleRefusal {
-    fn from(problem: FileError) -> Self {
-        Self::Snapshot(Box::new(problem))
-    }
+/// A snapshot file on its way to a caller.
+#[derive(Debug)]
+pub struct SnapshotFile {
+    /// The whole file's length.
+    pub total_bytes: u64,
+    /// Its bytes in order, in chunks of at most 256 KiB.
+    ///
+    /// The queue is short, so that a slow caller slows the reader down. If the file cannot be read to its end, the last
+    /// item is an error.
+    pub chunks: mpsc::Receiver<Result<Bytes, io::Error>>,
 }
 
 /// Where a view comes from.
@@ -58,12 +63,12 @@ pub struct Origin {
 /// A slow caller thus holds neither the state nor the process's memory. If this is dropped, the writing ends soon.
 ///
 /// # Errors
-/// [`LifecycleRefusal::ManySnapshots`], or when the disk fails or is too full.
+/// [`HandOutError::ManySnapshots`], or when the disk fails or is too full.
 pub async fn hand_out(
     state: SavedState,
     origin: Origin,
     folder: &Path,
-) -> Result<SnapshotFile, LifecycleRefusal> {
+) -> Result<SnapshotFile, HandOutError> {
     let bytes = expected_bytes(&state);
     hand_out_with(folder, bytes, move |out| {
         write(&state, origin, SystemTime::now(), out).map(drop).map_err(into_io)
@@ -79,7 +84,7 @@ pub async fn hand_out_base(
     header: SnapshotHeader,
     view: View,
     folder: &Path,
-) -> Result<SnapshotFile, LifecycleRefusal> {
+) -> Result<SnapshotFile, HandOutError> {
     let bytes = view.size_bytes().saturating_add(view.app_log().total_bytes());
     hand_out_with(folder, bytes, move |out| base::write(&header, &view, out)).await
 }
@@ -88,8 +93,8 @@ async fn hand_out_with(
     folder: &Path,
     expected_bytes: u64,
     fill: impl FnOnce(&mut BufWriter<Draft>) -> io::Result<()> + Send + 'static,
-) -> Result<SnapshotFile, LifecycleRefusal> {
-    let place = PLACES.try_acquire().map_err(|_| LifecycleRefusal::ManySnapshots)?;
+) -> Result<SnapshotFile, HandOutError> {
+    let place = PLACES.try_acquire().map_err(|_| HandOutError::ManySnapshots)?;
     let folder = folder.to_owned();
     let caller = Arc::new(());
     let wanted = Arc::downgrade(&caller);
@@ -104,9 +109,8 @@ async fn hand_out_with(
     });
     let written = written.await.map_err(io::Error::from).flatten();
     drop(caller);
-    let (file, total_bytes, place) = written.map_err(|error| {
-        error.downcast().map_or_else(LifecycleRefusal::Disk, LifecycleRefusal::Unreadable)
-    })?;
+    let (file, total_bytes, place) = written
+        .map_err(|error| error.downcast().map_or_else(HandOutError::Disk, HandOutError::Unreadable))?;
     let (pieces, chunks) = mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
         let _place = place;

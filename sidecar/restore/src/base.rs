@@ -7,16 +7,15 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use outrigger_backup::archive::{Base, Point, Segment, base_folder, log_folder, oldest_needed};
 use outrigger_backup::encryption::MAGIC;
 use outrigger_backup::name::Mark;
-use outrigger_backup::{Store, StoreError, Stored};
+use outrigger_backup::{ConnectRetry, Store, StoreError, Stored};
 use outrigger_shell::archive::base;
 
-use super::files::{self, Upload, file_error, unusable};
+use super::connection::{Connector, Content};
+use super::error::RestoreError;
+use super::files::{Upload, file_error, unusable};
 use super::members::Candidate;
-use super::{JOB_CONNECT_RETRY, connect_retry, now_millis, work_file};
-use crate::cli::args::backup::SaveArgs;
-use crate::cli::connect::Endpoints;
-use crate::cli::error::CliError;
-use crate::cli::snapshot::Content;
+use super::options::SaveOptions;
+use super::{now_millis, work_file};
 
 const DELETES_AT_ONCE: usize = 16;
 
@@ -58,12 +57,12 @@ impl Archive<'_> {
     }
 
     /// Fails if the newest segment is encrypted.
-    pub(super) async fn ensure_plaintext(&self) -> Result<(), CliError> {
+    pub(super) async fn ensure_plaintext(&self) -> Result<(), RestoreError> {
         let Some(newest) = self.end(&self.bases().await?).await?.segment else { return Ok(()) };
         let mut stored = Vec::new();
         self.store.read(&newest.key(&self.folder), |piece| stored.write_all(piece)).await?;
         if stored.starts_with(MAGIC) {
-            return Err(CliError::Usage(format!(
+            return Err(RestoreError::Usage(format!(
                 "the archive in {} is encrypted: pass --encrypt-to. To turn encryption off, restart the archiver without it and write a key",
                 self.folder
             )));
@@ -74,31 +73,31 @@ impl Archive<'_> {
     /// Stores a member's state as a base of the newest chain, and returns its key.
     pub(super) async fn add_base(
         &self,
-        endpoints: &Endpoints,
+        connector: &dyn Connector,
         member: &Candidate,
-        args: &SaveArgs,
+        args: &SaveOptions<'_>,
         mark: Option<Mark<'_>>,
-    ) -> Result<String, CliError> {
+    ) -> Result<String, RestoreError> {
         // The chain must exist before the state is taken, or the entries in between would be missing.
         let newest = async || {
             self.end(&self.bases().await?).await?.segment.ok_or_else(|| {
-                CliError::Incomplete(format!(
+                RestoreError::Incomplete(format!(
                     "{} has no archive to take a base for: start `outrigger backup archive` first",
                     self.folder
                 ))
             })
         };
-        let retry = connect_retry(&args.store, JOB_CONNECT_RETRY)?;
-        let chain = retry.run(newest, |error| matches!(error, CliError::Incomplete(_))).await?.end.chain;
-        let file = work_file(&args.work_dir, &format!("{:016x}.base", rand::random::<u64>()))?;
-        member.receive(endpoints, Content::Base, true, &file.0).await?;
+        let retry = ConnectRetry::within(args.connect_retry);
+        let chain = retry.run(newest, |error| matches!(error, RestoreError::Incomplete(_))).await?.end.chain;
+        let file = work_file(args.work_dir, &format!("{:016x}.base", rand::random::<u64>()))?;
+        member.receive(connector, Content::Base, true, &file.0).await?;
         let summary = base::summary(&mut File::open(&file.0).map_err(file_error(&file.0, "read"))?);
         let base::Summary { index, revision, .. } =
             summary.map_err(|error| unusable("the member's base", error))?;
         let point = Point { chain, index, revision, millis: now_millis() };
-        let upload = Upload::new(file, &files::recipients(&args.encrypt)?)?;
+        let upload = Upload::new(file, args.recipients)?;
         let key = Base::key(&self.folder, point, upload.checksum(), mark);
-        upload.send(self.store, &key).await?;
+        upload.send(self.store, &key, args.reporter).await?;
         Ok(key)
     }
 

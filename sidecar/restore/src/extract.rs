@@ -1,48 +1,64 @@
-//! `backup extract`: a line with the number of keys, and then one JSON line for each key.
+//! `backup extract`: the keys of a range as of a point of the archive.
 
+use std::io;
 use std::ops::ControlFlow;
 
-use outrigger_backup::archive::{Catalog, time_text};
+use outrigger_backup::archive::{Catalog, Point};
 use outrigger_core::mvcc::{KeyRange, KeyValue, Range};
-use serde_json::{Map, json};
 
+use super::Pending;
+use super::error::RestoreError;
 use super::files::{Files, unusable};
+use super::options::RestorePoint;
 use super::restore::{archive_end, archive_point};
-use crate::cli::args::archive::ExtractArgs;
-use crate::cli::error::CliError;
-use crate::cli::kv::{lease_hex, prefix_end};
-use crate::cli::output::{Output, insert_bytes, note};
 
-pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(), CliError> {
-    let (files, folder) = Files::of(&args.source)?;
-    let catalog = Catalog::read(&files.store, &folder).await?;
-    let replayed = match args.point.target() {
-        Some(target) => archive_point(&files, &folder, &catalog, target, &args.point.cluster_ids).await?.0,
-        None => archive_end(&files, &folder, &catalog).await?.0,
-    };
-    replayed.accept(args.point.allow_partial)?;
-    let first = if args.prefix.is_empty() { "\0".to_owned() } else { args.prefix.clone() };
-    let range = KeyRange { key: first.into(), end: prefix_end(args.prefix.as_bytes()) };
-    let lookup = replayed.replay.state().view().lookup(Range { range, ..Range::default() });
-    let mut keys = lookup
-        .map_err(|error| unusable(&folder, error))?
-        .select()
-        .map_err(|error| unusable(&folder, error))?;
-    let (count, point) = (keys.count(), replayed.point);
-    output
-        .json_line(&json!({ "keys": count, "revision": point.revision, "time": time_text(point.millis) }))?;
-    let mut written = Ok(());
-    let read = keys.read_next(|pair| {
-        let (KeyValue { key, value, lease, .. }, mut line) = (pair.to_key_value()?, Map::new());
-        insert_bytes(&mut line, "key", &key);
-        insert_bytes(&mut line, "value", &value);
-        line.extend((lease != 0).then(|| ("lease".to_owned(), json!(lease_hex(lease)))));
-        written = output.json_line(&line);
-        Ok(if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-    });
-    read.map_err(|error| unusable(&folder, error))?;
-    written?;
-    let keys = if count == 1 { "key" } else { "keys" };
-    note(&format!("{count} {keys} with the prefix {:?} extracted as of {point}", args.prefix));
-    Ok(())
+/// The size and the point of an extract.
+#[derive(Clone, Copy, Debug)]
+pub struct Summary {
+    /// The number of keys.
+    pub count: i64,
+    /// The point that the replay reached.
+    pub point: Point,
+}
+
+/// An item of an extract.
+#[derive(Debug)]
+pub enum Extracted {
+    /// The first item.
+    Summary(Summary),
+    /// Each later item.
+    Key(KeyValue),
+}
+
+/// Replays the archive in `folder` up to a point, and passes the keys of a range to `take`.
+pub fn extract<'a>(
+    files: &'a Files,
+    folder: &'a str,
+    point: RestorePoint<'a>,
+    range: KeyRange,
+    take: &'a mut dyn FnMut(Extracted) -> io::Result<()>,
+) -> Pending<'a, Summary> {
+    Box::pin(async move {
+        let catalog = Catalog::read(&files.store, folder).await?;
+        let replayed = match point.target {
+            Some(target) => archive_point(files, folder, &catalog, target, point.cluster_ids).await?.0,
+            None => archive_end(files, folder, &catalog).await?.0,
+        };
+        replayed.accept(files, point.allow_partial)?;
+        let lookup = replayed.replay.state().view().lookup(Range { range, ..Range::default() });
+        let mut keys = lookup
+            .map_err(|error| unusable(folder, error))?
+            .select()
+            .map_err(|error| unusable(folder, error))?;
+        let summary = Summary { count: keys.count(), point: replayed.point };
+        take(Extracted::Summary(summary)).map_err(RestoreError::Output)?;
+        let mut written = Ok(());
+        let read = keys.read_next(|pair| {
+            written = take(Extracted::Key(pair.to_key_value()?));
+            Ok(if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        });
+        read.map_err(|error| unusable(folder, error))?;
+        written.map_err(RestoreError::Output)?;
+        Ok(summary)
+    })
 }

@@ -4,38 +4,29 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use outrigger_backup::encryption::{Identities, KeyError, MAGIC, Recipients};
-use outrigger_backup::name::{Checksum, Home};
+use outrigger_backup::name::Checksum;
 use outrigger_backup::{Store, StoreError};
-use outrigger_text::{Progress, read_text};
+use outrigger_etcd_file as etcd_file;
 use ring::digest::{self, Digest};
 use tempfile::TempDir;
 
-use super::{WorkFile, open_with};
-use crate::cli::args::archive::SourceArgs;
-use crate::cli::args::store::{EncryptArgs, IdentityArgs};
-use crate::cli::error::CliError;
-use crate::etcd_file;
+use super::WorkFile;
+use super::error::RestoreError;
+use super::reporter::Reporter;
 
 const BUFFER_BYTES: usize = 256 << 10;
-/// Room for thousands of keys.
-const MAX_IDENTITY_BYTES: u64 = 1 << 20;
 
-pub(super) fn recipients(args: &EncryptArgs) -> Result<Recipients, CliError> {
-    Recipients::parse(&args.encrypt_to).map_err(|error| CliError::Usage(error.to_string()))
+pub(super) fn unusable(key: &str, problem: impl Display) -> RestoreError {
+    RestoreError::Unusable { key: key.to_owned(), problem: problem.to_string() }
 }
 
-pub(super) fn unusable(key: &str, problem: impl Display) -> CliError {
-    CliError::Unusable { key: key.to_owned(), problem: problem.to_string() }
+pub(super) fn file_error(path: &Path, done: &'static str) -> impl Fn(io::Error) -> RestoreError + Copy {
+    move |source| RestoreError::File { path: path.to_owned(), done, source }
 }
 
-pub(super) fn file_error(path: &Path, done: &'static str) -> impl Fn(io::Error) -> CliError + Copy {
-    move |source| CliError::File { path: path.to_owned(), done, source }
-}
-
-pub(super) fn sha256(path: &Path) -> Result<Digest, CliError> {
+pub(super) fn sha256(path: &Path) -> Result<Digest, RestoreError> {
     File::open(path).and_then(etcd_file::checksum).map_err(file_error(path, "read"))
 }
 
@@ -47,7 +38,7 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    pub(super) fn new(file: WorkFile, recipients: &Recipients) -> Result<Self, CliError> {
+    pub(super) fn new(file: WorkFile, recipients: &Recipients) -> Result<Self, RestoreError> {
         let plaintext = sha256(&file.0)?;
         if recipients.is_empty() {
             return Ok(Self { file, plaintext, stored: plaintext });
@@ -68,11 +59,16 @@ impl Upload {
     }
 
     /// Uploads the file, reads it back, and deletes it if it differs. Returns the SHA-256 of the plaintext.
-    pub(super) async fn send(self, store: &Store, key: &str) -> Result<Digest, CliError> {
-        let progress = Progress::start("Uploading");
+    pub(super) async fn send(
+        self,
+        store: &Store,
+        key: &str,
+        reporter: &dyn Reporter,
+    ) -> Result<Digest, RestoreError> {
+        let progress = reporter.progress("Uploading");
         store.put(key, &self.file.0).await?;
         drop(progress);
-        let progress = Progress::start("Verifying the upload");
+        let progress = reporter.progress("Verifying the upload");
         let mut checksum = digest::Context::new(&digest::SHA256);
         let read = store.read(key, |piece| {
             progress.add(piece.len());
@@ -81,7 +77,7 @@ impl Upload {
         });
         let problem = match read.await {
             Ok(()) if checksum.finish().as_ref() == self.stored.as_ref() => return Ok(self.plaintext),
-            Ok(()) => CliError::Altered { key: key.to_owned() },
+            Ok(()) => RestoreError::Altered { key: key.to_owned() },
             Err(error) => error.into(),
         };
         // The first error is the one to report.
@@ -91,33 +87,23 @@ impl Upload {
 }
 
 /// Reads the files of a store.
-pub(super) struct Files {
+#[derive(Debug)]
+pub struct Files {
     pub(super) store: Store,
+    pub(super) reporter: Box<dyn Reporter>,
     identities: Identities,
     work_dir: PathBuf,
 }
 
 impl Files {
-    pub(super) fn new(store: Store, args: &IdentityArgs, work_dir: &Path) -> Result<Self, CliError> {
-        let identities = args.identity.as_deref().map(identities).transpose()?.unwrap_or_default();
-        Ok(Self { store, identities, work_dir: work_dir.to_owned() })
-    }
-
-    /// Also returns the folder that the arguments name.
-    pub(super) fn of(args: &SourceArgs) -> Result<(Self, String), CliError> {
-        let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
-        let folder = match &args.latest {
-            Some(folder) => folder.clone(),
-            None => Home::new(prefix, args.name.as_deref().unwrap_or_default())?.path().to_owned(),
-        };
-        Ok((
-            Self::new(store, &args.identity, &args.work_dir.clone().unwrap_or_else(std::env::temp_dir))?,
-            folder,
-        ))
+    /// `identities` decrypt the files, and `work_dir` holds temporary copies.
+    #[must_use]
+    pub fn new(store: Store, identities: Identities, work_dir: &Path, reporter: Box<dyn Reporter>) -> Self {
+        Self { store, reporter, identities, work_dir: work_dir.to_owned() }
     }
 
     /// A private directory that is deleted on drop.
-    pub(super) fn scratch(&self) -> Result<TempDir, CliError> {
+    pub(super) fn scratch(&self) -> Result<TempDir, RestoreError> {
         let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
         tempfile::Builder::new()
             .permissions(private)
@@ -130,7 +116,7 @@ impl Files {
         &self,
         key: &str,
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
-    ) -> Result<Digest, CliError> {
+    ) -> Result<Digest, RestoreError> {
         let mut sum = digest::Context::new(&digest::SHA256);
         self.store
             .read(key, |piece| {
@@ -142,11 +128,11 @@ impl Files {
     }
 
     /// The plaintext of a small file. Its checksum is computed on another thread, so that a replay can go on meanwhile.
-    pub(super) async fn load(&self, key: &str) -> Result<Vec<u8>, CliError> {
+    pub(super) async fn load(&self, key: &str) -> Result<Vec<u8>, RestoreError> {
         let mut stored = Vec::new();
         self.store.read(key, |piece| stored.write_all(piece)).await?;
         let hashed = tokio::task::spawn_blocking(move || (digest::digest(&digest::SHA256, &stored), stored));
-        let (sum, stored) = hashed.await.map_err(|error| CliError::Runtime(error.into()))?;
+        let (sum, stored) = hashed.await.map_err(|error| RestoreError::Runtime(error.into()))?;
         verified(key, sum)?;
         if !stored.starts_with(MAGIC) {
             return Ok(stored);
@@ -159,7 +145,7 @@ impl Files {
     }
 
     /// The plaintext of a large file.
-    pub(super) async fn download(&self, key: &str) -> Result<Box<dyn Read>, CliError> {
+    pub(super) async fn download(&self, key: &str) -> Result<Box<dyn Read>, RestoreError> {
         let failed = file_error(&self.work_dir, "written");
         let mut file = tempfile::tempfile_in(&self.work_dir).map_err(failed)?;
         self.read(key, |piece| file.write_all(piece)).await?;
@@ -171,18 +157,18 @@ impl Files {
         &self,
         key: &str,
         file: impl BufRead + 'a,
-    ) -> Result<Box<dyn Read + 'a>, CliError> {
+    ) -> Result<Box<dyn Read + 'a>, RestoreError> {
         self.identities.open(file).map_err(|source| {
             if matches!(source, KeyError::Damaged) {
                 unusable(key, source)
             } else {
-                CliError::Key { key: key.to_owned(), source }
+                RestoreError::Key { key: key.to_owned(), source }
             }
         })
     }
 }
 
-fn verified(key: &str, sum: Digest) -> Result<Digest, CliError> {
+fn verified(key: &str, sum: Digest) -> Result<Digest, RestoreError> {
     if Checksum::of(key).is_some_and(|expected| expected != Checksum::new(sum.as_ref())) {
         return Err(unusable(key, "it is damaged: its SHA-256 is not the one in its name"));
     }
@@ -190,19 +176,24 @@ fn verified(key: &str, sum: Digest) -> Result<Digest, CliError> {
 }
 
 /// Whether another attempt, with any key, would fail too. Only then may a restore go on without the file.
-pub(super) const fn is_damage(error: &CliError) -> bool {
-    matches!(error, CliError::Unusable { .. } | CliError::Store(StoreError::Missing(_)))
+pub(super) const fn is_damage(error: &RestoreError) -> bool {
+    matches!(error, RestoreError::Unusable { .. } | RestoreError::Store(StoreError::Missing(_)))
 }
 
-fn identities(path: &Path) -> Result<Identities, CliError> {
-    if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
-        return Err(CliError::Usage("--identity is a private key: pass the name of its file".to_owned()));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PUBLIC: &str = "age1h880hvpt7ls0uleu2fsdxgd9m4nw94q8cjsrjq3uqrh9a8u9v3sq79hxhe";
+
+    #[test]
+    fn the_snapshot_reader_recognizes_an_encrypted_upload() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = WorkFile(folder.path().join("a.db"));
+        std::fs::write(&file.0, "plaintext").unwrap();
+        let keys = vec![PUBLIC.to_owned()];
+        let upload = Upload::new(file, &Recipients::parse(&keys).unwrap()).unwrap();
+        let refusal = outrigger_text::error_chain(&etcd_file::read(&upload.file.0).unwrap_err());
+        assert!(refusal.contains("it is encrypted"), "{refusal}");
     }
-    let text = if path.as_os_str() == "-" {
-        read_text(io::stdin().take(MAX_IDENTITY_BYTES))
-    } else {
-        File::open(path).and_then(|file| read_text(file.take(MAX_IDENTITY_BYTES)))
-    };
-    Identities::parse(&text.map_err(file_error(path, "read"))?)
-        .map_err(|error| CliError::Usage(error.to_string()))
 }

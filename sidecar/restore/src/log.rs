@@ -2,54 +2,84 @@
 
 use std::io;
 
-use outrigger_backup::archive::{Catalog, Point, Target, Unreachable, time_text};
+use outrigger_backup::archive::{Catalog, Point, Target, Unreachable};
 use outrigger_core::auth::AuthOp;
 use outrigger_core::mvcc::{Event, EventKind, KvOp};
 use outrigger_shell::archive::Change;
-use serde_json::{Map, json};
+use outrigger_text::lease_hex;
 
+use super::Pending;
+use super::error::RestoreError;
 use super::files::{Files, is_damage, unusable};
+use super::options::LogFilter;
 use super::replay::{Replayed, spans};
-use crate::cli::args::archive::LogArgs;
-use crate::cli::error::CliError;
-use crate::cli::kv::lease_hex;
-use crate::cli::output::{Format, Output, insert_bytes, note};
 
-struct Row<'a> {
-    point: Point,
-    user: &'a str,
-    action: &'a str,
+/// One action of a log entry.
+#[derive(Debug)]
+pub struct Row<'a> {
+    /// Its time and revision.
+    pub point: Point,
+    /// Empty if the request had no user.
+    pub user: &'a str,
+    /// Such as `put` or `lease-grant`.
+    pub action: &'a str,
     /// The first key, or a user, role or lease.
-    subject: &'a [u8],
+    pub subject: &'a [u8],
     /// How many keys or commands.
-    count: usize,
+    pub count: usize,
 }
 
-pub(super) async fn log(args: &LogArgs, output: &mut Output) -> Result<(), CliError> {
-    let (files, folder) = Files::of(&args.source)?;
-    let catalog = Catalog::read(&files.store, &folder).await?;
-    if catalog.chains.iter().all(|chain| chain.bases.is_empty()) {
-        return Err(unusable(&folder, Unreachable::NoBase));
+/// The archives of a folder, at least one of which has a base.
+#[derive(Debug)]
+pub struct ChangeLog<'a> {
+    files: &'a Files,
+    catalog: Catalog,
+}
+
+impl<'a> ChangeLog<'a> {
+    /// Lists the folder, and fails if nothing in it can be replayed.
+    pub fn open(files: &'a Files, folder: &'a str) -> Pending<'a, Self> {
+        Box::pin(async move {
+            let catalog = Catalog::read(&files.store, folder).await?;
+            if catalog.chains.iter().all(|chain| chain.bases.is_empty()) {
+                return Err(unusable(folder, Unreachable::NoBase));
+            }
+            Ok(Self { files, catalog })
+        })
     }
-    if output.format() == Format::Table {
-        output.line(&columns(["TIME", "REVISION", "USER", "ACTION", "COUNT", "SUBJECT"]))?;
+
+    /// Passes each selected row to `take` as soon as it is found.
+    pub fn read(
+        self,
+        filter: LogFilter<'a>,
+        take: &'a mut dyn FnMut(Row<'_>) -> io::Result<()>,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move { read(self.files, &self.catalog, &filter, take).await })
     }
-    let mut show = |point, change: &Change| rows(args, point, change, &mut |row| print(&row, output));
+}
+
+async fn read(
+    files: &Files,
+    catalog: &Catalog,
+    args: &LogFilter<'_>,
+    take: &mut dyn FnMut(Row<'_>) -> io::Result<()>,
+) -> Result<(), RestoreError> {
+    let mut show = |point, change: &Change| rows(args, point, change, take);
     let mut problems = Vec::new();
     for (number, chain) in catalog.chains.iter().enumerate() {
         if let Some(first) =
             chain.bases.first().filter(|first| number > 0 && overlaps(args, first.point, first.point))
         {
-            note(&format!("a gap or a restore precedes {}", first.point));
+            files.reporter.note(&format!("a gap or a restore precedes {}", first.point));
         }
         // A base is dated when it is complete, so the entries after it may have earlier times.
         for (base, end) in spans(chain).filter(|(base, end)| {
             overlaps(args, Point { millis: base.point.millis - 3_600_000, ..base.point }, *end)
         }) {
             let target = Target::Index(end.index.min(chain.archived()));
-            match Replayed::start(&files, base).await {
+            match Replayed::start(files, base).await {
                 Ok(started) => {
-                    problems.extend(started.advance(&files, chain, target, Some(&mut show)).await?.shortfall)
+                    problems.extend(started.advance(files, chain, target, Some(&mut show)).await?.shortfall)
                 }
                 Err(error) if is_damage(&error) => problems.push(error.to_string()),
                 Err(error) => return Err(error),
@@ -57,16 +87,18 @@ pub(super) async fn log(args: &LogArgs, output: &mut Output) -> Result<(), CliEr
         }
     }
     if let Some(newest) = catalog.chains.last() {
-        note(&format!("the archive ends with {}; a commit takes up to 10 s to appear", newest.end()));
+        files
+            .reporter
+            .note(&format!("the archive ends with {}; a commit takes up to 10 s to appear", newest.end()));
     }
     if problems.is_empty() {
         Ok(())
     } else {
-        Err(CliError::Incomplete(format!("the list is incomplete: {}", problems.join("; "))))
+        Err(RestoreError::Incomplete(format!("the list is incomplete: {}", problems.join("; "))))
     }
 }
 
-fn overlaps(args: &LogArgs, from: Point, to: Point) -> bool {
+fn overlaps(args: &LogFilter<'_>, from: Point, to: Point) -> bool {
     args.since.is_none_or(|since| since <= to.millis)
         && args.to_time.is_none_or(|until| from.millis <= until)
         && args.from_revision.is_none_or(|first| first <= to.revision)
@@ -74,14 +106,14 @@ fn overlaps(args: &LogArgs, from: Point, to: Point) -> bool {
 }
 
 fn rows(
-    args: &LogArgs,
+    args: &LogFilter<'_>,
     point: Point,
     change: &Change,
     print: &mut dyn FnMut(Row<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let command = change.command.as_ref();
     let user = command.and_then(|command| command.principal.as_ref()).map_or("", |user| &user.name);
-    if !overlaps(args, point, point) || args.by_user.as_ref().is_some_and(|wanted| wanted != user) {
+    if !overlaps(args, point, point) || args.by_user.is_some_and(|wanted| wanted != user) {
         return Ok(());
     }
     if args.prefix.is_none()
@@ -92,7 +124,7 @@ fn rows(
         let count = if let KvOp::AppBatch(batch) = op { batch.commands.len() } else { 1 };
         print(Row { point, user, action, subject: subject.as_bytes(), count })?;
     }
-    let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
+    let prefix = args.prefix.unwrap_or_default().as_bytes();
     let deletion = if command.is_some() { "delete" } else { "expire" };
     for (kind, action) in [(EventKind::Put, "put"), (EventKind::Delete, deletion)] {
         let events = change.events.iter().filter(|event| event.kind() == kind);
@@ -144,41 +176,4 @@ fn describe(op: &KvOp) -> Option<(&'static str, String)> {
         | KvOp::SkipApp(_)
         | KvOp::DeclareLoss(_) => return None,
     })
-}
-
-fn print(&Row { point, user, action, subject, count }: &Row<'_>, output: &mut Output) -> io::Result<()> {
-    let time = time_text(point.millis);
-    match output.format() {
-        Format::Json => {
-            let fields = [
-                ("time", json!(time)),
-                ("revision", json!(point.revision)),
-                ("user", json!(user)),
-                ("action", json!(action)),
-                ("count", json!(count)),
-            ];
-            let mut line = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value)));
-            insert_bytes(&mut line, "subject", subject);
-            output.json_line(&line)
-        }
-        Format::Table => {
-            let user = if user.is_empty() { "-" } else { user };
-            output.line(
-                columns([
-                    &time,
-                    &point.revision.to_string(),
-                    user,
-                    action,
-                    &count.to_string(),
-                    &String::from_utf8_lossy(subject),
-                ])
-                .trim_end(),
-            )
-        }
-    }
-}
-
-/// The widths are fixed, because rows are printed as they are found.
-fn columns([time, revision, user, action, count, subject]: [&str; 6]) -> String {
-    format!("{time:24}  {revision:16}  {user:12}  {action:12}  {count:6}  {subject}")
 }

@@ -4,14 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
-use outrigger_proto::v1::{Phase, Role, SnapshotRequest, StatusRequest, StatusResponse};
+use outrigger_backup::ConnectRetry;
+use outrigger_proto::v1::{Phase, Role, SnapshotRequest, StatusResponse};
 use outrigger_text::error_chain;
 
-use super::retrying;
-use crate::cli::args::store::StoreArgs;
-use crate::cli::connect::Endpoints;
-use crate::cli::error::CliError;
-use crate::cli::snapshot::{self, Content};
+use super::connection::{Connector, Content};
+use super::error::{MemberErrorKind, RestoreError};
 
 /// The lag in entries up to which a follower is in step, as for the operator.
 const IN_STEP_ENTRIES: u64 = 1_024;
@@ -32,15 +30,15 @@ impl Candidate {
     /// Streams the member's state into a file.
     pub(super) async fn receive(
         &self,
-        endpoints: &Endpoints,
+        connector: &dyn Connector,
         content: Content,
         linearizable: bool,
         to: &Path,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), RestoreError> {
         let size = u64::try_from(self.status.db_size_bytes).unwrap_or(0);
         let within = SNAPSHOT_TIMEOUT + Duration::from_secs(size / SLOW_BYTES_A_SECOND);
-        let mut asked = endpoints.member(&self.address, Some(within)).await?;
-        snapshot::receive(&mut asked, content, SnapshotRequest { linearizable }, to).await.map(drop)
+        let mut connection = connector.connect(&self.address, Some(within)).await?;
+        connection.receive(content, SnapshotRequest { linearizable }, to).await
     }
 }
 
@@ -49,18 +47,21 @@ impl Candidate {
 /// # Errors
 /// `NoSnapshot` if there is none until `--connect-retry` has passed.
 pub(super) async fn candidates(
-    endpoints: &Endpoints,
+    connector: &dyn Connector,
     members: &[String],
-    args: &StoreArgs,
-) -> Result<Vec<Candidate>, CliError> {
-    retrying(args, || ask_all(endpoints, members)).await
+    connect_retry: Duration,
+) -> Result<Vec<Candidate>, RestoreError> {
+    ConnectRetry::within(connect_retry).run(|| ask_all(connector, members), RestoreError::is_temporary).await
 }
 
-pub(super) async fn ask_all(endpoints: &Endpoints, members: &[String]) -> Result<Vec<Candidate>, CliError> {
+pub(super) async fn ask_all(
+    connector: &dyn Connector,
+    members: &[String],
+) -> Result<Vec<Candidate>, RestoreError> {
     let mut problems = Vec::new();
     let mut answers = Vec::new();
     for (address, answer) in
-        members.iter().zip(join_all(members.iter().map(|address| status(endpoints, address))).await)
+        members.iter().zip(join_all(members.iter().map(|address| status(connector, address))).await)
     {
         match answer {
             Ok(status) if is_serving(&status) => answers.push(Candidate { address: address.clone(), status }),
@@ -68,18 +69,17 @@ pub(super) async fn ask_all(endpoints: &Endpoints, members: &[String]) -> Result
                 problems.push(format!("{address} is not serving: {}{}", status.waiting_for, status.fault))
             }
             // The certificate is the same for every member.
-            Err(error @ CliError::Certificates { .. }) => return Err(error),
+            Err(error) if error.is_member(MemberErrorKind::Certificate) => return Err(error),
             Err(error) => problems.push(error_chain(&error)),
         }
     }
     let answers = in_order(answers);
-    if answers.is_empty() { Err(CliError::NoSnapshot { problems }) } else { Ok(answers) }
+    if answers.is_empty() { Err(RestoreError::NoSnapshot { problems }) } else { Ok(answers) }
 }
 
-async fn status(endpoints: &Endpoints, address: &str) -> Result<StatusResponse, CliError> {
-    let mut asked = endpoints.member(address, None).await?;
-    let answer = asked.within.answer(asked.client.status(StatusRequest {})).await;
-    Ok(answer.map_err(|status| asked.refused_read(&status))?.into_inner())
+async fn status(connector: &dyn Connector, address: &str) -> Result<StatusResponse, RestoreError> {
+    let mut connection = connector.connect(address, None).await?;
+    connection.status().await
 }
 
 fn is_serving(status: &StatusResponse) -> bool {

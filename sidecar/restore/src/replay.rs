@@ -13,9 +13,8 @@ use outrigger_storage::snapshot_store::{SnapshotStore, snapshot_dir};
 use outrigger_text::error_chain;
 use tempfile::TempDir;
 
+use super::error::RestoreError;
 use super::files::{Files, file_error, is_damage, unusable};
-use crate::cli::error::CliError;
-use crate::cli::output::note;
 
 pub(super) const READS_AT_ONCE: usize = 8;
 /// A restore to a time may lack the commits of at most this long before it.
@@ -36,13 +35,13 @@ pub(super) struct Replayed {
 
 impl Replayed {
     /// Replays from the nearest intact base.
-    pub(super) async fn to(files: &Files, chain: &Chain, target: Target) -> Result<Self, CliError> {
+    pub(super) async fn to(files: &Files, chain: &Chain, target: Target) -> Result<Self, RestoreError> {
         let mut damage = None;
         for base in chain.bases_for(target) {
             match Self::start(files, base).await {
                 Ok(replayed) => return replayed.advance(files, chain, target, None).await,
                 Err(error) if is_damage(&error) => {
-                    note(&format!("warning: {}", error_chain(&error)));
+                    files.reporter.warn(&error_chain(&error));
                     damage.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
@@ -52,7 +51,7 @@ impl Replayed {
     }
 
     /// Replays a cluster ID's archive as far as it goes. `None` if it has no base.
-    pub(super) async fn to_end(files: &Files, chains: &[&Chain]) -> Result<Option<Self>, CliError> {
+    pub(super) async fn to_end(files: &Files, chains: &[&Chain]) -> Result<Option<Self>, RestoreError> {
         let Some(chain) = chains.iter().rfind(|chain| !chain.bases.is_empty()) else { return Ok(None) };
         let mut replayed = Self::to(files, chain, Target::Index(chain.end().index)).await?;
         // A stray archiver may have started a chain that this one has overtaken.
@@ -68,7 +67,7 @@ impl Replayed {
         Ok(Some(replayed))
     }
 
-    pub(super) async fn start(files: &Files, base: &Base) -> Result<Self, CliError> {
+    pub(super) async fn start(files: &Files, base: &Base) -> Result<Self, RestoreError> {
         let (key, scratch) = (&base.file.key, files.scratch()?);
         std::fs::create_dir(snapshot_dir(scratch.path())).map_err(file_error(scratch.path(), "written"))?;
         let values =
@@ -90,7 +89,7 @@ impl Replayed {
         chain: &Chain,
         target: Target,
         mut observer: Option<Observer<'_>>,
-    ) -> Result<Self, CliError> {
+    ) -> Result<Self, RestoreError> {
         let segments: Vec<_> =
             chain.segments.iter().filter(|segment| segment.end.index > self.point.index).collect();
         for segment in segments.iter().filter(|segment| segment.has_decisions) {
@@ -133,8 +132,8 @@ impl Replayed {
     }
 
     /// Fails unless the target was reached, or the user accepts less.
-    pub(super) fn accept(&self, allow_partial: bool) -> Result<(), CliError> {
-        self.shortfall.as_ref().map_or(Ok(()), |why| fall_short(why, self.point, allow_partial))
+    pub(super) fn accept(&self, files: &Files, allow_partial: bool) -> Result<(), RestoreError> {
+        self.shortfall.as_ref().map_or(Ok(()), |why| fall_short(files, why, self.point, allow_partial))
     }
 
     /// A time is reached only by seeing a later batch.
@@ -151,7 +150,7 @@ impl Replayed {
         files: &Files,
         chain: &Chain,
         segment: &archive::Segment,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), RestoreError> {
         let key = segment.key(&chain.cluster);
         match read(files, &key).await {
             Ok(segment) => segment
@@ -171,7 +170,7 @@ impl Replayed {
         segment: &Segment,
         target: Target,
         observer: &mut Option<Observer<'_>>,
-    ) -> Result<ControlFlow<()>, CliError> {
+    ) -> Result<ControlFlow<()>, RestoreError> {
         if segment.cluster != self.replay.cluster().0 {
             return Err(unusable(key, "it belongs to another cluster ID"));
         }
@@ -189,7 +188,7 @@ impl Replayed {
         batch: &Batch,
         target: Target,
         observer: &mut Option<Observer<'_>>,
-    ) -> Result<ControlFlow<()>, CliError> {
+    ) -> Result<ControlFlow<()>, RestoreError> {
         let failed = |error| invalid(key, &error);
         let entries = self.replay.unapplied(batch).map_err(failed)?;
         let Some(last) = entries.last().map(|entry| entry.index.0) else {
@@ -213,7 +212,7 @@ impl Replayed {
                 let change = self.replay.explain(entry).map_err(failed)?;
                 self.moved(batch);
                 if let Some(observer) = observer {
-                    observer(self.point, &change)?;
+                    observer(self.point, &change).map_err(RestoreError::Output)?;
                 }
                 if self.has_reached(target) {
                     break;
@@ -241,22 +240,27 @@ pub(super) fn spans(chain: &Chain) -> impl Iterator<Item = (&Base, Point)> {
 }
 
 /// The error or the warning of a restore that ends at `last`, before its target.
-pub(super) fn fall_short(why: &str, last: Point, allow_partial: bool) -> Result<(), CliError> {
+pub(super) fn fall_short(
+    files: &Files,
+    why: &str,
+    last: Point,
+    allow_partial: bool,
+) -> Result<(), RestoreError> {
     let problem = format!("{why}. The last reachable point is {last}");
     if !allow_partial {
-        return Err(CliError::Incomplete(format!(
+        return Err(RestoreError::Incomplete(format!(
             "{problem}: to stop there, set --allow-partial (restoreFrom.from.allowPartial)"
         )));
     }
-    note(&format!("warning: {problem}"));
+    files.reporter.warn(&problem);
     Ok(())
 }
 
-async fn read(files: &Files, key: &str) -> Result<Segment, CliError> {
+async fn read(files: &Files, key: &str) -> Result<Segment, RestoreError> {
     Segment::from_file(&files.load(key).await?.into()).map_err(|error| invalid(key, &error))
 }
 
-fn invalid(key: &str, error: &ArchiveError) -> CliError {
+fn invalid(key: &str, error: &ArchiveError) -> RestoreError {
     match error {
         ArchiveError::Missing(_) => unusable(key, "a segment before it is missing"),
         ArchiveError::Damaged(_) | ArchiveError::Unchained(_) => unusable(key, error),
@@ -265,7 +269,7 @@ fn invalid(key: &str, error: &ArchiveError) -> CliError {
         | ArchiveError::Restore(_)
         | ArchiveError::Entry(_)
         | ArchiveError::Differs(_) => {
-            CliError::Incomplete(format!("cannot replay {key}: {}", error_chain(error)))
+            RestoreError::Incomplete(format!("cannot replay {key}: {}", error_chain(error)))
         }
     }
 }

@@ -10,28 +10,31 @@ use outrigger_backup::encryption::MAGIC;
 use outrigger_backup::name;
 use outrigger_backup::succession::cluster_folder;
 use outrigger_core::snapshot::SavedState;
-use outrigger_text::{Progress, error_chain};
+use outrigger_etcd_file::{self as etcd_file, Found, Origin};
+use outrigger_text::error_chain;
 use ring::digest::Digest;
 
+use super::draft::Draft;
+use super::error::RestoreError;
 use super::files::{Files, file_error, is_damage, sha256, unusable};
+use super::options::RestorePoint;
 use super::replay::{Replayed, fall_short};
 use super::{hex, newest_backup, nothing_in};
-use crate::cli::args::archive::PointArgs;
-use crate::cli::error::CliError;
-use crate::cli::output::note;
-use crate::cli::snapshot::Draft;
-use crate::etcd_file::{self, Found, Origin};
 
 /// An archive that ended this long before a backup is not newer, whatever its indexes say: the volumes may have been rolled back since.
 const MAX_SKEW_MILLIS: i64 = 3_600_000;
 
 /// What the file must satisfy, and where it goes once it does.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted<'a> {
-    pub(super) point: &'a PointArgs,
-    pub(super) sha256: Option<&'a str>,
-    pub(super) quota_bytes: Option<u64>,
-    pub(super) to: &'a Path,
+pub struct Wanted<'a> {
+    /// Where to stop in an archive.
+    pub point: RestorePoint<'a>,
+    /// The expected SHA-256 of the file.
+    pub sha256: Option<&'a str>,
+    /// The storage quota that the file must fit.
+    pub quota_bytes: Option<u64>,
+    /// The local file.
+    pub to: &'a Path,
 }
 
 /// A file that was decoded as a restore would.
@@ -49,9 +52,9 @@ struct Candidate {
 }
 
 impl Wanted<'_> {
-    pub(super) async fn file(self, files: &Files, key: &str) -> Result<Restored, CliError> {
-        if self.point.target().is_some() {
-            return Err(CliError::Usage(
+    pub(super) async fn file(self, files: &Files, key: &str) -> Result<Restored, RestoreError> {
+        if self.point.target.is_some() {
+            return Err(RestoreError::Usage(
                 "--to-time and --to-revision replay an archive: use --latest instead of --key".to_owned(),
             ));
         }
@@ -64,30 +67,30 @@ impl Wanted<'_> {
         files: &Files,
         folder: &str,
         catalog: &Catalog,
-    ) -> Result<Restored, CliError> {
-        if let Some(target) = self.point.target() {
+    ) -> Result<Restored, RestoreError> {
+        if let Some(target) = self.point.target {
             let (replayed, chain) =
-                archive_point(files, folder, catalog, target, &self.point.cluster_ids).await?;
-            return self.export(replayed, chain);
+                archive_point(files, folder, catalog, target, self.point.cluster_ids).await?;
+            return self.export(files, replayed, chain);
         }
         let Some(key) = newest_backup(catalog)? else {
             if catalog.chains.is_empty() {
                 return Err(nothing_in(folder));
             }
             let (replayed, chain) = archive_end(files, folder, catalog).await?;
-            return self.export(replayed, chain);
+            return self.export(files, replayed, chain);
         };
         let chains = chains_of(catalog, cluster_folder(&key));
         let backup = match self.download(files, &key).await {
-            Err(error) if is_damage(&error) || matches!(error, CliError::Snapshot(_)) => {
+            Err(error) if is_damage(&error) || matches!(error, RestoreError::Snapshot(_)) => {
                 let is_later = |replayed: &Replayed| Some(replayed.point.millis / 1000) >= name::taken(&key);
                 let Some((replayed, chain)) =
                     Replayed::to_end(files, &chains).await?.filter(is_later).zip(chains.last())
                 else {
                     return Err(error);
                 };
-                note(&format!("warning: {}", error_chain(&error)));
-                return self.export(replayed, chain);
+                files.reporter.warn(&error_chain(&error));
+                return self.export(files, replayed, chain);
             }
             backup => backup?,
         };
@@ -105,22 +108,22 @@ impl Wanted<'_> {
         let why = match Replayed::to_end(files, &chains).await {
             Ok(Some(replayed)) if replayed.point.index > at.index || is_forked(replayed.point) => {
                 drop(backup);
-                return self.export(replayed, chain);
+                return self.export(files, replayed, chain);
             }
             Ok(Some(replayed)) => replayed.shortfall.unwrap_or_default(),
             Ok(None) => format!("the archive goes on to {}, but has no base", chain.end()),
             Err(error) if is_damage(&error) => error.to_string(),
             Err(error) => return Err(error),
         };
-        fall_short(&why, at, self.point.allow_partial)?;
+        fall_short(files, &why, at, self.point.allow_partial)?;
         self.finish(backup)
     }
 
-    async fn download(self, files: &Files, key: &str) -> Result<Candidate, CliError> {
+    async fn download(self, files: &Files, key: &str) -> Result<Candidate, RestoreError> {
         let mut draft = Draft::create(self.to)?;
         // The member takes no longer one either.
         let limit_bytes = etcd_file::longest(self.quota_bytes.unwrap_or(u64::MAX));
-        let progress = Progress::start("Downloading");
+        let progress = files.reporter.progress("Downloading");
         let read = files.read(key, |piece| {
             progress.add(piece.len());
             draft.append(piece)?;
@@ -141,7 +144,7 @@ impl Wanted<'_> {
             draft = Draft::create(self.to)?;
             draft.fill(|file| io::copy(&mut plaintext, file)).map_err(|error| {
                 let is_ciphertext =
-                    matches!(&error, CliError::File { source, .. } if source.raw_os_error().is_none());
+                    matches!(&error, RestoreError::File { source, .. } if source.raw_os_error().is_none());
                 if is_ciphertext { unusable(key, "it is damaged: it does not decrypt") } else { error }
             })?;
             sum = sha256(draft.path())?;
@@ -151,8 +154,8 @@ impl Wanted<'_> {
         Ok(Candidate { draft, restored: Restored { key: key.to_owned(), found, sha256: sum } })
     }
 
-    fn export(self, replayed: Replayed, chain: &Chain) -> Result<Restored, CliError> {
-        replayed.accept(self.point.allow_partial)?;
+    fn export(self, files: &Files, replayed: Replayed, chain: &Chain) -> Result<Restored, RestoreError> {
+        replayed.accept(files, self.point.allow_partial)?;
         let partial = if replayed.shortfall.is_some() { " (the last reachable point)" } else { "" };
         let key =
             format!("the archive in {} up to revision {}{partial}", chain.cluster, replayed.point.revision);
@@ -170,10 +173,10 @@ impl Wanted<'_> {
         self.finish(Candidate { draft, restored: Restored { key, found, sha256 } })
     }
 
-    fn finish(self, Candidate { draft, restored }: Candidate) -> Result<Restored, CliError> {
+    fn finish(self, Candidate { draft, restored }: Candidate) -> Result<Restored, RestoreError> {
         let found = hex(&restored.sha256);
         if let Some(expected) = self.sha256.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
-            return Err(CliError::OtherFile { key: restored.key, found, expected: expected.to_owned() });
+            return Err(RestoreError::OtherFile { key: restored.key, found, expected: expected.to_owned() });
         }
         let total = draft.written();
         draft.finish(total).map(|_| restored)
@@ -189,7 +192,7 @@ fn chain_for<'a>(
     folder: &str,
     target: Target,
     clusters: &[String],
-) -> Result<&'a Chain, CliError> {
+) -> Result<&'a Chain, RestoreError> {
     catalog.chain_for(target, clusters).map_err(|error| unusable(folder, error))
 }
 
@@ -200,7 +203,7 @@ pub(super) async fn archive_point<'a>(
     catalog: &'a Catalog,
     target: Target,
     clusters: &[String],
-) -> Result<(Replayed, &'a Chain), CliError> {
+) -> Result<(Replayed, &'a Chain), RestoreError> {
     let chain = chain_for(catalog, folder, target, clusters)?;
     let mut replayed = Replayed::to(files, chain, target).await?;
     // Revisions jump at a restore, so a mistyped one selects the history that the restore discarded.
@@ -222,7 +225,7 @@ pub(super) async fn archive_end<'a>(
     files: &Files,
     folder: &str,
     catalog: &'a Catalog,
-) -> Result<(Replayed, &'a Chain), CliError> {
+) -> Result<(Replayed, &'a Chain), RestoreError> {
     let chain = chain_for(catalog, folder, Target::Time(i64::MAX), &[])?;
     let replayed = Replayed::to_end(files, &chains_of(catalog, &chain.cluster)).await?;
     Ok((replayed.ok_or_else(|| nothing_in(folder))?, chain))

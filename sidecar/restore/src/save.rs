@@ -7,83 +7,63 @@ use outrigger_backup::name::{self, Checksum, Home, Mark};
 use outrigger_backup::retention::{self, Keep};
 use outrigger_backup::succession::{Succession, Writer};
 use outrigger_backup::{Store, Stored};
+use outrigger_etcd_file::{self as etcd_file, Found};
 use outrigger_text::error_chain;
-
 use serde::Serialize;
 
 use super::base;
-use super::files::{self, Upload};
+use super::connection::{Connector, Content};
+use super::error::RestoreError;
+use super::files::Upload;
 use super::members::{self, Candidate};
-use super::report::Report;
-use super::{hex, now_millis, open, rfc3339, work_file};
-use crate::cli::args::backup::SaveArgs;
-use crate::cli::connect::{self, Endpoints};
-use crate::cli::error::CliError;
-use crate::cli::output::{Format, Output, note};
-use crate::cli::snapshot::Content;
-use crate::etcd_file::{self, Found};
+use super::options::SaveOptions;
+use super::{Pending, hex, now_millis, rfc3339, work_file};
 
 /// A backup that is in the store.
 #[derive(Debug, Serialize)]
-struct Saved {
-    key: String,
-    revision: i64,
-    keys: usize,
-    bytes: u64,
+pub struct Saved {
+    /// Its key in the store.
+    pub key: String,
+    /// Its revision.
+    pub revision: i64,
+    /// The number of keys in it.
+    pub keys: usize,
+    /// Its size before encryption.
+    pub bytes: u64,
     sha256: String,
     taken: String,
-    member: String,
-    warnings: Vec<String>,
+    /// The member that provided it.
+    pub member: String,
+    /// Problems that did not fail the backup.
+    pub warnings: Vec<String>,
     /// Tells the operator that this version has not ignored `--prune-replaced-clusters`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     prunes_replaced_clusters: bool,
 }
 
-pub(super) async fn save(
-    endpoints: &Endpoints,
-    args: &SaveArgs,
-    output: &mut Output,
-) -> Result<(), CliError> {
-    let report = Report::open(&args.report)?;
-    let saved = report.finish(work(endpoints, args).await)?;
-    match output.format() {
-        Format::Json => output.json(&saved)?,
-        Format::Table => {
-            let Saved { key, revision, keys, bytes, member, .. } = &saved;
-            output.line(&format!(
-                "{keys} keys at revision {revision}, of {member}: {bytes} bytes saved at {key}"
-            ))?;
-            saved.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
-        }
-    }
-    Ok(())
+/// Stores a snapshot of a running cluster, and prunes older files.
+pub fn save<'a>(connector: &'a dyn Connector, args: &'a SaveOptions<'a>) -> Pending<'a, Saved> {
+    Box::pin(work(connector, args))
 }
 
-async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError> {
-    let (store, prefix) = open(&args.store)?;
-    let home = Home::new(prefix, &args.name)?;
+async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved, RestoreError> {
+    let &SaveOptions { store, home, attempt, site, recipients, .. } = args;
     // Whatever is wrong with the names is said before anything is copied.
-    let own = || rustix::system::uname().nodename().to_string_lossy().into_owned();
-    let attempt = args.attempt.clone().unwrap_or_else(own);
-    let site = args.site.as_deref();
-    let recipients = files::recipients(&args.encrypt)?;
     let mark = |is_confirmed| site.map(|site| Mark { site, is_confirmed });
     let marked = |is_confirmed, checksum: Checksum| {
-        let attempt = if recipients.is_empty() { attempt.clone() } else { checksum.after(&attempt) };
+        let attempt = if recipients.is_empty() { attempt.to_owned() } else { checksum.after(attempt) };
         mark(is_confirmed).map_or(attempt.clone(), |mark| mark.after(&attempt))
     };
-    name::file(0, &args.label, &attempt)?;
-    name::file(0, &args.label, &marked(false, Checksum::default()))?;
-    let file = work_file(&args.work_dir, &format!("{attempt}.db"))?;
-    let members: Result<Vec<_>, _> =
-        args.members.iter().map(|member| connect::address("--members", member)).collect();
+    name::file(0, args.label, attempt)?;
+    name::file(0, args.label, &marked(false, Checksum::default()))?;
+    let file = work_file(args.work_dir, &format!("{attempt}.db"))?;
     // A store that refuses a file may close the connection before it says why. So it is asked first, for the files of no cluster.
     store.list(&home.folder(0, args.scheduled)).await?;
     // By this machine's clock, as all files of a schedule: the newest is found by its name, and each member has another clock.
     let taken = now_millis() / 1000;
-    let (member, found) = take(endpoints, &members?, args, &file.0).await?;
+    let (member, found) = take(connector, args, &file.0).await?;
     let cluster_id = member.status.cluster_id;
-    let archive = base::Archive { store: &store, folder: home.cluster_folder(cluster_id) };
+    let archive = base::Archive { store, folder: home.cluster_folder(cluster_id) };
     // The operator, which names a site, gives its Jobs and the archiver the same recipients.
     if args.base && recipients.is_empty() && site.is_none() {
         archive.ensure_plaintext().await?;
@@ -96,20 +76,20 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
         warnings.push(format!("cannot check for backups of other clusters: {}", error_chain(&error)));
         files.clear();
     }
-    let succession = Succession::new(&home, &files, Writer { cluster_id, site, takes_over: args.take_over });
-    let (is_confirmed, upload) = (succession.original().is_none(), Upload::new(file, &recipients)?);
-    let name = name::file(taken, &args.label, &marked(is_confirmed, upload.checksum()))?;
+    let succession = Succession::new(home, &files, Writer { cluster_id, site, takes_over: args.take_over });
+    let (is_confirmed, upload) = (succession.original().is_none(), Upload::new(file, recipients)?);
+    let name = name::file(taken, args.label, &marked(is_confirmed, upload.checksum()))?;
     let key = format!("{}/{name}", home.folder(cluster_id, args.scheduled));
-    let sha256 = upload.send(&store, &key).await?;
+    let sha256 = upload.send(store, &key, args.reporter).await?;
     // A cluster that started empty has replaced nobody's data: it may have been recreated by mistake.
     let is_successor = args.restored || args.take_over;
-    let unrelated = other_clusters(&files, &home, cluster_id)
-        .filter(|_| !is_successor && succession.original().is_none());
-    warnings.extend(unrelated.or_else(|| copy_warning(&succession, &home, cluster_id)));
+    let unrelated =
+        other_clusters(&files, home, cluster_id).filter(|_| !is_successor && succession.original().is_none());
+    warnings.extend(unrelated.or_else(|| copy_warning(&succession, home, cluster_id)));
     let replaced =
         if args.prune_replaced_clusters && is_successor { succession.replaced() } else { Vec::new() };
     if args.base {
-        let base = archive.add_base(endpoints, &member, args, mark(is_confirmed)).await;
+        let base = archive.add_base(connector, &member, args, mark(is_confirmed)).await;
         if base.is_err() {
             // The backups of repeated attempts would push out older ones.
             drop(store.delete(&key).await);
@@ -122,10 +102,10 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
             warnings.push(format!("old files of the archive stay: {}", error_chain(&error)));
         }
     }
-    if let Some(keep) = keep(args) {
+    if let Some(keep) = args.keep {
         let folders: Vec<String> =
             replaced.iter().chain([&cluster_id]).map(|id| home.folder(*id, true)).collect();
-        warnings.extend(tidy(&store, &folders, &key, keep).await);
+        warnings.extend(tidy(store, &folders, &key, keep).await);
     }
     let Found { revision, keys, bytes, .. } = found;
     let (sha256, taken, member) = (hex(&sha256), rfc3339(taken), member.status.name);
@@ -133,34 +113,26 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
     Ok(Saved { key, revision, keys, bytes, sha256, taken, member, warnings, prunes_replaced_clusters })
 }
 
-/// `None` if all backups are kept.
-fn keep(args: &SaveArgs) -> Option<Keep> {
-    let last = usize::try_from(args.keep_last.unwrap_or(1)).unwrap_or(usize::MAX);
-    let keep = Keep { last, days: args.keep_days.unwrap_or(0), since: args.keep_since };
-    (args.scheduled && (args.keep_last.is_some() || args.keep_days.is_some())).then_some(keep)
-}
-
 /// Takes a snapshot of the best member that gives one, and decodes it.
 async fn take(
-    endpoints: &Endpoints,
-    members: &[String],
-    args: &SaveArgs,
+    connector: &dyn Connector,
+    args: &SaveOptions<'_>,
     to: &Path,
-) -> Result<(Candidate, Found), CliError> {
+) -> Result<(Candidate, Found), RestoreError> {
     let mut problems = Vec::new();
-    for member in members::candidates(endpoints, members, &args.store).await? {
+    for member in members::candidates(connector, args.members, args.connect_retry).await? {
         let taken = async {
-            member.receive(endpoints, Content::Snapshot, !args.stale, to).await?;
-            Ok::<_, CliError>(etcd_file::read(to)?)
+            member.receive(connector, Content::Snapshot, !args.stale, to).await?;
+            Ok::<_, RestoreError>(etcd_file::read(to)?)
         };
         match taken.await {
             Ok(found) => return Ok((member, found)),
             // This machine's own disk fails for every member.
-            Err(error @ CliError::File { .. }) => return Err(error),
+            Err(error @ RestoreError::File { .. }) => return Err(error),
             Err(error) => problems.push(error_chain(&error)),
         }
     }
-    Err(CliError::NoSnapshot { problems })
+    Err(RestoreError::NoSnapshot { problems })
 }
 
 /// A warning if this cluster may be a copy of another one, or if two clusters take turns at writing the latest backup.

@@ -9,47 +9,39 @@ use outrigger_core::mvcc::KeySpace;
 use outrigger_core::state_machine::StateMachine as _;
 use serde::Serialize;
 
+use super::error::RestoreError;
 use super::files::{Files, unusable};
-use super::newest_backup;
+use super::options::RestorePoint;
 use super::replay::{READS_AT_ONCE, Replayed, spans};
-use super::report::Report;
 use super::restore::{Wanted, chains_of};
-use crate::cli::args::archive::{PointArgs, SourceArgs};
-use crate::cli::args::backup::VerifyArgs;
-use crate::cli::error::CliError;
-use crate::cli::output::{Format, Output};
+use super::{Pending, newest_backup};
 
+/// A successful verification.
 #[derive(Debug, Serialize)]
-struct Verified {
+pub struct Verified {
     /// What was verified, as a sentence.
-    verified: String,
+    pub verified: String,
     checksums_only: bool,
 }
 
-pub(super) async fn verify(args: &VerifyArgs, output: &mut Output) -> Result<(), CliError> {
-    let report = Report::open(&args.report)?;
-    let done = report.finish(work(&args.source).await)?;
-    match output.format() {
-        Format::Json => output.json(&done)?,
-        Format::Table => output.line(&done.verified)?,
-    }
-    Ok(())
+/// Restores the newest backup in a folder and replays its cluster's archive, in a scratch directory.
+pub fn verify<'a>(files: &'a Files, folder: &'a str) -> Pending<'a, Verified> {
+    Box::pin(work(files, folder))
 }
 
-async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
-    let (files, folder) = Files::of(args)?;
-    let catalog = Catalog::read(&files.store, &folder).await?;
+async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
+    let catalog = Catalog::read(&files.store, folder).await?;
     let key = newest_backup(&catalog)?.ok_or_else(|| {
-        unusable(&folder, "it has no backup: check the name, or run `outrigger backup save`")
+        unusable(folder, "it has no backup: check the name, or run `outrigger backup save`")
     })?;
     let scratch = files.scratch()?;
     let wanted = Wanted {
-        point: &PointArgs::default(),
+        point: RestorePoint::default(),
         sha256: None,
         quota_bytes: None,
         to: &scratch.path().join("verified.db"),
     };
-    let mut checksums_only = match wanted.file(&files, &key).await {
+    let mut checksums_only = match wanted.file(files, &key).await {
         Err(error) if lacks_key(&error) && Checksum::of(&key).is_some() => true,
         restored => restored.map(|_| false)?,
     };
@@ -65,10 +57,10 @@ async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
     }
     chains.retain(|chain| !chain.bases.is_empty());
     for chain in &chains {
-        match replay(&files, chain).await {
+        match replay(files, chain).await {
             Err(error) if lacks_key(&error) => {
                 checksums_only = true;
-                checksums(&files, chain).await?;
+                checksums(files, chain).await?;
             }
             replayed => replayed?,
         }
@@ -89,12 +81,12 @@ async fn work(args: &SourceArgs) -> Result<Verified, CliError> {
     Ok(Verified { verified, checksums_only })
 }
 
-const fn lacks_key(error: &CliError) -> bool {
-    matches!(error, CliError::Key { source: KeyError::Missing, .. })
+const fn lacks_key(error: &RestoreError) -> bool {
+    matches!(error, RestoreError::Key { source: KeyError::Missing, .. })
 }
 
 /// Replays from each base to the next, which has the hash that a member computed there.
-async fn replay(files: &Files, chain: &Chain) -> Result<(), CliError> {
+async fn replay(files: &Files, chain: &Chain) -> Result<(), RestoreError> {
     let hash = |replayed: &Replayed| KeySpace::digest(&replayed.replay.state().view());
     let mut expected = None;
     for (base, end) in spans(chain) {
@@ -106,7 +98,7 @@ async fn replay(files: &Files, chain: &Chain) -> Result<(), CliError> {
         let target = end.index.min(chain.archived());
         let replayed = started.advance(files, chain, Target::Index(target), None).await?;
         if let Some(why) = &replayed.shortfall {
-            return Err(CliError::Incomplete(format!(
+            return Err(RestoreError::Incomplete(format!(
                 "{why}. The last reachable point is {}",
                 replayed.point
             )));
@@ -116,7 +108,7 @@ async fn replay(files: &Files, chain: &Chain) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn checksums(files: &Files, chain: &Chain) -> Result<(), CliError> {
+async fn checksums(files: &Files, chain: &Chain) -> Result<(), RestoreError> {
     if let Some((_, end)) = chain.windows().first().filter(|(_, end)| end.index < chain.archived()) {
         return Err(unusable(&chain.cluster, format!("a segment is missing after {end}")));
     }

@@ -2,10 +2,7 @@
 
 pub mod api;
 pub mod audit;
-pub mod cli;
 pub mod config;
-pub mod etcd_file;
-mod exclusions;
 pub mod handle;
 pub mod lifecycle;
 pub mod memory;
@@ -14,3 +11,5 @@ pub mod net;
 pub mod process;
 pub mod runtime;
 pub mod wiring;
+
+pub use outrigger_etcd_file as etcd_file;

@@ -92,7 +92,28 @@ async fn peer_tls(config: &Config, metrics: &Arc<Metrics>) -> anyhow::Result<Opt
 ///
 /// # Errors
 /// When the data directory is in use or damaged, a port is taken, or the disk fails.
-pub async fn run(mut config: Config) -> anyhow::Result<()> {
+// A future is compiled in the crate that polls it, so this function is not async.
+pub fn run(config: Config) -> anyhow::Result<()> {
+    const NO_RUNTIME: &str = "the runtime could not be started";
+    #[cfg(feature = "fail-points")]
+    if let Some(path) = std::env::var_os(outrigger_storage::fail_point::VARIABLE) {
+        tracing::warn!(?path, "this build fails on purpose, where a test says so");
+        outrigger_storage::fail_point::follow(path.into()).context(NO_RUNTIME)?;
+    }
+    // With one thread, no task ever waits for another core to wake: a put crosses only the log's and the applier's threads.
+    let mut builder = if config.worker_threads == 1 {
+        tokio::runtime::Builder::new_current_thread()
+    } else {
+        tokio::runtime::Builder::new_multi_thread()
+    };
+    if config.worker_threads > 1 {
+        builder.worker_threads(config.worker_threads);
+    }
+    let runtime = builder.thread_name("outrigger").enable_all().build().context(NO_RUNTIME)?;
+    runtime.block_on(serve(config))
+}
+
+async fn serve(mut config: Config) -> anyhow::Result<()> {
     crate::process::fatal::end_on_panic();
     for address in [&mut config.listen_client, &mut config.listen_peer, &mut config.listen_http] {
         *address = listener::available(*address);

@@ -7,7 +7,7 @@ mod table;
 mod throttle;
 
 pub use file::read_text;
-pub use number::at_least;
+pub use number::{at_least, lease_hex};
 pub use progress::Progress;
 pub use table::{table, table_with_gap};
 pub use throttle::LogThrottle;

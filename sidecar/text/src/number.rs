@@ -1,7 +1,14 @@
-//! Numbers in command line arguments.
+//! Numbers in command line arguments and output.
 
 use std::num::{IntErrorKind, ParseIntError};
 use std::str::FromStr;
+
+/// A lease's id as `etcdctl` prints it.
+#[must_use]
+pub fn lease_hex(id: i64) -> String {
+    let sign = if id < 0 { "-" } else { "" };
+    format!("{sign}{:016x}", id.unsigned_abs())
+}
 
 /// Parses an integer that has only a lower bound. clap's error for such a range prints the type's maximum.
 ///

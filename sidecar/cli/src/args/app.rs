@@ -4,12 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
+use outrigger_settings::parse;
 use outrigger_text::at_least;
 
-use crate::config::parse;
-
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum AppVerb {
+pub(crate) enum AppVerb {
     /// Print a command of the application
     Show {
         /// The command's number [default: the one that this member's replica is stuck on]

@@ -10,7 +10,7 @@ use super::archive::{ArchiveArgs, ExtractArgs, LogArgs, PointArgs, SourceArgs};
 use super::store::{EncryptArgs, IdentityArgs, StoreArgs};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum BackupVerb {
+pub(crate) enum BackupVerb {
     /// Save a snapshot of a running cluster in the store
     ///
     /// The snapshot comes from a follower that is in sync, else the leader; another member is tried if one fails. It has every write acknowledged before. It is
@@ -39,9 +39,9 @@ pub(in crate::cli) enum BackupVerb {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct SaveArgs {
+pub(crate) struct SaveArgs {
     #[command(flatten)]
-    pub(in crate::cli) store: StoreArgs,
+    pub(crate) store: StoreArgs,
     /// The admin ports of the cluster's members
     #[arg(
         long,
@@ -50,153 +50,153 @@ pub(in crate::cli) struct SaveArgs {
         value_delimiter = ',',
         required = true
     )]
-    pub(in crate::cli) members: Vec<String>,
+    pub(crate) members: Vec<String>,
     /// The cluster
     #[arg(long, value_name = "NAMESPACE/CLUSTER", env = "OUTRIGGER_CLUSTER")]
-    pub(in crate::cli) name: String,
+    pub(crate) name: String,
     /// The backup's label, used in the file name
     #[arg(long, value_name = "TEXT", env = "OUTRIGGER_LABEL")]
-    pub(in crate::cli) label: String,
+    pub(crate) label: String,
     /// Distinguishes attempts in the same second, used in the file name [default: the host name, which is the pod's name]
     #[arg(long, value_name = "TEXT", env = "OUTRIGGER_ATTEMPT")]
-    pub(in crate::cli) attempt: Option<String>,
+    pub(crate) attempt: Option<String>,
     /// Directory for the temporary file; needs enough space for the snapshot
     #[arg(long, value_name = "DIR", env = "OUTRIGGER_WORK_DIR")]
-    pub(in crate::cli) work_dir: PathBuf,
+    pub(crate) work_dir: PathBuf,
     /// Mark the backup as scheduled: --keep-last and --keep-days delete older scheduled backups
     #[arg(long, env = "OUTRIGGER_SCHEDULED")]
-    pub(in crate::cli) scheduled: bool,
+    pub(crate) scheduled: bool,
     /// Back up one member's state, even without a quorum: the newest writes may be missing
     #[arg(long, env = "OUTRIGGER_STALE")]
-    pub(in crate::cli) stale: bool,
+    pub(crate) stale: bool,
     /// With --scheduled: keep this many of the newest scheduled backups; without this and --keep-days all are kept
     #[arg(long, value_name = "N", env = "OUTRIGGER_KEEP_LAST")]
     #[arg(value_parser = outrigger_text::at_least::<u32, 1>)]
-    pub(in crate::cli) keep_last: Option<u32>,
+    pub(crate) keep_last: Option<u32>,
     /// With --scheduled: also keep all scheduled backups younger than this many days
     #[arg(long, value_name = "N", env = "OUTRIGGER_KEEP_DAYS")]
-    pub(in crate::cli) keep_days: Option<u32>,
+    pub(crate) keep_days: Option<u32>,
     /// With --keep-last or --keep-days: also keep all files taken since this time, such as 2026-11-29T12:00:00Z
     #[arg(long, value_name = "TIME", env = "OUTRIGGER_KEEP_SINCE", value_parser = unix_seconds)]
-    pub(in crate::cli) keep_since: Option<i64>,
+    pub(crate) keep_since: Option<i64>,
     /// The cluster was restored from a backup: do not warn about files of earlier clusters with its name
     #[arg(long, env = "OUTRIGGER_RESTORED")]
-    pub(in crate::cli) restored: bool,
+    pub(crate) restored: bool,
     /// Where the cluster runs, used in the file name. If the latest backup is another cluster's from another site, this backup is
     /// marked as unconfirmed, and --latest does not select it
     #[arg(long, value_name = "NAME", env = "OUTRIGGER_SITE", value_parser = outrigger_backup::name::site)]
-    pub(in crate::cli) site: Option<String>,
+    pub(crate) site: Option<String>,
     /// Confirm that this cluster replaces the other clusters of its name, also those at other sites
     #[arg(long, env = "OUTRIGGER_TAKE_OVER")]
-    pub(in crate::cli) take_over: bool,
+    pub(crate) take_over: bool,
     /// With --keep-last or --keep-days: also delete the scheduled backups of replaced cluster IDs. Needs --restored and --site, or --take-over
     #[arg(long, env = "OUTRIGGER_PRUNE_REPLACED_CLUSTERS")]
-    pub(in crate::cli) prune_replaced_clusters: bool,
+    pub(crate) prune_replaced_clusters: bool,
     /// Also store a base for the log that `outrigger backup archive` uploads
     #[arg(long, conflicts_with = "stale")]
-    pub(in crate::cli) base: bool,
+    pub(crate) base: bool,
     /// With --base: delete the bases and segments that no point of this many days needs; without it, all are kept
     #[arg(long, value_name = "N", requires = "base", value_parser = outrigger_text::at_least::<u32, 1>)]
-    pub(in crate::cli) window_days: Option<u32>,
+    pub(crate) window_days: Option<u32>,
     #[command(flatten)]
-    pub(in crate::cli) encrypt: EncryptArgs,
+    pub(crate) encrypt: EncryptArgs,
     #[command(flatten)]
-    pub(in crate::cli) report: ReportArgs,
+    pub(crate) report: ReportArgs,
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ReportArgs {
+pub(crate) struct ReportArgs {
     /// Write the result or the error to this file as JSON of at most 4,000 bytes: a Job's /dev/termination-log
     #[arg(id = "report", long = "report", value_name = "FILE", env = "OUTRIGGER_REPORT")]
-    pub(in crate::cli) file: Option<PathBuf>,
+    pub(crate) file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ListArgs {
+pub(crate) struct ListArgs {
     #[command(flatten)]
-    pub(in crate::cli) store: StoreArgs,
+    pub(crate) store: StoreArgs,
     /// The cluster
     #[arg(long, value_name = "NAMESPACE/CLUSTER", env = "OUTRIGGER_CLUSTER")]
-    pub(in crate::cli) name: String,
+    pub(crate) name: String,
     /// Show the ranges that the log archive can restore instead
     #[arg(long)]
-    pub(in crate::cli) archive: bool,
+    pub(crate) archive: bool,
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct VerifyArgs {
+pub(crate) struct VerifyArgs {
     #[command(flatten)]
-    pub(in crate::cli) source: SourceArgs,
+    pub(crate) source: SourceArgs,
     #[command(flatten)]
-    pub(in crate::cli) report: ReportArgs,
+    pub(crate) report: ReportArgs,
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct FetchArgs {
+pub(crate) struct FetchArgs {
     #[command(flatten)]
-    pub(in crate::cli) store: StoreArgs,
+    pub(crate) store: StoreArgs,
     /// The backup's key, as `outrigger backup list` shows it
     #[arg(long, value_name = "KEY", required_unless_present_any = ["latest", "to_time", "to_revision"])]
-    pub(in crate::cli) key: Option<String>,
+    pub(crate) key: Option<String>,
     /// The newest state in this folder of the store, as PREFIX/NAMESPACE/CLUSTER: its last backup, or the end of its archive
     #[arg(long, value_name = "PREFIX", conflicts_with = "key")]
-    pub(in crate::cli) latest: Option<String>,
+    pub(crate) latest: Option<String>,
     #[command(flatten)]
-    pub(in crate::cli) point: PointArgs,
+    pub(crate) point: PointArgs,
     #[command(flatten)]
-    pub(in crate::cli) identity: IdentityArgs,
+    pub(crate) identity: IdentityArgs,
     /// The local file
-    pub(in crate::cli) file: PathBuf,
+    pub(crate) file: PathBuf,
     /// Expected SHA-256 of the file
     #[arg(long, value_name = "HEX", env = "OUTRIGGER_SHA256")]
-    pub(in crate::cli) sha256: Option<String>,
+    pub(crate) sha256: Option<String>,
     /// Fail if a cluster with this storage quota cannot restore the file
     #[arg(long, value_name = "N", env = "OUTRIGGER_QUOTA_BYTES")]
-    pub(in crate::cli) quota_bytes: Option<u64>,
+    pub(crate) quota_bytes: Option<u64>,
     #[command(flatten)]
-    pub(in crate::cli) report: ReportArgs,
+    pub(crate) report: ReportArgs,
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct StageArgs {
+pub(crate) struct StageArgs {
     #[command(flatten)]
-    pub(in crate::cli) store: StoreArgs,
+    pub(crate) store: StoreArgs,
     /// The backup's key, as `outrigger backup list` shows it, or the key of any etcd snapshot
     #[arg(long, value_name = "KEY", env = "OUTRIGGER_KEY", required_unless_present = "latest")]
-    pub(in crate::cli) key: Option<String>,
+    pub(crate) key: Option<String>,
     /// The newest state in this folder of the store, as PREFIX/NAMESPACE/CLUSTER: its last backup, or the end of its archive
     #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_LATEST", conflicts_with = "key")]
-    pub(in crate::cli) latest: Option<String>,
+    pub(crate) latest: Option<String>,
     /// With --latest: succeed without staging a file if the store responds that the folder is empty
     #[arg(long, env = "OUTRIGGER_ALLOW_NONE", conflicts_with = "key")]
-    pub(in crate::cli) allow_none: bool,
+    pub(crate) allow_none: bool,
     /// With --allow-none: the folder of this cluster's own backups, which must then be empty too
     #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_OWN_FOLDER")]
-    pub(in crate::cli) own_folder: Option<String>,
+    pub(crate) own_folder: Option<String>,
     #[command(flatten)]
-    pub(in crate::cli) point: PointArgs,
+    pub(crate) point: PointArgs,
     #[command(flatten)]
-    pub(in crate::cli) identity: IdentityArgs,
+    pub(crate) identity: IdentityArgs,
     /// The admin port of the member
     #[arg(long, value_name = "HOST:PORT", env = "OUTRIGGER_MEMBER")]
-    pub(in crate::cli) member: String,
+    pub(crate) member: String,
     /// The member's id, as shown in its status
     #[arg(long, value_name = "HEX", env = "OUTRIGGER_MEMBER_ID", value_parser = hexadecimal)]
-    pub(in crate::cli) member_id: u64,
+    pub(crate) member_id: u64,
     /// Directory for the temporary file; needs enough space for the snapshot
     #[arg(long, value_name = "DIR", env = "OUTRIGGER_WORK_DIR")]
-    pub(in crate::cli) work_dir: PathBuf,
+    pub(crate) work_dir: PathBuf,
     /// Expected SHA-256 of the file
     #[arg(long, value_name = "HEX", env = "OUTRIGGER_SHA256")]
-    pub(in crate::cli) sha256: Option<String>,
+    pub(crate) sha256: Option<String>,
     /// The file's source, as shown in the member's status [default: the backup's key]
     #[arg(long, value_name = "TEXT", env = "OUTRIGGER_SOURCE")]
-    pub(in crate::cli) source: Option<String>,
+    pub(crate) source: Option<String>,
     /// Storage quota of the new cluster
     #[arg(long, value_name = "N", env = "OUTRIGGER_QUOTA_BYTES")]
-    pub(in crate::cli) quota_bytes: Option<u64>,
+    pub(crate) quota_bytes: Option<u64>,
     #[command(flatten)]
-    pub(in crate::cli) report: ReportArgs,
+    pub(crate) report: ReportArgs,
 }
 
 fn unix_seconds(text: &str) -> Result<i64, String> {

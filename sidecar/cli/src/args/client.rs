@@ -12,36 +12,36 @@ const HEADING: &str = "TLS and authentication on the client port";
 
 /// The values are plain strings, checked only where they are used: `run` must start whatever etcdctl's variables hold.
 #[derive(Clone, Default, Args)]
-pub(in crate::cli) struct ClientArgs {
+pub(crate) struct ClientArgs {
     /// CA certificates to verify the server with; turns TLS on unless the endpoint says http:// [default: the system's]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, env = "ETCDCTL_CACERT")]
     #[arg(value_parser = FileName)]
-    pub(in crate::cli) cacert: Option<String>,
+    pub(crate) cacert: Option<String>,
 
     /// Client certificate
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, env = "ETCDCTL_CERT")]
     #[arg(value_parser = FileName)]
-    pub(in crate::cli) cert: Option<String>,
+    pub(crate) cert: Option<String>,
 
     /// Private key of --cert
     #[arg(long = "key", value_name = "FILE", global = true, help_heading = HEADING, env = "ETCDCTL_KEY")]
     #[arg(value_parser = FileName)]
-    pub(in crate::cli) cert_key: Option<String>,
+    pub(crate) cert_key: Option<String>,
 
     /// Use TLS without verifying the server's certificate
     #[arg(long, value_name = "BOOL", global = true, help_heading = HEADING, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(in crate::cli) insecure_skip_tls_verify: Option<String>,
+    pub(crate) insecure_skip_tls_verify: Option<String>,
 
     /// User to authenticate as; without a password, it is read from standard input
     #[arg(long, value_name = "NAME[:PASSWORD]", global = true, help_heading = HEADING)]
     #[arg(env = "ETCDCTL_USER", hide_env_values = true)]
-    pub(in crate::cli) user: Option<String>,
+    pub(crate) user: Option<String>,
 
     /// Password of --user, which is then only a name
     #[arg(long, value_name = "PASSWORD", global = true, help_heading = HEADING, allow_hyphen_values = true)]
     #[arg(env = "ETCDCTL_PASSWORD", hide_env_values = true)]
-    pub(in crate::cli) password: Option<String>,
+    pub(crate) password: Option<String>,
 }
 
 impl fmt::Debug for ClientArgs {
@@ -55,7 +55,7 @@ impl fmt::Debug for ClientArgs {
 
 impl ClientArgs {
     /// The user, and the password if one is given.
-    pub(in crate::cli) fn credentials(&self) -> Option<(&str, Option<&str>)> {
+    pub(crate) fn credentials(&self) -> Option<(&str, Option<&str>)> {
         let user = given(self.user.as_ref())?;
         Some(match (given(self.password.as_ref()), user.split_once(':')) {
             (Some(password), _) => (user, Some(password)),
@@ -65,7 +65,7 @@ impl ClientArgs {
     }
 
     /// The user and password to authenticate with. As in etcdctl, there are none if either is empty.
-    pub(in crate::cli) fn login(&self) -> Option<(&str, &str)> {
+    pub(crate) fn login(&self) -> Option<(&str, &str)> {
         let (name, password) = self.credentials()?;
         Some((name, password?)).filter(|(name, password)| !name.is_empty() && !password.is_empty())
     }
@@ -97,7 +97,7 @@ impl TypedValueParser for FileName {
 }
 
 /// As for etcdctl, an empty value counts as absent.
-pub(in crate::cli) fn given(value: Option<&String>) -> Option<&str> {
+pub(crate) fn given(value: Option<&String>) -> Option<&str> {
     value.map(String::as_str).filter(|value| !value.is_empty())
 }
 

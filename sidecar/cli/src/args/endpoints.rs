@@ -10,33 +10,33 @@ use super::client::ClientArgs;
 pub(super) const ASKING: &str = "Asking a member";
 
 #[derive(Clone, Debug, Args)]
-pub(in crate::cli) struct EndpointArgs {
+pub(crate) struct EndpointArgs {
     /// The member's client port, for keys: HOST:PORT, with or without http:// or https:// [default: port 2379 of --admin-endpoint's host, or of 127.0.0.1].
     /// As with etcdctl's --endpoints, a comma-separated list uses the first member that responds
     #[arg(long, value_name = "HOST:PORT", global = true, help_heading = ASKING, env = "OUTRIGGER_ENDPOINT")]
     #[arg(visible_alias = "endpoints", value_delimiter = ',')]
-    pub(in crate::cli) endpoint: Vec<String>,
+    pub(crate) endpoint: Vec<String>,
 
     /// Endpoint for members, status, metadata and snapshots: the member's admin port, or unix:PATH of its admin socket
     /// [default: port 2380 of --endpoint's host; without --endpoint the socket in $OUTRIGGER_DATA_DIR if there is one, else port
     /// 2380 of 127.0.0.1]
     #[arg(long, value_name = "HOST:PORT|unix:PATH", global = true, help_heading = ASKING, env = "OUTRIGGER_ADMIN_ENDPOINT")]
-    pub(in crate::cli) admin_endpoint: Option<String>,
+    pub(crate) admin_endpoint: Option<String>,
 
     /// Directory of the client certificate for the admin port: NAME.crt, NAME.key and ca.crt; without it the connection is
     /// plaintext
     #[arg(long, value_name = "DIR", global = true, help_heading = ASKING, env = "OUTRIGGER_PEER_TLS_DIR")]
-    pub(in crate::cli) tls_dir: Option<PathBuf>,
+    pub(crate) tls_dir: Option<PathBuf>,
 
     /// With --tls-dir: the base name of the files
     #[arg(long, value_name = "NAME", global = true, help_heading = ASKING, env = "OUTRIGGER_PEER_TLS_NAME")]
     #[arg(default_value = "tls")]
-    pub(in crate::cli) tls_name: String,
+    pub(crate) tls_name: String,
 
     /// How long to wait for a response, such as 500ms or 10s
     #[arg(long, value_name = "DURATION", global = true, help_heading = ASKING, default_value = "10s")]
-    pub(in crate::cli) timeout: String,
+    pub(crate) timeout: String,
 
     #[command(flatten)]
-    pub(in crate::cli) client: ClientArgs,
+    pub(crate) client: ClientArgs,
 }

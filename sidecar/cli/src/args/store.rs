@@ -9,65 +9,65 @@ const STORE: &str = "Backup store: S3, Azure, GCS or a folder";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = CREDENTIALS)]
-pub(in crate::cli) struct StoreArgs {
+pub(crate) struct StoreArgs {
     /// The S3 endpoint, such as https://s3.eu.example [default: the AWS endpoint of the region]
     #[arg(long, value_name = "URL", help_heading = STORE, env = "OUTRIGGER_S3_ENDPOINT")]
-    pub(in crate::cli) s3_endpoint: Option<String>,
+    pub(crate) s3_endpoint: Option<String>,
     /// The region of the bucket
     #[arg(long, value_name = "REGION", help_heading = STORE, env = "OUTRIGGER_S3_REGION", default_value = "us-east-1")]
-    pub(in crate::cli) s3_region: String,
+    pub(crate) s3_region: String,
     /// The bucket
     #[arg(long, value_name = "BUCKET", help_heading = STORE, env = "OUTRIGGER_S3_BUCKET")]
-    pub(in crate::cli) s3_bucket: Option<String>,
+    pub(crate) s3_bucket: Option<String>,
     /// Prefix of all object keys
     #[arg(long, value_name = "PREFIX", help_heading = STORE, env = "OUTRIGGER_S3_PREFIX", default_value = "")]
     #[arg(visible_alias = "store-prefix")]
-    pub(in crate::cli) s3_prefix: String,
+    pub(crate) s3_prefix: String,
     /// Use path-style URLs, which most servers other than AWS require
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_PATH_STYLE")]
-    pub(in crate::cli) s3_path_style: bool,
+    pub(crate) s3_path_style: bool,
     /// CA certificates to trust in addition to the public ones, in PEM
     #[arg(long, value_name = "FILE", help_heading = STORE, env = "OUTRIGGER_S3_CA_FILE")]
     #[arg(visible_alias = "store-ca-file")]
-    pub(in crate::cli) s3_ca_file: Option<PathBuf>,
+    pub(crate) s3_ca_file: Option<PathBuf>,
     /// Allow http://: anyone on the network path can read every key
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_ALLOW_PLAINTEXT")]
     #[arg(visible_alias = "store-allow-plaintext")]
-    pub(in crate::cli) s3_allow_plaintext: bool,
+    pub(crate) s3_allow_plaintext: bool,
     /// Abort an attempt after this long without traffic to or from the server
     #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_S3_TIMEOUT", default_value = "60s")]
     #[arg(visible_alias = "store-timeout")]
-    pub(in crate::cli) s3_timeout: String,
+    pub(crate) s3_timeout: String,
     /// Use this container of Azure Blob Storage
     #[arg(long, value_name = "NAME", help_heading = STORE, env = "OUTRIGGER_AZURE_CONTAINER")]
     #[arg(requires = "azure_account", conflicts_with_all = ["s3_bucket", "gcs_bucket", "folder"])]
-    pub(in crate::cli) azure_container: Option<String>,
+    pub(crate) azure_container: Option<String>,
     /// Its storage account
     #[arg(long, value_name = "NAME", help_heading = STORE, env = "OUTRIGGER_AZURE_ACCOUNT")]
-    pub(in crate::cli) azure_account: Option<String>,
+    pub(crate) azure_account: Option<String>,
     /// The account's URL [default: `https://ACCOUNT.blob.core.windows.net`]
     #[arg(long, value_name = "URL", help_heading = STORE, env = "OUTRIGGER_AZURE_ENDPOINT")]
-    pub(in crate::cli) azure_endpoint: Option<String>,
+    pub(crate) azure_endpoint: Option<String>,
     /// Use this bucket of Google Cloud Storage
     #[arg(long, value_name = "BUCKET", help_heading = STORE, env = "OUTRIGGER_GCS_BUCKET")]
     #[arg(conflicts_with_all = ["s3_bucket", "folder"])]
-    pub(in crate::cli) gcs_bucket: Option<String>,
+    pub(crate) gcs_bucket: Option<String>,
     /// Its endpoint [default: `https://storage.googleapis.com`]
     #[arg(long, value_name = "URL", help_heading = STORE, env = "OUTRIGGER_GCS_ENDPOINT")]
-    pub(in crate::cli) gcs_endpoint: Option<String>,
+    pub(crate) gcs_endpoint: Option<String>,
     /// Get tokens for GCS from the metadata server instead of a key
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_GCS_WORKLOAD_IDENTITY")]
-    pub(in crate::cli) gcs_workload_identity: bool,
+    pub(crate) gcs_workload_identity: bool,
     /// How long to retry connecting to the store and the members; a new pod may have to wait for its NetworkPolicy
     /// [default: 45s for save and stage, otherwise 0s]
     #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_CONNECT_RETRY")]
-    pub(in crate::cli) connect_retry: Option<String>,
+    pub(crate) connect_retry: Option<String>,
     /// Use a folder, such as a mounted PVC, instead of a bucket
     #[arg(long, value_name = "DIR", help_heading = STORE, env = "OUTRIGGER_FOLDER", conflicts_with = "s3_bucket")]
-    pub(in crate::cli) folder: Option<PathBuf>,
+    pub(crate) folder: Option<PathBuf>,
     /// With --folder: the path of all files in it; symbolic links are not followed
     #[arg(long, value_name = "PATH", help_heading = STORE, env = "OUTRIGGER_FOLDER_PATH", default_value = "")]
-    pub(in crate::cli) folder_path: String,
+    pub(crate) folder_path: String,
 }
 
 const CREDENTIALS: &str = "\
@@ -78,15 +78,15 @@ AZURE_CLIENT_ID and AZURE_TENANT_ID. GCS uses the JSON key in GOOGLE_SERVICE_ACC
 HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply to the store, STS and Microsoft Entra ID.";
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct EncryptArgs {
+pub(crate) struct EncryptArgs {
     /// Encrypt each file to these age public keys; any one of their private keys decrypts it
     #[arg(long, value_name = "age1…", env = "OUTRIGGER_ENCRYPT_TO", value_delimiter = ',')]
-    pub(in crate::cli) encrypt_to: Vec<String>,
+    pub(crate) encrypt_to: Vec<String>,
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct IdentityArgs {
+pub(crate) struct IdentityArgs {
     /// A file with the age private keys of encrypted backups, or - for standard input
     #[arg(long, value_name = "FILE", env = "OUTRIGGER_IDENTITY")]
-    pub(in crate::cli) identity: Option<PathBuf>,
+    pub(crate) identity: Option<PathBuf>,
 }

@@ -8,8 +8,8 @@ use outrigger_text::error_chain;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::cli::args::backup::ReportArgs;
-use crate::cli::error::CliError;
+use crate::args::backup::ReportArgs;
+use crate::error::CliError;
 
 /// A kubelet keeps 4,096 bytes of a termination message.
 const MAX_BYTES: usize = 4_000;

@@ -3,15 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use outrigger_sidecar::net::detect::Io;
+use outrigger_sidecar::net::tls::TLS_REQUIRED;
 use outrigger_tls::{ClientStream, Connector, KeyPairPem, PemError, PemFile, ServerTrust};
 use rustls::{AlertDescription, CertificateError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::cli::args::client::{ClientArgs, given};
-use crate::cli::error::CliError;
-use crate::net::detect::Io;
-use crate::net::tls::TLS_REQUIRED;
+use crate::args::client::{ClientArgs, given};
+use crate::error::CliError;
 
 /// Where Debian, Red Hat, SUSE, and Alpine or macOS keep the system's CAs.
 const SYSTEM_CAS: [&str; 4] = [

@@ -2,7 +2,7 @@
 
 use outrigger_proto::etcdserverpb::WatchResponse;
 
-use crate::cli::error::CliError;
+use crate::error::CliError;
 
 /// Where a watch stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

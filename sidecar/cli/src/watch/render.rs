@@ -8,8 +8,8 @@ use outrigger_proto::mvccpb::{Event, KeyValue};
 use outrigger_text::printable;
 use serde_json::json;
 
-use crate::cli::kv::kv_json;
-use crate::cli::output::{Format, Output};
+use crate::kv::kv_json;
+use crate::output::{Format, Output};
 
 /// How many bytes of a value are shown to people; programs get all.
 const SHOWN_BYTES: usize = 1024;
@@ -64,7 +64,7 @@ fn readable(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::tests::Captured;
+    use crate::output::tests::Captured;
 
     fn shown(format: Format, event_type: EventType, value: &[u8], before: Option<&'static str>) -> String {
         let pair = |value: &[u8]| KeyValue {

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use clap::Parser as _;
 use outrigger_core::mvcc::{Compact, KvOp, Put};
+use outrigger_sidecar::api::{ClientContext, serve_clients, testing};
+use outrigger_sidecar::handle::process_state::ProcessHandle;
+use outrigger_sidecar::metrics::Metrics;
+use outrigger_sidecar::net::listener::Limits;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::api::{ClientContext, serve_clients, testing};
-use crate::cli::args::{AskVerb, Cli, Verb};
-use crate::cli::output::tests::Captured;
-use crate::handle::process_state::ProcessHandle;
-use crate::metrics::Metrics;
-use crate::net::listener::Limits;
+use crate::args::{AskVerb, Cli, Verb};
+use crate::output::tests::Captured;
 
 struct Port {
     address: String,

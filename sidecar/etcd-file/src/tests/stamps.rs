@@ -33,8 +33,7 @@ fn stamps_and_skips_are_restored_without_the_skipped_bytes() {
     let [skipped, applied] = commands();
     let expected = [Applied { command: bytes::Bytes::new(), ..skipped }, applied];
     // The fixture was written by the version that introduced the format. Never change it to make a test pass.
-    let fixture =
-        std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src/etcd_file/tests/format-2.db.gz")).unwrap();
+    let fixture = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/format-2.db.gz")).unwrap();
     for file in [with_checksum(&pages_of(&commands())), saved(&fixture)] {
         let log = restored(&file).unwrap();
         assert_eq!(log.after(0).cloned().collect::<Vec<_>>(), expected);
@@ -80,8 +79,7 @@ fn versions_are_restored_and_need_format_three() {
         .unwrap()
         .into_inner();
     assert!(pages.windows(14).any(|pair| pair == b"format\0\0\0\0\0\0\0\x03"));
-    let fixture =
-        std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src/etcd_file/tests/format-3.db.gz")).unwrap();
+    let fixture = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/format-3.db.gz")).unwrap();
     for file in [with_checksum(&pages), saved(&fixture)] {
         let (found, state) = restore(file.path(), None, QUOTA).unwrap();
         assert_eq!((found.app_version, found.metadata), (7, 0));
@@ -92,6 +90,6 @@ fn versions_are_restored_and_need_format_three() {
 #[test]
 fn a_time_that_is_ahead_of_the_clock_moves_on_with_each_restore() {
     let at = |seconds| std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds);
-    let resumed = |now| crate::etcd_file::stamps::resumed_time(500_000, Some(100), at(now));
+    let resumed = |now| crate::stamps::resumed_time(500_000, Some(100), at(now));
     assert_eq!([100, 160, 600].map(resumed), [501_000, 561_000, 500_000]);
 }

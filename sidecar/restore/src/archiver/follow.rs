@@ -6,15 +6,16 @@ use std::time::Duration;
 use outrigger_proto::v1::ReadLogRequest;
 use outrigger_text::error_chain;
 use tokio::time::sleep;
-use tonic::Code;
 
 use super::progress::Part;
 use super::{Archiver, RETRY, TICK};
-use crate::api::MAX_REQUEST_BYTES;
-use crate::cli::backup::files::file_error;
-use crate::cli::backup::members::{self, Candidate};
-use crate::cli::backup::now_millis;
-use crate::cli::error::CliError;
+use crate::error::{MemberErrorKind, RestoreError};
+use crate::files::file_error;
+use crate::members::{self, Candidate};
+use crate::now_millis;
+
+/// The name that `--log-level` directives use for this module.
+const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver::follow";
 
 /// A member waits up to a second for an entry, and another for a quorum.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,7 +24,7 @@ const ROUNDS_BEFORE_GAP: u32 = 3;
 
 impl Archiver<'_> {
     /// Ends only if the work directory fails.
-    pub(super) async fn follow(&self) -> Result<Infallible, CliError> {
+    pub(super) async fn follow(&self) -> Result<Infallible, RestoreError> {
         let mut refusals = 0;
         loop {
             let before = self.progress.borrow().cursor();
@@ -32,8 +33,8 @@ impl Archiver<'_> {
                     refusals =
                         if is_refused && before == self.progress.borrow().cursor() { refusals + 1 } else { 0 }
                 }
-                Err(error @ CliError::File { .. }) => return Err(error),
-                Err(CliError::NoSnapshot { problems }) => {
+                Err(error @ RestoreError::File { .. }) => return Err(error),
+                Err(RestoreError::NoSnapshot { problems }) => {
                     self.set_problem(Part::Reading, Some(problems.join("; ")))
                 }
                 Err(error) => self.set_problem(Part::Reading, Some(error_chain(&error))),
@@ -43,9 +44,9 @@ impl Archiver<'_> {
     }
 
     /// Follows each member in turn for as long as it works. Returns whether one lacks the next entry.
-    async fn round(&self, mut skips_gap: bool) -> Result<bool, CliError> {
+    async fn round(&self, mut skips_gap: bool) -> Result<bool, RestoreError> {
         let mut is_refused = false;
-        for member in members::ask_all(&self.endpoints, &self.members).await? {
+        for member in members::ask_all(self.connector, &self.members).await? {
             let cluster = member.status.cluster_id;
             // Before a gap too: another archiver may have uploaded what this one missed.
             if skips_gap || !self.progress.borrow().follows(cluster) {
@@ -55,13 +56,13 @@ impl Archiver<'_> {
             }
             match self.read_from(&member, std::mem::take(&mut skips_gap)).await {
                 Ok(()) => {}
-                Err(error @ CliError::File { .. }) => return Err(error),
-                Err(CliError::Refused { code: Code::Unimplemented, .. }) => self.set_problem(
+                Err(error @ RestoreError::File { .. }) => return Err(error),
+                Err(error) if error.is_member(MemberErrorKind::Unimplemented) => self.set_problem(
                     Part::Reading,
                     Some(format!("{} is too old for continuous backup: upgrade it", member.status.name)),
                 ),
                 Err(error) => {
-                    is_refused |= matches!(error, CliError::Refused { code: Code::OutOfRange, .. });
+                    is_refused |= error.is_member(MemberErrorKind::OutOfRange);
                     self.set_problem(Part::Reading, Some(error_chain(&error)));
                 }
             }
@@ -70,28 +71,31 @@ impl Archiver<'_> {
     }
 
     /// Continues where the store ends.
-    async fn resume(&self, cluster: u64) -> Result<(), CliError> {
+    async fn resume(&self, cluster: u64) -> Result<(), RestoreError> {
         self.seal()?;
         self.progress.borrow_mut().switch_to(cluster);
         let archive = self.archive(cluster);
         let bases = archive.bases().await?;
         let end = archive.end(&bases).await?;
-        tracing::info!(folder = archive.folder, after = end.segment.map(|last| last.end.index), "archiving");
+        tracing::info!(
+            target: LOG_TARGET,
+            folder = archive.folder,
+            after = end.segment.map(|last| last.end.index),
+            "archiving"
+        );
         self.progress.borrow_mut().resume(bases, &end);
         Ok(())
     }
 
-    async fn read_from(&self, member: &Candidate, mut skips_gap: bool) -> Result<(), CliError> {
+    async fn read_from(&self, member: &Candidate, mut skips_gap: bool) -> Result<(), RestoreError> {
         let cluster_id = member.status.cluster_id;
-        let asked = self.endpoints.member(&member.address, Some(READ_TIMEOUT)).await?;
-        let mut client = asked.client.clone().max_decoding_message_size(2 * MAX_REQUEST_BYTES);
+        let mut connection = self.connector.connect(&member.address, Some(READ_TIMEOUT)).await?;
         while self.progress.borrow().follows(cluster_id) {
             while self.progress.borrow().is_full() {
                 sleep(TICK).await;
             }
             let (after, sent) = (self.progress.borrow().cursor().filter(|_| !skips_gap), now_millis());
-            let response = asked.within.answer(client.read_log(ReadLogRequest { cluster_id, after })).await;
-            let response = response.map_err(|status| asked.refused_read(&status))?.into_inner();
+            let response = connection.read_log(ReadLogRequest { cluster_id, after }).await?;
             let (is_confirmed, has_more) = (response.confirmed, response.revision == 0);
             if after.is_some() {
                 let batch = self.progress.borrow_mut().add(response, sent, now_millis());
@@ -100,7 +104,10 @@ impl Archiver<'_> {
                 appended.map_err(file_error(self.work_dir, "written"))?;
             } else if is_confirmed {
                 if std::mem::take(&mut skips_gap) {
-                    tracing::warn!("no member can continue the archive: it has a gap until the next base");
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        "no member can continue the archive: it has a gap until the next base"
+                    );
                 }
                 self.seal()?;
                 self.progress.borrow_mut().start_chain(&response, now_millis());
@@ -109,7 +116,7 @@ impl Archiver<'_> {
                 self.seal()?;
             }
             if !is_confirmed && !has_more {
-                return Err(CliError::Incomplete(format!(
+                return Err(RestoreError::Incomplete(format!(
                     "no quorum confirms that {} is in sync",
                     member.status.name
                 )));

@@ -13,7 +13,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{LocalBoxFuture, join_all};
 use outrigger_backup::name::Home;
 use outrigger_backup::{Store, StoreError};
 use outrigger_text::error_chain;
@@ -22,14 +22,14 @@ use tokio::time::{Instant, sleep, timeout};
 use self::encoder::Encoder;
 use self::progress::{Part, Progress};
 use super::base::Archive;
-use super::files::{self, file_error};
-use super::{now_millis, open_with};
-use crate::cli::args::archive::ArchiveArgs;
-use crate::cli::connect::{self, Endpoints};
-use crate::cli::error::CliError;
-use crate::cli::telemetry;
-use crate::config::LogFormat;
-use crate::process::stop_signal::told_to_stop;
+use super::connection::Connector;
+use super::error::RestoreError;
+use super::files::file_error;
+use super::options::ArchiveOptions;
+use super::{Pending, now_millis};
+
+/// The name that `--log-level` directives use for this module.
+const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver";
 
 /// The pause between two reads, which is the precision of times.
 const TICK: Duration = Duration::from_millis(100);
@@ -37,12 +37,11 @@ const RETRY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the last uploads may take: less than a pod's default grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Archiver<'a> {
-    endpoints: Endpoints,
+    connector: &'a dyn Connector,
     members: Vec<String>,
     store: Store,
     home: Home,
@@ -52,26 +51,34 @@ struct Archiver<'a> {
     warned: RefCell<Instant>,
 }
 
-pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(), CliError> {
-    let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
-    tempfile::tempfile_in(&args.work_dir).map_err(file_error(&args.work_dir, "written"))?;
+/// Uploads the committed log until `stop` resolves, and then what is left of it.
+pub fn archive<'a>(
+    connector: &'a dyn Connector,
+    options: ArchiveOptions<'a>,
+    stop: LocalBoxFuture<'a, ()>,
+) -> Pending<'a, ()> {
+    Box::pin(run(connector, options, stop))
+}
+
+async fn run(
+    connector: &dyn Connector,
+    options: ArchiveOptions<'_>,
+    stop: LocalBoxFuture<'_, ()>,
+) -> Result<(), RestoreError> {
+    let ArchiveOptions { store, home, members, recipients, work_dir } = options;
+    tempfile::tempfile_in(work_dir).map_err(file_error(work_dir, "written"))?;
     let archiver = Archiver {
-        endpoints: endpoints.with_timeout_at_most(MEMBER_TIMEOUT),
-        members: args
-            .members
-            .iter()
-            .map(|member| connect::address("--members", member))
-            .collect::<Result<_, _>>()?,
+        connector,
+        members,
         store,
-        home: Home::new(prefix, &args.name)?,
-        encoder: RefCell::new(Encoder::new(files::recipients(&args.encrypt)?)),
-        work_dir: &args.work_dir,
+        home,
+        encoder: RefCell::new(Encoder::new(recipients)),
+        work_dir,
         progress: RefCell::new(Progress::new(now_millis())),
         warned: RefCell::new(Instant::now()),
     };
-    telemetry::init("info,object_store=off", LogFormat::Text)?;
     let stop = async {
-        told_to_stop(false).await.ok();
+        stop.await;
         // For the commits just before the signal.
         sleep(3 * TICK).await;
     };
@@ -85,7 +92,7 @@ pub(super) async fn run(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(),
     }
     archiver.seal()?;
     timeout(STOP_TIMEOUT, archiver.upload_all()).await.map_err(|_| {
-        CliError::Incomplete(
+        RestoreError::Incomplete(
             "the last commits are not uploaded; the next start reads them from a member".to_owned(),
         )
     })?
@@ -96,7 +103,7 @@ impl Archiver<'_> {
         Archive { store: &self.store, folder: self.home.cluster_folder(cluster) }
     }
 
-    async fn seal_when_due(&self) -> Result<Infallible, CliError> {
+    async fn seal_when_due(&self) -> Result<Infallible, RestoreError> {
         loop {
             sleep(TICK).await;
             if self.progress.borrow().is_due(now_millis()) {
@@ -106,7 +113,7 @@ impl Archiver<'_> {
     }
 
     /// Moves the open segment to the work directory.
-    fn seal(&self) -> Result<(), CliError> {
+    fn seal(&self) -> Result<(), RestoreError> {
         let write = |cluster: u64| {
             let mut encoder = self.encoder.borrow_mut();
             let (bytes, checksum) = encoder.finish(cluster)?;
@@ -117,7 +124,7 @@ impl Archiver<'_> {
         self.progress.borrow_mut().seal(write).map_err(file_error(self.work_dir, "written"))
     }
 
-    async fn upload(&self) -> Result<Infallible, CliError> {
+    async fn upload(&self) -> Result<Infallible, RestoreError> {
         loop {
             self.upload_all().await?;
             sleep(TICK).await;
@@ -125,7 +132,7 @@ impl Archiver<'_> {
     }
 
     /// Uploads in log order, so that the store never has a hole.
-    async fn upload_all(&self) -> Result<(), CliError> {
+    async fn upload_all(&self) -> Result<(), RestoreError> {
         let next = || {
             self.progress.borrow().next_upload().map(|sealed| {
                 (sealed.name.key(&self.home.cluster_folder(sealed.cluster)), sealed.file.to_path_buf())
@@ -156,7 +163,10 @@ impl Archiver<'_> {
             sleep(RETRY).await;
             let status = self.progress.borrow().status(now_millis());
             if status.needs_base && due_since.is_none() {
-                tracing::info!("a base is due: without the operator, run `outrigger backup save --base`");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    "a base is due: without the operator, run `outrigger backup save --base`"
+                );
             }
             due_since = status.needs_base.then(|| due_since.unwrap_or_else(Instant::now));
             let interval = due_since.map_or(LIST_INTERVAL, |since| (since.elapsed() / 10).min(LIST_INTERVAL));
@@ -173,9 +183,9 @@ impl Archiver<'_> {
     /// The operator reads the report in the members' status, so the archiver needs no port.
     async fn report_to(&self, member: &str) {
         loop {
-            if let Ok(mut asked) = self.endpoints.member(member, None).await {
+            if let Ok(mut connection) = self.connector.connect(member, None).await {
                 let status = || self.progress.borrow().status(now_millis());
-                while asked.within.answer(asked.client.report_archive(status())).await.is_ok() {
+                while connection.report_archive(status()).await.is_ok() {
                     sleep(REPORT_INTERVAL).await;
                 }
             }
@@ -190,12 +200,14 @@ impl Archiver<'_> {
                 // Each member has its own error, so a change of the text is no news.
                 let mut warned = self.warned.borrow_mut();
                 if !problems.contains_key(&part) || warned.elapsed() >= WARN_INTERVAL {
-                    tracing::warn!(?part, problem, "retrying");
+                    tracing::warn!(target: LOG_TARGET, ?part, problem, "retrying");
                     *warned = Instant::now();
                 }
                 problems.insert(part, problem);
             }
-            None if problems.remove(&part).is_some() => tracing::info!(?part, "recovered"),
+            None if problems.remove(&part).is_some() => {
+                tracing::info!(target: LOG_TARGET, ?part, "recovered");
+            }
             None => {}
         }
     }

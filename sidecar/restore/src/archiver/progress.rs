@@ -8,7 +8,7 @@ use outrigger_proto::v1::{ArchiveStatus, LogLink, ReadLogResponse};
 use outrigger_shell::archive::{Batch, Link};
 use prost::Message as _;
 
-use crate::cli::backup::base::End;
+use crate::base::End;
 
 /// A segment is sealed at this age, which leaves as long for its upload.
 const SEGMENT_MILLIS: i64 = 5_000;

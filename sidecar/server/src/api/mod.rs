@@ -16,6 +16,7 @@ use std::time::Duration;
 pub use consensus::ConsensusContext;
 pub use etcd::{ClientContext, ClientServer, serve_clients};
 pub use http::{Changes, HttpContext, admin_routes, serve_http};
+pub use refusals::remedy;
 
 /// The largest `--max-request-bytes` that any member may have.
 ///
@@ -26,7 +27,7 @@ pub const MAX_REQUEST_BYTES: usize = outrigger_settings::MAX_REQUEST_BYTES as us
 pub const FAULTED: &str = "etcdserver: this member is faulted and serves nobody: ";
 
 /// The answer under `--require-auth` while authentication is disabled.
-pub(crate) const AUTH_REQUIRED: &str =
+pub const AUTH_REQUIRED: &str =
     "etcdserver: this member runs with --require-auth and serves no clients until authentication is enabled";
 
 /// The answer of a member that has just joined and has no keys yet.
@@ -63,5 +64,5 @@ impl Identity {
     }
 }
 
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;

@@ -84,8 +84,9 @@ pub(crate) fn with_remedy(mut status: Status, refusal: &Refusal) -> Status {
     status
 }
 
-/// What [`with_remedy`] has added.
-pub(crate) fn remedy(status: &Status) -> Option<&str> {
+/// The cause and remedy that a member has added to an etcd error.
+#[must_use]
+pub fn remedy(status: &Status) -> Option<&str> {
     status.metadata().get(REMEDY)?.to_str().ok()
 }
 

@@ -1,4 +1,5 @@
 //! A member whose node is a scripted task: what the services' tests talk to.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,15 +27,15 @@ use crate::handle::watch::WatchThread;
 use crate::metrics::Metrics;
 
 /// The cluster of every test.
-pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
+pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
 /// A key space without keys, at revision 1.
-pub(crate) fn empty_view() -> View {
+pub fn empty_view() -> View {
     View::default()
 }
 
 /// The client port of a member without a node, with default settings.
-pub(crate) fn client_context() -> ClientContext {
+pub fn client_context() -> ClientContext {
     let metrics = Arc::new(Metrics::new());
     ClientContext {
         member: nodeless(ProcessState::default()),
@@ -51,7 +52,7 @@ pub(crate) fn client_context() -> ClientContext {
 }
 
 /// The configuration of the pod orders-0.
-pub(crate) fn identity() -> Arc<Identity> {
+pub fn identity() -> Arc<Identity> {
     Arc::new(Identity {
         name: "orders-0".into(),
         peer_address: "orders-0.orders-peers:2380".into(),
@@ -66,7 +67,7 @@ pub(crate) fn identity() -> Arc<Identity> {
 }
 
 /// A formed leader of three, member 1, at term 7.
-pub(crate) fn leader_status() -> NodeStatus {
+pub fn leader_status() -> NodeStatus {
     let member = |id: u64| MemberStatus {
         route: Route {
             id: MemberId(id),
@@ -106,7 +107,7 @@ pub(crate) fn leader_status() -> NodeStatus {
 }
 
 /// A process that runs a node.
-pub(crate) fn member_standing() -> ProcessState {
+pub fn member_standing() -> ProcessState {
     ProcessState {
         phase: Phase::Member,
         cluster: CLUSTER,
@@ -117,12 +118,12 @@ pub(crate) fn member_standing() -> ProcessState {
 }
 
 /// A member whose node shows `status` and answers as `script` says, one input after the other.
-pub(crate) fn scripted(status: NodeStatus, script: impl FnMut(Input) + Send + 'static) -> ProcessHandle {
+pub fn scripted(status: NodeStatus, script: impl FnMut(Input) + Send + 'static) -> ProcessHandle {
     scripted_with(status, empty_view(), script)
 }
 
 /// As [`scripted`], with this keyspace.
-pub(crate) fn scripted_with(
+pub fn scripted_with(
     status: NodeStatus,
     kv: View,
     mut script: impl FnMut(Input) + Send + 'static,
@@ -143,7 +144,7 @@ pub(crate) fn scripted_with(
 }
 
 /// A member whose node applies and publishes each command at once.
-pub(crate) fn applying(status: NodeStatus) -> ProcessHandle {
+pub fn applying(status: NodeStatus) -> ProcessHandle {
     let (inputs, mut received) = mpsc::channel(16);
     let (statuses, seen) = watch::channel(Arc::new(status));
     let published = Arc::new(Publication::default());
@@ -168,20 +169,23 @@ pub(crate) fn applying(status: NodeStatus) -> ProcessHandle {
 }
 
 /// The way to a lifecycle that has ended.
-pub(crate) fn no_lifecycle() -> mpsc::Sender<LifecycleCommand> {
+pub fn no_lifecycle() -> mpsc::Sender<LifecycleCommand> {
     mpsc::channel(1).0
 }
 
 /// A key space that publishes each command at once, and the watches over it.
-pub(crate) struct Watched {
-    pub(crate) store: KeySpace,
+#[derive(Debug)]
+pub struct Watched {
+    /// The keyspace.
+    pub store: KeySpace,
     published: Arc<Publication>,
     watches: WatchThread,
-    pub(crate) status: watch::Sender<Arc<NodeStatus>>,
+    /// Changes the status that the node shows.
+    pub status: watch::Sender<Arc<NodeStatus>>,
 }
 
 /// A member with watches, whose key space the test writes to.
-pub(crate) fn watched() -> (ProcessHandle, Watched) {
+pub fn watched() -> (ProcessHandle, Watched) {
     watched_behind(mpsc::channel(1).0)
 }
 
@@ -198,7 +202,7 @@ fn watched_behind(inputs: mpsc::Sender<Input>) -> (ProcessHandle, Watched) {
 
 impl Watched {
     /// Applies a command, publishes the state, and hands the changes over, as the applier does.
-    pub(crate) fn run(&mut self, op: KvOp) {
+    pub fn run(&mut self, op: KvOp) {
         self.apply(&Command::new(op).encode_to_bytes()).result.unwrap();
     }
 
@@ -214,34 +218,36 @@ impl Watched {
     }
 
     /// Whether there are watchers.
-    pub(crate) fn is_watched(&self) -> bool {
+    pub fn is_watched(&self) -> bool {
         self.published.feed().is_watched()
     }
 
     /// Ends the watches, as the node does at its end.
-    pub(crate) fn stop(self) {
+    pub fn stop(self) {
         self.watches.stop();
     }
 }
 
 /// What a test changes of a member that does everything else by itself.
-pub(crate) struct Served {
+#[derive(Debug)]
+pub struct Served {
     /// Whether the node refuses everything for want of a leader.
-    pub(crate) is_leaderless: Arc<AtomicBool>,
+    pub is_leaderless: Arc<AtomicBool>,
     /// Whether it refuses reads for that, and takes commands.
-    pub(crate) refuses_reads: Arc<AtomicBool>,
+    pub refuses_reads: Arc<AtomicBool>,
     /// Notified of each command and read that was refused for that.
-    pub(crate) refused: Arc<Notify>,
-    pub(crate) status: watch::Sender<Arc<NodeStatus>>,
+    pub refused: Arc<Notify>,
+    /// Changes the status that the node shows.
+    pub status: watch::Sender<Arc<NodeStatus>>,
 }
 
 /// A member with watches, whose node applies and publishes each command at once.
-pub(crate) fn watched_and_applying() -> (ProcessHandle, Served) {
+pub fn watched_and_applying() -> (ProcessHandle, Served) {
     watched_and_applying_to(KeySpace::default())
 }
 
 /// As [`watched_and_applying`], with this empty keyspace.
-pub(crate) fn watched_and_applying_to(store: KeySpace) -> (ProcessHandle, Served) {
+pub fn watched_and_applying_to(store: KeySpace) -> (ProcessHandle, Served) {
     let (inputs, mut received) = mpsc::channel(1024);
     let (member, mut watched) = watched_behind(inputs);
     watched.store = store;
@@ -280,7 +286,7 @@ pub(crate) fn watched_and_applying_to(store: KeySpace) -> (ProcessHandle, Served
 }
 
 /// A process without a node.
-pub(crate) fn nodeless(standing: ProcessState) -> ProcessHandle {
+pub fn nodeless(standing: ProcessState) -> ProcessHandle {
     handle(None, standing)
 }
 

@@ -17,7 +17,7 @@ pub use layers::{Layers, Source};
 use outrigger_core::auto_compaction::Retention;
 pub use outrigger_settings::flags::SETTINGS;
 use outrigger_storage::identity::Retirement;
-pub use parse::LogFormat;
+pub use parse::{LogFormat, host_port};
 pub use run_args::RunArgs;
 
 use crate::api::auth::AuthSettings;

@@ -105,7 +105,10 @@ pub(super) fn dns_name(text: &str) -> Result<String, Problem> {
 }
 
 /// A host (a DNS name or an IP, IPv6 in brackets) and its port, if it has one.
-pub(crate) fn host_port(text: &str, fix: &str) -> Result<(String, Option<u16>), Problem> {
+///
+/// # Errors
+/// What is wrong with the text, and `fix`.
+pub fn host_port(text: &str, fix: &str) -> Result<(String, Option<u16>), Problem> {
     if let Ok(address) = text.parse::<SocketAddr>() {
         check_reachable(address.ip(), fix)?;
         let host = text.rsplit_once(':').map_or(text, |(host, _)| host);

@@ -3,31 +3,19 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use outrigger_core::types::{ClusterId, MemberId};
 pub use outrigger_shell::founding::{Founding, FoundingRefusal};
 use outrigger_storage::fs::File;
 use outrigger_storage::identity::{Sha256, Staged};
 use tokio::sync::{SemaphorePermit, mpsc, oneshot};
 
-use crate::exclusions::Exclusions;
+pub use crate::etcd_file::SnapshotFile;
+use crate::etcd_file::{Exclusions, FileError, HandOutError};
 
 /// Commands that may queue; beyond that, callers are told that the member is busy.
 ///
 /// Commands come from a person or an operator, one at a time, so a full queue means that the lifecycle is stuck.
 pub const LIFECYCLE_CAPACITY: usize = 16;
-
-/// A snapshot file on its way to a caller.
-#[derive(Debug)]
-pub struct SnapshotFile {
-    /// The whole file's length.
-    pub total_bytes: u64,
-    /// Its bytes in order, in chunks of at most 256 KiB.
-    ///
-    /// The queue is short, so that a slow caller slows the reader down. If the file cannot be read to its end, the last
-    /// item is an error.
-    pub chunks: mpsc::Receiver<Result<Bytes, std::io::Error>>,
-}
 
 /// A file that is being received, to be staged on this empty disk; dropping it deletes it, unless it was staged.
 #[derive(Debug)]
@@ -185,4 +173,20 @@ pub enum LifecycleRefusal {
     /// The lifecycle is busy or gone.
     #[error("the member is starting or stopping: retry later")]
     Busy,
+}
+
+impl From<FileError> for LifecycleRefusal {
+    fn from(problem: FileError) -> Self {
+        Self::Snapshot(Box::new(problem))
+    }
+}
+
+impl From<HandOutError> for LifecycleRefusal {
+    fn from(error: HandOutError) -> Self {
+        match error {
+            HandOutError::ManySnapshots => Self::ManySnapshots,
+            HandOutError::Unreadable(value) => Self::Unreadable(value),
+            HandOutError::Disk(error) => Self::Disk(error),
+        }
+    }
 }

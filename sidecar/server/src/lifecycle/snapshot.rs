@@ -37,5 +37,5 @@ async fn hand_out(
     }
     let origin = Origin { cluster, member: status.member, applied: published.applied, term: status.term };
     let state = SavedState { view: published.kv.clone(), metadata: status.metadata.clone() };
-    etcd_file::hand_out(state, origin, folder).await
+    Ok(etcd_file::hand_out(state, origin, folder).await?)
 }

@@ -2,4 +2,4 @@
 
 pub mod fatal;
 pub(crate) mod level;
-pub(crate) mod stop_signal;
+pub mod stop_signal;

@@ -7,7 +7,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 /// Resolves when a person, a kubelet or a parent process stops this process.
-pub(crate) async fn told_to_stop(exit_with_stdin: bool) -> anyhow::Result<()> {
+///
+/// # Errors
+/// When a signal handler cannot be installed.
+pub async fn told_to_stop(exit_with_stdin: bool) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be awaited")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT cannot be awaited")?;
     let input_ends =

@@ -74,7 +74,7 @@ pub(super) async fn base(context: &AdminContext) -> Result<SnapshotFile, Status>
     let state = source.ask(StateQuery::Snapshot).await;
     let (header, view) = state.filter(|(header, _)| header.is_formed()).ok_or_else(stopping)?;
     let file = etcd_file::hand_out_base(header, view, &source.dir).await;
-    file.map_err(|refusal| convert::lifecycle_status(&refusal))
+    file.map_err(|error| convert::lifecycle_status(&error.into()))
 }
 
 pub(super) fn report(context: &AdminContext, report: v1::ArchiveStatus) -> Result<(), Status> {

@@ -1,0 +1,42 @@
+//! `backup extract`: a line with the number of keys, and then one JSON line for each key.
+
+use std::io;
+
+use outrigger_backup::archive::time_text;
+use outrigger_core::mvcc::{KeyRange, KeyValue};
+use outrigger_restore::{Extracted, Summary};
+use outrigger_text::lease_hex;
+use serde_json::{Map, json};
+
+use super::store;
+use crate::args::archive::ExtractArgs;
+use crate::error::CliError;
+use crate::kv::prefix_end;
+use crate::output::{Output, insert_bytes, note};
+
+pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(), CliError> {
+    let (files, folder) = store::source(&args.source)?;
+    let first = if args.prefix.is_empty() { "\0".to_owned() } else { args.prefix.clone() };
+    let range = KeyRange { key: first.into(), end: prefix_end(args.prefix.as_bytes()) };
+    let mut show = |item: Extracted| print(item, output);
+    let Summary { count, point } =
+        outrigger_restore::extract(&files, &folder, args.point.restore_point(), range, &mut show).await?;
+    let keys = if count == 1 { "key" } else { "keys" };
+    note(&format!("{count} {keys} with the prefix {:?} extracted as of {point}", args.prefix));
+    Ok(())
+}
+
+fn print(item: Extracted, output: &mut Output) -> io::Result<()> {
+    match item {
+        Extracted::Summary(Summary { count, point }) => output.json_line(
+            &json!({ "keys": count, "revision": point.revision, "time": time_text(point.millis) }),
+        ),
+        Extracted::Key(KeyValue { key, value, lease, .. }) => {
+            let mut line = Map::new();
+            insert_bytes(&mut line, "key", &key);
+            insert_bytes(&mut line, "value", &value);
+            line.extend((lease != 0).then(|| ("lease".to_owned(), json!(lease_hex(lease)))));
+            output.json_line(&line)
+        }
+    }
+}

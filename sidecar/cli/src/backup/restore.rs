@@ -1,0 +1,108 @@
+//! `backup fetch`, `backup stage` and `backup verify`: the commands that restore from the store.
+
+use std::path::Path;
+use std::time::Duration;
+
+use outrigger_restore::{Done, Fetched, Outcome, Source, StageOptions, Wanted};
+
+use super::report::Report;
+use super::store::{self, JOB_CONNECT_RETRY};
+use crate::args::backup::{FetchArgs, StageArgs, VerifyArgs};
+use crate::connect::{self, Endpoints};
+use crate::error::CliError;
+use crate::output::{Format, Output};
+
+pub(super) async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
+    let report = Report::open(&args.report)?;
+    let work = async {
+        let (store, _) = store::open_with(&args.store, Duration::ZERO)?;
+        let beside = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let files = store::files(store, &args.identity, beside.unwrap_or(Path::new(".")))?;
+        let wanted = Wanted {
+            point: args.point.restore_point(),
+            sha256: args.sha256.as_deref(),
+            quota_bytes: args.quota_bytes,
+            to: &args.file,
+        };
+        let from = args.key.as_deref().map(Source::Key).or(args.latest.as_deref().map(Source::Latest));
+        let from = from.ok_or_else(|| {
+            CliError::Usage(
+                "name the folder of the archive with --latest PREFIX/NAMESPACE/CLUSTER".to_owned(),
+            )
+        })?;
+        let fetched = outrigger_restore::fetch(&files, from, wanted).await?;
+        Ok::<_, CliError>(fetched)
+    };
+    let fetched = report.finish(work.await)?;
+    match output.format() {
+        Format::Json => output.json(&fetched)?,
+        Format::Table => {
+            let Fetched { file, keys, revision, bytes, .. } = fetched;
+            output.line(&format!(
+                "{keys} keys at revision {revision}: {bytes} bytes saved at {}",
+                file.display()
+            ))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn stage(
+    endpoints: &Endpoints,
+    args: &StageArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let report = Report::open(&args.report)?;
+    let work = async {
+        let member = connect::address("--member", &args.member)?;
+        let (store, prefix) = store::open(&args.store)?;
+        let files = store::files(store, &args.identity, &args.work_dir)?;
+        let latest = Source::Latest(args.latest.as_deref().unwrap_or_default());
+        let options = StageOptions {
+            from: args.key.as_deref().map_or(latest, Source::Key),
+            point: args.point.restore_point(),
+            sha256: args.sha256.as_deref(),
+            quota_bytes: args.quota_bytes,
+            allow_none: args.allow_none,
+            prefix,
+            own_folder: args.own_folder.as_deref(),
+            member: &member,
+            member_id: args.member_id,
+            source: args.source.as_deref(),
+            work_dir: &args.work_dir,
+            connect_retry: store::connect_retry(&args.store, JOB_CONNECT_RETRY)?,
+        };
+        let done = outrigger_restore::stage(endpoints, &files, options).await?;
+        Ok::<_, CliError>(done)
+    };
+    let done = report.finish(work.await)?;
+    match (output.format(), &done) {
+        (Format::Json, _) => output.json(&done)?,
+        (Format::Table, Outcome::NoBackup { folder }) => {
+            output.line(&format!("there is no backup in {folder}: nothing was staged"))?;
+        }
+        (Format::Table, Outcome::Staged(Done { key, revision, keys, bytes, .. })) => {
+            let said = format!(
+                "{keys} keys at revision {revision}, {bytes} bytes of {key}: staged at {}",
+                args.member
+            );
+            output.line(&said)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn verify(args: &VerifyArgs, output: &mut Output) -> Result<(), CliError> {
+    let report = Report::open(&args.report)?;
+    let work = async {
+        let (files, folder) = store::source(&args.source)?;
+        let done = outrigger_restore::verify(&files, &folder).await?;
+        Ok::<_, CliError>(done)
+    };
+    let done = report.finish(work.await)?;
+    match output.format() {
+        Format::Json => output.json(&done)?,
+        Format::Table => output.line(&done.verified)?,
+    }
+    Ok(())
+}

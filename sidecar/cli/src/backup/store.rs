@@ -1,0 +1,124 @@
+//! Opens the store that the arguments name, and reads the keys for its files.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+use std::time::Duration;
+
+use outrigger_backup::encryption::{Identities, Recipients};
+use outrigger_backup::name::Home;
+use outrigger_backup::{Cloud, ConnectRetry, Credentials, Provider, Proxies, S3, Store};
+use outrigger_restore::Files;
+use outrigger_settings::parse;
+use outrigger_text::read_text;
+
+use super::terminal::Terminal;
+use crate::args::archive::SourceArgs;
+use crate::args::store::{EncryptArgs, IdentityArgs, StoreArgs};
+use crate::error::CliError;
+
+/// How long the commands that Jobs run retry a connection by default.
+pub(super) const JOB_CONNECT_RETRY: Duration = Duration::from_secs(45);
+/// Room for thousands of keys.
+const MAX_IDENTITY_BYTES: u64 = 1 << 20;
+
+/// The store, and what all keys in it begin with.
+pub(super) fn open(args: &StoreArgs) -> Result<(Store, &str), CliError> {
+    open_with(args, JOB_CONNECT_RETRY)
+}
+
+/// As [`open`], with another default for `--connect-retry`.
+pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(Store, &str), CliError> {
+    let connect_retry = ConnectRetry::within(connect_retry(args, default_retry)?);
+    if let Some(folder) = &args.folder {
+        return Ok((Store::folder(folder)?, &args.folder_path));
+    }
+    let variable = |name: &str| std::env::var(name).ok();
+    if let Some(bucket) = args.azure_container.as_ref().or(args.gcs_bucket.as_ref()) {
+        let (provider, endpoint) = match args.azure_account.clone().filter(|_| args.azure_container.is_some())
+        {
+            Some(account) => (Provider::Azure { account }, &args.azure_endpoint),
+            None => (Provider::Gcs { workload_identity: args.gcs_workload_identity }, &args.gcs_endpoint),
+        };
+        let settings = Cloud {
+            provider,
+            bucket: bucket.clone(),
+            endpoint: endpoint.clone(),
+            authorities: args.s3_ca_file.clone(),
+            allow_plaintext: args.s3_allow_plaintext,
+            patience: duration("--store-timeout", &args.s3_timeout)?,
+            connect_retry,
+            proxies: Proxies::from_env(variable),
+        };
+        return Ok((Store::cloud(&settings, variable)?, &args.s3_prefix));
+    }
+    let bucket = args.s3_bucket.clone().ok_or_else(|| {
+        CliError::Usage(
+            "no store is named: give --s3-bucket, --azure-container, --gcs-bucket or --folder".to_owned(),
+        )
+    })?;
+
+    let settings = S3 {
+        endpoint: args.s3_endpoint.clone(),
+        region: args.s3_region.clone(),
+        bucket,
+        is_path_style: args.s3_path_style,
+        authorities: args.s3_ca_file.clone(),
+        allow_plaintext: args.s3_allow_plaintext,
+        patience: duration("--s3-timeout", &args.s3_timeout)?,
+        connect_retry,
+        proxies: Proxies::from_env(variable),
+    };
+    let credentials = Credentials::from_env(variable).ok_or_else(|| {
+        let fix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (s3.credentialsSecret), or give the service account a role with IRSA or EKS Pod Identity";
+        CliError::Usage(format!("there are no credentials for the bucket: {fix}"))
+    })?;
+    Ok((Store::bucket(&settings, credentials)?, &args.s3_prefix))
+}
+
+/// The period of `--connect-retry`.
+pub(super) fn connect_retry(args: &StoreArgs, default: Duration) -> Result<Duration, CliError> {
+    let given = args.connect_retry.as_deref().map(|text| duration("--connect-retry", text)).transpose()?;
+    Ok(given.unwrap_or(default))
+}
+
+fn duration(flag: &str, text: &str) -> Result<Duration, CliError> {
+    parse::duration(text)
+        .map_err(|found| CliError::Usage(format!("{flag} {text:?}: {}; {}", found.problem, found.fix)))
+}
+
+pub(super) fn recipients(args: &EncryptArgs) -> Result<Recipients, CliError> {
+    Recipients::parse(&args.encrypt_to).map_err(|error| CliError::Usage(error.to_string()))
+}
+
+pub(super) fn files(store: Store, args: &IdentityArgs, work_dir: &Path) -> Result<Files, CliError> {
+    let identities = args.identity.as_deref().map(identities).transpose()?.unwrap_or_default();
+    Ok(Files::new(store, identities, work_dir, Box::new(Terminal)))
+}
+
+/// The files of the store, and the folder that the arguments name.
+pub(super) fn source(args: &SourceArgs) -> Result<(Files, String), CliError> {
+    let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
+    let folder = match &args.latest {
+        Some(folder) => folder.clone(),
+        None => Home::new(prefix, args.name.as_deref().unwrap_or_default())?.path().to_owned(),
+    };
+    Ok((files(store, &args.identity, &args.work_dir.clone().unwrap_or_else(std::env::temp_dir))?, folder))
+}
+
+fn identities(path: &Path) -> Result<Identities, CliError> {
+    if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
+        return Err(CliError::Usage("--identity is a private key: pass the name of its file".to_owned()));
+    }
+    let text = if path.as_os_str() == "-" {
+        read_text(io::stdin().take(MAX_IDENTITY_BYTES))
+    } else {
+        File::open(path).and_then(|file| read_text(file.take(MAX_IDENTITY_BYTES)))
+    };
+    Identities::parse(&text.map_err(|source| CliError::File {
+        path: path.to_owned(),
+        done: "read",
+        source,
+    })?)
+    .map_err(|error| CliError::Usage(error.to_string()))
+}

@@ -1,0 +1,169 @@
+//! Why a backup or a restore failed.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::{fmt, io};
+
+use outrigger_backup::StoreError;
+use outrigger_backup::encryption::KeyError;
+use outrigger_backup::name::NameError;
+use outrigger_etcd_file::FileError;
+
+/// Why a backup or a restore failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// The caller asked for something invalid or ambiguous.
+    #[error("{0}")]
+    Usage(String),
+    /// A stored file cannot be decrypted with the given keys.
+    #[error("cannot read {key}")]
+    Key {
+        /// The file.
+        key: String,
+        /// What is wrong with the keys.
+        #[source]
+        source: KeyError,
+    },
+    /// A stored file is missing or invalid.
+    #[error("cannot use {key}: {problem}")]
+    Unusable {
+        /// The file or its folder.
+        key: String,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// An archive does not have what was asked for.
+    #[error("{0}")]
+    Incomplete(String),
+    /// A local file cannot be read or written.
+    #[error("{path:?} could not be {done}")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The operation, such as "read".
+        done: &'static str,
+        /// The system's error.
+        #[source]
+        source: io::Error,
+    },
+    /// The stream of a snapshot ended too early.
+    #[error("the snapshot ended after {got} of {total} bytes: nothing was kept at {path:?}; save it again")]
+    CutShort {
+        /// The file that was not written.
+        path: PathBuf,
+        /// Bytes that were received.
+        got: u64,
+        /// Bytes that the member announced.
+        total: u64,
+    },
+    /// The caller's function for rows or keys failed.
+    #[error("the output could not be written")]
+    Output(#[source] io::Error),
+    /// A blocking task did not run to its end.
+    #[error("the runtime could not be started")]
+    Runtime(#[source] io::Error),
+    /// A snapshot's file cannot be used.
+    #[error(transparent)]
+    Snapshot(#[from] FileError),
+    /// A store of backups cannot be used, or refuses.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A backup cannot have such a name.
+    #[error(transparent)]
+    Name(#[from] NameError),
+    /// A request to a member failed.
+    #[error(transparent)]
+    Member(MemberError),
+    /// No member could be asked for a snapshot.
+    #[error("no member provided a snapshot: {}", problems.join("; "))]
+    NoSnapshot {
+        /// What each of them said.
+        problems: Vec<String>,
+    },
+    /// The store gives other bytes than it was sent.
+    #[error(
+        "the data read back from {key:?} differs from what was uploaded: that file was not kept; check the store's disks"
+    )]
+    Altered {
+        /// The file.
+        key: String,
+    },
+    /// A file is not the one that is wanted.
+    #[error("the file {key:?} has the SHA-256 {found}, and {expected} is wanted: name the right one")]
+    OtherFile {
+        /// The file.
+        key: String,
+        /// Its digest.
+        found: String,
+        /// The one that was asked for.
+        expected: String,
+    },
+}
+
+impl RestoreError {
+    /// Whether the caller must change its arguments.
+    #[must_use]
+    pub const fn is_usage(&self) -> bool {
+        matches!(self, Self::Usage(_) | Self::Name(_))
+    }
+
+    /// Whether the same operation may succeed later without any change.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::Store(error) => error.is_temporary(),
+            Self::Member(error) => error.kind == MemberErrorKind::Temporary,
+            Self::CutShort { .. } | Self::NoSnapshot { .. } | Self::Altered { .. } => true,
+            Self::Usage(_)
+            | Self::Key { .. }
+            | Self::Unusable { .. }
+            | Self::Incomplete(_)
+            | Self::File { .. }
+            | Self::Output(_)
+            | Self::Runtime(_)
+            | Self::Snapshot(_)
+            | Self::Name(_)
+            | Self::OtherFile { .. } => false,
+        }
+    }
+
+    pub(super) fn is_member(&self, kind: MemberErrorKind) -> bool {
+        matches!(self, Self::Member(error) if error.kind == kind)
+    }
+}
+
+/// The error of a [`Connection`](crate::Connection), with its own message and causes.
+#[derive(Debug)]
+pub struct MemberError {
+    /// Decides whether to retry, or to try another member.
+    pub kind: MemberErrorKind,
+    /// What the user reads.
+    pub error: Box<dyn Error + Send + Sync>,
+}
+
+/// The failures of a request that need different handling.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberErrorKind {
+    /// The client's own certificate cannot be used.
+    Certificate,
+    /// The member is too old for this request.
+    Unimplemented,
+    /// The member does not have the requested log entry.
+    OutOfRange,
+    /// A retry may succeed.
+    Temporary,
+    /// Any other failure.
+    Permanent,
+}
+
+impl fmt::Display for MemberError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.error, f)
+    }
+}
+
+impl Error for MemberError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        self.error.source()
+    }
+}

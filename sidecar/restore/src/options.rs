@@ -1,0 +1,136 @@
+//! The inputs of the operations.
+
+use std::path::Path;
+use std::time::Duration;
+
+use outrigger_backup::Store;
+use outrigger_backup::archive::Target;
+use outrigger_backup::encryption::Recipients;
+use outrigger_backup::name::Home;
+use outrigger_backup::retention::Keep;
+
+use super::reporter::Reporter;
+
+/// How a backup is taken, named and pruned.
+#[derive(Debug)]
+pub struct SaveOptions<'a> {
+    /// Where the backup goes.
+    pub store: &'a Store,
+    /// The cluster's folder in the store.
+    pub home: &'a Home,
+    /// The admin ports of the members.
+    pub members: &'a [String],
+    /// Part of the file name.
+    pub label: &'a str,
+    /// Part of the file name, which distinguishes attempts in the same second.
+    pub attempt: &'a str,
+    /// Where the cluster runs.
+    pub site: Option<&'a str>,
+    /// The keys that the files are encrypted to, if any.
+    pub recipients: &'a Recipients,
+    /// The directory for temporary files.
+    pub work_dir: &'a Path,
+    /// How long to retry while no member responds, or while the archive for a base is missing.
+    pub connect_retry: Duration,
+    /// Whether the backup belongs to a schedule.
+    pub scheduled: bool,
+    /// The scheduled backups to keep; `None` keeps all.
+    pub keep: Option<Keep>,
+    /// Whether a member without a quorum may provide the snapshot.
+    pub stale: bool,
+    /// Whether the cluster was restored from a backup.
+    pub restored: bool,
+    /// Whether this cluster replaces the other clusters of its name.
+    pub take_over: bool,
+    /// Whether retention also applies to the files of replaced cluster IDs.
+    pub prune_replaced_clusters: bool,
+    /// Whether to store a base for the log archive too.
+    pub base: bool,
+    /// The days that the archive must cover; `None` keeps all of it.
+    pub window_days: Option<u32>,
+    /// Shows the progress of uploads.
+    pub reporter: &'a dyn Reporter,
+}
+
+/// Whose log is archived, and where.
+#[derive(Debug)]
+pub struct ArchiveOptions<'a> {
+    /// Where the segments go.
+    pub store: Store,
+    /// The cluster's folder in the store.
+    pub home: Home,
+    /// The admin ports of the members.
+    pub members: Vec<String>,
+    /// The keys that the segments are encrypted to, if any.
+    pub recipients: Recipients,
+    /// The directory for segments that wait for the store.
+    pub work_dir: &'a Path,
+}
+
+/// What a restore starts from.
+#[derive(Clone, Copy, Debug)]
+pub enum Source<'a> {
+    /// The backup with this key.
+    Key(&'a str),
+    /// The backups and archives in this folder.
+    Latest(&'a str),
+}
+
+/// The point of an archive that a restore stops at.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RestorePoint<'a> {
+    /// `None` for the end.
+    pub target: Option<Target>,
+    /// Whether the last reachable point will do if the archive does not reach the target.
+    pub allow_partial: bool,
+    /// The cluster IDs whose archives may have the target; empty for all.
+    pub cluster_ids: &'a [String],
+}
+
+/// What is staged, and at which member.
+#[derive(Clone, Copy, Debug)]
+pub struct StageOptions<'a> {
+    /// What to restore.
+    pub from: Source<'a>,
+    /// Where to stop in an archive.
+    pub point: RestorePoint<'a>,
+    /// The expected SHA-256 of the file.
+    pub sha256: Option<&'a str>,
+    /// The storage quota of the new cluster.
+    pub quota_bytes: Option<u64>,
+    /// Whether an empty folder is a success.
+    pub allow_none: bool,
+    /// The store's prefix. With `allow_none`, the same folder under it must be empty too.
+    pub prefix: &'a str,
+    /// The folder of this cluster's own backups. With `allow_none`, it must be empty too.
+    pub own_folder: Option<&'a str>,
+    /// The admin port of the member.
+    pub member: &'a str,
+    /// The member's ID.
+    pub member_id: u64,
+    /// The file's source in the member's status; the default is the backup's key.
+    pub source: Option<&'a str>,
+    /// The directory for the temporary file.
+    pub work_dir: &'a Path,
+    /// How long to retry after temporary errors of the member.
+    pub connect_retry: Duration,
+}
+
+/// Selects changes in an archive. All bounds are inclusive, and times are Unix milliseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogFilter<'a> {
+    /// The earliest time.
+    pub since: Option<i64>,
+    /// The latest time.
+    pub to_time: Option<i64>,
+    /// The first revision.
+    pub from_revision: Option<i64>,
+    /// The last revision.
+    pub to_revision: Option<i64>,
+    /// Only changes by this user.
+    pub by_user: Option<&'a str>,
+    /// Only changes to keys with this prefix.
+    pub prefix: Option<&'a str>,
+    /// Only deletions of keys by clients.
+    pub deletes: bool,
+}
