@@ -8,17 +8,26 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-const CRATES: [&str; 10] = [
-    "operator/local",
-    "operator/plan",
-    "operator",
-    "sidecar/backup",
-    "sidecar/core",
-    "sidecar/proto",
-    "sidecar/shell",
-    "sidecar/storage",
-    "sidecar/tls",
-    "sidecar",
+/// A `testing` folder is skipped as part of its crate, because the tests of every module use it. It is listed on its own.
+const FOLDERS: [&str; 18] = [
+    "operator/controller/src",
+    "operator/kube/src",
+    "operator/local/src",
+    "operator/plan/src",
+    "operator/plugin/src",
+    "operator/resources/src",
+    "sidecar/backup/src",
+    "sidecar/cli/src",
+    "sidecar/core/src",
+    "sidecar/etcd-file/src",
+    "sidecar/proto/src",
+    "sidecar/restore/src",
+    "sidecar/server/src",
+    "sidecar/shell/src",
+    "sidecar/storage/src",
+    "sidecar/storage/src/testing",
+    "sidecar/tls/src",
+    "tests/history/src",
 ];
 
 /// A module's path from the crate's root; the root's path is empty.
@@ -28,9 +37,9 @@ type Module = Vec<String>;
 fn modules_beside_each_other_use_each_other_one_way() -> Result<()> {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("tests/ has no parent")?;
     let mut circles = Vec::new();
-    for name in CRATES {
+    for name in FOLDERS {
         let mut modules = BTreeMap::new();
-        read(&repository.join(name).join("src"), &[], &mut modules)?;
+        read(&repository.join(name), &[], &mut modules)?;
         ensure!(!modules.is_empty(), "{name} has no modules");
         circles.extend(circles_of(&modules).into_iter().map(|circle| format!("{name}: {circle}")));
     }

@@ -15,7 +15,7 @@ fn the_cli_reference_is_current() -> Result<()> {
     let mut text = String::new();
     let mut stores = BTreeSet::new();
     for mut program in [
-        outrigger_sidecar::cli::Cli::command(),
+        outrigger_cli::Cli::command(),
         outrigger_plugin::Args::command(),
         outrigger_local::args::Args::command(),
         outrigger_operator::args::Args::command(),

@@ -64,7 +64,7 @@ fn alerts_select_conditions_and_reasons_that_exist() -> Result<()> {
 }
 
 fn member_metrics() -> Result<Vec<Metric>> {
-    registered(&repository::sources("sidecar/src/metrics")?, "outrigger_")
+    registered(&repository::sources("sidecar/server/src/metrics")?, "outrigger_")
 }
 
 fn operator_metrics() -> Result<Vec<Metric>> {

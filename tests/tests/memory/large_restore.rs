@@ -10,7 +10,7 @@ use outrigger_proto::etcdserverpb::kv_client::KvClient;
 use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::etcdserverpb::watch_request::RequestUnion;
 use outrigger_proto::v1::FoundFromRequest;
-use outrigger_restore::etcd_file;
+use outrigger_sidecar::etcd_file;
 use outrigger_tests::attacks::{peak_bytes, report};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, STEP};

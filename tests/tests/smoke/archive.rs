@@ -7,7 +7,7 @@ use outrigger_core::mvcc::KeySpace;
 use outrigger_core::state_machine::StateMachine as _;
 use outrigger_proto::etcdserverpb::AuthUserAddRequest;
 use outrigger_proto::etcdserverpb::auth_client::AuthClient;
-use outrigger_restore::etcd_file;
+use outrigger_sidecar::etcd_file;
 use outrigger_tests::archiver::{Backups, caught_up};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;

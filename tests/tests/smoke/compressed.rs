@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use outrigger_proto::v1::FoundFromRequest;
-use outrigger_restore::etcd_file;
+use outrigger_sidecar::etcd_file;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::process::Process;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
 use outrigger_proto::v1::{FoundFromRequest, FoundRequest, StageRequest, Staged};
-use outrigger_restore::etcd_file;
+use outrigger_sidecar::etcd_file;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 

@@ -8,7 +8,7 @@ use outrigger_core::mvcc::{Content, Import, Version};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_proto::v1::FoundFromRequest;
-use outrigger_restore::etcd_file::{self, Origin};
+use outrigger_sidecar::etcd_file::{self, Origin};
 use outrigger_tests::attacks::peak_bytes;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
