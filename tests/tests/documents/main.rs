@@ -16,4 +16,5 @@ mod metrics;
 mod page;
 mod releases;
 mod repository;
+mod restarts;
 mod status;

@@ -31,8 +31,8 @@ const CLIENTS: [ClientLimits; 4] = [
     ClientLimits::DEFAULT,
 ];
 
-/// The configuration of a sidecar that runs in a new cluster's pod template, with this limit on its cgroup.
-fn sidecar_config(spec: Value, cgroup_limit_bytes: Option<u64>) -> Result<Config> {
+/// The pod template of a new cluster with this spec.
+pub(crate) fn pod_template(spec: Value) -> Result<Value> {
     let cluster = RaftCluster::new("a", serde_json::from_value(spec)?);
     let settings = Settings {
         sidecar_image: "outrigger".to_owned(),
@@ -56,7 +56,13 @@ fn sidecar_config(spec: Value, cgroup_limit_bytes: Option<u64>) -> Result<Config
         server_ca: None,
         settings: &settings,
     });
-    let sidecar = objects.stateful_set.pointer("/spec/template/spec/containers/0").context("no sidecar")?;
+    objects.stateful_set.pointer("/spec/template").cloned().context("no pod template")
+}
+
+/// The configuration of a sidecar that runs in a new cluster's pod template, with this limit on its cgroup.
+fn sidecar_config(spec: Value, cgroup_limit_bytes: Option<u64>) -> Result<Config> {
+    let template = pod_template(spec)?;
+    let sidecar = template.pointer("/spec/containers/0").context("no sidecar")?;
     let list = |key: &str| sidecar.get(key).and_then(Value::as_array).into_iter().flatten();
     let expand = |value: &str| value.replace("$(POD_NAME)", "a-0");
     let flags = SETTINGS.iter().filter_map(|setting| {

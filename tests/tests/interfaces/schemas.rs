@@ -147,7 +147,7 @@ fn alert_names_are_kept() -> Result<()> {
 }
 
 /// Adds the fields of a JSON schema with their types and enum values. References are resolved in `document`.
-fn schema_fields(path: &str, schema: &Value, document: &Value, items: &mut Items) {
+pub(crate) fn schema_fields(path: &str, schema: &Value, document: &Value, items: &mut Items) {
     let name = path.trim_end();
     items.insert(name.to_owned());
     items.extend(list(schema, "/type").iter().map(|kind| format!("{name}: {}", text(kind))));

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
+use outrigger_etcd_file as etcd_file;
 use outrigger_proto::v1::FoundFromRequest;
-use outrigger_sidecar::etcd_file;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::process::Process;

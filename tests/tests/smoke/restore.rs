@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
+use outrigger_etcd_file as etcd_file;
 use outrigger_proto::v1::{FoundFromRequest, FoundRequest, StageRequest, Staged};
-use outrigger_sidecar::etcd_file;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 

@@ -10,7 +10,6 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
-#[cfg(test)]
 use outrigger_resources::admin_client::{AdminClients, Callee};
 use outrigger_resources::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
 use outrigger_resources::cluster::facts::{Answer, Pod};
@@ -20,6 +19,7 @@ use outrigger_resources::cluster::rollout::Rollout;
 use outrigger_resources::cluster::volumes::is_kept;
 use outrigger_resources::members::{Unwell, ask, now};
 
+#[cfg(test)]
 use super::fake_member::scripted_answer;
 use super::kubelet::restart_warnings;
 use super::pod_status::{are_containers_ready, is_sidecar_ready, kubelet_messages, waiting, why_no_address};

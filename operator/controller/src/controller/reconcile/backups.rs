@@ -25,7 +25,7 @@ use outrigger_resources::crd::RaftCluster;
 use outrigger_resources::crd::backup::{
     BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus, TAKE_OVER_ANNOTATION,
 };
-use outrigger_resources::crd::conditions::{self, Verdict};
+use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_text::error_chain;
 use outrigger_tls::Who;
 use ring::digest;
