@@ -16,8 +16,9 @@ pub(crate) async fn begin(cluster: &Cluster) -> Result<()> {
 pub(crate) async fn raise(cluster: &Cluster, version: u32) -> Result<()> {
     let member = cluster.member(0)?;
     let app = VersionedListApp::connect_with_versions(member).await?;
+    // If the member has just saved by itself, the response says that nothing was stored. Either way, it has the state.
     let saved = member.admin()?.save_application(SaveApplicationRequest {}).await?.into_inner();
-    ensure!(saved.stored, "{saved:?}");
+    ensure!(saved.number > 0, "{saved:?}");
 
     let before = member.status().await?.commit_index;
     app.append_at_once(&format!("before-{version}"), BATCH_SIZE).await?;
