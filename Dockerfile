@@ -12,10 +12,13 @@ WORKDIR /src
 COPY . .
 ARG TARGETARCH
 ARG OUTRIGGER_COMMIT=""
+# One stage builds all programs, because the operator's build uses the cores that the sidecar's leaves idle.
+ARG PROGRAMS="outrigger outrigger-operator kubectl-outrigger"
+# The cache mounts keep the compiled dependencies, so that a source edit recompiles only the crates that it affects.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,id=outrigger-$TARGETARCH,sharing=locked \
-    CARGO_PROFILE_RELEASE_DEBUG=false bash tests/release.sh && \
-    for name in outrigger outrigger-operator kubectl-outrigger; do \
+    bash tests/release.sh $PROGRAMS && \
+    for name in $PROGRAMS; do \
       install -D --strip "target/release/$name" "/images/$name/$name" || exit; \
     done
 

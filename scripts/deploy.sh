@@ -19,15 +19,20 @@ die() {
   echo "deploy: $*" >&2
   exit 2
 }
+step() { printf '\n==> %s (%d:%02d)\n' "$*" $((SECONDS / 60)) $((SECONDS % 60)); }
 need() { type -P "$1" >/dev/null || die "$1 is not on the PATH: install it"; }
 kubectl() { command kubectl --context "$context" "$@"; }
 
 # Before Docker 23, `docker build` does not use buildx.
-build() { docker buildx build --platform "linux/$architecture" --provenance=false --build-arg "OUTRIGGER_COMMIT=$commit" "$@" "$root"; }
+build() {
+  docker buildx build --platform "linux/$architecture" --provenance=false --build-arg "OUTRIGGER_COMMIT=$commit" \
+    --build-arg "PROGRAMS=$programs" "$@" "$root"
+}
 
 # publish IMAGE VALUE: builds an image, makes it available to the nodes, and sets the chart's VALUE to it.
 publish() {
   local image=$registry$1 tag
+  step "Building and publishing the image $image"
   build --load --target "$1" --tag "$image:dev"
   # A tag that follows the content restarts the pods only if the image has changed.
   tag=dev-$(docker image inspect --format '{{.Id}}' "$image:dev" | cut -c 8-19)
@@ -36,14 +41,18 @@ publish() {
   flags+=(--set "$2.repository=$image,$2.tag=$tag,$2.digest=")
 }
 
-# Takes the kubectl plugin from the same build, if this machine can run the nodes' binaries.
-export_plugin() {
+# Whether this machine can run the nodes' binaries, and so the kubectl plugin from the same build.
+runs_node_binaries() {
   case $(uname -sm)/$architecture in
-  "Linux x86_64/amd64" | "Linux aarch64/arm64")
-    (cd "$root" && build --target kubectl-outrigger --output target/deploy)
-    plugin="export PATH=$(printf %q "$root/target/deploy"):\$PATH"
-    ;;
+  "Linux x86_64/amd64" | "Linux aarch64/arm64") return 0 ;;
+  *) return 1 ;;
   esac
+}
+
+export_plugin() {
+  step "Exporting the kubectl plugin"
+  (cd "$root" && build --target kubectl-outrigger --output target/deploy)
+  plugin="export PATH=$(printf %q "$root/target/deploy"):\$PATH"
 }
 
 need kubectl
@@ -65,12 +74,17 @@ if [[ ${BUILD:-1} != 0 ]]; then
     [[ $context == kind-* ]] || die "$context is not a kind cluster: set REGISTRY to a registry that its nodes can pull from"
     need kind
   fi
+  programs="outrigger outrigger-operator"
+  if runs_node_binaries; then programs+=" kubectl-outrigger"; fi
+  echo "Compiling $programs. The first build takes many minutes; later ones reuse the compiled dependencies."
   publish outrigger sidecar.image
   publish outrigger-operator image
-  export_plugin
+  if runs_node_binaries; then export_plugin; fi
 fi
 
+step "Installing the operator"
 helm upgrade --install outrigger "${CHART:-$root/charts/outrigger}" "${flags[@]}"
+step "Starting the RaftCluster $namespace/orders"
 kubectl create namespace "$namespace" --dry-run=client --output yaml | kubectl apply --filename -
 kubectl apply --namespace "$namespace" --filename - <"$root/examples/orders.yaml"
 if ! kubectl wait --namespace "$namespace" '--for=jsonpath={.status.phase}=Healthy' raftcluster/orders --timeout=5m; then

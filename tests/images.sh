@@ -28,7 +28,7 @@ if [[ $builder == buildah && ${1:-} == --arm64 ]]; then
   objcopy=aarch64-linux-gnu-objcopy platform=(--platform linux/arm64) local_tag=$tag-arm64
 fi
 bin=${1:-${CARGO_TARGET_DIR:-target}/release}
-(($#)) || bash tests/release.sh
+(($#)) || bash tests/release.sh outrigger outrigger-operator
 for name in outrigger outrigger-operator; do
   files=$out/context/images/$name
   rm -rf "$out/context" && mkdir -p "$files"

@@ -57,7 +57,6 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 90
     env:
-      CARGO_PROFILE_RELEASE_DEBUG: "false"
       CARGO_PROFILE_RELEASE_STRIP: symbols
     steps:
       - uses: actions/checkout@v5

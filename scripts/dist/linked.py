@@ -50,7 +50,7 @@ def libraries(program: str, binary: bytes) -> list[Library]:
     if not target or not rust:
         raise ValueError(f"{program} is not a Rust program for Linux or macOS on amd64 or arm64: build it again")
     found = [
-        _workspace_crates(target)[PACKAGE_OF_PROGRAM[program]],
+        _workspace_crates(target, _built_with(program, target))[PACKAGE_OF_PROGRAM[program]],
         Library(PackageURL("github", "rust-lang", "rust", rust[1].decode(), subpath="library"), "MIT OR Apache-2.0"),
     ]
     if banner := re.search(rb"GNU C Library \((?:(\w+) GLIBC ([^)]+)|[^)]*)\) \w+ release version (\d+\.\d+)", binary):
@@ -61,11 +61,16 @@ def libraries(program: str, binary: bytes) -> list[Library]:
     return found
 
 
+def _built_with(program: str, target: str) -> tuple[str, ...]:
+    """Returns the packages of the build that made a program (tests/release.sh). Cargo unifies their features."""
+    if program == "outrigger" or target.endswith("darwin"):
+        return (PACKAGE_OF_PROGRAM[program],)
+    return ("outrigger-local", "outrigger-operator")
+
+
 @functools.cache
-def _workspace_crates(target: str) -> dict[str, Library]:
-    # Cargo unifies the features of the packages in one build, so this selects the same packages as the build.
+def _workspace_crates(target: str, packages: tuple[str, ...]) -> dict[str, Library]:
     # `cargo metadata` would add the features and crates that only the tests enable.
-    packages = ["outrigger-operator"] if target.endswith("darwin") else sorted(set(PACKAGE_OF_PROGRAM.values()))
     command = ["cargo", "tree", "--quiet", "--locked", "--color=never", f"--target={target}"]
     command += ["--edges=normal,no-proc-macro", "--prefix=depth", "--format=|{l}|{p}"]
     tree = subprocess.check_output(command + [f"--package={name}" for name in packages], cwd=ROOT, text=True)

@@ -20,7 +20,7 @@ done
 bash tests/deps.sh
 [[ $(uname -m) == x86_64 ]] || fail "the guests run this machine's binaries, so it must be x86_64, not $(uname -m)"
 
-[[ -n ${BIN:-} ]] || bash tests/release.sh
+[[ -n ${BIN:-} ]] || bash tests/release.sh outrigger
 built=$(${CARGO:-cargo} test --locked --workspace --no-run --test memory --test power --message-format json-render-diagnostics)
 executable() { sed -n "s|.*\"executable\":\"\([^\"]*/$1-[0-9a-f]*\)\".*|\1|p" <<<"$built"; }
 

@@ -81,7 +81,7 @@ fn e2e_loads_and_passes_each_release() -> Result<()> {
     sandbox.stub("../checkout/target/debug/outrigger-e2e", "echo 'from-release about'")?;
     let run = sandbox.run("PROFILE=dev bash tests/e2e.sh from-release")?;
     ensure!(run.succeeded, "{}", run.output);
-    for commit in ["696bd0b", "c27cb4c8"] {
+    for commit in ["696bd0b", "c27cb4c8", "d33a03ca"] {
         let push = format!("buildah --storage-driver vfs push --quiet outrigger:released-{commit} ");
         assert_eq!(run.calls_of(&push).len(), 1);
         ensure!(run.calls_of("clusterctl load")[0].line.contains(&format!("images/released-{commit}/")));
@@ -126,6 +126,24 @@ fn deploy_names_its_context_and_passes_the_commit() -> Result<()> {
     ensure!(helm.line.contains("--set defaultAccess=Namespace"));
     assert_eq!(helm.variable("HELM_KUBEAPISERVER"), "");
     ensure!(run.calls_of("docker buildx build ")[0].line.contains("--build-arg OUTRIGGER_COMMIT=0123abcd "));
+    Ok(())
+}
+
+#[test]
+fn deploy_builds_the_plugin_only_if_this_machine_can_run_it() -> Result<()> {
+    let sandbox = sandbox()?;
+    sandbox.stub("uname", "echo Linux x86_64")?;
+    for (nodes, programs, builds) in [
+        ("amd64", "outrigger outrigger-operator kubectl-outrigger", 3),
+        ("arm64", "outrigger outrigger-operator", 2),
+    ] {
+        sandbox.stub("kubectl", &format!("echo {nodes}"))?;
+        let run = sandbox.run("make deploy CONTEXT=kind-test")?;
+        ensure!(run.succeeded && run.output.contains("==> Installing the operator"), "{}", run.output);
+        let calls = run.calls_of("docker buildx build ");
+        assert_eq!(calls.len(), builds);
+        ensure!(calls.iter().all(|call| call.line.contains(&format!("PROGRAMS={programs} --"))), "{calls:?}");
+    }
     Ok(())
 }
 
