@@ -13,6 +13,7 @@ export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e soak images cluster-parts cluster-up cluster-down cluster-status
 .PHONY: advisories test-arm64 deploy dist test-dist test-docker test-build test-integration test-upgrades test-packages test-stores test-cluster test-memory test-vm msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
+.PHONY: ci-alone ci-integration ci-release
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -70,7 +71,7 @@ cluster-status: ## Its nodes, the health of its components, where the logs are
 define test-processes
 bin=$$(CARGO='$(CARGO)' bash tests/build.sh --test $(1)); \
 OUTRIGGER_BIN=$$bin/outrigger OUTRIGGER_LOCAL_BIN=$$bin/outrigger-local OUTRIGGER_CACHE=$(CACHE) RUST_TEST_THREADS=3 \
-  $(CARGO) test --locked --workspace --test $(1) -- $(FILTER)
+  $(CARGO) test --locked --workspace --test $(1) -- $(strip $(2) $(FILTER))
 endef
 
 # Runs one part of the state machine libraries' conformance suite.
@@ -79,12 +80,12 @@ test-libraries = CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) FILTER='$(FILTER)' ba
 test-build next-level: deps
 	@CARGO='$(CARGO)' PROFILE=dev bash tests/build.sh --tests >/dev/null
 
-test: deps ## Run the unit, property, simulator, smoke and compatibility tests (no Go, no root; FILTER=name)
-	@CARGO='$(CARGO)' python3 tests/run_tests.py $(FILTER)
+test: deps ## Run the unit, property, simulator, smoke and compatibility tests (no Go, no root; FILTER=name, TARGET=server or smoke)
+	@CARGO='$(CARGO)' python3 tests/run_tests.py $(addprefix --target=,$(call explicit,TARGET)) $(FILTER)
 
 test-integration: etcd ## Run the process tests with faults, etcd, etcdctl, S3 and the client libraries (needs Go; FILTER=name)
 	@bash tests/deps.sh integration
-	@$(call test-processes,processes)
+	@$(call test-processes,processes,$(PROCESS_FLAGS))
 	@$(call test-libraries,libraries)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py --tools $(FILTER)
 
@@ -118,6 +119,7 @@ test-cluster: cluster-parts ## Test the Kubernetes test cluster itself (as root)
 
 test-memory: export DATA_MIB ?= 8192
 test-memory: export LIMIT_MIB ?= 512
+test-memory: export OUTRIGGER_TEST_TIMEOUT ?= 3000
 test-memory: override FILTER += --test-threads=1
 test-memory: deps ## Run members in cgroups with memory limits (as root; DATA_MIB=n of values in LIMIT_MIB=n, with four times that on disk)
 	@$(call test-processes,memory)
@@ -131,10 +133,17 @@ msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (need
 	  -p outrigger-sidecar -p outrigger-operator -p outrigger-local -p outrigger-client
 
 # The stages of .ci/run that have fixed arguments.
-GATE_RELEASE := c27cb4c8
+GATE_RELEASE := d33a03ca
 # It comes first, so that a clone without the release's commit fails at once.
 ci-history:
 	@bash .ci/history $(GATE_RELEASE)
+ci-alone: etcd
+	@bash tests/deps.sh integration
+	@$(call test-processes,processes,alone::)
+ci-integration:
+	@$(MAKE) test-integration PROCESS_FLAGS="--skip alone::"
+ci-release:
+	@bash tests/releases/build.sh $(GATE_RELEASE) outrigger
 ci-tools:
 	@bash tests/cluster/build.sh etcd s3 helm containerd coredns provisioner netpol kubernetes vet-netpol
 # Seeds 1 to 70 reach every fault and crash point; fewer seeds fail the stage.
@@ -143,16 +152,20 @@ ci-sim:
 ci-chaos:
 	@$(MAKE) chaos STRIKES=16
 ci-upgrade: override FILTER := rolling_upgrade_from_$(GATE_RELEASE)
-ci-upgrade: deps
-	@bash tests/releases/build.sh $(GATE_RELEASE)
+ci-upgrade: deps ci-release
 	@{ $(call test-processes,upgrades); } | awk '{ print; fflush() } /^test result: .* [1-9][0-9]* (passed|failed)/ { ran = 1 } \
 	  END { if (!ran) { print "ci-upgrade: no test ran that matches $(FILTER)" >"/dev/stderr"; exit 1 } }'
 ci-e2e:
 	@$(MAKE) e2e E2E_FLAGS="story replace backup roll secure network rest"
 
-STAGES ?= build test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm e2e soak scale compat mutants msrv
+# All scenarios together would take more than the hour that a stage may take.
+E2E_SHARDS := e2e-1 e2e-2 e2e-3 e2e-4 e2e-5
+$(E2E_SHARDS): e2e-%: deps
+	@bash tests/e2e.sh --shard $*/$(words $(E2E_SHARDS))
+
+STAGES ?= build test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm $(E2E_SHARDS) soak scale compat mutants msrv
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
-	@PROFILE=release bash .ci/stages $(STAGES)
+	@PROFILE=release bash .ci/stages --keep-going $(STAGES)
 
 chart: ## Check the Helm chart: lint, golden files, refused values, alerts (UPDATE=1 writes the golden files anew; needs Go)
 	@bash tests/deps.sh prometheus
@@ -185,7 +198,7 @@ scale: deps ## Run a Kubernetes control plane on three members: under faults, th
 	@CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) bash tests/scale.sh $(SCALE)
 
 bench: build etcd ## Compare with etcd 3.7.3 in one table (BENCH_FLAGS="--quick" for a short run)
-	$(CARGO) run --profile load --locked -p outrigger-tests --bin bench -- \
+	$(CARGO) run --profile load --locked -p outrigger-bench --bin bench -- \
 	  --outrigger target/release/outrigger --etcd $(CACHE)/etcd-3.7.3/etcd $(BENCH_FLAGS)
 
 lint: ## Lint the shell, Python and Go files, and the workflows
@@ -195,7 +208,7 @@ lint: ## Lint the shell, Python and Go files, and the workflows
 verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	$(CARGO) clippy --workspace --test processes --test determinism --test recoveries --test stable --test upgrades --test stores --test memory --test power --test patroni --test arm64 --test record_release --locked -- -D warnings
+	$(CARGO) clippy --workspace --test processes --test determinism --test features --test recoveries --test stable --test upgrades --test stores --test memory --test power --test patroni --test arm64 --test record_release --locked -- -D warnings
 	@# With fail-points the dependencies have the features that clippy has already checked them with.
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
 	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check

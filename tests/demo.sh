@@ -2,8 +2,8 @@
 # The demo: examples/orders.yaml as three real processes on this machine. Writes and reads through different members,
 # kills the leader, wipes one member's volume, and says where everything is. CI=1 ends by itself.
 #
-# Uses the release binaries while they are up to date. Otherwise it builds its own, into target/demo: without optimisation.
-# With PROFILE=dev it uses the test build.
+# Uses the release binaries while they are up to date, or else the test build if `make test` has made one. Otherwise it builds its own,
+# unoptimized, into target/demo. With PROFILE=dev it always uses the test build. target/bin links to the directory that it has used.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/isolate.sh
@@ -13,9 +13,17 @@ if [ -n "${PROFILE:-}" ]; then
   bin=$(bash tests/build.sh --quiet)
   bin=$(realpath --relative-to=. "$bin")
 elif [ ! -e "$built" ] || [ -n "$(find Cargo.toml Cargo.lock sidecar operator -newer "$built" -print -quit)" ]; then
-  bin=target/demo
-  cargo build --profile demo --locked -p outrigger-sidecar -p outrigger-local --bin outrigger --bin outrigger-local
+  if [ -x target/debug/outrigger-local ]; then
+    bin=target/debug
+    # The test target turns on the features of the test build.
+    cargo build --locked --workspace --test smoke --bin outrigger --bin outrigger-local
+  else
+    bin=target/demo
+    cargo build --profile demo --locked -p outrigger-sidecar -p outrigger-local --bin outrigger --bin outrigger-local
+  fi
 fi
+mkdir -p target
+ln -sfnr "$bin" target/bin
 loopback="${OUTRIGGER_LOOPBACK:-127.0.1.0/24}"
 base="${loopback%.0/24}"
 dir="${OUTRIGGER_DEMO_DIR:-$PWD/.outrigger/demo}"
@@ -102,7 +110,7 @@ if [ -n "${CI:-}" ]; then
   exit 0
 fi
 echo "It stays up until Ctrl-C. To try it from another terminal:"
-echo "  cd $PWD && export PATH=$PWD/$bin:\$PATH"
+echo "  cd $PWD && export PATH=$PWD/target/bin:\$PATH"
 echo "  eval \"\$(outrigger-local env orders --data-dir $dir)\""
 echo "  outrigger status"
 wait "$runner"

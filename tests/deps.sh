@@ -59,6 +59,9 @@ if [ "$(id -u)" -ne 0 ]; then
   echo "missing packages: ${missing[*]}; install them as root: apt-get install ${missing[*]}" >&2
   exit 1
 fi
+# The stages of .ci/run may install at the same time, and `apt-get update` does not wait for its lock.
+exec 9<"$0"
+flock 9
 echo "installing ${missing[*]}"
 export DEBIAN_FRONTEND=noninteractive
 apt-get update -qq

@@ -44,7 +44,7 @@ began=$SECONDS
 step() { printf '%4d s  %s\n' $((SECONDS - began)) "$*"; }
 
 if [[ " $* " == *" --list "* ]]; then
-  "$(PROFILE=dev bash tests/build.sh --quiet)/outrigger-e2e" --list
+  "$(PROFILE=dev bash tests/build.sh --quiet)/outrigger-e2e" "$@"
   exit
 fi
 step "building the binaries"
@@ -58,7 +58,7 @@ step "building the images"
 TAG=$version OUT=target/images bash tests/images.sh "$bin"
 released=()
 if runs from-release; then
-  for commit in 696bd0b c27cb4c8; do
+  for commit in ${RELEASES:-696bd0b c27cb4c8 d33a03ca}; do
     release=$(bash tests/releases/build.sh "$commit")
     TAG=released-$commit OUT=target/images/released-$commit bash tests/images.sh "$release/bin"
     released+=("target/images/released-$commit"/*.tar)

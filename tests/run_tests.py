@@ -1,7 +1,8 @@
-"""Builds and runs the tests of `make test`: tests/run_tests.py [--tools] [FILTER...]
+"""Builds and runs the tests of `make test`: tests/run_tests.py [--tools | --target=NAME] [FILTER...]
 
 Cargo runs one test executable at a time, which leaves cores idle; this runs several.
 With --tools it runs the tests of the test tools, which have `test = false` in their manifests, and the doctests.
+With --target it builds and runs only one test target, such as `smoke`, or the unit tests of one package, such as `server`.
 """
 
 from __future__ import annotations
@@ -23,9 +24,11 @@ WORKSPACE = ["--locked", "--workspace"]
 # Each executable already runs a thread per core. More at once would starve the tests that start real members.
 AT_ONCE = 3
 # The tests, and the programs that they start.
-PRODUCT = ["build", "--tests", "--bin=outrigger", "--bin=outrigger-local"]
-TOOL_TESTS = ["--test=determinism", "--test=recoveries", "--test=stable"]
-TOOLS = ["test", "--no-run", "--lib", "--bin=outrigger-e2e", "--bin=outrigger-scale", *TOOL_TESTS]
+PROGRAMS = ["--bin=outrigger", "--bin=outrigger-local"]
+PRODUCT = ["build", "--tests", *PROGRAMS, *WORKSPACE]
+TOOL_TESTS = ["--test=determinism", "--test=features", "--test=recoveries", "--test=stable"]
+TOOLS = ["test", "--no-run", "--lib", "--bin=outrigger-e2e", "--bin=outrigger-scale", *TOOL_TESTS, *WORKSPACE]
+WITH_TIMEOUT = [*ISOLATED, sys.executable, str(ROOT / "tests/timeout.py")]
 
 
 @dataclass(frozen=True)
@@ -35,9 +38,26 @@ class Suite:
     directory: Path
 
 
-def build(tools: bool) -> list[Suite]:
+def selection_of(name: str) -> list[str]:
+    """Returns the cargo arguments that build one test target or one package's unit tests, with the workspace's features."""
+    metadata = subprocess.check_output([*CARGO, "metadata", "--no-deps", "--format-version=1"], cwd=ROOT)
+    known = {}
+    for package in json.loads(metadata)["packages"]:
+        for target in package["targets"]:
+            if target["test"] and target["kind"] == ["test"]:
+                known[target["name"]] = ["build", f"--test={target['name']}", *PROGRAMS, *WORKSPACE]
+            elif target["test"] and target["kind"] == ["lib"]:
+                packages = [f"--package={package['name']}", "--package=outrigger-features"]
+                known[package["name"].removeprefix("outrigger-")] = ["test", "--no-run", "--lib", "--locked", *packages]
+    selection = known.get(name.removeprefix("outrigger-"))
+    if not selection:
+        sys.exit(f'invalid TARGET "{name}": expected one of {", ".join(sorted(known))}')
+    return selection
+
+
+def build(selection: list[str], tools: bool) -> list[Suite]:
     """Builds the tests. Integration tests come first, because some are long and use one core."""
-    command = [*CARGO, *(TOOLS if tools else PRODUCT), *WORKSPACE, "--message-format=json-render-diagnostics"]
+    command = [*CARGO, *selection, "--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit(built.returncode)
@@ -48,7 +68,7 @@ def build(tools: bool) -> list[Suite]:
     tests = [test for test in tests if test["target"]["kind"] != ["proc-macro"]]
     tests.sort(key=lambda test: (test["target"]["kind"] != ["test"], test["target"]["name"]))
     return [
-        Suite(test["target"]["name"], [*ISOLATED, test["executable"]], Path(test["manifest_path"]).parent)
+        Suite(test["target"]["name"], [*WITH_TIMEOUT, test["executable"]], Path(test["manifest_path"]).parent)
         for test in tests
     ]
 
@@ -67,9 +87,15 @@ def run(suite: Suite, filters: list[str]) -> subprocess.CompletedProcess[str]:
 
 
 def main() -> None:
-    tools = sys.argv[1:2] == ["--tools"]
-    filters = sys.argv[2:] if tools else sys.argv[1:]
-    suites = build(tools)
+    option, *filters = sys.argv[1:] or [""]
+    tools = option == "--tools"
+    if option.startswith("--target="):
+        selection = selection_of(option.removeprefix("--target="))
+    elif tools:
+        selection = TOOLS
+    else:
+        selection, filters = PRODUCT, sys.argv[1:]
+    suites = build(selection, tools)
     if tools:
         suites.append(Suite("doctests", [*CARGO, "test", *WORKSPACE, "--doc", "--no-fail-fast", "--"], ROOT))
     passed, failed, broken = 0, 0, []

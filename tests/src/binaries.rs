@@ -51,6 +51,15 @@ pub fn release(commit: &str) -> Result<PathBuf> {
     built("releases", &[commit])
 }
 
+/// One program of a released commit. The sidecar is built without the others, which takes half the time.
+///
+/// # Errors
+/// As for [`release`].
+pub fn released_program(commit: &str, name: &str) -> Result<PathBuf> {
+    let directory = if name == "outrigger" { built("releases", &[commit, name])? } else { release(commit)? };
+    Ok(directory.join("bin").join(name))
+}
+
 /// The real etcd server, built on first use.
 ///
 /// # Errors

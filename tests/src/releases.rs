@@ -60,7 +60,7 @@ impl Release {
     /// # Errors
     /// When the release cannot be built.
     pub fn program(self, name: &str) -> Result<PathBuf> {
-        Ok(binaries::release(self.commit)?.join("bin").join(name))
+        binaries::released_program(self.commit, name)
     }
 
     /// The directory of its committed fixtures.

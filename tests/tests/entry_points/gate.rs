@@ -35,6 +35,7 @@ fn the_summary_and_the_result_include_background_stages() -> Result<()> {
         ("'bad&' last", "bad& FAILED, last ok, total FAILED"),
         ("'slow-bad&' last", "slow-bad& FAILED, last ok, total FAILED"),
         ("'endless&' bad last", "endless& stopped, bad FAILED, total FAILED"),
+        ("--keep-going 'slow&' bad last", "slow& ok, bad FAILED, last ok, total FAILED"),
     ] {
         let run = stages(&format!("bash .ci/stages {targets}"))?;
         assert_eq!(summary(&run), expected, "{}", run.output);
@@ -47,10 +48,8 @@ fn the_summary_and_the_result_include_background_stages() -> Result<()> {
 fn the_gate_runs_an_upgrade_and_the_scenario_secure() -> Result<()> {
     let run = stages("FILTER=some bash .ci/run")?;
     let summary = summary(&run);
-    ensure!(
-        summary.starts_with("ci-history ok, test ok, verify ok, test-integration ok, ci-tools& ok"),
-        "{summary}"
-    );
+    ensure!(summary.starts_with("ci-history ok, test ok, verify ok, ci-alone ok, ci-tools& ok"), "{summary}");
+    ensure!(summary.contains("ci-sim& ok, ci-integration ok"), "{summary}");
     ensure!(summary.ends_with("ci-upgrade ok, ci-e2e ok, total ok"), "{summary}");
     ensure!(run.calls.iter().all(|call| call.variable("FILTER").is_empty()));
 
@@ -59,6 +58,22 @@ fn the_gate_runs_an_upgrade_and_the_scenario_secure() -> Result<()> {
     let run = sandbox.run("make ci-e2e PROFILE=dev E2E_FLAGS='--context staging'")?;
     let scenarios = &run.calls_of("outrigger-e2e --plugin")[0].line;
     ensure!(scenarios.contains(" secure ") && run.calls_of("clusterctl up").len() == 1, "{scenarios}");
+    Ok(())
+}
+
+#[test]
+fn the_gate_runs_each_process_test_once() -> Result<()> {
+    let sandbox = Sandbox::new()?;
+    sandbox.stub_cluster()?;
+    sandbox.stub("../checkout/tests/conformance/run.sh", "")?;
+    let run = sandbox.run("make ci-alone ci-integration")?;
+    let tests: Vec<_> = run
+        .calls_of("cargo test")
+        .iter()
+        .filter_map(|call| call.line.split_once("--test "))
+        .map(|(_, rest)| rest)
+        .collect();
+    assert_eq!(tests, ["processes -- alone::", "processes -- --skip alone::"], "{}", run.output);
     Ok(())
 }
 
@@ -76,8 +91,8 @@ fn ci_upgrade_builds_one_release_and_needs_a_test_that_passes() -> Result<()> {
         let run = sandbox.run("make ci-upgrade FILTER=other")?;
         assert_eq!(run.succeeded, succeeds, "{}", run.output);
         let lines = |prefix| run.calls_of(prefix).iter().map(|call| call.line.as_str()).collect::<Vec<_>>();
-        assert_eq!(lines("build.sh"), ["build.sh c27cb4c8"]);
-        let test = "cargo test --locked --workspace --test upgrades -- rolling_upgrade_from_c27cb4c8";
+        assert_eq!(lines("build.sh"), ["build.sh d33a03ca outrigger"]);
+        let test = "cargo test --locked --workspace --test upgrades -- rolling_upgrade_from_d33a03ca";
         assert_eq!(lines("cargo test"), [test]);
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! The make targets, the scripts and the CI stages, run against stub programs.
 
+mod builds;
 mod gate;
 mod isolation;
 mod opt_in;
