@@ -53,6 +53,15 @@ for image in outrigger outrigger-operator; do
     --target "$image" --tag "$image:test" "$clone" &>"$state/$image.log" || fail "cannot build $image: $(tail -n 40 "$state/$image.log")"
   docker run --rm --network none "$image:test" --version | grep -F "(${commit:0:8})" || fail "$image does not print the commit $commit"
 done
+echo "=== a source edit"
+edited=operator/plugin/src/lib.rs
+echo "// $work" >>"$clone/$edited"
+docker buildx build --progress plain --platform "linux/$(dpkg --print-architecture)" --build-arg "OUTRIGGER_COMMIT=$commit" \
+  --target kubectl-outrigger --output "$work/edited" "$clone" &>"$state/edit.log" || fail "cannot build after an edit: $(tail -n 40 "$state/edit.log")"
+compiled=$(sed -n 's/.* Compiling \([^ ]*\) .*/\1/p' "$state/edit.log" | sort -u | xargs)
+# If the first builds came from the layer cache, the edited crate may not be the only one of the workspace that is outdated.
+[[ $compiled == *outrigger-plugin* && $compiled =~ ^(outrigger-[a-z-]+\ ?)+$ ]] || fail "an edit to $edited compiled: $compiled"
+git -C "$clone" checkout --quiet "$edited"
 docker image prune --force >/dev/null
 [[ $mode != build ]] || exit 0
 

@@ -54,7 +54,7 @@ func run(endpoints []string, path string, seed uint64) error {
 	}
 	go func() {
 		created.Wait()
-		log.Print("all are watching") // Read by tests/src/watchers.rs.
+		log.Print("all are watching") // Read by tests/tools/src/watchers.rs.
 	}()
 	<-stop.Done()
 	within, cancel := context.WithTimeout(context.Background(), patience)

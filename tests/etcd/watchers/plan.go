@@ -1,6 +1,6 @@
 package main
 
-// The keys of the writers in tests/src/workload.rs and tests/src/watchers/bundles.rs.
+// The keys of the writers in tests/src/workload.rs and tests/tools/src/watchers/bundles.rs.
 const (
 	first      = "\x00"
 	toTheEnd   = "\x00"

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// record is a file of JSON, one line for each thing that a watcher did or saw, in its order. `tests/src/watchers/record.rs` reads it.
+// record is a file of JSON, one line for each thing that a watcher did or saw, in its order. `tests/tools/src/watchers/record.rs` reads it.
 type record struct {
 	lock  sync.Mutex
 	lines *bufio.Writer
