@@ -52,15 +52,20 @@ fi
 
 # Cargo prints nothing while it optimizes a large crate or links the sidecar.
 next_report=60
-while [[ -n $(jobs -pr) ]]; do
+while ((${#builds[@]})); do
+  for index in "${!builds[@]}"; do
+    if ! kill -0 "${builds[index]}" 2>/dev/null; then
+      # If this build has failed, the script ends and the trap stops the other one.
+      wait "${builds[index]}"
+      unset 'builds[index]'
+    fi
+  done
   sleep 0.2
   if ((SECONDS >= next_report)); then
     echo "building $*: $((SECONDS / 60)) min so far" >&2
     next_report=$((SECONDS + 60))
   fi
 done
-for build in "${builds[@]}"; do wait "$build"; done
-builds=()
 
 for program; do
   if [[ $program == outrigger ]]; then profile=release; else profile=operator; fi
