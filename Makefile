@@ -13,7 +13,7 @@ export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e soak images cluster-parts cluster-up cluster-down cluster-status
 .PHONY: advisories test-arm64 deploy dist test-dist test-docker test-build test-integration test-upgrades test-packages test-stores test-cluster test-memory test-vm msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
-.PHONY: ci-alone ci-integration ci-release
+.PHONY: rustdoc ci-alone ci-integration ci-release
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -163,7 +163,7 @@ E2E_SHARDS := e2e-1 e2e-2 e2e-3 e2e-4 e2e-5
 $(E2E_SHARDS): e2e-%: deps
 	@bash tests/e2e.sh --shard $*/$(words $(E2E_SHARDS))
 
-STAGES ?= build test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm $(E2E_SHARDS) soak scale compat mutants msrv
+STAGES ?= build test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm $(E2E_SHARDS) soak scale compat mutants msrv rustdoc
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages --keep-going $(STAGES)
 
@@ -209,10 +209,13 @@ verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 	$(CARGO) clippy --workspace --test processes --test determinism --test features --test recoveries --test stable --test upgrades --test stores --test memory --test power --test patroni --test arm64 --test record_release --locked -- -D warnings
-	@# With fail-points the dependencies have the features that clippy has already checked them with.
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --no-deps --locked --package outrigger-client
 	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check
 	@bash tests/deny.sh
+
+# With fail-points the dependencies have the features that clippy has already checked them with.
+rustdoc: deps ## Check the doc comments of all crates; verify checks only those of the client library
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
 
 advisories: ## Check the Rust dependencies against the RustSec database, which it downloads from GitHub
 	@bash tests/deny.sh advisories
