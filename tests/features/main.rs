@@ -12,7 +12,11 @@ fn crates(selection: &str) -> Result<BTreeSet<String>> {
         .output()?;
     ensure!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
     let lines = String::from_utf8(tree.stdout)?;
-    Ok(lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+    Ok(lines
+        .lines()
+        .filter(|line| !line.is_empty())
+        .map(|line| line.trim_end_matches(" (*)").to_owned())
+        .collect())
 }
 
 #[test]
