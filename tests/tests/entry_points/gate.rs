@@ -35,6 +35,7 @@ fn the_summary_and_the_result_include_background_stages() -> Result<()> {
         ("'bad&' last", "bad& FAILED, last ok, total FAILED"),
         ("'slow-bad&' last", "slow-bad& FAILED, last ok, total FAILED"),
         ("'endless&' bad last", "endless& stopped, bad FAILED, total FAILED"),
+        ("'bad&' wait last", "bad& FAILED, total FAILED"),
         ("--keep-going 'slow&' bad last", "slow& ok, bad FAILED, last ok, total FAILED"),
     ] {
         let run = stages(&format!("bash .ci/stages {targets}"))?;
