@@ -137,7 +137,8 @@ fn deploy_builds_the_plugin_only_if_this_machine_can_run_it() -> Result<()> {
         ("amd64", "outrigger outrigger-operator kubectl-outrigger", 3),
         ("arm64", "outrigger outrigger-operator", 2),
     ] {
-        sandbox.stub("kubectl", &format!("echo {nodes}"))?;
+        // Output from `kubectl create` would get SIGPIPE whenever the stub of `kubectl apply` has exited first.
+        sandbox.stub("kubectl", &format!("[ $4 != nodes ] || echo {nodes}"))?;
         let run = sandbox.run("make deploy CONTEXT=kind-test")?;
         ensure!(run.succeeded && run.output.contains("==> Installing the operator"), "{}", run.output);
         let calls = run.calls_of("docker buildx build ");
