@@ -1,4 +1,4 @@
-//! `make test TARGET=PACKAGE` reuses the build that all tests share.
+//! `make test TARGET=PACKAGE` has the features of the build that all tests share.
 
 use std::collections::BTreeSet;
 use std::process::Command;
