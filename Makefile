@@ -13,7 +13,7 @@ export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
 .PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e soak images cluster-parts cluster-up cluster-down cluster-status
 .PHONY: advisories test-arm64 deploy dist test-dist test-docker test-build test-integration test-upgrades test-packages test-stores test-cluster test-memory test-vm msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
-.PHONY: rustdoc ci-alone ci-integration ci-release
+.PHONY: rustdoc ci-alone ci-integration ci-integration-all ci-release
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -85,7 +85,7 @@ test: deps ## Run the unit, property, simulator, smoke and compatibility tests (
 
 test-integration: etcd ## Run the process tests with faults, etcd, etcdctl, S3 and the client libraries (needs Go; FILTER=name)
 	@bash tests/deps.sh integration
-	@$(call test-processes,processes,$(PROCESS_FLAGS))
+	@$(call test-processes,processes)
 	@$(call test-libraries,libraries)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py --tools $(FILTER)
 
@@ -137,11 +137,17 @@ GATE_RELEASE := d33a03ca
 # It comes first, so that a clone without the release's commit fails at once.
 ci-history:
 	@bash .ci/history $(GATE_RELEASE)
+# These two are the part of test-integration that every change runs. ci-integration-all has the rest: the load tests, each library's
+# own conformance tests, and the tests of the test tools.
+LOAD_TESTS := deletions large_answers learners leases many_clients restore_memory unfinished watchers wrong_passwords
 ci-alone: etcd
 	@bash tests/deps.sh integration
-	@$(call test-processes,processes,alone::)
-ci-integration:
-	@$(MAKE) test-integration PROCESS_FLAGS="--skip alone::"
+	@$(call test-processes,processes,alone:: $(LOAD_TESTS:%=--skip alone::%::))
+ci-integration: etcd
+	@$(call test-processes,processes,--skip alone::)
+	@$(call test-libraries,libraries -k test_replication)
+	$(CARGO) test --locked --workspace --test features --test recoveries --test stable
+	$(CARGO) test --locked --workspace --doc
 ci-release:
 	@bash tests/releases/build.sh $(GATE_RELEASE) outrigger
 ci-tools:
@@ -156,14 +162,18 @@ ci-upgrade: deps ci-release
 	@{ $(call test-processes,upgrades); } | awk '{ print; fflush() } /^test result: .* [1-9][0-9]* (passed|failed)/ { ran = 1 } \
 	  END { if (!ran) { print "ci-upgrade: no test ran that matches $(FILTER)" >"/dev/stderr"; exit 1 } }'
 ci-e2e:
-	@$(MAKE) e2e E2E_FLAGS="story replace backup roll secure network rest"
+	@$(MAKE) e2e E2E_FLAGS="story replace backup secure rest"
+
+# Some process tests need the fail points of the test build.
+ci-integration-all:
+	@$(MAKE) test-integration PROFILE=dev
 
 # All scenarios together would take more than the hour that a stage may take.
 E2E_SHARDS := e2e-1 e2e-2 e2e-3 e2e-4 e2e-5
 $(E2E_SHARDS): e2e-%: deps
 	@bash tests/e2e.sh --shard $*/$(words $(E2E_SHARDS))
 
-STAGES ?= build test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm $(E2E_SHARDS) soak scale compat mutants msrv rustdoc
+STAGES ?= build ci-integration-all test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm $(E2E_SHARDS) soak scale compat mutants msrv rustdoc
 ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
 	@PROFILE=release bash .ci/stages --keep-going $(STAGES)
 

@@ -17,7 +17,9 @@ cache=$(cd "$cache" && pwd)
 export OUTRIGGER_CACHE=$cache
 # Memory is there: the compiler need not collect its garbage as often as it does on its own.
 export CGO_ENABLED=0 GOFLAGS="-mod=readonly -buildvcs=false" GOGC=400
-fast_gcflags="all=-l -dwarf=false"
+# The standard library keeps the default flags, so that it is compiled once for these programs and etcd.
+fast_gcflags=("-gcflags=all=-l -dwarf=false" -gcflags=std=)
+unoptimized_gcflags=("-gcflags=all=-N -l -dwarf=false" -gcflags=std=)
 
 die() { echo "tests/cluster: $*" >&2; exit 1; }
 command -v go >/dev/null || die "Go is not on the PATH; it builds the real Kubernetes components that the tests run against"
@@ -47,11 +49,14 @@ checksum() { # FOLDER FLAGS: of every file in the folder, their names, the flags
 # Builds packages of one module into one folder, unless its stamp says that they are there.
 build() { # FOLDER OUT LDFLAGS PACKAGE=NAME...
     local folder=$1 out=$cache/$2 flags="-s -w $3" started stamp name
-    # Without inlining and debug info the build is much faster. Kubernetes keeps inlining, because `make scale` measures it.
-    local gcflags=$fast_gcflags
-    [[ $folder != modules/kubernetes ]] || gcflags=all=-dwarf=false
-    # Velero shares no compiled package with the others, and has little work to do.
-    [[ $folder != modules/velero ]] || gcflags="all=-N -l -dwarf=false"
+    # Without inlining and debug info the build is much faster.
+    local gcflags=("${fast_gcflags[@]}")
+    case ${folder#modules/} in
+        # `make scale` measures it.
+        kubernetes) gcflags=(-gcflags=all=-dwarf=false) ;;
+        # These have little work to do.
+        coredns | netpol | provisioner | s3 | velero) gcflags=("${unoptimized_gcflags[@]}") ;;
+    esac
     shift 3
     mkdir -p "$out"
     # Two test runs may start at once; the second waits and then finds the work done.
@@ -65,7 +70,7 @@ build() { # FOLDER OUT LDFLAGS PACKAGE=NAME...
     for pair in "$@"; do
         name=${pair#*=}
         echo "building $name ($(basename "$out"))"
-        (cd "$here/$folder" && go build -trimpath -gcflags "$gcflags" -ldflags "$flags" -o "$out/$name.partial" "${pair%%=*}")
+        (cd "$here/$folder" && go build -trimpath "${gcflags[@]}" -ldflags "$flags" -o "$out/$name.partial" "${pair%%=*}")
         mv "$out/$name.partial" "$out/$name"
     done
     echo "$stamp" >"$out/.stamp"
@@ -154,7 +159,7 @@ netpol() {
 
 # With the flags of `build`, so that client-go is not compiled a second time.
 vet-netpol() {
-    go vet -C "$here/modules/netpol" -trimpath -gcflags "$fast_gcflags" .
+    go vet -C "$here/modules/netpol" -trimpath "${unoptimized_gcflags[@]}" .
 }
 
 # Velero and its S3 plugin, for the scenario `velero`.

@@ -35,7 +35,8 @@ if [[ ! -x $out/bin/${only:-outrigger-operator} ]]; then
       programs+=(outrigger-local kubectl-outrigger)
     fi
   fi
-  (cd "$out/src" && OUTRIGGER_COMMIT=$commit CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 RUSTFLAGS="-C target-feature=+crt-static" \
+  (cd "$out/src" && OUTRIGGER_COMMIT=$commit CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_PANIC=abort CARGO_INCREMENTAL=0 \
+    RUSTFLAGS="-C target-feature=+crt-static" \
     cargo build --locked --quiet --target "$host" --target-dir "$cache/release-target" "${packages[@]}" "${programs[@]/#/--bin=}")
   cp "${programs[@]/#/$cache/release-target/$host/debug/}" "$out/bin.partial"
   mv "$out/bin.partial" "$out/bin"

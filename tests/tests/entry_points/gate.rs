@@ -63,18 +63,30 @@ fn the_gate_runs_an_upgrade_and_the_scenario_secure() -> Result<()> {
 }
 
 #[test]
-fn the_gate_runs_each_process_test_once() -> Result<()> {
+fn the_gate_skips_only_load_tests_and_ci_full_skips_no_process_test() -> Result<()> {
     let sandbox = Sandbox::new()?;
     sandbox.stub_cluster()?;
     sandbox.stub("../checkout/tests/conformance/run.sh", "")?;
-    let run = sandbox.run("make ci-alone ci-integration")?;
-    let tests: Vec<_> = run
-        .calls_of("cargo test")
-        .iter()
-        .filter_map(|call| call.line.split_once("--test "))
-        .map(|(_, rest)| rest)
-        .collect();
-    assert_eq!(tests, ["processes -- alone::", "processes -- --skip alone::"], "{}", run.output);
+    let filters = |line| -> Result<Vec<String>> {
+        let run = sandbox.run(line)?;
+        let calls = run.calls_of("cargo test");
+        let filters = calls.iter().filter_map(|call| call.line.split_once("--test processes --"));
+        Ok(filters.map(|(_, filter)| filter.trim().to_owned()).collect())
+    };
+
+    let gate = filters("make ci-alone ci-integration")?;
+    assert_eq!(gate[1..], ["--skip alone::"]);
+    let mut alone = gate[0].split(" --skip ");
+    assert_eq!(alone.next(), Some("alone::"));
+    for skipped in alone {
+        let file = format!("tests/processes/{}.rs", skipped.trim_end_matches("::").replace("::", "/"));
+        ensure!(skipped.starts_with("alone::") && std::fs::exists(&file)?, "no module is named {skipped}");
+    }
+
+    assert_eq!(filters("make ci-integration-all")?, [""]);
+    sandbox.stub("../checkout/.ci/stages", "")?;
+    let full = sandbox.run("make ci-full")?;
+    ensure!(full.calls_of("stages")[0].line.contains(" ci-integration-all "), "{}", full.output);
     Ok(())
 }
 
