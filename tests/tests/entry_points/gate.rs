@@ -49,8 +49,8 @@ fn the_summary_and_the_result_include_background_stages() -> Result<()> {
 fn the_gate_runs_an_upgrade_and_the_scenario_secure() -> Result<()> {
     let run = stages("FILTER=some bash .ci/run")?;
     let summary = summary(&run);
-    ensure!(summary.starts_with("ci-history ok, test ok, verify ok, ci-alone ok, ci-tools& ok"), "{summary}");
-    ensure!(summary.contains("ci-sim& ok, ci-integration ok"), "{summary}");
+    ensure!(summary.starts_with("ci-history ok, test ok, etcd& ok, verify ok, ci-alone ok"), "{summary}");
+    ensure!(summary.contains("ci-tools& ok, ci-release& ok, ci-sim& ok, ci-integration ok"), "{summary}");
     ensure!(summary.ends_with("ci-upgrade ok, ci-e2e ok, total ok"), "{summary}");
     ensure!(run.calls.iter().all(|call| call.variable("FILTER").is_empty()));
 
