@@ -137,8 +137,8 @@ GATE_RELEASE := d33a03ca
 # It comes first, so that a clone without the release's commit fails at once.
 ci-history:
 	@bash .ci/history $(GATE_RELEASE)
-# These two are the part of test-integration that every change runs. ci-integration-all has the rest: the load tests, each library's
-# own conformance tests, and the tests of the test tools.
+# ci-alone and ci-integration run most of test-integration. Only ci-integration-all runs the load tests, the other library conformance
+# tests, and the tests of the test tools.
 LOAD_TESTS := deletions large_answers learners leases many_clients restore_memory unfinished watchers wrong_passwords
 ci-alone: etcd
 	@bash tests/deps.sh integration

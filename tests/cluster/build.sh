@@ -52,9 +52,9 @@ build() { # FOLDER OUT LDFLAGS PACKAGE=NAME...
     # Without inlining and debug info the build is much faster.
     local gcflags=("${fast_gcflags[@]}")
     case ${folder#modules/} in
-        # `make scale` measures it.
+        # Kubernetes keeps inlining, because `make scale` measures it.
         kubernetes) gcflags=(-gcflags=all=-dwarf=false) ;;
-        # These have little work to do.
+        # These use little CPU in the tests, so they are not optimized.
         coredns | netpol | provisioner | s3 | velero) gcflags=("${unoptimized_gcflags[@]}") ;;
     esac
     shift 3
