@@ -100,6 +100,10 @@ mutants! {
     SilentMemberHolds = "silent-member-holds",
     /// a transaction fails although an earlier process may have applied it
     ReplayedEntryFails = "replayed-entry-fails",
+    /// a person's confirmation fails a transaction that may have been acknowledged
+    ConfirmedEntryFails = "confirmed-entry-fails",
+    /// a snapshot install discards the only intact copy of a value
+    InstallDropsOnlyCopy = "install-drops-only-copy",
     /// a held entry is applied as soon as its value can be read
     HoldIgnored = "hold-ignored",
     /// a restart forgets that an entry is held
@@ -236,6 +240,8 @@ mutants! {
     QuorumUnchecked = "quorum-unchecked",
     /// leases expire while their renewals are stuck
     StuckRenewalsIgnored = "stuck-renewals-ignored",
+    /// the time of all leases stands still while a keepalive takes longer than a tick
+    SlowRenewalsStretchLeases = "slow-renewals-stretch-leases",
     /// a stalled member counts peers that are just as slow as healthy
     SlowPeersHealthy = "slow-peers-healthy",
     /// a user's permissions are checked when a command is proposed, but not when it is applied
@@ -282,6 +288,10 @@ mutants! {
     FloorLoweredByOne = "floor-lowered-by-one",
     /// a follower commits with an announcement that was withdrawn
     WithdrawalIgnored = "withdrawal-ignored",
+    /// a follower relies on an announcement to its earlier boot
+    AnnouncementOutlivesBoot = "announcement-outlives-boot",
+    /// a call is told that it holds a lock although another call of its session may still delete the key
+    LockToldUnprotected = "lock-told-unprotected",
     // The simulator looks for the bugs whose names begin with `application-` only in runs with a database.
     /// an update takes the application's leader in the order of its ordinal
     ApplicationLeaderIgnored = "application-leader-ignored",

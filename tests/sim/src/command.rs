@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use outrigger_mutants::Mutant;
 
 use crate::coverage::{BOUNDARIES, DATABASE, LASTING, LEARNERS, STEPS, VALUES, VERSIONS};
 use crate::generate::{SEEDS_PER_DATABASE, Shape};
@@ -113,6 +114,10 @@ fn mutants(only: &[String], seeds: u64, threads: usize, shape: ShapeArgs) -> any
     let chosen = chosen(only)?;
     let tried = chosen.len();
     for mutant in chosen {
+        if !searches_find(mutant) {
+            survivors.push(mutant.name());
+            continue;
+        }
         let only_databases = mutant.name().starts_with("application-");
         let last = if only_databases { seeds.saturating_mul(SEEDS_PER_DATABASE) } else { seeds };
         let mut hunt =
@@ -140,6 +145,20 @@ fn mutants(only: &[String], seeds: u64, threads: usize, shape: ShapeArgs) -> any
     ensure!(survivors.is_empty(), "survivors: {}", survivors.join(", "));
     ensure!(large.is_empty(), "not shrunk to {FEW_FAULTS} faults: {}", large.join(", "));
     Ok(())
+}
+
+/// Runs the exhaustive searches that must find the bug.
+fn searches_find(mutant: Mutant) -> bool {
+    outrigger_mutants::plant(Some(mutant));
+    let mut searches = outrigger_search::ALL.iter().filter(|search| search.finds.contains(&mutant));
+    searches.all(|search| {
+        let (found, name) = ((search.run)(), mutant.name());
+        match &found {
+            Ok(_) => say(&format!("{name:<26} SURVIVED the search of {}:{}", search.name, mutant.says())),
+            Err(counterexample) => say(&format!("{name:<26} search of {}: {counterexample}", search.name)),
+        }
+        found.is_err()
+    })
 }
 
 /// The search for seeds that find one planted bug.

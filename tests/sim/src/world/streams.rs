@@ -37,6 +37,8 @@ pub(super) struct Links {
     pub(super) lossy: Lossy,
     /// Until when messages are slow, and how much longer they take at most.
     pub(super) slow: (Time, Time),
+    /// The time that every message takes in addition, as between regions.
+    pub(super) distance: Time,
 }
 
 /// How many of 1000 messages are lost, duplicated or late, and until when.
@@ -68,7 +70,7 @@ struct Open {
 impl World {
     /// How long a message takes from pod to pod.
     pub(super) fn latency(&mut self) -> Time {
-        let usual = self.network.within(100, 2 * MS);
+        let usual = self.links.distance + self.network.within(100, 2 * MS);
         if self.links.slow.0 > self.now {
             self.feel("slow network", WHOLE);
             usual + self.network.within(0, self.links.slow.1 + 1)

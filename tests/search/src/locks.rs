@@ -1,0 +1,5 @@
+//! Placeholder, to be replaced.
+
+use crate::{Explored, Search};
+
+pub(crate) const SEARCH: Search = Search { name: "locks", run: || Ok(Explored::default()), finds: &[] };
