@@ -5,6 +5,7 @@
 use outrigger_mutants::mutant;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -42,7 +43,7 @@ pub enum ApplyTask {
         /// The term of the leader that wants them, for the answer.
         term: Term,
         /// As [`crate::lease::Countdown::start`] takes it.
-        ticks_per_second: u64,
+        tick: Duration,
         /// As [`crate::lease::Countdown::start`] takes it.
         extension: u64,
     },

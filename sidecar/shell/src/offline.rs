@@ -98,7 +98,7 @@ pub(crate) fn config(cluster: ClusterId, member: MemberId) -> NodeConfig {
         nonce: 1,
         boot: 1,
         election_ticks: 1,
-        ticks_per_second: 1,
+        tick: std::time::Duration::from_secs(1),
         max_pending: 1,
         max_command_bytes: 0,
         max_forwarded_bytes: 0,

@@ -1,5 +1,7 @@
 //! The configuration of a node, and how raft-rs is set up from it.
 
+use std::time::Duration;
+
 use outrigger_mutants::mutant;
 use raft::ReadOnlyOption;
 
@@ -31,8 +33,8 @@ pub struct NodeConfig {
     pub boot: u64,
     /// Ticks of silence until an election; one tick is one heartbeat interval.
     pub election_ticks: u32,
-    /// Ticks in a second, rounded up: leases have their time in seconds.
-    pub ticks_per_second: u64,
+    /// The length of a tick.
+    pub tick: Duration,
     /// The most pending proposals, and the most pending reads, before `TooManyRequests`.
     pub max_pending: usize,
     /// Largest command of this member's own clients, in bytes.
@@ -69,7 +71,8 @@ impl NodeConfig {
 
     /// The stall timeout: one election timeout, and at least a second, because healthy disks pause for less.
     pub(super) fn stall_ticks(&self) -> u64 {
-        u64::from(self.election_ticks).max(self.ticks_per_second)
+        let second = Duration::from_secs(1).as_nanos().div_ceil(self.tick.as_nanos().max(1));
+        u64::from(self.election_ticks).max(second as u64)
     }
 
     pub(super) fn raft(&self, applied: Index) -> raft::Config {

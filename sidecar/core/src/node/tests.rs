@@ -199,7 +199,7 @@ fn config(own: Route, boot: u64) -> NodeConfig {
         max_command_bytes: 1 << 20,
         max_forwarded_bytes: 1 << 20,
         snapshot_every_bytes: 1 << 20,
-        ticks_per_second: 10,
+        tick: std::time::Duration::from_millis(100),
         raise_level_after_ticks: 100,
         trailing_bytes: 1 << 10,
         buffers: Buffers::FULL,
@@ -384,9 +384,9 @@ impl Cluster {
                     member.disk.files.insert(header.index, (header.clone(), member.applier.view()));
                     follow.push(Event::SnapshotTaken { header, size_bytes: 1 });
                 }
-                ApplyTask::ReadLeases { term, ticks_per_second, extension } => {
+                ApplyTask::ReadLeases { term, tick, extension } => {
                     let leases = member.applier.view().1;
-                    let countdown = Countdown::start(&leases, ticks_per_second, extension);
+                    let countdown = Countdown::start(&leases, tick, extension);
                     follow.push(Event::LeasesRead { term, index: member.applier.applied(), countdown });
                 }
             }

@@ -57,6 +57,25 @@ pub(crate) struct LeaseRequestsWire {
     pub(crate) batch: u64,
     #[prost(message, repeated, tag = "2")]
     pub(crate) requests: Vec<LeaseRequestWire>,
+    /// Whether the follower sends [`QueuedKeepalivesWire`], and reads [`LifetimeWire::is_expiring`].
+    #[prost(bool, tag = "3")]
+    pub(crate) reports_queue: bool,
+}
+
+/// The leases whose keepalives are queued at a follower, behind its batch. It has no response, and releases up to 0.2.0 drop it.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct QueuedKeepalivesWire {
+    #[prost(sfixed64, repeated, tag = "1")]
+    pub(crate) ids: Vec<i64>,
+}
+
+/// The leader's response to one request of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaseState {
+    /// `None` if there is no such lease.
+    Known(Option<Lifetime>),
+    /// Its expiry is in the log and may yet be lost, so the member must ask again.
+    Expiring,
 }
 
 /// The time of a lease; a TTL of 0 means that there is no such lease.
@@ -66,21 +85,29 @@ pub(crate) struct LifetimeWire {
     pub(crate) ttl_seconds: i64,
     #[prost(int64, tag = "2")]
     pub(crate) left_seconds: i64,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_expiring: bool,
 }
 
-impl From<Option<Lifetime>> for LifetimeWire {
-    fn from(lifetime: Option<Lifetime>) -> Self {
-        lifetime.map_or_else(Self::default, |Lifetime { ttl_seconds, left_seconds }| Self {
-            ttl_seconds,
-            left_seconds,
-        })
+impl From<LeaseState> for LifetimeWire {
+    fn from(state: LeaseState) -> Self {
+        match state {
+            LeaseState::Known(Some(Lifetime { ttl_seconds, left_seconds })) => {
+                Self { ttl_seconds, left_seconds, is_expiring: false }
+            }
+            LeaseState::Known(None) => Self::default(),
+            LeaseState::Expiring => Self { is_expiring: true, ..Self::default() },
+        }
     }
 }
 
-impl From<LifetimeWire> for Option<Lifetime> {
+impl From<LifetimeWire> for LeaseState {
     fn from(wire: LifetimeWire) -> Self {
-        let LifetimeWire { ttl_seconds, left_seconds } = wire;
-        (ttl_seconds != 0).then_some(Lifetime { ttl_seconds, left_seconds })
+        let LifetimeWire { ttl_seconds, left_seconds, is_expiring } = wire;
+        if is_expiring {
+            return Self::Expiring;
+        }
+        Self::Known((ttl_seconds != 0).then_some(Lifetime { ttl_seconds, left_seconds }))
     }
 }
 

@@ -19,7 +19,8 @@ mod requests;
 
 pub(crate) use envelope::{Envelope, FromPeer, decode_peer, encode_core, encode_raft};
 pub(crate) use leases::{
-    ExpiryCommand, GrantWire, LeaseRequestWire, LeaseRequestsWire, LifetimeWire, LifetimesWire,
+    ExpiryCommand, GrantWire, LeaseRequestWire, LeaseRequestsWire, LeaseState, LifetimeWire, LifetimesWire,
+    QueuedKeepalivesWire,
 };
 pub(crate) use refusals::{refusal_from_wire, refusal_to_wire};
 pub(crate) use requests::{admin_from_wire, admin_result_from_wire, admin_result_to_wire, admin_to_wire};
@@ -403,11 +404,13 @@ pub(crate) enum PeerOp {
     Withdraw(PositionWire),
     #[prost(message, tag = "16")]
     Withdrawn(WithdrawnWire),
+    #[prost(message, tag = "17")]
+    QueuedKeepalives(QueuedKeepalivesWire),
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "PeerOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
     pub(crate) op: Option<PeerOp>,
 }
 

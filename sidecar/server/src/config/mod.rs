@@ -142,12 +142,6 @@ impl Config {
         resolve::ticks(self.request_timeout, self.heartbeat_interval)
     }
 
-    /// Ticks in a second, rounded up.
-    #[must_use]
-    pub fn ticks_per_second(&self) -> u64 {
-        resolve::ticks(Duration::from_secs(1), self.heartbeat_interval).into()
-    }
-
     /// What changes require on the HTTP port.
     #[must_use]
     pub fn http_changes(&self) -> Changes {

@@ -168,7 +168,7 @@ impl Lifecycle {
             max_forwarded_bytes: crate::api::MAX_REQUEST_BYTES + COMMAND_OVERHEAD_BYTES,
             snapshot_every_bytes: self.config.snapshot_every_bytes,
             understands: crate::process::level::supported(),
-            ticks_per_second: self.config.ticks_per_second(),
+            tick: self.config.heartbeat_interval,
             raise_level_after_ticks: self.config.raise_level_after_ticks,
             trailing_bytes: TRAILING_BYTES,
             buffers: self.config.memory.node,

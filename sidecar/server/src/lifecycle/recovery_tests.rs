@@ -107,7 +107,7 @@ fn recover_from(fs: &SimFs, dir: &Path) -> Result<Recovered, RecoveryError> {
         max_forwarded_bytes: 1 << 20,
         snapshot_every_bytes: 1 << 20,
         understands: Level::UNDERSTOOD,
-        ticks_per_second: 10,
+        tick: std::time::Duration::from_millis(100),
         raise_level_after_ticks: 100,
         trailing_bytes: 0,
         buffers: Buffers::FULL,

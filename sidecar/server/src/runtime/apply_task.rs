@@ -222,8 +222,8 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                         next = self.entries(epoch, items);
                     }
                     Request::Task(ApplyTask::Install { epoch, header }) => self.install(epoch, &header),
-                    Request::Task(ApplyTask::ReadLeases { term, ticks_per_second, extension }) => {
-                        self.read_leases(term, ticks_per_second, extension);
+                    Request::Task(ApplyTask::ReadLeases { term, tick, extension }) => {
+                        self.read_leases(term, tick, extension);
                     }
                     Request::Task(ApplyTask::TakeSnapshot) => self.snapshots.take(&self.applier),
                     Request::SnapshotAfter(after) => {
@@ -381,11 +381,11 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
     }
 
     /// Starts the leases' time on a thread of its own: with 100,000 leases this takes some 50 ms, and clients of a new leader wait.
-    fn read_leases(&self, term: Term, ticks_per_second: u64, extension: u64) {
+    fn read_leases(&self, term: Term, tick: Duration, extension: u64) {
         let (leases, index) = (self.applier.view().leases().clone(), self.applier.applied());
         let answers = self.wiring.answers.clone();
         let read = move || {
-            let countdown = Countdown::start(&leases, ticks_per_second, extension);
+            let countdown = Countdown::start(&leases, tick, extension);
             // The driver may have ended.
             drop(answers.send(Event::LeasesRead { term, index, countdown }));
         };

@@ -81,8 +81,9 @@ impl Driver {
     pub async fn run(mut self) -> Exit {
         let mut ticks = tokio::time::interval(self.heartbeat_interval);
         // After a pause (a frozen machine) one tick follows, not all that were missed. A burst of ticks would expire
-        // leases and start elections, although no message could arrive during the pause.
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // leases and start elections, although no message could arrive during the pause. A late tick does not
+        // delay the following ones, or load would stretch every TTL.
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         if let Err(fatal) = self.flush() {
             return Exit::Fatal(fatal);
         }

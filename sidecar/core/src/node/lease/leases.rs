@@ -3,17 +3,20 @@
 use outrigger_mutants::mutant;
 
 use super::lease_calls::{MAX_BATCH, Outcome};
-use super::lessor::Answered;
+use super::lessor::{Answered, Asked};
 use crate::applier::ApplyTask;
 use crate::effects::Reply;
 use crate::error::Refusal;
-use crate::lease::{LeaseRequest, Lifetime};
+use crate::lease::LeaseRequest;
 use crate::membership::Liveness;
 use crate::node::Node;
 use crate::node::membership::peers::is_quorum;
 use crate::node::requests::reads;
-use crate::types::{Index, LeaseCallId, MemberId};
-use crate::wire::{self, LeaseRequestWire, LeaseRequestsWire, LifetimeWire, LifetimesWire, PeerOp};
+use crate::types::{Index, LeaseCallId, LeaseId, MemberId};
+use crate::wire::{
+    self, LeaseRequestWire, LeaseRequestsWire, LeaseState, LifetimeWire, LifetimesWire, PeerOp,
+    QueuedKeepalivesWire,
+};
 
 impl Node {
     pub(in crate::node) fn lease_call(
@@ -42,10 +45,29 @@ impl Node {
     pub(in crate::node) fn tick_leases(&mut self, now: u64) {
         let answers = self.lease_calls.tick(now, u64::from(self.config.election_ticks));
         self.tell_lease_callers(answers);
+        self.report_queued_keepalives();
         // A leader that receives nothing gets no renewals either, but may still be able to replicate an expiry.
-        if self.is_leader() && (self.hears_a_quorum() || mutant!(StuckRenewalsIgnored)) {
+        // One whose applier hangs responds to no client, and a client may wait for that before it renews its other leases.
+        let is_working = self.is_leader() && self.hears_a_quorum() && !self.stalls.is_applier_waiting();
+        if is_working || (self.is_leader() && mutant!(StuckRenewalsIgnored)) {
             self.lessor.tick();
         }
+    }
+
+    fn report_queued_keepalives(&mut self) {
+        let Some(leader) = self.leader() else { return };
+        for ids in self.lease_calls.report_queue().chunks(MAX_BATCH) {
+            let queued = QueuedKeepalivesWire { ids: ids.iter().map(|id| id.0).collect() };
+            if self.is_leader() {
+                self.keepalives_queued(leader, &queued);
+            } else {
+                self.send(leader, PeerOp::QueuedKeepalives(queued));
+            }
+        }
+    }
+
+    pub(in crate::node) fn keepalives_queued(&mut self, from: MemberId, queued: &QueuedKeepalivesWire) {
+        self.lessor.queued(from, queued.ids.iter().copied().map(LeaseId));
     }
 
     /// Whether a quorum has responded within half an election timeout.
@@ -65,9 +87,8 @@ impl Node {
     pub(in crate::node) fn begin_countdown(&mut self) -> Option<ApplyTask> {
         let term = self.term();
         let is_due = self.is_leader() && self.applying.handed_term() == term && self.lessor.begins(term);
-        let (ticks_per_second, extension) =
-            (self.config.ticks_per_second, u64::from(self.config.election_ticks));
-        is_due.then_some(ApplyTask::ReadLeases { term, ticks_per_second, extension })
+        let (tick, extension) = (self.config.tick, u64::from(self.config.election_ticks));
+        is_due.then_some(ApplyTask::ReadLeases { term, tick, extension })
     }
 
     /// Sends the clients' calls to the leader; as the leader, answers all members' calls.
@@ -75,10 +96,11 @@ impl Node {
         let Some(leader) = self.leader() else { return };
         if let Some((number, requests)) = self.lease_calls.issue(self.elections.now()) {
             if self.is_leader() {
-                self.lessor.asked(leader, number, requests);
+                self.lessor.asked(Asked { from: leader, number, requests, reports_queue: true });
             } else {
                 let requests = requests.iter().map(LeaseRequestWire::from).collect();
-                self.send(leader, PeerOp::Leases(LeaseRequestsWire { batch: number, requests }));
+                let batch = LeaseRequestsWire { batch: number, requests, reports_queue: true };
+                self.send(leader, PeerOp::Leases(batch));
             }
         }
         if !self.is_leader() {
@@ -87,12 +109,12 @@ impl Node {
         if self.lessor.wants_read() && self.reads.insert(reads::Origin::Lessor).is_ok() {
             self.lessor.read_begins();
         }
-        for Answered { to, number, lifetimes } in self.lessor.answers(self.applying.applied()) {
+        for Answered { to, number, states } in self.lessor.answers(self.applying.applied()) {
             if to == self.config.own.id {
-                let answers = self.lease_calls.answered(number, Ok(lifetimes));
+                let answers = self.lease_calls.answered(number, Ok(states));
                 self.tell_lease_callers(answers);
             } else {
-                let lifetimes = lifetimes.into_iter().map(LifetimeWire::from).collect();
+                let lifetimes = states.into_iter().map(LifetimeWire::from).collect();
                 self.send(to, PeerOp::Lifetimes(LifetimesWire { batch: number, lifetimes, refusal: None }));
             }
         }
@@ -103,22 +125,23 @@ impl Node {
         if !self.is_leader() || self.raw.raft.lead_transferee.is_some() || self.space.shortage().log {
             return;
         }
-        let due = self.lessor.due();
-        if due.is_empty() {
-            return;
-        }
-        let data = wire::encode_expiry(self.term(), &due);
-        // A refusal by raft-rs means that too much is uncommitted; the leases stay due.
-        if self.raw.propose(Vec::new(), data).is_ok() {
+        loop {
+            let due = self.lessor.due();
+            // A refusal by raft-rs means that too much is uncommitted; the leases stay due.
+            if due.is_empty() || self.raw.propose(Vec::new(), wire::encode_expiry(self.term(), &due)).is_err()
+            {
+                return;
+            }
             self.lessor.proposed(Index(self.raw.raft.raft_log.last_index()), due);
         }
     }
 
     /// A follower's batch. Whoever does not lead says so, so that the follower asks the next leader at once.
     pub(in crate::node) fn leases_asked(&mut self, from: MemberId, asked: LeaseRequestsWire) {
-        let LeaseRequestsWire { batch, requests } = asked;
+        let LeaseRequestsWire { batch, requests, reports_queue } = asked;
         if self.is_leader() && requests.len() <= MAX_BATCH {
-            self.lessor.asked(from, batch, requests.iter().map(LeaseRequest::from).collect());
+            let requests = requests.iter().map(LeaseRequest::from).collect();
+            self.lessor.asked(Asked { from, number: batch, requests, reports_queue });
         } else {
             let refusal = Some(wire::refusal_to_wire(&Refusal::LeaderChanged));
             self.send(from, PeerOp::Lifetimes(LifetimesWire { batch, lifetimes: Vec::new(), refusal }));
@@ -132,7 +155,7 @@ impl Node {
         let LifetimesWire { batch, lifetimes, refusal } = told;
         let outcome = match refusal {
             Some(refusal) => Err(wire::refusal_from_wire(&refusal)),
-            None => Ok(lifetimes.into_iter().map(Option::<Lifetime>::from).collect()),
+            None => Ok(lifetimes.into_iter().map(LeaseState::from).collect()),
         };
         if !self.awaits_next_leader(&outcome) {
             let answers = self.lease_calls.answered(batch, outcome);

@@ -107,6 +107,11 @@ impl Stalls {
         self.applier.stalled_for > 0
     }
 
+    /// Whether the applier is slow at this moment, as opposed to recently.
+    pub(in crate::node) fn is_applier_waiting(&self) -> bool {
+        self.applier.waited > self.timeout / 2
+    }
+
     pub(in crate::node) fn is_hung(&self) -> bool {
         self.wal.waited.max(self.applier.waited) > HUNG_TIMEOUTS * self.timeout
     }

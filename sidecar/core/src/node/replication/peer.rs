@@ -229,6 +229,7 @@ impl Node {
             PeerOp::Withdrawn(response) => self.follower_withdrew(from, response),
             PeerOp::StateWanted(wanted) => self.state_wanted(from, Index(wanted.index)),
             PeerOp::Leases(asked) => self.leases_asked(from, asked),
+            PeerOp::QueuedKeepalives(queued) => self.keepalives_queued(from, &queued),
             PeerOp::Lifetimes(told) => self.lifetimes_told(from, told),
             PeerOp::Admin(wire) => self.admin_forwarded(from, wire),
             PeerOp::AdminResult(wire) => {

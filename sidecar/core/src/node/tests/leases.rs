@@ -4,8 +4,8 @@ use super::*;
 use crate::lease::{LeaseRequest, Lifetime};
 use crate::types::LeaseCallId;
 
-/// A lease of one second, at ten ticks a second; the tick in which it was granted does not count.
-const TTL_TICKS: usize = 11;
+/// A lease of one second, at ten ticks a second; the first two ticks do not count.
+const TTL_TICKS: usize = 12;
 /// A new leader's extension.
 const ELECTION_TICKS: usize = 10;
 

@@ -45,7 +45,7 @@ fn joined(dir: &Path, own: &Route) -> Recovered {
         max_forwarded_bytes: 1 << 20,
         snapshot_every_bytes: 1 << 30,
         understands: Level::UNDERSTOOD,
-        ticks_per_second: 10,
+        tick: std::time::Duration::from_millis(100),
         raise_level_after_ticks: 100,
         trailing_bytes: 1 << 20,
         buffers: Buffers::FULL,
