@@ -134,7 +134,7 @@ pub const DATABASE: [&str; 8] = [
 ];
 
 /// The lasting faults of a settled cluster; every set of runs has to have met each.
-pub const LASTING: [&str; 7] = [
+pub const LASTING: [&str; 8] = [
     "lasting hung disk",
     "lasting hung applier",
     "lasting loss of a member's incoming messages",
@@ -142,6 +142,7 @@ pub const LASTING: [&str; 7] = [
     "lasting one-way link",
     "all disks slow",
     "all followers' disks hung",
+    "distant members",
 ];
 
 impl Coverage {

@@ -21,6 +21,7 @@ mod event;
 mod forged_messages;
 mod lasting;
 mod learners;
+mod lease_bounds;
 mod leases;
 mod liveness;
 mod losses;
@@ -136,6 +137,7 @@ pub struct World {
     nemesis: nemesis::Nemesis,
     damage: repair::ValueDamage,
     probes: probes::Probes,
+    lease_bounds: lease_bounds::LeaseBounds,
     /// By cluster, as an abandoned one has terms and indexes of its own; id 0 holds what is checked across clusters.
     invariants: BTreeMap<ClusterId, Vec<Box<dyn Invariant>>>,
     violation: Option<Violation>,
@@ -211,6 +213,7 @@ impl World {
             nemesis: nemesis::Nemesis::default(),
             damage: repair::ValueDamage::new(seed),
             probes: probes::Probes::default(),
+            lease_bounds: lease_bounds::LeaseBounds::default(),
             invariants: BTreeMap::from([(ClusterId(0), invariants::all())]),
             violation: None,
             coverage: Coverage::default(),

@@ -8,9 +8,6 @@ use outrigger_core::types::LeaseId;
 use super::Invariant;
 use crate::observation::{Leased, Observation};
 
-/// Clocks count ticks, and their rates change within one: a lease may seem to end so much early.
-const SLACK: Duration = Duration::from_millis(300);
-
 /// The newest grant of an id.
 #[derive(Debug)]
 struct Known {
@@ -61,7 +58,7 @@ impl Invariant for LeasesLive {
 
 impl Known {
     fn is_early(&self, id: LeaseId, at: Duration) -> Result<(), String> {
-        if at + SLACK >= self.kept + self.ttl {
+        if at >= self.kept + self.ttl {
             return Ok(());
         }
         let Self { granted, ttl, kept, .. } = self;

@@ -1,7 +1,7 @@
 //! One lasting partial fault in a settled cluster, with the rules that must hold while it lasts.
 //!
 //! The schedule's faults overlap, so they may leave no healthy majority. Here exactly one member is impaired, or all disks are
-//! equally slow, or only the leader's disk works.
+//! equally slow, or only the leader's disk works, or the members are far apart.
 
 use outrigger_core::status::{NodeStatus, Role};
 use outrigger_core::types::Term;
@@ -20,6 +20,8 @@ const HAND_OVER_WITHIN: Time = 3 * SECOND;
 const ELECTION_WITHIN: Time = 10 * SECOND;
 /// How long a WAL write takes when all disks are slow: longer than the stall timeout.
 const SLOW_WRITE: Time = 1_500 * MS;
+/// The longest round trip between distant members, and their longest WAL write.
+const DISTANT: Time = 300 * MS;
 
 /// In the order of [`LASTING`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,8 +35,10 @@ enum Fault {
     /// One direction between the leader and a follower, which is the victim.
     OneLink,
     AllDisksSlow,
-    /// Nothing can be committed, but the leader still serves reads.
+    /// Nothing can be committed, but the leader still serves reads, and every member keepalives.
     FollowerDisksHung,
+    /// A long round trip, with or without slow disks.
+    Distant,
 }
 
 const FAULTS: [Fault; LASTING.len()] = [
@@ -45,6 +49,7 @@ const FAULTS: [Fault; LASTING.len()] = [
     Fault::OneLink,
     Fault::AllDisksSlow,
     Fault::FollowerDisksHung,
+    Fault::Distant,
 ];
 
 impl World {
@@ -67,9 +72,10 @@ impl World {
             .operator
             .pods()
             .into_iter()
-            .filter(|pod| *pod != victim || fault == Fault::AllDisksSlow)
+            .filter(|pod| *pod != victim || matches!(fault, Fault::AllDisksSlow | Fault::Distant))
             .collect();
         self.start_probes(&healthy);
+        self.start_lease_bounds(&healthy);
 
         self.tell(None, || format!("{name}: orders-{victim}, under the leader orders-{leader}"), 12);
         let (term, end) = (self.status_of(leader).map(|status| status.term), self.now + LASTS);
@@ -78,25 +84,53 @@ impl World {
             Fault::NothingLeaves => healthy.iter().map(|pod| (victim, *pod)).collect(),
             Fault::OneLink if random.chance(500) => vec![(leader, victim)],
             Fault::OneLink => vec![(victim, leader)],
-            Fault::HungDisk | Fault::HungApplier | Fault::AllDisksSlow | Fault::FollowerDisksHung => {
-                Vec::new()
-            }
+            Fault::HungDisk
+            | Fault::HungApplier
+            | Fault::AllDisksSlow
+            | Fault::FollowerDisksHung
+            | Fault::Distant => Vec::new(),
         };
         self.links.cut.extend(links.into_iter().map(|link| (link, (end, name))));
+        // The longest WAL write of a working quorum, if the leader is part of one.
+        let write = match fault {
+            Fault::Distant => Some(self.move_apart(&mut random, end)),
+            Fault::AllDisksSlow => Some(SLOW_WRITE),
+            Fault::FollowerDisksHung => None,
+            Fault::HungDisk
+            | Fault::HungApplier
+            | Fault::NothingArrives
+            | Fault::NothingLeaves
+            | Fault::OneLink => (victim != leader).then_some(0),
+        };
         while self.violation.is_none() && self.now < end {
             self.hang(fault, victim, leader, end);
             self.send_probes();
+            self.use_leases();
             self.run_until(self.now + PROBE_EVERY);
             self.check_probes(fault, name, leader);
-            if fault == Fault::AllDisksSlow {
+            if let Some(write) = write {
+                // The expiry waits for the write in progress, and then for its own.
+                self.check_abandoned_leases(leader, term, 2 * write);
+            }
+            if matches!(fault, Fault::AllDisksSlow | Fault::Distant) {
                 self.check_stability(term);
             }
         }
+        self.links.distance = 0;
         if self.is_felt(fault, victim) {
             self.coverage.note(name);
         }
         self.stop_probes();
         true
+    }
+
+    /// Sets a round trip of up to [`DISTANT`], and in half of the runs slows all disks. Returns the longest WAL write.
+    fn move_apart(&mut self, random: &mut Random, end: Time) -> Time {
+        let round_trip = if random.chance(500) { DISTANT } else { random.within(0, DISTANT) };
+        let write = if random.chance(500) { random.within(0, DISTANT) } else { 0 };
+        self.links.distance = round_trip / 2;
+        self.pods.iter_mut().for_each(|pod| pod.slow_disk = (end, write));
+        write
     }
 
     fn hang(&mut self, fault: Fault, victim: u8, leader: u8, end: Time) {
@@ -111,7 +145,8 @@ impl World {
                 | Fault::HungApplier
                 | Fault::NothingArrives
                 | Fault::NothingLeaves
-                | Fault::OneLink => {}
+                | Fault::OneLink
+                | Fault::Distant => {}
             }
         }
     }
@@ -122,14 +157,17 @@ impl World {
             self.broken("a lease that is renewed does not expire", what);
         }
         let within = match fault {
-            Fault::HungDisk | Fault::HungApplier | Fault::FollowerDisksHung => HAND_OVER_WITHIN,
-            Fault::NothingArrives | Fault::NothingLeaves | Fault::OneLink => ELECTION_WITHIN,
-            Fault::AllDisksSlow => return,
+            Fault::HungDisk | Fault::HungApplier | Fault::FollowerDisksHung | Fault::Distant => {
+                HAND_OVER_WITHIN
+            }
+            Fault::NothingArrives | Fault::NothingLeaves | Fault::OneLink | Fault::AllDisksSlow => {
+                ELECTION_WITHIN
+            }
         };
         let mut late: Vec<(u8, Service)> = self.probes.not_served_since(self.now.saturating_sub(within));
         if fault == Fault::FollowerDisksHung {
-            // A batch of keepalives waits if one of its leases has an uncommitted expiry.
-            late.retain(|late| *late == (leader, Service::Read));
+            // A follower applies only the entries that it has persisted, so its reads wait for its disk.
+            late.retain(|late| *late == (leader, Service::Read) || late.1 == Service::Lease);
         }
         if !late.is_empty() {
             let what = format!("{name}: {late:?} failed for {} s; {}", within / SECOND, self.all_shown());
@@ -152,6 +190,7 @@ impl World {
             Fault::HungDisk => status.stall.wal && status.stall.is_unhealthy,
             Fault::HungApplier => status.stall.applier && status.stall.is_unhealthy,
             Fault::AllDisksSlow | Fault::FollowerDisksHung => status.stall.wal,
+            Fault::Distant => true,
             Fault::NothingArrives | Fault::NothingLeaves | Fault::OneLink => {
                 let others = (0..self.operator.replicas).filter_map(|pod| self.status_of(pod));
                 others.map(|other| other.commit).max() > Some(status.commit)

@@ -8,7 +8,7 @@ use outrigger_core::types::{ClusterId, Revision};
 
 use super::calls::What;
 use super::clients::refused;
-use super::{MS, SECOND, Time, World};
+use super::{MS, SECOND, TICK, Time, World};
 use crate::history::Outcome;
 use crate::observation::{Leased, Observation};
 
@@ -16,14 +16,40 @@ use crate::observation::{Leased, Observation};
 /// second for the entry.
 const END_WITHIN: Time = 15 * SECOND;
 
+/// A pod's current tick.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Clock {
+    /// Its rate. A drift that begins or ends changes only the next tick.
+    per_mille: u64,
+    /// How late it ends.
+    late: Time,
+}
+
 impl World {
+    /// The time until the pod's next tick. Some ticks are late, and the following one is then short, as in the sidecar's driver.
+    pub(super) fn tick_of(&mut self, pod: u8) -> Time {
+        let Some(((until, drift), before)) = self.pod(pod).map(|there| (there.drift, there.clock)) else {
+            return TICK;
+        };
+        let per_mille = if until > self.now { drift.max(1) } else { 1_000 };
+        if until > self.now {
+            self.feel("clock drift", pod);
+        }
+        let late = if per_mille == 1_000 && self.chance.chance(20) { self.chance.within(0, TICK) } else { 0 };
+        if let Some(there) = self.pod_mut(pod) {
+            there.clock = Clock { per_mille, late };
+        }
+        let caught_up = if per_mille == 1_000 { before.late } else { 0 };
+        TICK * 1_000 / per_mille + late - caught_up
+    }
+
     /// Lets time pass until `end`.
     ///
     /// Leases are judged by the fastest of all clocks: a leader whose clock is fast ends them early, and cannot know it.
     pub(super) fn pass(&mut self, end: Time) {
-        let fast = self.pods.iter().filter(|pod| pod.drift.0 > self.now).map(|pod| pod.drift.1);
+        let fast = self.pods.iter().filter(|pod| pod.process.is_some()).map(|pod| pod.clock.per_mille);
         let per_mille = fast.max().unwrap_or(1_000).max(1_000);
-        self.fastest += end.saturating_sub(self.now) * per_mille / 1_000;
+        self.fastest += (end.saturating_sub(self.now) * per_mille).div_ceil(1_000);
         self.now = self.now.max(end);
     }
 
@@ -56,6 +82,7 @@ impl World {
     pub(super) fn see_leases(&mut self, cluster: ClusterId, changes: &[LeaseChange]) {
         let at = self.by_the_fastest_clock();
         for change in changes {
+            self.see_bounded_lease(change);
             let seen = match change {
                 LeaseChange::Granted(lease) => {
                     let ttl = Duration::from_secs(lease.ttl_seconds.unsigned_abs());

@@ -13,8 +13,9 @@ use outrigger_storage::segment::{BLOCK_BYTES, FIRST_FRAME_OFFSET};
 use outrigger_storage::snapshot_store::snapshot_dir;
 
 use super::event::{At, Happening, Input};
+use super::leases::Clock;
 use super::process::{Life, Process};
-use super::{MS, SECOND, TICK, Time, World};
+use super::{MS, SECOND, Time, World};
 use crate::disk::{Counts, SimDisk, VALUE_FILE_PREFIX, lose_power};
 use crate::observation::Observation;
 use crate::random::Random;
@@ -46,6 +47,7 @@ pub(super) struct Pod {
     /// Until when the state counts as having used up its quota, whatever its size.
     pub(super) without_quota_until: Time,
     pub(super) drift: (Time, u64),
+    pub(super) clock: Clock,
 }
 
 /// A volume: a disk, and the mark on its claim.
@@ -163,6 +165,7 @@ impl World {
                 slow_applier: 0,
                 without_quota_until: 0,
                 drift: (0, 1_000),
+                clock: Clock::default(),
             });
         }
         let is_learner = |pod| self.learner_ordinal(pod).is_some();
@@ -247,17 +250,6 @@ impl World {
                     there.unreadable = Some((fresh, Fault { kind, text: error.to_string() }));
                 }
             }
-        }
-    }
-
-    /// The length of a tick by this pod's clock.
-    pub(super) fn tick_of(&mut self, pod: u8) -> Time {
-        match self.pod(pod).map(|there| there.drift) {
-            Some((until, per_mille)) if until > self.now => {
-                self.feel("clock drift", pod);
-                TICK * 1_000 / per_mille.max(1)
-            }
-            Some(_) | None => TICK,
         }
     }
 

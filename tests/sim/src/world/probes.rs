@@ -87,7 +87,7 @@ fn watch() -> Request {
 }
 
 impl World {
-    fn probe(&self, pod: u8, op: KvOp) -> NodeInput {
+    pub(super) fn probe(&self, pod: u8, op: KvOp) -> NodeInput {
         let has_users =
             self.schedule.auth && self.status_of(pod).is_some_and(|status| status.level >= Level::SECOND);
         let command = Command::by(op, has_users.then(Principal::internal));
@@ -143,13 +143,15 @@ impl World {
                 requests.push(Request::HasRoom(STREAM));
             }
             self.send_watch_requests(pod, requests);
-            let caller = (CALLER, self.now);
-
-            let keepalive = NodeInput::Lease { request: LeaseRequest { id: LEASE, renews: true }, caller };
-            self.send_to(pod, [keepalive]);
+            self.send_keepalive(pod, LEASE);
             self.send_read(pod);
             self.send_write(pod);
         }
+    }
+
+    pub(super) fn send_keepalive(&mut self, pod: u8, id: LeaseId) {
+        let request = LeaseRequest { id, renews: true };
+        self.send_to(pod, [NodeInput::Lease { request, caller: (CALLER, self.now) }]);
     }
 
     pub(super) fn send_write(&mut self, pod: u8) {
@@ -166,7 +168,7 @@ impl World {
         }
     }
 
-    fn send_to(&mut self, pod: u8, inputs: impl IntoIterator<Item = NodeInput>) {
+    pub(super) fn send_to(&mut self, pod: u8, inputs: impl IntoIterator<Item = NodeInput>) {
         self.with_process(pod, |world, process| world.node_inputs(process, inputs));
     }
 

@@ -238,7 +238,7 @@ impl World {
             max_forwarded_bytes: MAX_COMMAND_BYTES,
             snapshot_every_bytes,
             understands: own.level,
-            ticks_per_second: 10,
+            tick: std::time::Duration::from_millis(100),
             raise_level_after_ticks: 100,
             trailing_bytes: TRAILING_BYTES,
             buffers: Buffers::FULL,

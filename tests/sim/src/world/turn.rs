@@ -40,7 +40,8 @@ impl World {
                 let tick = self.tick_of(process.at.pod);
                 self.after(tick, Happening::Process(process.at, Input::Tick));
                 // Half of the seeds have one batch of reads in flight, the others several.
-                let round_trip = Duration::from_millis(2 * (self.schedule.seed % 2));
+                let round_trip =
+                    Duration::from_micros(2 * (self.links.distance + self.schedule.seed % 2 * MS));
                 self.node_events(process, vec![Event::Tick, Event::RoundTrip(round_trip)])
             }
             Input::Call(asked) => self.take_call(process, asked),

@@ -229,10 +229,9 @@ impl World {
                     Ok(applied) => events.push(Event::Applied(applied)),
                     Err(ending) => return ending,
                 },
-                ApplyTask::ReadLeases { term, ticks_per_second, extension } => {
+                ApplyTask::ReadLeases { term, tick, extension } => {
                     let index = running.applier.applied();
-                    let countdown =
-                        Countdown::start(running.applier.view().leases(), ticks_per_second, extension);
+                    let countdown = Countdown::start(running.applier.view().leases(), tick, extension);
                     let read = Box::new(Event::LeasesRead { term, index, countdown });
                     let delay = self.chance.within(0, 100 * MS);
                     self.after(delay, Happening::Process(at, Input::LeasesRead(read)));
