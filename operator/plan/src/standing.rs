@@ -82,11 +82,13 @@ impl Standing {
 fn followed(leader: &Report, follower: &Report, stuck_for: Duration) -> Option<Standing> {
     let progress = leader.peers.iter().find(|peer| peer.id == follower.member).and_then(|peer| peer.progress);
     let Some(progress) = progress else { return Some(Standing::Unmatched) };
+    // An operator that has just started has not watched the log yet, but a member whose WAL is full reports that.
+    let is_full = follower.disk_full && !follower.writes_refused.is_empty();
     if !progress.active {
         Some(Standing::Unheard)
     } else if progress.matched.0 == 0 {
         Some(Standing::Unmatched)
-    } else if progress.lag > 0 && stuck_for >= STUCK_AFTER {
+    } else if progress.lag > 0 && (stuck_for >= STUCK_AFTER || is_full) {
         Some(Standing::Stuck)
     } else if progress.lag > CAUGHT_UP_ENTRIES {
         Some(Standing::Behind)
@@ -159,6 +161,22 @@ mod tests {
                 "the leader, with: {what}"
             );
         }
+    }
+
+    #[test]
+    fn a_member_whose_wal_is_full_is_stuck_at_first_sight() {
+        let standing = |lag, disk_full, refused: &str| {
+            let mut facts = healthy(3);
+            seen_by_the_leader(&mut facts, 2, |seen| seen.lag = lag);
+            edit(&mut facts, 2, |report| {
+                (report.disk_full, report.writes_refused) = (disk_full, refused.into())
+            });
+            Standing::of(&facts, Ordinal(2), facts.leader_of(cluster(A)).map(|(_, leader)| leader))
+        };
+        assert_eq!(standing(1, true, "the reserve is full"), Standing::Stuck);
+        assert_eq!(standing(1, true, ""), Standing::InStep, "it still writes to its reserve");
+        assert_eq!(standing(1, false, "the quota is reached"), Standing::InStep);
+        assert_eq!(standing(0, true, "the quota is reached"), Standing::InStep);
     }
 
     #[test]

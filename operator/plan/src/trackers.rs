@@ -61,8 +61,8 @@ impl Stuck {
             .flat_map(|(_, leader)| &leader.peers)
             .filter_map(|peer| Some((peer.id, peer.progress.filter(|progress| progress.lag > 0)?.matched)))
             .collect();
-        // A member that advanced, that lacks no entry or that has no leader starts from zero.
-        self.0.retain(|member, (matched, _)| lagging.get(member) == Some(matched));
+        // A member that advanced or that lacks no entry starts from zero. A missed response from the leader shows neither.
+        self.0.retain(|member, (matched, _)| leader.is_none() || lagging.get(member) == Some(matched));
         for (member, matched) in lagging {
             self.0.entry(member).or_insert_with(|| (matched, now));
         }
@@ -151,5 +151,18 @@ mod tests {
         assert_eq!(seen(8, 3), 1);
         assert_eq!(seen(11, 0), 0, "it has everything");
         assert_eq!(seen(11, 5), 0, "what was before it does not count");
+    }
+
+    #[test]
+    fn a_log_stays_stuck_when_the_leader_misses_a_request() {
+        let mut stuck = Stuck::default();
+        let mut facts = healthy(3);
+        seen_by_the_leader(&mut facts, 2, |seen| seen.lag = 1);
+        stuck.note(&mut facts, Duration::ZERO);
+        let mut without_leader = facts.clone();
+        silence(&mut without_leader, 1);
+        stuck.note(&mut without_leader, Duration::from_secs(5));
+        stuck.note(&mut facts, Duration::from_secs(6));
+        assert_eq!(facts.pods[&Ordinal(2)].stuck_for, Duration::from_secs(6));
     }
 }
