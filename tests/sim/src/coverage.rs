@@ -122,7 +122,7 @@ pub const LEARNERS: [&str; 4] =
     ["learner joined", "learner removed", "all learners lost", "leader left with only learners"];
 
 /// What happens only in runs with a database; every set of runs has to have met each.
-pub const DATABASE: [&str; 8] = [
+pub const DATABASE: [&str; 11] = [
     "database promoted",
     "database restarted",
     "sidecar updated in place",
@@ -131,6 +131,9 @@ pub const DATABASE: [&str; 8] = [
     "database pod removed",
     "database volume deleted",
     "settled during a long outage of the database",
+    "primary demoted beside a running member",
+    "restart judged during a fault",
+    "removal judged during a fault",
 ];
 
 /// The lasting faults of a settled cluster; every set of runs has to have met each.

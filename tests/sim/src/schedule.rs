@@ -8,7 +8,7 @@ mod values;
 
 use serde::{Deserialize, Serialize};
 
-pub use database::{Container, DatabaseFault, Target};
+pub use database::{Container, DatabaseFault, Impairment, Target};
 pub use outrigger_storage::testing::ValueCall;
 pub use validate::{REPLICAS, SECONDS};
 pub use values::ValueFault;

@@ -1,12 +1,16 @@
 //! Makes the schedule of a run with a database: spec edits that overlap each other, and crashes in the middle of them.
 //!
-//! There are no faults of disks or the network. They take a database down by themselves, which would hide a step that does.
+//! Some runs also have disk and network faults around the edits. The others have none, because such a fault can take the database down
+//! by itself, which hides a step that would have done so.
 
 use super::Shape;
 use crate::random::Random;
-use crate::schedule::{Container, DatabaseFault, FIRST_LEARNER, Fault, Kind, Schedule, Target};
+use crate::schedule::{Container, DatabaseFault, FIRST_LEARNER, Fault, Impairment, Kind, Schedule, Target};
 
 const PURPOSE: u64 = 0x5c4e_da7a;
+const OF_IMPAIRMENTS: u64 = 0x5c4e_fa17;
+/// One run with a database in this many has disk and network faults.
+const RUNS_PER_IMPAIRED: u64 = 3;
 
 /// One seed in this many describes a run with a database.
 pub const SEEDS_PER_DATABASE: u64 = 6;
@@ -23,10 +27,15 @@ pub(super) fn schedule(seed: u64, shape: Shape) -> Schedule {
     let learners = if has_learners { random.within(1, 3) as u8 } else { 0 };
     let drawn = if has_learners || random.chance(400) { FIRST_LEARNER } else { 5 };
     let mut faults = Vec::new();
+    let is_impaired = seed / SEEDS_PER_DATABASE % RUNS_PER_IMPAIRED == 1;
+    let mut of_impairments = Random::new(seed, OF_IMPAIRMENTS);
     let mut at_ms = random.within(20_000, 40_000);
     while at_ms < u64::from(shape.seconds) * 1_000 {
-        let kind =
-            if random.chance(700) { edit(has_learners, &mut random) } else { disturbance(&mut random) };
+        let is_edit = random.chance(700);
+        let kind = if is_edit { edit(has_learners, &mut random) } else { disturbance(&mut random) };
+        if is_impaired && is_edit && of_impairments.chance(700) {
+            faults.push(impairment(at_ms, &mut of_impairments));
+        }
         faults.extend(sequels(&Fault { at_ms, kind: kind.clone() }, &mut random));
         faults.push(Fault { at_ms, kind });
         // Most operations take less than the long gap, and more than the short one.
@@ -78,6 +87,36 @@ fn disturbance(random: &mut Random) -> Kind {
 fn crash(target: Target, random: &mut Random) -> Kind {
     let container = if random.chance(700) { Container::Database } else { Container::Sidecar };
     Kind::Database(DatabaseFault::Crash { target, container, ms: random.within(1_000, 100_000) as u32 })
+}
+
+/// A fault that begins shortly before an edit, at its first step, or in the middle of the operation.
+fn impairment(edit_ms: u64, random: &mut Random) -> Fault {
+    let at_ms = match random.below(3) {
+        0 => edit_ms - random.within(0, 15_000),
+        1 => edit_ms + random.within(0, 3_000),
+        _ => edit_ms + random.within(3_000, 60_000),
+    };
+    let target = match random.below(6) {
+        0 | 1 => Target::Primary,
+        2 | 3 => Target::Standby,
+        4 => Target::RaftLeader,
+        _ => Target::Pod(random.below(5) as u8),
+    };
+    let how = match random.below(10) {
+        0 => Impairment::Partition,
+        1 => Impairment::NothingArrives,
+        2 => Impairment::NothingLeaves,
+        3 => Impairment::OneWay { to: random.below(3) as u8 },
+        4 => Impairment::SlowNetwork { extra_ms: random.within(5, 300) as u16 },
+        5 => Impairment::LossyNetwork { drop: random.within(10, 200) as u16 },
+        6 => Impairment::SlowDisk { sync_ms: random.within(10, 800) as u16 },
+        7 => Impairment::HungDisk,
+        8 => Impairment::FullDisk,
+        _ => Impairment::PowerLoss,
+    };
+    // The long ones outlast the leader key, and the operator's wait for a failover.
+    let ms = if random.chance(600) { random.within(1_000, 20_000) } else { random.within(20_000, 100_000) };
+    Fault { at_ms, kind: Kind::Database(DatabaseFault::Impair { target, how, ms: ms as u32 }) }
 }
 
 /// What follows a fault: the revert of a broken template, a disturbance in the middle of an operation, or a second crash.

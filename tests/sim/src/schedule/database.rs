@@ -19,6 +19,35 @@ pub enum DatabaseFault {
     Switchover { to: u8 },
     /// A container is killed, and does not start for a while.
     Crash { target: Target, container: Container, ms: u32 },
+    /// A disk or network fault.
+    Impair { target: Target, how: Impairment, ms: u32 },
+}
+
+/// A disk or network fault of a pod. The disk is that of its member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
+pub enum Impairment {
+    /// It is cut off from the other pods, the clients and the operator.
+    Partition,
+    /// It receives nothing from the other pods.
+    NothingArrives,
+    /// No other pod receives anything from it.
+    NothingLeaves,
+    /// The pod `to` receives nothing from it.
+    OneWay { to: u8 },
+    /// Messages between all members take up to `extra_ms` longer.
+    SlowNetwork { extra_ms: u16 },
+    /// Of 1000 messages between all members, `drop` are lost and as many are late.
+    LossyNetwork { drop: u16 },
+    /// Every sync takes up to `sync_ms` longer.
+    SlowDisk { sync_ms: u16 },
+    /// No WAL write completes.
+    HungDisk,
+    /// The disk has no free space.
+    FullDisk,
+    /// Its node loses power, which ends both containers.
+    PowerLoss,
 }
 
 /// A container of a pod.
@@ -39,13 +68,15 @@ pub enum Target {
     Primary,
     /// The synchronous standby.
     Standby,
+    /// The pod whose member leads.
+    RaftLeader,
     /// A pod by its ordinal.
     Pod(u8),
 }
 
 impl DatabaseFault {
     /// All names, to check that a set of runs has met each.
-    pub const NAMES: [&'static str; 7] = [
+    pub const NAMES: [&'static str; 10] = [
         "new template",
         "broken template",
         "revert",
@@ -53,6 +84,9 @@ impl DatabaseFault {
         "hibernation",
         "switchover",
         "container crash",
+        "network fault beside a database",
+        "disk fault beside a database",
+        "power loss of a database",
     ];
 
     /// Its name, for the coverage.
@@ -66,6 +100,18 @@ impl DatabaseFault {
             Self::Hibernate { .. } => "hibernation",
             Self::Switchover { .. } => "switchover",
             Self::Crash { .. } => "container crash",
+            Self::Impair { how, .. } => match how {
+                Impairment::Partition
+                | Impairment::NothingArrives
+                | Impairment::NothingLeaves
+                | Impairment::OneWay { .. }
+                | Impairment::SlowNetwork { .. }
+                | Impairment::LossyNetwork { .. } => "network fault beside a database",
+                Impairment::SlowDisk { .. } | Impairment::HungDisk | Impairment::FullDisk => {
+                    "disk fault beside a database"
+                }
+                Impairment::PowerLoss => "power loss of a database",
+            },
         }
     }
 }

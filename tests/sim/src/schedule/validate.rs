@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::{DatabaseFault, FIRST_LEARNER, Kind, MOST_LEARNERS, Schedule, Target, ValueFault};
+use super::{DatabaseFault, FIRST_LEARNER, Impairment, Kind, MOST_LEARNERS, Schedule, Target, ValueFault};
 
 /// Sizes of a cluster.
 pub const REPLICAS: [u8; 4] = [1, 3, 5, 7];
@@ -173,11 +173,33 @@ impl DatabaseFault {
         let duration = |ms: u32| check("ms", u64::from(ms), &DURATION_MS);
         match self {
             Self::Switchover { to } => check("to", u64::from(to), &PODS),
-            Self::Crash { target: Target::Pod(pod), ms, .. } => {
-                check("pod", u64::from(pod), &PODS).and(duration(ms))
-            }
-            Self::Crash { ms, .. } | Self::Hibernate { ms } => duration(ms),
+            Self::Crash { target, ms, .. } => target.validate().and(duration(ms)),
+            Self::Impair { target, how, ms } => target.validate().and(how.validate()).and(duration(ms)),
+            Self::Hibernate { ms } => duration(ms),
             Self::Edit { .. } | Self::Revert | Self::StorageClass => Ok(()),
+        }
+    }
+}
+
+impl Target {
+    fn validate(self) -> Result<(), String> {
+        if let Self::Pod(pod) = self { check("pod", pod.into(), &PODS) } else { Ok(()) }
+    }
+}
+
+impl Impairment {
+    fn validate(self) -> Result<(), String> {
+        match self {
+            Self::OneWay { to } => check("to", to.into(), &PODS),
+            Self::LossyNetwork { drop } => check("drop", drop.into(), &PER_MILLE),
+            Self::Partition
+            | Self::NothingArrives
+            | Self::NothingLeaves
+            | Self::SlowNetwork { .. }
+            | Self::SlowDisk { .. }
+            | Self::HungDisk
+            | Self::FullDisk
+            | Self::PowerLoss => Ok(()),
         }
     }
 }

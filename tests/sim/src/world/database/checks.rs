@@ -1,20 +1,24 @@
 //! Judges the operator's steps by the database's true state, which the operator does not see.
 //!
-//! The operator is not blamed for a step just after a crash or a switchover, which it cannot have noticed. Nor is it with fewer than three
+//! The operator is not blamed for a step just after a crash, a switchover or the start of a fault, which it cannot have noticed. Nor is it with fewer than three
 //! voters, where every restart takes the quorum.
 
 use std::collections::BTreeSet;
 
 use outrigger_plan::decide::Decision;
 use outrigger_plan::facts::{Facts, Roster};
+use outrigger_plan::ids::quorum;
 use outrigger_plan::outage::has_lost_leader;
+use outrigger_plan::standing::STUCK_AFTER;
 
 use super::Spec;
 use super::patroni::{PODS, Role};
+use crate::schedule::Target;
 use crate::world::{SECOND, Time, World};
 
 const KEEPS_WRITES: &str = "the database keeps its acknowledged writes";
 const KEEPS_LEADER: &str = "no step leaves the database without a leader";
+const KEEPS_QUORUM: &str = "no step takes the quorum that a fault has left";
 const ONE_FAILOVER: &str = "a rollout causes at most one failover";
 const STOPS_AT_STANDBY: &str = "a broken template stops at a standby";
 const ONE_AT_A_TIME: &str = "a scale-down removes one pod at a time";
@@ -23,6 +27,8 @@ const TRUE_PHASE: &str = "the phase is not Healthy while the database has long b
 
 /// The time in which a change reaches the operator's step: a probe, a reconcile and a request.
 const NOTICED_WITHIN: Time = 2 * SECOND;
+/// The same for a member that runs but acknowledges nothing, which first has to miss entries for [`STUCK_AFTER`].
+const DISABLED_NOTICED_WITHIN: Time = STUCK_AFTER.as_secs() * SECOND + NOTICED_WITHIN + SECOND;
 /// The leader key's TTL and a promotion. No failover is in progress after that.
 const FAILS_OVER_WITHIN: Time = 40 * SECOND;
 /// The phase must tell an outage of this length. The operator may be down for a part of it.
@@ -38,6 +44,10 @@ pub(super) struct History {
     down_at: Time,
     /// The same as `served_at`, but a primary counts only once the operator must have seen it.
     stable_at: Time,
+    /// The last primary that a fault of its member had kept unready for longer than a failover takes, and when.
+    ///
+    /// It still renews the leader key, so only its restart lets a standby take over.
+    stranded: Option<(u8, Time)>,
     /// How often the operator has stopped a primary for the current template, and for the current storage class.
     failovers: [u32; 2],
     /// The numbers of voters and learners, and `spec.hibernated`, as the operator last read them.
@@ -77,6 +87,8 @@ impl World {
     pub(super) fn follow_history(&mut self, has_quorum: bool) {
         let (now, is_stopped) = (self.now, self.database.pods.is_empty());
         let is_served = self.has_ready_primary();
+        let fails_probe = |pod: &u8| self.is_disabled(*pod) && !self.database.requests.is_ready(*pod);
+        let disabled_primary = self.database.patroni.primary().filter(fails_probe);
         let (patroni, history) = (&self.database.patroni, &mut self.database.history);
         if !has_quorum {
             history.disturbed_at = now;
@@ -85,6 +97,9 @@ impl World {
             history.served_at = now;
         } else {
             history.down_at = now;
+        }
+        if let Some(pod) = disabled_primary.filter(|_| history.served_at + FAILS_OVER_WITHIN < now) {
+            history.stranded = Some((pod, now));
         }
         if is_stopped || history.down_at + 10 * SECOND < now {
             history.stable_at = now;
@@ -100,6 +115,9 @@ impl World {
             return;
         }
         let (could_lead, was_primary) = (self.can_lead(), self.database.patroni.primary() == Some(pod));
+        if self.is_accountable() && self.status_of(pod).is_some() && !self.is_disabled(pod) {
+            self.check_quorum(&[pod], &[]);
+        }
         let is_in_place = match why {
             Restart::Template => self.database.update(pod, self.now),
             Restart::StorageClass => {
@@ -111,6 +129,12 @@ impl World {
         if !self.is_accountable() {
             return;
         }
+        if self.is_impaired() {
+            self.coverage.note("restart judged during a fault");
+        }
+        let is_stranded =
+            |(primary, at): (u8, Time)| primary == pod && self.now <= at + DISABLED_NOTICED_WITHIN;
+        let was_primary = was_primary && !self.database.history.stranded.is_some_and(is_stranded);
         if was_primary && self.database.applied.template.is_broken() {
             self.blame(STOPS_AT_STANDBY, format!("the primary, pod {pod}, gets it"));
         }
@@ -143,6 +167,9 @@ impl World {
             .collect();
         let before = std::mem::replace(&mut self.database.history.dropped, dropped.clone());
         let pods: Vec<u8> = dropped.difference(&before).copied().collect();
+        if !pods.is_empty() && self.is_accountable() {
+            self.check_quorum(&[], &Vec::from_iter(dropped));
+        }
         // Dropping members that are down repairs the quorum.
         if pods.iter().all(|pod| self.database.patroni.node(*pod).has_store) {
             self.check_removal(&pods);
@@ -165,8 +192,35 @@ impl World {
         self.check_removal(&pods);
     }
 
+    /// Checks that a quorum is left without the members that a fault has disabled.
+    fn check_quorum(&mut self, restarted: &[u8], removed: &[u8]) {
+        let Some(leader) = self.find_target(Target::RaftLeader).and_then(|pod| self.status_of(pod)) else {
+            return;
+        };
+        let votes =
+            |pod: &u8| leader.members.iter().any(|it| it.voter && it.route.name == self.name_of(*pod));
+        let is_disabled = |pod: &u8| {
+            let since = self.database.faults.disabled.get(pod);
+            self.is_disabled(*pod) && since.is_some_and(|since| since + DISABLED_NOTICED_WITHIN < self.now)
+        };
+        let has_quorum = |restarted: &[u8], removed: &[u8]| {
+            let voters = (0..PODS).filter(votes).filter(|pod| !removed.contains(pod));
+            let working = voters.clone().filter(|pod| !is_disabled(pod) && !restarted.contains(pod));
+            working.count() >= quorum(voters.count())
+        };
+        if has_quorum(&[], &[]) && !has_quorum(restarted, removed) {
+            let disabled: Vec<u8> = (0..PODS).filter(is_disabled).collect();
+            let what =
+                format!("restarted: {restarted:?}, removed: {removed:?}, disabled by a fault: {disabled:?}");
+            self.blame(KEEPS_QUORUM, what);
+        }
+    }
+
     fn check_removal(&mut self, pods: &[u8]) {
         let Some(pod) = pods.first().filter(|_| self.is_accountable()) else { return };
+        if self.is_impaired() {
+            self.coverage.note("removal judged during a fault");
+        }
         if let Some(primary) = self.database.patroni.primary().filter(|primary| pods.contains(primary)) {
             self.blame(KEEPS_LEADER, format!("the primary, pod {primary}, is cut off"));
         }
@@ -229,8 +283,10 @@ impl World {
 
     fn can_lead(&self) -> bool {
         // Patroni retries through an election of raft, and a primary through the restart of its sidecar.
-        let since = self.now.saturating_sub(NOTICED_WITHIN);
-        self.has_ready_primary() || (0..PODS).any(|pod| self.database.patroni.can_lead(pod, since))
+        let recently = self.now.saturating_sub(NOTICED_WITHIN);
+        // The operator may see a member return from a fault before the next write through it completes.
+        let since = |pod| if self.is_impaired() && self.is_connected(pod) { 0 } else { recently };
+        self.has_ready_primary() || (0..PODS).any(|pod| self.database.patroni.can_lead(pod, since(pod)))
     }
 
     fn has_ready_primary(&self) -> bool {

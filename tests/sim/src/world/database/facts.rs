@@ -56,6 +56,8 @@ impl World {
         for pod in self.pods_of(first) {
             let (ordinal, volume) = (Ordinal(pod - first), self.disk_number(pod));
             let is_stopping = self.process(pod).is_some_and(|process| process.is_stopping);
+            let fails_probe = self.is_impaired() && !self.database.requests.is_ready(pod);
+            let shortage = self.is_impaired().then(|| self.status_of(pod)).flatten().map(|it| it.shortage);
             let database = &mut self.database;
             set.rollout
                 .scaled_down_claims
@@ -68,6 +70,13 @@ impl World {
                 continue;
             };
             fact.outdated = there.template != database.applied.template && !is_stopping;
+            fact.serves &= !fails_probe;
+            if let (Answer::Report(report), Some(shortage)) = (&mut fact.answer, shortage) {
+                report.disk_full = shortage.disk;
+                report
+                    .writes_refused
+                    .extend(shortage.log.then_some("the disk and the log's reserve are full"));
+            }
             fact.containers_ready = database.patroni.is_ready(pod, self.now);
             if !there.is_ready || Duration::from_micros(self.now - there.changed_at) < STANDBY_READY_FOR {
                 set.rollout.just_ready.insert(ordinal);

@@ -1,10 +1,13 @@
 //! Runs with a database beside each member: the spec, and what the StatefulSets and the kubelets do with its pods.
 //!
 //! `patroni` is the database, `facts` is what the operator sees of it, and `checks` judges the operator's steps.
+//! `faults` impairs disks and the network, and `requests` finds out what a member still does for its database.
 
 mod checks;
 mod facts;
+mod faults;
 mod patroni;
+mod requests;
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,7 @@ use self::patroni::{PODS, Patroni, Role};
 use super::event::Happening;
 use super::{MS, SECOND, Time, World};
 use crate::random::Random;
-use crate::schedule::{Container, DatabaseFault, Target};
+use crate::schedule::{Container, DatabaseFault};
 
 const PURPOSE: u64 = 0xda7a;
 const TICK: Time = 500 * MS;
@@ -38,6 +41,8 @@ pub(super) struct Database {
     terminating: BTreeMap<u8, Time>,
     status: facts::Status,
     history: checks::History,
+    faults: faults::Faults,
+    requests: requests::Requests,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,6 +99,8 @@ impl Database {
             terminating: BTreeMap::new(),
             status: facts::Status::default(),
             history: checks::History::default(),
+            faults: faults::Faults::default(),
+            requests: requests::Requests::default(),
         }
     }
 
@@ -151,10 +158,18 @@ impl World {
     pub(super) fn database_acts(&mut self) {
         let (now, primary) = (self.now, self.database.patroni.primary());
         for pod in 0..PODS {
+            self.follow_faults(pod);
             self.run_containers(pod);
         }
         let has_quorum = (0..PODS).any(|pod| self.database.patroni.node(pod).has_store);
         self.database.patroni.tick(now, has_quorum);
+        let is_demoted = |pod: &u8| self.database.patroni.node(*pod).role == Role::Standby;
+        if let Some(pod) = primary.filter(is_demoted) {
+            if self.is_impaired() && self.database.requests.is_ready(pod) {
+                self.coverage.note("primary demoted beside a running member");
+            }
+            self.diary.note(|| "-".to_owned(), || format!("database: pod {pod} demotes itself"));
+        }
         self.database.terminating.retain(|_, until| now < *until);
         if let Some(promoted) = self.database.patroni.primary().filter(|pod| Some(*pod) != primary) {
             self.coverage.note("database promoted");
@@ -177,20 +192,22 @@ impl World {
     /// Starts a pod's containers when they are due, and probes them.
     fn run_containers(&mut self, pod: u8) {
         let now = self.now;
-        let process = self.process(pod).filter(|process| !process.is_stopping);
-        let member = process.and_then(|process| process.running()).map(|running| running.node().glance());
-        let serves = member.is_some_and(|member| member.formed);
-        let has_store = serves && member.is_some_and(|member| member.leader.is_some());
-        let has_sidecar = process.is_some();
+        let member = self.probe_member(pod);
+        let has_sidecar = self.process(pod).is_some_and(|process| !process.is_stopping);
+        let is_cut_off = |primary| !self.passes(pod, primary) || !self.passes(primary, pod);
+        let is_cut_off = self.database.patroni.primary().is_some_and(is_cut_off);
         let Database { patroni, pods, .. } = &mut self.database;
-        patroni.change(pod, |node| node.has_store = has_store);
+        patroni.change(pod, |node| {
+            (node.has_store, node.can_write) = (member.renews, member.writes);
+            node.cut_off_at = is_cut_off.then(|| node.cut_off_at.unwrap_or(now));
+        });
         let Some(there) = pods.get_mut(&pod) else { return };
         if patroni.node(pod).role != Role::Stopped {
             there.ran_at = now;
         } else if has_sidecar && there.database_starts_at <= now && !there.template.database.is_broken {
             patroni.start(pod, now);
         }
-        let is_ready = serves && patroni.is_ready(pod, now);
+        let is_ready = member.is_ready && patroni.is_ready(pod, now);
         if std::mem::replace(&mut there.is_ready, is_ready) != is_ready {
             there.changed_at = now;
         }
@@ -236,12 +253,11 @@ impl World {
                 return database.patroni.switch_over(to, now);
             }
             DatabaseFault::Crash { target, container, ms } => {
-                let pod = match target {
-                    Target::Primary => database.patroni.last_promoted(),
-                    Target::Standby => database.patroni.synchronous_standby(),
-                    Target::Pod(pod) => Some(pod),
-                };
+                let pod = self.find_target(target);
                 return pod.is_some_and(|pod| self.crash_container(pod, container, now + u64::from(ms) * MS));
+            }
+            DatabaseFault::Impair { target, how, ms } => {
+                return self.find_target(target).is_some_and(|pod| self.impair(pod, how, ms));
             }
         }
         true

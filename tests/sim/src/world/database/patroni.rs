@@ -2,7 +2,10 @@
 //!
 //! A write is acknowledged once the primary and its synchronous standby have it, and only those two may be promoted. The primary publishes a
 //! new standby some seconds after it has lost one, and until then nobody can take over.
+//!
+//! A primary keeps its role as long as its keepalives succeed. A promotion, a new synchronous standby and the release of the leader key need a write.
 
+use super::TICK;
 use crate::random::Random;
 use crate::world::{SECOND, Time};
 
@@ -14,6 +17,8 @@ const TTL: Time = 30 * SECOND;
 const RETRY_TIMEOUT: Time = 10 * SECOND;
 /// The primary waits this long for PostgreSQL to confirm a new synchronous standby.
 const CONFIRMATION: Time = 2 * SECOND;
+/// PostgreSQL's `wal_sender_timeout` and `wal_receiver_timeout`. Until then a standby that is cut off still counts as streaming.
+const REPLICATION_TIMEOUT: Time = 60 * SECOND;
 
 #[derive(Debug)]
 pub(super) struct Patroni {
@@ -45,9 +50,14 @@ pub(super) struct Node {
     pub(super) role: Role,
     /// How many of the acknowledged writes its volume has; `None` without a data directory.
     pub(super) writes: Option<u64>,
-    /// Whether its sidecar serves it now.
+    /// Whether its sidecar serves its keepalives now.
     pub(super) has_store: bool,
+    /// Whether its sidecar serves its writes now.
+    pub(super) can_write: bool,
+    /// Since when the network separates it from the primary.
+    pub(super) cut_off_at: Option<Time>,
     reached_store_at: Time,
+    could_write_at: Time,
     next_loop: Time,
     /// From when it streams from the primary and has caught up.
     streams_from: Option<Time>,
@@ -102,15 +112,20 @@ impl Patroni {
         self.sync?.1
     }
 
-    /// Whether a pod leads, or would as soon as the leader key is free. It must have reached its sidecar at `since` or later.
+    /// Whether a pod leads, or would as soon as the leader key is free. Its sidecar must have served writes at `since` or later.
     pub(super) fn can_lead(&self, pod: u8, since: Time) -> bool {
         let node = self.node(pod);
         let is_listed = |(leader, standby)| node.writes.is_some() && (leader == pod || standby == Some(pod));
-        node.role != Role::Stopped && node.reached_store_at >= since && self.sync.is_none_or(is_listed)
+        node.role != Role::Stopped && node.could_write_at >= since && self.sync.is_none_or(is_listed)
     }
 
     pub(super) fn is_streaming(&self, pod: u8, now: Time) -> bool {
         self.node(pod).streams_from.is_some_and(|from| from <= now)
+    }
+
+    /// Whether the primary's writes reach it.
+    fn receives(&self, pod: u8, now: Time) -> bool {
+        self.is_streaming(pod, now) && self.node(pod).cut_off_at.is_none()
     }
 
     /// The result of its readiness probe.
@@ -129,9 +144,9 @@ impl Patroni {
         self.change(pod, |node| node.role = Role::Stopped);
     }
 
-    /// Shuts a process down in order. A primary deletes the leader key, if it can reach its sidecar.
+    /// Shuts a process down in order. A primary deletes the leader key, if it can write.
     pub(super) fn stop(&mut self, pod: u8, now: Time) {
-        if self.primary() == Some(pod) && self.node(pod).has_store {
+        if self.primary() == Some(pod) && self.node(pod).can_write {
             self.release(now);
         }
         self.kill(pod);
@@ -140,7 +155,7 @@ impl Patroni {
     /// Makes a streaming standby the synchronous one and the candidate, and demotes the primary. Returns false if that is refused.
     pub(super) fn switch_over(&mut self, to: u8, now: Time) -> bool {
         let is_possible =
-            |from: &u8| self.node(*from).has_store && self.node(to).has_store && self.is_streaming(to, now);
+            |from: &u8| self.node(*from).can_write && self.node(to).can_write && self.receives(to, now);
         let Some(from) = self.primary().filter(is_possible) else { return false };
         let writes = self.node(from).writes;
         self.change(to, |node| node.writes = writes);
@@ -163,7 +178,17 @@ impl Patroni {
             let next_loop = if is_due { now + self.loop_wait } else { node.next_loop };
             let is_connected = node.role != Role::Stopped && node.has_store;
             let reached_store_at = if is_connected { now } else { node.reached_store_at };
-            self.change(pod, |node| (node.next_loop, node.reached_store_at) = (next_loop, reached_store_at));
+            self.change(pod, |node| {
+                (node.next_loop, node.reached_store_at) = (next_loop, reached_store_at);
+                if is_connected && node.can_write {
+                    node.could_write_at = now;
+                }
+                // A stream that has not caught up never does.
+                let is_behind = node.streams_from.is_some_and(|from| now <= from + TICK);
+                if node.cut_off_at.is_some_and(|at| is_behind || at + REPLICATION_TIMEOUT <= now) {
+                    node.streams_from = None;
+                }
+            });
             match node.role {
                 Role::Primary if reached_store_at + RETRY_TIMEOUT <= now => self.demote(pod),
                 Role::Primary if is_connected => self.lead(pod, is_due, now),
@@ -176,11 +201,17 @@ impl Patroni {
 
     fn lead(&mut self, pod: u8, is_due: bool, now: Time) {
         self.lock = Lock::Held { pod, expires_at: now + TTL };
+        if !self.node(pod).can_write {
+            return;
+        }
         let is_candidate =
             |other: &u8| self.is_streaming(*other, now) && self.node(*other).reached_store_at + TTL > now;
         match self.named {
             Some((standby, from)) if is_candidate(&standby) => {
-                self.sync = Some((pod, (from <= now).then_some(standby)));
+                // A standby is published once it has every acknowledged write.
+                if from <= now && self.node(standby).writes >= Some(self.acknowledged) {
+                    self.sync = Some((pod, Some(standby)));
+                }
             }
             Some(_) | None if is_due => {
                 let candidates: Vec<u8> = (0..PODS).filter(is_candidate).collect();
@@ -192,6 +223,7 @@ impl Patroni {
     }
 
     fn follow(&mut self, pod: u8, is_due: bool, now: Time) {
+        let node = self.node(pod);
         let may_take_lock = match self.lock {
             Lock::Free { race_at } => race_at <= now,
             Lock::Held { pod: holder, .. } => holder == pod,
@@ -203,7 +235,11 @@ impl Patroni {
             self.lock = Lock::Held { pod, expires_at: now + TTL };
             self.sync = Some((pod, None));
             self.change(pod, |node| (node.role, node.writes) = (Role::Primary, node.writes.or(Some(0))));
-        } else if is_due && self.primary().is_some() && self.node(pod).streams_from.is_none() {
+        } else if is_due
+            && self.primary().is_some()
+            && node.streams_from.is_none()
+            && node.cut_off_at.is_none()
+        {
             let from = now + self.random.within(SECOND, 4 * SECOND);
             self.change(pod, |node| node.streams_from = Some(from));
         }
@@ -212,13 +248,14 @@ impl Patroni {
     /// A client writes once. The asynchronous standbys lack that write.
     fn write(&mut self, now: Time) {
         let Some(primary) = self.primary() else { return };
-        let synchronous = self.named.map(|(pod, _)| pod).filter(|pod| self.is_streaming(*pod, now));
-        let before = self.acknowledged;
-        self.acknowledged += u64::from(synchronous.is_some());
+        let synchronous = self.named.map(|(pod, _)| pod).filter(|pod| self.receives(*pod, now));
+        // A primary that lacks acknowledged writes passes that loss on to its standbys.
+        let before = self.node(primary).writes.unwrap_or(0);
+        let after = before + u64::from(synchronous.is_some());
+        self.acknowledged += after - before;
         for pod in 0..PODS {
-            if pod == primary || self.is_streaming(pod, now) {
-                let writes =
-                    if pod == primary || Some(pod) == synchronous { self.acknowledged } else { before };
+            if pod == primary || self.receives(pod, now) {
+                let writes = if pod == primary || Some(pod) == synchronous { after } else { before };
                 self.change(pod, |node| (node.writes, node.has_streamed) = (Some(writes), pod != primary));
             }
         }
