@@ -1,5 +1,6 @@
 //! Raft messages to and from peers.
 
+pub(super) mod addressee;
 pub(super) mod announcements;
 pub(super) mod learners;
 mod pairs;

@@ -6,6 +6,7 @@ use outrigger_mutants::mutant;
 use raft::Progress;
 use raft::eraftpb::{Message, MessageType};
 
+use super::addressee::Addressee;
 use super::validate::Receiver;
 use crate::effects::MessageClass;
 use crate::error::Refusal;
@@ -61,7 +62,12 @@ impl Node {
             }
             BootStanding::Unmet => return self.peers.refused_message(),
         }
-        let is_for_this_boot = envelope.to_nonce == self.config.nonce;
+        let addressee = Addressee::of(envelope.to_nonce, self.config.nonce);
+        if !addressee.accepts(&message) {
+            // Every restart can cause this, so it does not count as a refused message.
+            return;
+        }
+        let is_for_this_boot = addressee == Addressee::ThisBoot;
         match message {
             FromPeer::Raft(message) => self.step(from, *message, is_for_this_boot),
             FromPeer::Core(op) => self.core_message(from, *op, is_for_this_boot),
@@ -325,8 +331,8 @@ impl Node {
             let appended = if is_fit { self.append(&forwarded.entries) } else { Err(Refusal::LeaderChanged) };
             if let Err(refusal) = appended {
                 self.refuse_forwarded(&forwarded, &refusal);
-            } else if forwarded.wants_persisted && self.pairs_with(forwarded.from) {
-                self.announcer.awaits(forwarded.from, Index(self.raw.raft.raft_log.last_index()));
+            } else if let Some(leader) = self.leading().filter(|_| forwarded.wants_persisted) {
+                self.announcer.appended(&leader, self.members.conf_state(), forwarded.from);
             }
         }
         let Some(leader) = self.leader() else { return };

@@ -18,7 +18,7 @@ impl Node {
 
     pub(in crate::node) fn pump_reads(&mut self) {
         let Some(leader) = self.leader().filter(|_| self.can_ask_for_reads()) else { return };
-        let floor = if mutant!(LeaderReadBelowFloor) { self.commit() } else { self.floor() };
+        let floor = self.leading().map_or(self.commit(), |leader| self.announcer.read_index(&leader));
         let Some(number) = self.reads.issue(self.elections.now(), floor) else { return };
         let skips_leader =
             mutant!(LearnerReadsAlone) && self.members.is_permanent_learner(self.config.own.id);
@@ -39,10 +39,10 @@ impl Node {
     }
 
     pub(in crate::node) fn forwarded_read(&mut self, from: MemberId, ReadWire { batch, term }: ReadWire) {
-        let outcome = if Term(term) == self.term() && self.pairs_with(from) {
-            // The follower was in this term after its reads arrived, as a heartbeat response would show. That says nothing about other reads.
-            let index = if mutant!(FollowerReadBelowFloor) { self.commit() } else { self.floor() };
-            self.announcer.awaits(from, index);
+        let paired = self.leading().and_then(|leader| {
+            self.announcer.paired_read_index(&leader, self.members.conf_state(), from, Term(term))
+        });
+        let outcome = if let Some(index) = paired {
             if mutant!(RequestConfirmsOthers) {
                 self.reads.confirm(|_| true);
             }

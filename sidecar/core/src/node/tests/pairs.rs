@@ -57,6 +57,12 @@ impl Cluster {
     }
 }
 
+impl Node {
+    fn pairs_with(&self, follower: MemberId) -> bool {
+        self.announcer.pairs_with(&self.leading().unwrap(), self.members.conf_state(), follower)
+    }
+}
+
 fn three() -> Cluster {
     Cluster::formed(&["a", "b", "c"])
 }
@@ -78,6 +84,16 @@ fn requests_take_one_round_trip_with_three_voters_and_two_with_five() {
             assert_eq!((cluster.hops_of_put(at), cluster.hops_of_read(at)), (Some(hops), Some(hops)));
         }
     }
+}
+
+#[test]
+fn the_fast_paths_return_after_a_followers_restart() {
+    let mut cluster = three();
+    let disk = cluster.at(2).disk.clone();
+    cluster.members.insert(MemberId(2), Member::boot(route(2, "b"), disk));
+    cluster.put(2, "after").unwrap();
+    cluster.tick();
+    assert_eq!((cluster.hops_of_put(2), cluster.hops_of_read(2)), (Some(2), Some(2)));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Late messages: of an earlier boot, of an earlier attempt, of an earlier snapshot.
 
+mod next_boot;
+
 use raft::eraftpb::{Message, MessageType};
 
 use super::*;
