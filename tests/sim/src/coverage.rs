@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 57] = [
+pub const STEPS: [&str; 60] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -32,6 +32,9 @@ pub const STEPS: [&str; 57] = [
     "states compared",
     "archived state restored",
     "follower committed before its leader",
+    "message sent on to the next boot",
+    "race burst in a joint configuration",
+    "scaled to four, five and three voters in a race",
     "fail-over without a timeout",
     "watch resumed at another connection",
     "watcher held up by its client",

@@ -2,10 +2,11 @@
 //!
 //! Each member keeps one stream to each peer, for what it sends. The handshake is judged by the code that ships
 //! ([`outrigger_shell::admission`]). Messages may be late, lost, duplicated or out of order when the nemesis says so, which is
-//! more than a TCP connection can do.
+//! more than a TCP connection can do. If its receiver restarts first, a late message follows the sender's next handshake.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use outrigger_core::effects::Outgoing;
 use outrigger_core::event::Event;
 use outrigger_core::types::{Boot, MemberId};
@@ -39,6 +40,16 @@ pub(super) struct Links {
     pub(super) slow: (Time, Time),
     /// The time that every message takes in addition, as between regions.
     pub(super) distance: Time,
+    pub(super) echo: Option<Echo>,
+}
+
+/// The messages that one pod sends to another until some time arrive a second time, all at once.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Echo {
+    pub(super) from: u8,
+    pub(super) to: u8,
+    pub(super) until: Time,
+    pub(super) arrival: Time,
 }
 
 /// How many of 1000 messages are lost, duplicated or late, and until when.
@@ -56,6 +67,16 @@ struct Stream {
     link: PeerLink,
     /// When the next dial is due, if one is.
     dials_at: Option<Time>,
+    /// The late and duplicated messages on their way, with the times of their arrival.
+    late: Vec<(Time, Bytes)>,
+    /// Those whose receiver ended before they arrived.
+    missed: Vec<(Time, Bytes)>,
+}
+
+impl Stream {
+    fn new(peer: MemberId) -> Self {
+        Self { open: None, link: PeerLink::new(peer), dials_at: None, late: Vec::new(), missed: Vec::new() }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -118,8 +139,7 @@ impl World {
         for route in &routes {
             let moved = known.get(&route.id).is_none_or(|known| known.address != route.address);
             if moved {
-                let link = PeerLink::new(route.id);
-                self.links.streams.insert((at, route.id), Stream { open: None, link, dials_at: None });
+                self.links.streams.insert((at, route.id), Stream::new(route.id));
                 self.dial_after(0, at, route.id);
             }
         }
@@ -161,14 +181,22 @@ impl World {
         if let Some(stream) = self.links.streams.get_mut(&key) {
             stream.open = Some(Open { to, last_arrival, silent_since });
         }
-        if twice && !is_lost {
-            let again = arrival + self.network.within(0, 300 * MS);
-            let input = Input::Message { from: own, bytes: message.bytes.clone() };
-            self.at(again, Happening::Process(to, input));
-        }
         self.taken.take(to, own, &message.bytes);
-        if !is_lost {
-            self.at(arrival, Happening::Process(to, Input::Message { from: own, bytes: message.bytes }));
+        if is_lost {
+            return true;
+        }
+        let echo =
+            self.links.echo.filter(|it| (it.from, it.to) == (key.0.pod, to.pod) && it.until > self.now);
+        let again = twice.then(|| arrival + self.network.within(0, 300 * MS));
+        for arrival in [again, echo.map(|echo| echo.arrival), Some(arrival)].into_iter().flatten() {
+            if arrival > self.now + delay
+                && let Some(stream) = self.links.streams.get_mut(&key)
+            {
+                stream.late.retain(|(arrival, _)| *arrival > self.now);
+                stream.late.push((arrival, message.bytes.clone()));
+            }
+            let input = Input::Message { from: own, bytes: message.bytes.clone() };
+            self.at(arrival, Happening::Process(to, input));
         }
         true
     }
@@ -218,8 +246,14 @@ impl World {
                 // No message overtakes the handshake.
                 stream.open = Some(Open { to, last_arrival: self.now + delay, silent_since: None });
                 let leader_gone = stream.link.opened(boot.nonce);
+                let missed = std::mem::take(&mut stream.missed);
                 let greeting = Input::Met { route: Box::new(own.clone()), boot: boot_of(process) };
                 self.after(delay, Happening::Process(to, greeting));
+                for (arrival, bytes) in missed {
+                    self.coverage.note("message sent on to the next boot");
+                    let input = Input::Message { from: own.id, bytes };
+                    self.at(arrival.max(self.now + delay), Happening::Process(to, input));
+                }
                 // The caller is up, so the called process need not wait any longer to dial it.
                 self.poke(to, own.id);
                 let events = [Event::Handshake { route: met, boot }].into_iter().chain(leader_gone).collect();
@@ -292,6 +326,9 @@ impl World {
             .map(|(key, _)| *key)
             .collect();
         for (sender, peer) in broken {
+            if let Some(stream) = self.links.streams.get_mut(&(sender, peer)) {
+                stream.missed.extend(stream.late.drain(..).filter(|(arrival, _)| *arrival > self.now));
+            }
             let delay = if self.passes(gone.pod, sender.pod) { self.latency() } else { KEEPALIVE };
             self.after(delay, Happening::Process(sender, Input::StreamBroke { peer, other: gone }));
         }

@@ -69,6 +69,7 @@ impl Addressee {
             // These are about the sender, or about the member in all its boots.
             PeerOp::Report(_)
             | PeerOp::Announce(_)
+            | PeerOp::QueuedKeepalives(_)
             | PeerOp::StateWanted(_)
             | PeerOp::Removed(_)
             | PeerOp::NewerBoot(_) => true,
