@@ -15,6 +15,7 @@ pub mod error;
 pub mod event;
 pub mod lease;
 pub mod level;
+pub mod lock;
 pub mod log;
 mod log_view;
 pub mod membership;

@@ -1,6 +1,7 @@
 //! `v3electionpb.Election`: who is first of a name leads, and the value of its key is what it proclaims.
 
-use outrigger_core::mvcc::{OpAnswer, Put, TxnOp};
+use outrigger_core::lock::{Queue, proclaim, resign};
+use outrigger_core::mvcc::{KvOp, OpAnswer, Put};
 use outrigger_core::types::Revision;
 use outrigger_proto::v3electionpb::election_server::Election;
 use outrigger_proto::v3electionpb::{
@@ -11,7 +12,6 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::observe::Observer;
-use super::queue::{self, Queue};
 use super::turn::{Candidate, Waiter};
 use super::{Calls, Failure, answer_header};
 use crate::api::etcd::access::{ReadPermit, may_read};
@@ -37,9 +37,10 @@ impl Election for ElectionService {
         // Whose session has ended does not lead, although etcd answers so.
         let told = |failure| if failure == Failure::Expired { Failure::NotLeader } else { failure };
         let turn = self.0.turn(candidate, waiter).await.map_err(told)?;
+        let entry = turn.grant.entry;
         // As in etcd, the header is from before the wait.
-        let header = answer_header(&turn.node, turn.entry.answered().0);
-        let (key, rev, lease) = (turn.entry.key, turn.entry.created.0, turn.lease);
+        let header = answer_header(&turn.node, entry.answered().0);
+        let (key, rev, lease) = (entry.key, entry.created.0, turn.lease);
         Ok(Response::new(CampaignResponse { header, leader: Some(LeaderKey { name, key, rev, lease }) }))
     }
 
@@ -79,10 +80,8 @@ impl ElectionService {
         &self,
         node: &NodeHandle,
         caller: &Caller,
-        leader: &LeaderKey,
-        then: TxnOp,
+        op: KvOp,
     ) -> Result<(bool, Revision), Failure> {
-        let op = queue::if_created(leader.key.clone(), leader.rev, then);
         let answer = self.0.context.propose(node, caller, op).await?;
         let does_lead = matches!(answer.result?, OpAnswer::Txn { succeeded: true, .. });
         Ok((does_lead, Revision(answer.revision)))
@@ -94,8 +93,9 @@ impl ElectionService {
         let leader = leader.ok_or(Failure::NoLeaderKey)?;
         let node = self.0.context.serving()?;
         let lease = self.0.lease(&node, &caller, leader.lease).await?;
-        let put = Put { key: leader.key.clone(), value, lease, ..Put::default() };
-        let (does_lead, revision) = self.as_leader(&node, &caller, &leader, TxnOp::Put(put)).await?;
+        let put = Put { key: leader.key, value, lease, ..Put::default() };
+        let (does_lead, revision) =
+            self.as_leader(&node, &caller, proclaim(put, Revision(leader.rev))).await?;
         if !does_lead {
             return Err(Failure::NotLeader);
         }
@@ -106,7 +106,7 @@ impl ElectionService {
     async fn step_down(&self, caller: &Caller, request: ResignRequest) -> Result<ResignResponse, Failure> {
         let leader = request.leader.ok_or(Failure::NoLeaderKey)?;
         let node = self.0.context.serving()?;
-        let (_, revision) = self.as_leader(&node, caller, &leader, queue::delete(leader.key.clone())).await?;
+        let (_, revision) = self.as_leader(&node, caller, resign(leader.key, Revision(leader.rev))).await?;
         Ok(ResignResponse { header: answer_header(&node, revision.0) })
     }
 

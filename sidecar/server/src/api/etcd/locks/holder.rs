@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use outrigger_core::error::Refusal;
+use outrigger_core::lock::{Queue, point};
 use outrigger_core::mvcc::{Range, View};
 use outrigger_core::types::Revision;
 
-use super::queue::{self, Queue};
 use super::watching::{Watching, writes};
 use crate::handle::inbox::NodeHandle;
 
@@ -17,7 +17,7 @@ pub(in crate::api) struct Holder(Range);
 
 impl Holder {
     pub(in crate::api) fn of_key(key: Bytes) -> Self {
-        Self(Range { range: queue::point(key), ..Range::default() })
+        Self(Range { range: point(key), ..Range::default() })
     }
 
     pub(in crate::api) fn of_election(name: &[u8]) -> Self {

@@ -7,13 +7,13 @@ mod election;
 mod holder;
 mod lock;
 mod observe;
-mod queue;
 mod turn;
 mod watching;
 
 use std::sync::Arc;
 
 use outrigger_core::error::Refusal;
+use outrigger_core::lock::Failure as CallFailure;
 use outrigger_core::mvcc::{self, KeyValue, KvOp, KvRefusal, LeaseGrant, View};
 use outrigger_core::watch::Event;
 use outrigger_proto::etcdserverpb as pb;
@@ -84,6 +84,17 @@ enum Failure {
 impl<E: Into<ClientError>> From<E> for Failure {
     fn from(error: E) -> Self {
         Self::Client(error.into())
+    }
+}
+
+impl From<CallFailure> for Failure {
+    fn from(failure: CallFailure) -> Self {
+        match failure {
+            CallFailure::Expired => Self::Expired,
+            CallFailure::Kv(refusal) => refusal.into(),
+            CallFailure::Refused(refusal) => refusal.into(),
+            CallFailure::Mismatched => ClientError::Mismatched.into(),
+        }
     }
 }
 

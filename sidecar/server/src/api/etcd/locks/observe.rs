@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures::{Stream, stream};
+use outrigger_core::lock::{Queue, point};
 use outrigger_core::mvcc::KeyValue;
 use outrigger_core::types::Revision;
 use outrigger_core::watch::{Event, EventKind};
 use outrigger_proto::v3electionpb::LeaderResponse;
 use tonic::Status;
 
-use super::queue::{self, Queue};
 use super::watching::{Watching, puts, writes};
 use super::{Calls, Failure, answer_header};
 use crate::api::etcd::access::ReadPermit;
@@ -114,7 +114,7 @@ impl Observer {
 
     /// Tells of a leader, and watches its key after the revision.
     async fn lead(&mut self, leader: KeyValue, revision: Revision) -> Result<State, Failure> {
-        let key = writes(queue::point(leader.key.clone()));
+        let key = writes(point(leader.key.clone()));
         self.tell(leader, revision);
         Ok(State::Led(Watching::open(&self.node, revision, [key]).await?))
     }

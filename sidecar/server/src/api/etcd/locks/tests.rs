@@ -3,7 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use outrigger_core::applier::Output;
+use outrigger_core::mvcc::Command;
 use outrigger_core::status::NodeStatus;
 use outrigger_proto::etcdserverpb::kv_client::KvClient;
 use outrigger_proto::etcdserverpb::lease_client::LeaseClient;
@@ -13,6 +16,7 @@ use outrigger_proto::v3electionpb::{
 };
 use outrigger_proto::v3lockpb::lock_client::LockClient;
 use outrigger_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
@@ -21,18 +25,27 @@ use super::*;
 use crate::api::etcd::context::REQUIRE_LEADER;
 use crate::api::etcd::tests::{Port, serve};
 use crate::api::testing::{self, Served};
+use crate::handle::inbox::Input;
+use crate::handle::process_state::ProcessHandle;
+use crate::handle::publication::{Publication, Published};
+use crate::handle::watch::WatchThread;
+use crate::metrics::WatchMetrics;
 
 type Asked<T> = JoinHandle<Result<T, Status>>;
 
 /// A port with the leases 1 to 3.
 async fn port() -> (Port, Served) {
     let (member, served) = testing::watched_and_applying();
+    (port_of(member).await, served)
+}
+
+async fn port_of(member: ProcessHandle) -> Port {
     let port = serve(member, 4096).await;
     for id in 1..=3 {
         let grant = pb::LeaseGrantRequest { id, ttl: 60 };
         LeaseClient::new(port.channel.clone()).lease_grant(grant).await.unwrap();
     }
-    (port, served)
+    port
 }
 
 fn lock(channel: &Channel, lease: i64) -> Asked<LockResponse> {
@@ -234,4 +247,78 @@ async fn nobody_is_told_to_lead_whose_session_has_ended() {
     queued(&port.channel, &["n/1", "n/2"]).await;
     revoke(&port.channel, 2).await;
     assert_eq!(refused(waiting).await, (Code::Unknown, "election: not leader".to_owned()));
+}
+
+/// A member that forwards a proposal, and catches up with its leader, only when the test says so.
+struct Follower {
+    port: Port,
+    leader: Arc<NodeHandle>,
+    inputs: mpsc::Receiver<Input>,
+    published: Arc<Publication>,
+    _watches: WatchThread,
+}
+
+/// A proposal that the leader has applied, and its follower has not.
+struct Forwarded {
+    answer: mvcc::Answer,
+    caller: oneshot::Sender<Result<Output, Refusal>>,
+}
+
+impl Follower {
+    async fn of(leader: &ProcessHandle) -> Self {
+        let (leader, published) = (leader.node().unwrap(), Arc::<Publication>::default());
+        published.publish(Published::clone(&leader.view().await.unwrap()));
+        let (thread, watches) = WatchThread::start(Arc::clone(&published), WatchMetrics::default()).unwrap();
+        let (sender, inputs) = mpsc::channel(16);
+        let status = watch::channel(Arc::new(testing::leader_status())).1;
+        let node = NodeHandle::new(sender, Arc::clone(&published), status).with_watches(watches);
+        let standing = watch::channel(testing::member_standing()).1;
+        let member = ProcessHandle::new(Arc::new(ArcSwapOption::from_pointee(node)), standing);
+        Self { port: serve(member, 4096).await, leader, inputs, published, _watches: thread }
+    }
+
+    async fn forward(&mut self) -> Forwarded {
+        let Some(Input::Propose { command, caller }) = self.inputs.recv().await else {
+            panic!("no proposal")
+        };
+        Forwarded {
+            answer: self.leader.propose(Command::from_bytes(&command).unwrap()).await.unwrap(),
+            caller,
+        }
+    }
+
+    async fn catch_up(&self, forwarded: Forwarded) {
+        self.published.publish(Published::clone(&self.leader.view().await.unwrap()));
+        forwarded.caller.send(Ok(Output::Kv(forwarded.answer))).unwrap();
+    }
+
+    async fn keep_up(&mut self) {
+        loop {
+            let forwarded = self.forward().await;
+            self.catch_up(forwarded).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lock_granted_by_a_lagging_member_outlives_the_cancellation_of_another_call_of_its_session() {
+    let (leader, _served) = testing::watched_and_applying();
+    let port = port_of(leader.clone()).await;
+    let (mut lagging, mut other) = (Follower::of(&leader).await, Follower::of(&leader).await);
+    let owner = lock(&port.channel, 1).await.unwrap().unwrap();
+    let granted = lock(&lagging.port.channel, 2);
+    let late = lagging.forward().await;
+    let canceled = lock(&other.port.channel, 2);
+    let joined = other.forward().await;
+    other.catch_up(joined).await;
+    unlock(&port.channel, owner.key).await;
+    lagging.catch_up(late).await;
+    let granted = tokio::select! {
+        granted = granted => granted.unwrap().unwrap(),
+        () = lagging.keep_up() => unreachable!(),
+    };
+    assert_eq!((granted.key.as_ref(), revision(granted.header)), (&b"n/2"[..], 3));
+    canceled.abort();
+    other.forward().await;
+    assert_ne!(version(&port.channel, "n/2").await, 0, "the holder's key was deleted");
 }

@@ -1,21 +1,20 @@
-//! The way of a call through the queue of a name: it enters, waits until it is first, and makes sure that it still is.
+//! Drives a `Lock` or `Campaign` call: [`Call`] decides each step, and this module carries it out.
 //!
-//! A task of its own does this, so that the key of a caller that goes is deleted, whatever the call was doing then. Each call has
-//! a place until it is answered and, if it fails, until its key is deleted.
+//! Each call runs in its own task, so that a canceled one still cleans up. It counts toward the limits until it has.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use outrigger_core::auth::Principal;
 use outrigger_core::error::Refusal;
-use outrigger_core::mvcc::{Command, OpAnswer};
-use outrigger_core::types::Revision;
+use outrigger_core::lock::{Call, Grant, Input, Queue, Step, point};
+use outrigger_core::mvcc::{Command, View};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
-use super::queue::{self, Entry, Queue, Standing};
 use super::watching::{Watching, deletions};
 use super::{Calls, Failure};
 use crate::api::etcd::access::ReadPermit;
@@ -64,40 +63,24 @@ pub(super) struct Candidate {
 #[derive(Debug)]
 pub(super) struct Turn {
     pub(super) node: Arc<NodeHandle>,
-    pub(super) entry: Entry,
     pub(super) lease: i64,
-    /// The revision in which it was found to be first, if it had to wait.
-    pub(super) waited_until: Option<Revision>,
+    pub(super) grant: Grant,
 }
 
-/// A call, as long as it is under way or its key has to be deleted.
-struct Call {
+/// A call's share of the limits, and what can end the call early.
+struct Admitted {
     place: Stream,
     _name: OwnedSemaphorePermit,
-    /// Cancelled once nobody waits for the answer.
+    /// Canceled once nobody waits for the response.
     has_gone: CancellationToken,
     /// As [`Waiter::check`].
     check: Option<Duration>,
 }
 
-impl Call {
-    /// Resolves when the call has to end before its turn.
-    async fn ended(&mut self, node: &NodeHandle) -> Refusal {
-        tokio::select! {
-            () = self.has_gone.cancelled() => Refusal::Stopped,
-            () = self.place.stopped() => Refusal::Stopped,
-            () = without_leader(node, self.check) => Refusal::NoLeader,
-        }
-    }
-}
-
-/// A session in the queue.
-#[derive(Clone)]
-struct Waiting {
+/// What the steps of a call need.
+struct Driver {
     calls: Calls,
     node: Arc<NodeHandle>,
-    queue: Queue,
-    entry: Entry,
     /// To read the queue.
     permit: ReadPermit,
 }
@@ -115,112 +98,97 @@ impl Calls {
         let place = place.map_err(|refusal| self.context.refused(refusal))?;
         let has_gone = CancellationToken::new();
         let _until_dropped = has_gone.clone().drop_guard();
-        let call = Call { place, _name: self.hold_name(&candidate.name)?, has_gone, check: waiter.check };
-        let task = tokio::spawn(self.clone().carry_out(call, node, candidate, permit));
+        let admitted =
+            Admitted { place, _name: self.hold_name(&candidate.name)?, has_gone, check: waiter.check };
+        let task = tokio::spawn(Driver { calls: self.clone(), node, permit }.run(candidate, admitted));
         task.await.unwrap_or_else(|_| Err(Refusal::Stopped.into()))
-    }
-
-    async fn carry_out(
-        self,
-        mut call: Call,
-        node: Arc<NodeHandle>,
-        candidate: Candidate,
-        permit: ReadPermit,
-    ) -> Result<Turn, Failure> {
-        let lease = self.lease(&node, permit.caller(), candidate.lease).await?;
-        let queue = Queue::of(&candidate.name);
-        let key = queue.key(lease);
-        let answer = self
-            .context
-            .propose(&node, permit.caller(), queue::join(key.clone(), lease, candidate.value))
-            .await?;
-        let waiting = Waiting { calls: self, node, queue, entry: Entry::joined(key, answer)?, permit };
-        let at_once = waiting.standing().await;
-        let has_to_wait = matches!(at_once, Ok(Standing::Behind { .. }));
-        let turn = match at_once {
-            Ok(Standing::First) => Ok(None),
-            Ok(standing) => tokio::select! {
-                turn = waiting.until_first(standing) => turn.map(Some),
-                denied = waiting.permit.revoked() => Err(denied.into()),
-                refusal = call.ended(&waiting.node) => Err(refusal.into()),
-            },
-            Err(failure) => Err(failure),
-        };
-        // Unless it is new, the key of a session that is first may be the one by which an earlier call owns the name.
-        let is_unowned = waiting.entry.is_new() || has_to_wait && turn.is_err();
-        if is_unowned && (turn.is_err() || call.has_gone.is_cancelled()) {
-            tokio::spawn(waiting.clone().leave(call));
-        }
-        let Waiting { node, entry, .. } = waiting;
-        Ok(Turn { node, entry, lease, waited_until: turn? })
     }
 }
 
-impl Waiting {
-    /// Resolves once the entry is first, with the revision in which that was seen.
-    async fn until_first(&self, mut standing: Standing) -> Result<Revision, Failure> {
-        loop {
-            match standing {
-                Standing::Gone => return Err(Failure::Expired),
-                Standing::First => return self.confirmed().await,
-                Standing::Behind { key, seen } => {
-                    let deletions = [key, self.entry.key.clone()].map(|key| deletions(queue::point(key)));
-                    Watching::open(&self.node, seen, deletions).await?.next().await?;
-                }
-            }
-            standing = self.standing().await?;
-        }
-    }
-
-    /// Where the entry stands in the member's own state, which has it already: nobody comes before it any more.
-    async fn standing(&self) -> Result<Standing, Failure> {
-        let view = self.calls.context.view(&self.node, true).await?.kv.clone();
-        let (queue, entry) = (self.queue.clone(), self.entry.clone());
-        let range = self.queue.before(&self.entry);
-        Ok(self.calls.look(view, range, move |view| queue.standing(&entry, view)).await?)
-    }
-
-    /// Makes sure that the entry is still there, and that no other call of the session deletes it; returns the revision of that.
-    ///
-    /// This member may be behind, and the session may have ended meanwhile.
-    async fn confirmed(&self) -> Result<Revision, Failure> {
-        loop {
-            match self.confirm().await {
-                Err(Failure::Client(ClientError::Refused(refusal))) if refusal != Refusal::Stopped => {
-                    tokio::time::sleep(RETRY).await;
-                }
-                confirmed => return confirmed,
+impl Driver {
+    async fn run(self, candidate: Candidate, mut admitted: Admitted) -> Result<Turn, Failure> {
+        let lease = self.calls.lease(&self.node, self.permit.caller(), candidate.lease).await?;
+        let mut call = Call::new(Queue::of(&candidate.name), lease, candidate.value);
+        match self.until_granted(&mut call, &mut admitted).await {
+            Ok(grant) => Ok(Turn { node: self.node, lease, grant }),
+            Err(failure) => {
+                call.abort();
+                tokio::spawn(self.clean_up(call, admitted));
+                Err(failure)
             }
         }
     }
 
-    async fn confirm(&self) -> Result<Revision, Failure> {
-        let view = self.calls.context.view(&self.node, false).await?.kv.clone();
-        self.permit.check()?;
-        let written = self.entry.last_written(&view)?.ok_or(Failure::Expired)?;
-        if written == self.entry.written {
-            return Ok(view.revision());
-        }
-        drop(view);
-        let answer = self.calls.context.propose(&self.node, self.permit.caller(), self.entry.keep()).await?;
-        let revision = Revision(answer.revision);
-        let is_there = matches!(answer.result?, OpAnswer::Txn { succeeded: true, .. });
-        if is_there { Ok(revision) } else { Err(Failure::Expired) }
-    }
-
-    /// Deletes the key of a call that has failed or whose caller has gone.
-    ///
-    /// It is tried until it succeeds. Where the lease has ended meanwhile, there is nothing left to delete. It needs no
-    /// permission, because the caller may have lost its own, and the key would block the queue.
-    async fn leave(self, _call: Call) {
+    async fn until_granted(&self, call: &mut Call, admitted: &mut Admitted) -> Result<Grant, Failure> {
+        let Admitted { place, has_gone, check, .. } = admitted;
+        let mut interrupted = pin!(async {
+            tokio::select! {
+                denied = self.permit.revoked() => denied,
+                () = has_gone.cancelled() => Refusal::Stopped.into(),
+                () = place.stopped() => Refusal::Stopped.into(),
+                () = without_leader(&self.node, *check) => Refusal::NoLeader.into(),
+            }
+        });
         loop {
-            let who = self.node.auth().is_some_and(|auth| auth.is_enabled()).then(Principal::internal);
-            let command = Command::by(self.entry.leave(), who);
-            match self.node.propose(command).await {
-                Ok(answer) if answer.result.is_ok() => return,
-                Err(Refusal::Stopped) => return,
-                Ok(_) | Err(_) => tokio::time::sleep(RETRY).await,
+            if let Step::Respond(grant) = call.step() {
+                return if has_gone.is_cancelled() { Err(Refusal::Stopped.into()) } else { Ok(grant) };
+            }
+            let is_interruptible = call.is_interruptible();
+            tokio::select! {
+                advanced = self.advance(call) => advanced?,
+                error = &mut interrupted, if is_interruptible => return Err(error.into()),
             }
         }
+    }
+
+    async fn clean_up(self, mut call: Call, _admitted: Admitted) {
+        while call.step() != Step::Done && self.advance(&mut call).await.is_ok() {}
+    }
+
+    /// Carries out one step, and passes its result or the node's refusal to the call.
+    async fn advance(&self, call: &mut Call) -> Result<(), Failure> {
+        match self.carry_out(call).await {
+            Ok(handled) => handled,
+            Err(ClientError::Refused(refusal)) => Ok(call.handle(Input::Refused(refusal))?),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The outer error is that of the step, and the inner one is the call's decision.
+    async fn carry_out(&self, call: &mut Call) -> Result<Result<(), Failure>, ClientError> {
+        let Self { calls, node, permit } = self;
+        let handled = match call.step() {
+            Step::Propose(op) => {
+                call.handle(Input::Applied(calls.context.propose(node, permit.caller(), op).await?))
+            }
+            Step::ReadLocal(range) => {
+                let view = calls.context.view(node, true).await?.kv.clone();
+                // A long queue is read on another thread.
+                let mut next = call.clone();
+                let read = move |view: &View| Ok((next.handle(Input::View(view)), next));
+                let (handled, next) = calls.look(view, range, read).await?;
+                *call = next;
+                handled
+            }
+            Step::ReadLinearizable => {
+                let view = calls.context.view(node, false).await?;
+                permit.check()?;
+                call.handle(Input::View(&view.kv))
+            }
+            Step::AwaitDeletion { keys, after } => {
+                Watching::open(node, after, keys.map(|key| deletions(point(key)))).await?.next().await?;
+                call.handle(Input::Woken)
+            }
+            Step::Pause => {
+                tokio::time::sleep(RETRY).await;
+                call.handle(Input::Woken)
+            }
+            Step::Leave(op) => {
+                let who = node.auth().is_some_and(|auth| auth.is_enabled()).then(Principal::internal);
+                call.handle(Input::Applied(node.propose(Command::by(op, who)).await?))
+            }
+            Step::Respond(_) | Step::Done => return Err(ClientError::Mismatched),
+        };
+        Ok(handled.map_err(Failure::from))
     }
 }
