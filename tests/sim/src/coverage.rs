@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 60] = [
+pub const STEPS: [&str; 66] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -47,6 +47,12 @@ pub const STEPS: [&str; 60] = [
     "lease kept alive",
     "lease not there",
     "lease expired",
+    "lock granted at once",
+    "lock granted after a wait",
+    "lock key written again before a grant",
+    "lock key deleted by a canceled call",
+    "lock step repeated",
+    "lock call ended with its process",
     "application began",
     "application began with a state",
     "application saved its state",

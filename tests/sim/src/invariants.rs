@@ -15,6 +15,7 @@ mod incarnations;
 mod leader_completeness;
 mod learners_never_vote;
 mod leases_live;
+mod locks_held;
 mod log_matching;
 mod monotonic;
 mod one_change;
@@ -77,6 +78,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<watched_queues::WatchedQueues>::default(),
         Box::<watched_quiet::WatchedQuiet>::default(),
         Box::<leases_live::LeasesLive>::default(),
+        Box::<locks_held::LocksHeld>::default(),
         Box::<permitted::Permitted>::default(),
     ]
 }

@@ -166,8 +166,36 @@ pub enum Observation {
     Watched(Watched),
     /// Something about leases.
     Leased(Leased),
+    /// Something about locks and elections.
+    Locked(Locked),
     /// Something about permissions.
     Authorized(Authorized),
+}
+
+/// A fact about the key of a session in the queue of a lock. All sessions share one queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Locked {
+    /// The key's create revision, which identifies it.
+    pub created: Revision,
+    /// What happened.
+    pub what: LockFact,
+}
+
+/// What happens to the key of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockFact {
+    /// A committed entry creates it.
+    Created,
+    /// A committed entry writes it again.
+    Rewritten,
+    /// A committed unlock, resignation or end of the lease deletes it.
+    Released,
+    /// Any other committed entry deletes it.
+    Deleted,
+    /// A call is told that it holds the lock or leads.
+    Granted,
+    /// A call that failed or was canceled has finished cleaning up.
+    GivenUp,
 }
 
 /// A fact about permissions.

@@ -24,6 +24,7 @@ mod learners;
 mod lease_bounds;
 mod leases;
 mod liveness;
+mod locks;
 mod losses;
 mod nemesis;
 mod observe;
@@ -126,6 +127,7 @@ pub struct World {
     database: database::Database,
     links: streams::Links,
     clients: clients::Clients,
+    locks: locks::Locks,
     users: users::Users,
     versions: versions::Versions,
     watchers: watchers::Watchers,
@@ -203,6 +205,7 @@ impl World {
             database: database::Database::new(seed),
             links: streams::Links::default(),
             clients: clients::Clients::new(seed, schedule.clients),
+            locks: locks::Locks::new(seed),
             users: users::Users::new(seed),
             versions: versions::Versions::new(seed),
             watchers: watchers::Watchers::new(seed),
@@ -239,6 +242,7 @@ impl World {
         self.start_clients();
         self.start_watchers();
         self.start_apps();
+        self.start_locks();
         self.start_users();
         self.start_database();
     }
@@ -319,6 +323,7 @@ impl World {
             Happening::Watcher(client) => self.watcher_acts(client),
             Happening::Apps => self.apps_act(),
             Happening::Database => self.database_acts(),
+            Happening::Locks(event) => self.lock_event(event),
             Happening::Users => self.users_act(),
             Happening::Operator(operator) => self.operator_acts(operator),
             Happening::Tear(at) => self.tear(at),
@@ -363,6 +368,7 @@ impl World {
             | Observation::Progress { .. }
             | Observation::State { .. }
             | Observation::Watched(_)
+            | Observation::Locked(_)
             | Observation::Authorized(_)
             | Observation::Leased(_) => None,
         };

@@ -115,6 +115,7 @@ impl Invariant for DurableComesBack {
             | Observation::Served { .. }
             | Observation::Watched(_)
             | Observation::Authorized(_)
+            | Observation::Locked(_)
             | Observation::Leased(_) => {}
         }
         Ok(())

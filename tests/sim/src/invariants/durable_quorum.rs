@@ -53,6 +53,7 @@ impl Invariant for DurableQuorum {
             | Observation::Served { .. }
             | Observation::Watched(_)
             | Observation::Authorized(_)
+            | Observation::Locked(_)
             | Observation::Leased(_) => {}
         }
         Ok(())

@@ -52,6 +52,7 @@ impl Invariant for TermAndVote {
             | Observation::Served { .. }
             | Observation::Watched(_)
             | Observation::Authorized(_)
+            | Observation::Locked(_)
             | Observation::Leased(_) => Ok(()),
         }
     }

@@ -56,6 +56,7 @@ impl Invariant for Incarnations {
             | Observation::Served { .. }
             | Observation::Watched(_)
             | Observation::Authorized(_)
+            | Observation::Locked(_)
             | Observation::Leased(_) => {}
         }
         Ok(())

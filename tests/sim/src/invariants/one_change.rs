@@ -52,6 +52,7 @@ impl Invariant for OneChange {
             | Observation::Served { .. }
             | Observation::Watched(_)
             | Observation::Authorized(_)
+            | Observation::Locked(_)
             | Observation::Leased(_) => {}
         }
         Ok(())

@@ -17,7 +17,7 @@ use super::end::Ending;
 use super::event::{Happening, Input};
 use super::process::{Life, NodeInput, Process, Running};
 use super::streams::CLIENTS;
-use super::{MS, SECOND, Time, World, apps, users};
+use super::{MS, SECOND, Time, World, apps, locks, users};
 use crate::history::{Call, KeyId, Operation, Outcome, ValueId};
 use crate::random::Random;
 
@@ -262,6 +262,9 @@ impl World {
         if client == apps::CALLER {
             return self.app_answered(number, outcome);
         }
+        if client == locks::CALLER {
+            return self.lock_proposal_answered(number, outcome);
+        }
         let Some(what) = self.open_call(client, number).map(|open| open.what) else { return };
         let answered = match outcome {
             Ok(Output::Kv(response)) => {
@@ -302,6 +305,9 @@ impl World {
         let view = &running.view;
         if client == apps::CALLER && outcome.is_ok() {
             return self.app_read_indexed(pod, number, view.app_log());
+        }
+        if client == locks::CALLER {
+            return self.lock_read_answered(number, outcome);
         }
         let Some(&Open { key, what, .. }) = self.open_call(client, number) else { return };
         if let Err(refusal) = outcome {

@@ -13,7 +13,7 @@ use outrigger_core::types::{Boot, ClusterId, FetchId, Index, MemberId, Term};
 use super::Time;
 use super::clients::Asked;
 use super::operator::OperatorEvent;
-use super::{repair, watches};
+use super::{locks, repair, watches};
 
 /// A process: its pod, and a number that no other start has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +36,7 @@ pub(super) enum Happening {
     Watcher(usize),
     /// One of the applications works.
     Apps,
+    Locks(locks::Event),
     /// Users write, and their permissions change.
     Users,
     /// The database's processes and their kubelets act.
@@ -165,6 +166,7 @@ impl Happening {
             Self::Apps => of(11, 0),
             Self::Users => of(12, 0),
             Self::Database => of(13, 0),
+            Self::Locks(_) => of(20, 0),
             Self::Scenario(_) => of(14, 0),
             Self::Process(process, input) => of(9, at(process)) ^ input.digest().rotate_left(17),
         }

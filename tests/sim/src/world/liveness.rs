@@ -59,6 +59,7 @@ impl World {
         self.watchers.expect_progress(self.now);
         self.wait_for_answers("a settled cluster answers every call", &self.operator.pods());
         self.clients.stop();
+        self.check_locks();
         self.check_leases();
         self.check_apps();
         self.run_until(self.now + GRACE);

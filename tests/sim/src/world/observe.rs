@@ -57,6 +57,7 @@ impl World {
         if is_news {
             self.see_configuration(place, running);
         }
+        self.wake_lock_calls(place, &running.view);
     }
 
     fn holds(&self, running: &Running) -> Holds {

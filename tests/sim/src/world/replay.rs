@@ -175,6 +175,7 @@ impl World {
         if let (Some(before), Some((_, output))) = (&before, applied.results.first()) {
             self.see_authorized(cluster, item, before, output);
         }
+        self.see_locks(cluster, item, &events);
         self.see_leases(cluster, &applied.leases);
         for events in events.chunk_by(|one, next| one.revision() == next.revision()) {
             let Some(revision) = events.first().map(Event::revision) else { continue };
