@@ -5,6 +5,7 @@
 
 pub mod admission;
 pub mod app;
+pub mod apply_loop;
 pub mod archive;
 pub mod callers;
 pub mod change_queue;
@@ -27,4 +28,5 @@ pub mod scrub;
 pub mod snapshot_pace;
 pub mod snapshots;
 pub mod value_garbage;
+pub mod wal_values;
 pub mod watch_loop;

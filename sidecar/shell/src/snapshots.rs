@@ -11,7 +11,7 @@ use outrigger_core::state_machine::{RestoreError, StateMachine};
 use outrigger_core::types::MemberId;
 use outrigger_core::values::Unreadable;
 use outrigger_storage::snapshot_store::{
-    Outgoing, SnapshotId, SnapshotStore, SnapshotWriter, StoreError, ValueList,
+    Outgoing, SnapshotId, SnapshotReader, SnapshotStore, SnapshotWriter, StoreError, ValueList,
 };
 
 /// The time between two attempts to write a snapshot on a full disk; until one succeeds, the log releases nothing.
@@ -186,24 +186,19 @@ impl Snapshots {
     /// # Errors
     /// When it is not there or damaged.
     pub fn restore<S: StateMachine>(&self, header: &SnapshotHeader) -> Result<Applier<S>, SnapshotError> {
-        self.restore_after(header, || {})
+        self.restore_from(header, &self.store.open(id_of(header))?)
     }
 
-    /// As [`Snapshots::restore`], but calls `make_room` once the file is open. From then on, a purge does not affect it.
-    ///
-    /// # Errors
-    /// As [`Snapshots::restore`].
-    pub fn restore_after<S: StateMachine>(
+    /// As [`Snapshots::restore`], from an open file, which a purge does not affect.
+    pub(crate) fn restore_from<S: StateMachine>(
         &self,
         header: &SnapshotHeader,
-        make_room: impl FnOnce(),
+        file: &SnapshotReader,
     ) -> Result<Applier<S>, SnapshotError> {
-        let file = self.store.open(id_of(header))?;
-        make_room();
         let mut chunks = file
             .chunks()
             .map(|chunk| chunk.map_err(|error| Box::new(error) as Box<dyn std::error::Error + Send + Sync>));
-        let applier = Applier::restore_with(header, &mut chunks, self.store.values_of(&file)?)?;
+        let applier = Applier::restore_with(header, &mut chunks, self.store.values_of(file)?)?;
         // Read to the end, even if the state machine stops earlier: the last item tells whether the whole file
         // validates.
         for rest in chunks {

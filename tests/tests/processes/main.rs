@@ -49,6 +49,7 @@ mod snapshot;
 mod snapshot_auth;
 mod stage;
 mod stalls;
+mod unapplied_values;
 mod value_files;
 mod value_loss;
 mod value_repair;

@@ -11,6 +11,7 @@ mod commands;
 mod digest;
 mod history;
 mod key_space;
+mod logged;
 mod lost;
 mod read;
 mod response;
@@ -30,6 +31,7 @@ pub use commands::loss_command::{DeclareLoss, KeyVersion};
 pub(crate) use commands::span::Span;
 pub use history::summary::MAX_SUMMARY_BYTES;
 pub use key_space::KeySpace;
+pub use logged::LoggedValues;
 pub use read::answer::{Answer, Effort, OpAnswer};
 #[cfg(test)]
 pub(crate) use read::event::events_since;

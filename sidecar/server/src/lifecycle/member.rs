@@ -15,6 +15,7 @@ use outrigger_shell::fault;
 use outrigger_shell::node_loop::NodeLoop;
 use outrigger_shell::recovery::{self, Recovered, RecoveryError};
 use outrigger_shell::scrub::Scrubber;
+use outrigger_shell::wal_values::WalValues;
 use outrigger_storage::identity::Fault;
 use outrigger_storage::snapshot_store::ValueOptions;
 use outrigger_storage::{TornTail, WalOptions};
@@ -245,7 +246,8 @@ impl Lifecycle {
             Transport::new(local.clone(), self.dialer.clone(), SnapshotSender::new(snapshots.clone()));
         let stop = CancellationToken::new();
         let network = PeerNetwork::new(local.clone(), stop.clone());
-        applier.repair_with(unblocker, network.clone());
+        applier.repair_with(unblocker, network.clone(), reader.clone());
+        let wal = Arc::new(WalValues::new(reader.clone()));
         let scrubber = Scrubber::new(reader.clone(), snapshots.clone());
         scrub::start(scrubber, handle.clone(), answers.clone(), Arc::clone(&self.metrics))
             .map_err(LifecycleError::Thread)?;
@@ -266,8 +268,7 @@ impl Lifecycle {
             last_glance: None,
         };
         let handle = Arc::new(handle.with_archive(&archive));
-        self.peers
-            .set(Some(Arc::new(Acceptor { local, snapshots: SnapshotReceiver::new(snapshots.clone()) })));
+        self.peers.set(Some(Arc::new(Acceptor { local, snapshots: SnapshotReceiver::new(snapshots), wal })));
         self.node.store(Some(Arc::clone(&handle)));
         Ok(Running {
             handle,

@@ -3,6 +3,7 @@
 //! A view is published *before* its results are reported, so that a client that hears of a write can also read it.
 
 mod cpu_time;
+mod installer;
 mod snapshot_taker;
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use outrigger_core::applier::{Applied, Applier, ApplyItem, ApplyTask, Backlog, Output};
+use outrigger_core::applier::{Applier, ApplyItem, ApplyTask, Output};
 use outrigger_core::event::Event;
 use outrigger_core::lease::Countdown;
 use outrigger_core::memory_pressure::Pressure;
@@ -22,9 +23,11 @@ use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::{Index, InstallEpoch, Term};
 use outrigger_core::watch::Changes;
+use outrigger_shell::apply_loop::{self, ApplyLoop};
 use outrigger_shell::archive::Position;
 use outrigger_shell::publishing::{self, Audience};
-use outrigger_shell::repair::{self, Next, Unblocker};
+use outrigger_shell::repair::{Next, Unblocker};
+use outrigger_storage::LogReader;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::handle::archive::{StateQueries, StateQuery};
@@ -34,6 +37,7 @@ use crate::runtime::snapshots::Snapshots;
 use crate::runtime::space::Space;
 use crate::runtime::transport::repair::PeerNetwork;
 use cpu_time::CpuTime;
+use installer::Installer;
 use snapshot_taker::SnapshotTaker;
 use value_keeper::ValueKeeper;
 
@@ -72,6 +76,7 @@ impl StateQueries for mpsc::Sender<Request> {
 struct Repairs {
     unblocker: Unblocker,
     network: PeerNetwork,
+    wal: LogReader,
 }
 
 /// The driver's handle to the thread.
@@ -104,9 +109,9 @@ impl ApplyHandle {
         self.snapshots.store().values().are_reads_hung()
     }
 
-    /// Lets the applier ask the peers for what it cannot read.
-    pub fn repair_with(&self, unblocker: Unblocker, network: PeerNetwork) {
-        drop(self.requests.send(Request::RepairWith(Box::new(Repairs { unblocker, network }))));
+    /// Lets the applier ask the peers for what it cannot read, and search the WAL for what a peer's state lacks.
+    pub fn repair_with(&self, unblocker: Unblocker, network: PeerNetwork, wal: LogReader) {
+        drop(self.requests.send(Request::RepairWith(Box::new(Repairs { unblocker, network, wal }))));
     }
 
     /// The queue for requests about the state.
@@ -153,8 +158,8 @@ impl ApplyThread {
             snapshots,
             snapshot_at: None,
             repairs: None,
-            retry_at: None,
-            epoch: InstallEpoch::default(),
+            apply_loop: ApplyLoop::default(),
+            started: Instant::now(),
             newest_install: Arc::clone(&newest_install),
         };
         worker.publish();
@@ -203,10 +208,9 @@ struct Worker<S: StateMachine> {
     /// When a snapshot that could not be taken is tried again.
     snapshot_at: Option<Instant>,
     repairs: Option<Box<Repairs>>,
-    /// When the entries that wait in the applier are tried again.
-    retry_at: Option<Instant>,
-    /// The epoch of those entries.
-    epoch: InstallEpoch,
+    apply_loop: ApplyLoop,
+    /// The start of the loop's clock.
+    started: Instant,
     /// The epoch of the newest install that was announced.
     newest_install: Arc<AtomicU64>,
 }
@@ -221,7 +225,7 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                     Request::Task(ApplyTask::Entries { epoch, items }) => {
                         next = self.entries(epoch, items);
                     }
-                    Request::Task(ApplyTask::Install { epoch, header }) => self.install(epoch, &header),
+                    Request::Task(ApplyTask::Install { epoch, header }) => self.install(epoch, header),
                     Request::Task(ApplyTask::ReadLeases { term, tick, extension }) => {
                         self.read_leases(term, tick, extension);
                     }
@@ -269,14 +273,15 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                 Err(mpsc::TryRecvError::Disconnected) => return None,
                 Err(mpsc::TryRecvError::Empty) => {}
             }
-            if self.retry_at.take_if(|at| *at <= Instant::now()).is_some() {
-                return Some(Request::Task(ApplyTask::Entries { epoch: self.epoch, items: Vec::new() }));
+            if let Some(task) = self.apply_loop.take_retry(|| self.started.elapsed()) {
+                return Some(Request::Task(task));
             }
             if self.applier.tidy() {
                 continue;
             }
             self.publish();
-            let Some(at) = self.snapshot_at.into_iter().chain(self.retry_at).min() else {
+            let retry_at = self.apply_loop.retry_at().map(|at| self.started + at);
+            let Some(at) = self.snapshot_at.into_iter().chain(retry_at).min() else {
                 return self.queue.recv().ok();
             };
             match self.queue.recv_timeout(at.saturating_duration_since(Instant::now())) {
@@ -318,9 +323,8 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
         if self.wiring.snapshots.store().values().is_sync_due() {
             self.values.wake();
         }
-        // Under load the queue is never empty, and large transactions add rows faster than they sweep compacted ones.
         if self.wiring.space.shortage().memory > Pressure::NONE {
-            while self.applier.view().memory_bytes() > memory_before && self.applier.tidy() {}
+            apply_loop::sweep_to(&mut self.applier, memory_before);
         }
         self.unblock();
         next
@@ -328,56 +332,37 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
 
     /// Asks the peers once, if the applier is blocked and has not just asked.
     fn unblock(&mut self) {
-        let is_early =
-            self.applier.blocked().is_some() && self.retry_at.is_some_and(|at| at > Instant::now());
-        let Some(Repairs { unblocker, network }) = self.repairs.as_deref_mut().filter(|_| !is_early) else {
+        let now = || self.started.elapsed();
+        let is_due = self.apply_loop.is_step_due(&self.applier, now);
+        let Some(Repairs { unblocker, network, .. }) = self.repairs.as_deref_mut().filter(|_| is_due) else {
             return;
         };
-        self.retry_at = match unblocker.step(&mut self.applier, network, self.wiring.published.repairs()) {
-            None => None,
-            Some(Next::Apply) => Some(Instant::now()),
-            Some(Next::Wait(wait, decision)) => {
-                network.propose(decision.into_iter().collect());
-                self.answer(Event::ApplierWaits(wait));
-                Some(Instant::now() + repair::RETRY_INTERVAL)
-            }
-        };
+        let next = unblocker.step(&mut self.applier, network, self.wiring.published.repairs());
+        self.apply_loop.stepped(next.as_ref(), now);
+        if let Some(Next::Wait(wait, decision)) = next {
+            network.propose(decision.into_iter().collect());
+            self.answer(Event::ApplierWaits(wait));
+        }
     }
 
     /// Replaces the state by an installed snapshot.
-    ///
-    /// The file is durable and was checked when it arrived. If it cannot be restored now, either a later install has
-    /// purged it, or the disk cannot be trusted and the process ends.
-    fn install(&mut self, epoch: InstallEpoch, header: &SnapshotHeader) {
-        // The value that the state was requested for may have turned up since.
-        if epoch == self.epoch && header.index <= self.applier.applied() {
-            return;
-        }
-        let backlog = self.applier.replace_backlog(Backlog::default());
-        // A snapshot of the old state is obsolete, and holds its memory and its value files.
-        self.snapshots.cancel();
-        let mut has_state = true;
-        let make_room = || {
-            // Without a state, serializable reads wait, so a small one is kept.
-            if self.wiring.space.is_state_large() {
-                has_state = false;
-                self.wiring.published.take_back();
-                self.applier = Applier::empty(header.cluster, S::default());
+    fn install(&mut self, epoch: InstallEpoch, header: SnapshotHeader) {
+        let Self { applier, apply_loop, wiring, snapshots: taker, repairs, newest_install, started, .. } =
+            self;
+        let wal = repairs.as_ref().map(|repairs| &repairs.wal);
+        let mut member = Installer { wiring, taker, wal, newest_install };
+        let installed = apply_loop.begin_install(applier, epoch, header, &mut member).and_then(|install| {
+            let Some(install) = install else { return Ok(None) };
+            apply_loop.finish_install(applier, install, &mut member, || started.elapsed())
+        });
+        match installed {
+            Ok(Some(applied)) => {
+                tracing::info!(index = applied.index.0, "snapshot installed");
+                self.answer(Event::Applied(applied));
             }
-        };
-        match self.wiring.snapshots.restore_after(header, make_room) {
-            Ok(applier) => self.applier = applier,
-            Err(_) if has_state && epoch < self.newest_install() => {
-                return drop(self.applier.replace_backlog(backlog));
-            }
+            Ok(None) => {}
             Err(error) => crate::process::fatal::exit("an installed snapshot cannot be restored", &error),
         }
-        self.applier.replace_backlog(backlog);
-        (self.epoch, self.retry_at) = (epoch, self.repairs.is_some().then(Instant::now));
-        publishing::installed(&mut self.applier, &mut self.wiring);
-        let index = self.applier.applied();
-        tracing::info!(index = index.0, "snapshot installed");
-        self.answer(Event::Applied(Applied { epoch, index, results: Vec::new(), leases: Vec::new() }));
     }
 
     /// Starts the leases' time on a thread of its own: with 100,000 leases this takes some 50 ms, and clients of a new leader wait.

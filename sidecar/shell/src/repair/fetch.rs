@@ -22,14 +22,14 @@ pub struct Response {
     pub copy: Result<Bytes, NoCopy>,
     /// Its applied index.
     pub applied: Index,
-    /// The revision of its keyspace.
+    /// The revision of its keyspace, or that of the value if it cannot tell yet whether its log has it.
     pub revision: i64,
     /// Set if its applier waits for a value.
     pub waiting: Option<Waiting>,
 }
 
 impl Response {
-    /// This member's response, from its published view and its commit index. May block.
+    /// This member's response, from its published view and its commit index. [`crate::wal_values::WalValues`] completes it. May block.
     #[must_use]
     pub fn of(view: &View, applied: Index, commit: Index, board: &Board, id: Option<&ValueId>) -> Self {
         // A member without a state may be waiting for the very snapshot that needs the value.
@@ -74,7 +74,7 @@ pub trait Network: Send + Sync + Debug {
 pub(super) struct Poll(pub(super) BTreeMap<MemberId, Reply>);
 
 impl Poll {
-    /// Asks the members in turn, until one has the value.
+    /// Asks the members in turn, until one has applied the value and supplies it.
     pub(super) fn of(network: &dyn Network, id: Option<&ValueId>) -> Self {
         let mut poll = Self::default();
         for peer in network.peers() {
@@ -84,8 +84,10 @@ impl Poll {
             {
                 reply = Reply::Silent;
             }
+            let is_applied = matches!(&reply, Reply::Responded(Response { copy: Ok(_), revision, .. })
+                if id.is_some_and(|id| id.revision <= *revision));
             poll.0.insert(peer, reply);
-            if poll.value().is_ok() {
+            if is_applied {
                 break;
             }
         }
@@ -110,8 +112,10 @@ impl Poll {
     /// The value. It is [`NoCopy::Lost`] only if every member has said that its copy is damaged.
     pub(super) fn value(&self) -> Result<Bytes, NotFetched> {
         let says = |reason| self.responses().any(|(_, response)| response.copy == Err(reason));
-        if let Some(bytes) = self.responses().find_map(|(_, response)| response.copy.clone().ok()) {
-            Ok(bytes)
+        let copies = self.responses().filter_map(|(_, it)| Some((it.revision, it.copy.as_ref().ok()?)));
+        // A copy from an unapplied entry is the last resort, because its revision is not verified.
+        if let Some((_, bytes)) = copies.max_by_key(|(revision, _)| *revision) {
+            Ok(bytes.clone())
         } else if says(NoCopy::NotNow) || !(self.silent().is_empty() || mutant!(SilentMemberLacksValue)) {
             Err(NotFetched::NoCopy(NoCopy::NotNow))
         } else if says(NoCopy::Compacted) {

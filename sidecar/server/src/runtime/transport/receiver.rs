@@ -14,6 +14,7 @@ use outrigger_proto::v1::{
     FetchValueResponse, Hello, PingRequest, PingResponse, SendSnapshotResponse, SnapshotChunk,
     SnapshotOffsetRequest, SnapshotOffsetResponse, exchange_request, exchange_response,
 };
+use outrigger_shell::wal_values::WalValues;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -33,6 +34,8 @@ pub struct Acceptor {
     pub local: Local,
     /// Where snapshots from a leader go.
     pub snapshots: SnapshotReceiver,
+    /// The values that this member has not applied yet.
+    pub wal: Arc<WalValues>,
 }
 
 /// The service, cheap to clone, which answers `UNAVAILABLE` while no node runs.
@@ -123,7 +126,7 @@ impl Peer for PeerService {
         request: Request<FetchValueRequest>,
     ) -> Result<Response<FetchValueResponse>, Status> {
         let (acceptor, caller) = (self.acceptor()?, Caller::of(&request));
-        repair::respond(&acceptor.local, &caller, request.into_inner()).await.map(Response::new)
+        repair::respond(&acceptor, &caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn ping(&self, _request: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {

@@ -21,6 +21,7 @@ use tonic::{Code, Status};
 
 use super::Local;
 use super::claim::{Claim, verify};
+use super::receiver::Acceptor;
 use crate::net::tls::Caller;
 
 /// A peer that exceeds it is not asked for as long again.
@@ -64,18 +65,20 @@ impl Sources {
 
 /// Responds to another member's request.
 pub(super) async fn respond(
-    local: &Local,
+    Acceptor { local, wal, .. }: &Acceptor,
     caller: &Caller,
     request: FetchValueRequest,
 ) -> Result<FetchValueResponse, Status> {
     verify(local, caller, &Claim::of_fetch(&request))?;
     let FetchValueRequest { key, revision, length: len, crc, .. } = request;
     let id = (!key.is_empty()).then_some(ValueId { key, revision, len, crc });
-    let node = local.node.clone();
+    let (node, wal) = (local.node.clone(), Arc::clone(wal));
     let published =
         node.view().await.ok_or_else(|| Status::unavailable("this member is loading its data"))?;
     let read = move || {
-        Response::of(&published.kv, published.applied, node.status().commit, node.repairs(), id.as_ref())
+        let (status, id) = (node.status(), id.as_ref());
+        let response = Response::of(&published.kv, published.applied, status.commit, node.repairs(), id);
+        wal.complete(response, &published.kv, status.last, id)
     };
     tokio::task::spawn_blocking(read).await.map(encode).map_err(|_| Status::unavailable("this member stops"))
 }
@@ -202,7 +205,7 @@ impl Network for PeerNetwork {
         });
         match outcome {
             Some(Ok(response)) => {
-                if response.copy.is_ok() {
+                if response.copy.is_ok() && response.revision >= revision {
                     sources.all().sort_by_key(|source| source.peer != peer);
                 }
                 Reply::Responded(response)

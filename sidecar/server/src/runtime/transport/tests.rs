@@ -12,8 +12,11 @@ use outrigger_core::types::{Index, Term};
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::peer_server::PeerServer;
 use outrigger_proto::v1::{ExchangeRequest, Frame, SnapshotChunk, SnapshotTarget, exchange_request};
+use outrigger_shell::wal_values::WalValues;
+use outrigger_storage::fs::FileSystem as _;
 use outrigger_storage::snapshot_store::SnapshotStore;
 use outrigger_storage::testing::SimFs;
+use outrigger_storage::{Wal, WalOptions};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::TcpListenerStream;
@@ -35,6 +38,13 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// A snapshot store that these tests never read.
 fn nowhere() -> crate::runtime::snapshots::Snapshots {
     crate::runtime::snapshots::tests::in_dir(std::path::Path::new("/nonexistent"), CLUSTER)
+}
+
+fn empty_wal() -> Arc<WalValues> {
+    let (fs, dir) = (SimFs::default(), std::path::Path::new("/data"));
+    fs.create_dir(dir).unwrap();
+    let options = WalOptions { segment_size_bytes: 64 << 10, ..WalOptions::new(CLUSTER, MemberId(1)) };
+    Arc::new(WalValues::new(Wal::open(fs.shared(), dir, options).unwrap().reader))
 }
 
 /// A member without a node: the test reads its inbox.
@@ -138,7 +148,7 @@ impl Process {
     ) -> Self {
         let service = PeerService::default();
         let snapshots = snapshot::SnapshotReceiver::new(files);
-        service.set(Some(Arc::new(Acceptor { local: member.local.clone(), snapshots })));
+        service.set(Some(Arc::new(Acceptor { local: member.local.clone(), snapshots, wal: empty_wal() })));
         let listener = listener.try_clone().unwrap();
         let stop = CancellationToken::new();
         let stopped = stop.clone();
@@ -446,7 +456,7 @@ async fn a_snapshot_reaches_the_node_if_its_stream_breaks_during_final_verificat
     let mut receiver = Member::new(2, "127.0.0.1:1".parse().unwrap(), 22);
     let service = PeerService::default();
     let snapshots = snapshot::SnapshotReceiver::new(receiving.clone());
-    service.set(Some(Arc::new(Acceptor { local: receiver.local.clone(), snapshots })));
+    service.set(Some(Arc::new(Acceptor { local: receiver.local.clone(), snapshots, wal: empty_wal() })));
     // Without a socket in between, dropping a call cancels its handler at once.
     let mut client = PeerClient::new(PeerServer::new(service));
     disk.with_faults(|faults| faults.hung_syncs = true);

@@ -76,7 +76,9 @@ impl ValueLog {
         self.absent.file.set_damaged(self.has_absent_values());
     }
 
-    pub(super) fn has_absent_values(&self) -> bool {
+    /// Whether any view may have rows without values. Does not access the disk.
+    #[must_use]
+    pub fn has_absent_values(&self) -> bool {
         Arc::strong_count(&self.absent.handle) > 1
     }
 
