@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 66] = [
+pub const STEPS: [&str; 68] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -23,6 +23,8 @@ pub const STEPS: [&str; 66] = [
     "snapshot streamed",
     "snapshot stream broken",
     "snapshot installed",
+    "state dropped before an install",
+    "write refused for lack of memory",
     "old entries fetched",
     "recovered from disk",
     "torn tail",
@@ -98,7 +100,7 @@ pub const BOUNDARIES: [&str; 17] = [
 ];
 
 /// What happens to value files; every set of runs has to have met each.
-pub const VALUES: [&str; 21] = [
+pub const VALUES: [&str; 23] = [
     "value moved",
     "value file deleted",
     "snapshot requested for garbage",
@@ -120,6 +122,8 @@ pub const VALUES: [&str; 21] = [
     "transaction failed by a person",
     "scrub found a damaged file",
     "idle cluster damaged",
+    "value supplied from an unapplied entry",
+    "request for a value timed out",
 ];
 
 /// What happens only while a cluster has two versions; every set of runs has to have met each.

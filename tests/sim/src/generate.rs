@@ -26,6 +26,7 @@ const OF_APPS: u64 = 0x5c4e_a995;
 const OF_AUTH: u64 = 0x5c4e_a071;
 const OF_HUNG_DISKS: u64 = 0x5c4e_d15c;
 const OF_VALUES: u64 = 0x5c4e_7a1e;
+const OF_MEMORY: u64 = 0x5c4e_3e30;
 
 /// The schedule of a seed.
 #[must_use]
@@ -87,18 +88,18 @@ pub(crate) fn without_database(seed: u64, shape: Shape) -> Schedule {
     faults.extend(recurring(HUNG_DISK, end_ms, pods, &mut Random::new(seed, OF_HUNG_DISKS)));
     faults.extend(recurring(VALUE_ROT, end_ms, pods, &mut of_values));
     faults.extend(recurring(FAILED_VALUE_CALL, end_ms, pods, &mut of_values));
+    faults.extend(recurring(LOW_MEMORY, end_ms, pods, &mut Random::new(seed, OF_MEMORY)));
     faults.extend(values::faults(seed, end_ms, pods));
     faults.sort_by_key(|fault| fault.at_ms);
     // Drawn apart, so that the other seeds stay as they were.
     let apps = Random::new(seed, OF_APPS).chance(250);
     let auth = Random::new(seed, OF_AUTH).chance(100);
-    let seconds = shape.seconds;
     let mut schedule = Schedule {
         seed,
         replicas,
         learners: 0,
         clients,
-        seconds,
+        seconds: shape.seconds,
         mutant: None,
         restores,
         apps,
@@ -167,6 +168,7 @@ const HUNG_DISK: usize = 32;
 const SCALE_LEARNERS: usize = 33;
 const VALUE_ROT: usize = 34;
 const FAILED_VALUE_CALL: usize = 35;
+const LOW_MEMORY: usize = 36;
 
 /// Wipes the founder's disk when the cluster has just been formed.
 ///
@@ -259,6 +261,7 @@ fn fault(kind: usize, pods: u8, random: &mut Random) -> Kind {
         29 => Kind::FailedRead { pod },
         30 => Kind::MisplacedWrite { pod },
         31 => Kind::UsedUpQuota { pod, ms },
+        LOW_MEMORY => Kind::LowMemory { pod, ms },
         HUNG_DISK => Kind::HungDisk { pod, ms },
         SCALE_LEARNERS => learners::scale(random),
         VALUE_ROT => Kind::ValueRot { pod },

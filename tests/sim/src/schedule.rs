@@ -139,6 +139,8 @@ pub enum Kind {
     SlowApplier { pod: u8, ms: u32 },
     /// The state counts as having used up its quota.
     UsedUpQuota { pod: u8, ms: u32 },
+    /// The keyspace grows until the member has no memory for more, and shrinks again.
+    LowMemory { pod: u8, ms: u32 },
     /// A few stored values are damaged, and the process keeps running.
     ValueRot { pod: u8 },
     /// The next such call to a value file fails, in this process or a later one; with `power`, a power cut follows.
@@ -206,6 +208,7 @@ impl Kind {
             Self::ForgetRegister => "register forgotten",
             Self::Roll => "roll",
             Self::SlowApplier { .. } => "slow applier",
+            Self::LowMemory { .. } => "low memory",
             Self::UsedUpQuota { .. } => "used-up quota",
             Self::ValueRot { .. } => "bit rot in a value",
             Self::FailedValueCall { .. } => "failed call to a value file",
@@ -233,6 +236,7 @@ impl Kind {
             | Self::Values(ValueFault::HungReads { pod, .. })
             | Self::ClockDrift { pod, .. }
             | Self::SlowApplier { pod, .. }
+            | Self::LowMemory { pod, .. }
             | Self::UsedUpQuota { pod, .. } => Some(*pod),
             Self::Partition { .. }
             | Self::OneWay { .. }
@@ -263,7 +267,7 @@ impl Kind {
     }
 
     /// All names but those of [`ValueFault`] and [`DatabaseFault`], to check that a set of runs has met each.
-    pub const NAMES: [&'static str; 36] = [
+    pub const NAMES: [&'static str; 37] = [
         "kill",
         "power cut",
         "power cut of all",
@@ -300,5 +304,6 @@ impl Kind {
         "scale of learners",
         "bit rot in a value",
         "failed call to a value file",
+        "low memory",
     ];
 }

@@ -19,6 +19,7 @@ mod empty;
 mod end;
 mod event;
 mod forged_messages;
+mod installs;
 mod lasting;
 mod learners;
 mod lease_bounds;
@@ -26,6 +27,7 @@ mod leases;
 mod liveness;
 mod locks;
 mod losses;
+mod memory;
 mod nemesis;
 mod observe;
 mod operator;
@@ -317,6 +319,7 @@ impl World {
             Happening::Scenario(step)
                 if self.nemesis.is_over && !matches!(step, repair::Step::ReplaceFaulted) => {}
             Happening::Scenario(step) => self.scenario_step(step),
+            Happening::Unapplied(step) => self.unapplied_step(step),
             Happening::Client(client) => self.client_acts(client),
             Happening::ClientGivesUp(client, call) => self.call_lost(client, call),
             Happening::ClientCall(client, call) => self.call_arrives(client, call),

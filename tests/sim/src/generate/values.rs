@@ -21,7 +21,8 @@ pub(super) fn faults(seed: u64, end_ms: u64, pods: u8) -> Vec<Fault> {
             2 => ValueFault::LostFile { pod, stopped },
             3 => ValueFault::TruncatedFile { pod, stopped },
             4 => ValueFault::HungReads { pod, ms: random.within(200, 15_000) as u32 },
-            5..=7 => ValueFault::LastCopy,
+            5 | 6 => ValueFault::LastCopy,
+            7 => ValueFault::UnappliedCopy,
             _ => ValueFault::NoCopy,
         };
         faults.push(Fault { at_ms, kind: Kind::Values(fault) });

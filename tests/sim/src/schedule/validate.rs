@@ -110,6 +110,7 @@ impl Kind {
             | Self::HungDisk { pod: at, ms }
             | Self::FullDisk { pod: at, ms }
             | Self::SlowApplier { pod: at, ms }
+            | Self::LowMemory { pod: at, ms }
             | Self::UsedUpQuota { pod: at, ms } => pod(at).and_then(|()| duration(ms)),
             Self::ClockDrift { pod: at, per_mille, ms } => {
                 pod(at)?;
@@ -163,7 +164,7 @@ impl ValueFault {
             Self::HungReads { pod, ms } => {
                 check("pod", pod.into(), &PODS).and(check("ms", ms.into(), &DURATION_MS))
             }
-            Self::Scattered | Self::LastCopy | Self::NoCopy => Ok(()),
+            Self::Scattered | Self::LastCopy | Self::NoCopy | Self::UnappliedCopy => Ok(()),
         }
     }
 }

@@ -19,23 +19,26 @@ pub enum ValueFault {
     LastCopy,
     /// The same, with the value damaged on all members.
     NoCopy,
+    /// The only copy of a value is in an entry that its member has not applied, and that member needs a snapshot.
+    UnappliedCopy,
 }
 
 impl ValueFault {
     /// All names, to check that a set of runs has met each.
-    pub const NAMES: [&'static str; 6] = [
+    pub const NAMES: [&'static str; 7] = [
         "damaged values on all members",
         "lost value file",
         "truncated value file",
         "hung reads",
         "one copy left",
         "no copy left",
+        "only an unapplied copy left",
     ];
 
     /// Its name, for the coverage.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        let [scattered, lost, truncated, hung, last_copy, no_copy] = Self::NAMES;
+        let [scattered, lost, truncated, hung, last_copy, no_copy, unapplied] = Self::NAMES;
         match self {
             Self::Scattered => scattered,
             Self::LostFile { .. } => lost,
@@ -43,6 +46,7 @@ impl ValueFault {
             Self::HungReads { .. } => hung,
             Self::LastCopy => last_copy,
             Self::NoCopy => no_copy,
+            Self::UnappliedCopy => unapplied,
         }
     }
 }

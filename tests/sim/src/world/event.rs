@@ -27,6 +27,7 @@ pub(super) enum Happening {
     Fault(usize),
     FaultEnds(usize),
     Scenario(repair::Step),
+    Unapplied(repair::UnappliedStep),
     Client(usize),
     /// A client has waited long enough for the answer to a call.
     ClientGivesUp(usize, u64),
@@ -168,6 +169,7 @@ impl Happening {
             Self::Database => of(13, 0),
             Self::Locks(_) => of(20, 0),
             Self::Scenario(_) => of(14, 0),
+            Self::Unapplied(_) => of(14, 1),
             Self::Process(process, input) => of(9, at(process)) ^ input.digest().rotate_left(17),
         }
     }

@@ -10,6 +10,7 @@ use outrigger_core::types::{Index, MemberId};
 use outrigger_plan::founding::Founding;
 
 use super::event::{Happening, Input};
+use super::memory::Memory;
 use super::process::AdminCaller;
 use super::streams::{HOSTS, Lossy};
 use super::{MS, SECOND, Time, World, pods};
@@ -26,6 +27,7 @@ pub(super) struct Nemesis {
     /// All faults have ended; later ones in the schedule are ignored.
     pub(super) is_over: bool,
     power: BTreeMap<u8, bool>,
+    pub(super) memory: Memory,
     pub(super) last_loss: Option<Time>,
     /// The newest voters that any member knows, for the coverage.
     pub(super) voters: Vec<MemberId>,
@@ -155,6 +157,7 @@ impl World {
             | Kind::HungDisk { .. }
             | Kind::ClockDrift { .. }
             | Kind::SlowApplier { .. }
+            | Kind::LowMemory { .. }
             | Kind::UsedUpQuota { .. } => self.for_a_while(&kind),
             Kind::Scale { .. }
             | Kind::ScaleLearners { .. }
@@ -292,6 +295,10 @@ impl World {
                 self.change_pod(*pod, |pod| pod.drift = (until(ms), u64::from(*per_mille)))
             }
             Kind::SlowApplier { pod, ms } => self.change_pod(*pod, |pod| pod.slow_applier = until(ms)),
+            Kind::LowMemory { pod, ms } => {
+                self.nemesis.memory.episodes.insert(*pod, now..until(ms));
+                self.process(*pod).is_some()
+            }
             Kind::UsedUpQuota { pod, ms } => self.change_pod(*pod, |pod| pod.without_quota_until = until(ms)),
             _ => false,
         }
@@ -363,6 +370,7 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.tell(None, || "everything is healed".to_owned(), 11);
         self.nemesis.is_over = true;
+        self.nemesis.memory.episodes.clear();
         self.database.heal();
         self.links.cut.clear();
         self.links.lossy = Lossy::default();

@@ -14,6 +14,7 @@ use outrigger_core::roster::Route;
 use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::status::Shortage;
 use outrigger_core::types::{ClusterId, Index, InstallEpoch, MemberId, ProposalId, Term};
+use outrigger_shell::apply_loop::{ApplyLoop, Install};
 use outrigger_shell::callers::{Callers, Deadlines, Waiting};
 use outrigger_shell::fault;
 use outrigger_shell::node_loop::{self, NodeLoop};
@@ -121,6 +122,9 @@ pub(super) struct Running {
     pub(super) log: LogQueue,
     pub(super) apply: VecDeque<ApplyTask>,
     pub(super) is_applying: bool,
+    pub(super) apply_loop: ApplyLoop,
+    /// Set while a snapshot is loaded. The applier may then be empty, and `view` is what readers still hold.
+    pub(super) install: Option<Install>,
     /// Results of the applier that are not yet reported to the node.
     pub(super) applied: Vec<Event>,
     pub(super) newest_install: InstallEpoch,
@@ -322,6 +326,8 @@ impl World {
             log: LogQueue::default(),
             apply: VecDeque::new(),
             is_applying: false,
+            apply_loop: ApplyLoop::default(),
+            install: None,
             applied: Vec::new(),
             newest_install: InstallEpoch::default(),
             snapshot: None,
@@ -347,7 +353,8 @@ impl World {
         running.repairs.network().publish(&running.view, running.view_index);
         if running.applier.blocked().is_some() {
             self.coverage.note("WAL replay blocked");
-            self.retry_apply_after(process.at, &mut running.repairs, 0);
+            running.apply.push_back(ApplyTask::Entries { epoch: InstallEpoch::default(), items: Vec::new() });
+            self.keep_applier_busy(process.at, &mut running, 0);
         }
         self.keep_values_later(process.at, &mut running);
         self.see_recovered_level(&running);

@@ -65,6 +65,11 @@ impl Replays {
         self.0.get(&cluster).map(|replay| &replay.applier)
     }
 
+    /// The revision after a committed entry, once the replay has reached it.
+    pub(super) fn revision_at(&self, cluster: ClusterId, index: Index) -> Option<Revision> {
+        Some(self.0.get(&cluster)?.outcomes.get(&index)?.0)
+    }
+
     pub(super) fn view(&self, cluster: ClusterId) -> View {
         self.0.get(&cluster).map(|replay| replay.applier.view()).unwrap_or_default()
     }

@@ -23,17 +23,13 @@ impl World {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return };
         let to = send.to;
-        let file = running.snapshots.outgoing(id_of(&send.header), to);
-        let file = file.and_then(|mut file| Ok((file.info(), file.read_range(0, file.info().len as usize)?)));
-        let (info, bytes) = match file {
-            Ok(file) => file,
-            Err(_) => {
-                self.after(
-                    MS,
-                    Happening::Process(at, Input::SnapshotSent { to, delivery: Delivery::NoFile }),
-                );
-                return;
-            }
+        let (file, asking) = running.repairs.network().timed(|| {
+            let mut file = running.snapshots.outgoing(id_of(&send.header), to).ok()?;
+            Some((file.info(), file.read_range(0, file.info().len as usize).ok()?))
+        });
+        let Some((info, bytes)) = file else {
+            let failed = Input::SnapshotSent { to, delivery: Delivery::NoFile };
+            return self.after(asking + MS, Happening::Process(at, failed));
         };
         let is_expanded = refers_to_values(&process.disk, info.id);
         self.coverage.add("snapshot expanded for a transfer", is_expanded.into());
@@ -46,7 +42,7 @@ impl World {
         let from = running.own.id;
         let breaks = self.network.chance(150);
         let breaks_at = breaks.then(|| self.network.below(bytes.len()));
-        let delay = self.latency() + self.network.within(0, 100 * MS);
+        let delay = asking + self.latency() + self.network.within(0, 100 * MS);
         match target {
             Some(target) => {
                 let SendSnapshot { header, message, .. } = send;

@@ -11,9 +11,9 @@ use outrigger_shell::callers::Answer;
 use outrigger_shell::node_loop::{self, Work};
 
 use super::end::Ending;
-use super::event::{Happening, Input};
+use super::event::{At, Happening, Input};
 use super::process::{AdminCaller, Life, NodeInput, Process, Running, WorldCallers};
-use super::{MS, SECOND, World};
+use super::{MS, SECOND, Time, World};
 use crate::observation::Observation;
 use crate::schedule::WHOLE;
 
@@ -115,8 +115,12 @@ impl World {
             if let NodeInput::Read { caller } = &input {
                 running.told.reads.entry(*caller).or_insert(self.committed(running.cluster).0);
             }
+            if let NodeInput::Propose { command, caller } = &input {
+                self.see_write(at, running, *caller, command);
+            }
             running.node_loop.on(input);
         }
+        self.measure_memory(at.pod, running);
         let quota = self.pod(at.pod).is_some_and(|pod| pod.without_quota_until > self.now);
         running.node_loop.measured(Shortage { quota, ..running.shortage });
         if std::mem::take(&mut running.is_snapshot_due) {
@@ -160,6 +164,8 @@ impl World {
             }
         }
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
+        let (_, _, _, commit, last) = running.node().indexes();
+        running.repairs.network().set_log(commit, last);
         self.look(at, running);
         if running.node().glance().routes != running.routes_version {
             self.set_routes(process);
@@ -212,14 +218,19 @@ impl World {
         self.see_handed(running, &task);
         running.apply.push_back(task);
         if !running.is_applying {
-            running.is_applying = true;
             let slow = self.pod(at.pod).map_or(0, |pod| pod.slow_applier).saturating_sub(self.now);
             if slow > 0 {
                 self.feel("slow applier", at.pod);
             }
             let delay = slow + self.chance.within(20, 2 * MS);
-            self.after(delay, Happening::Process(at, Input::ApplyDone));
+            self.keep_applier_busy(at, running, delay);
         }
+    }
+
+    /// The applier's thread takes no task for this long.
+    pub(super) fn keep_applier_busy(&mut self, at: At, running: &mut Running, time: Time) {
+        running.is_applying = true;
+        self.after(time, Happening::Process(at, Input::ApplyDone));
     }
 
     fn answer_caller(&mut self, process: &mut Process, answer: Answer<WorldCallers>) {
@@ -238,6 +249,7 @@ impl World {
         let Some(answer) = self.database.take_own(process.at.pod, answer, self.now) else { return };
         match answer {
             Answer::Proposal(call, outcome) => {
+                self.see_write_answered(process.at, call, outcome.as_ref().err());
                 if outcome.is_ok() {
                     self.see_restored(running);
                     self.observe(running.cluster, &served(running));

@@ -6,17 +6,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use outrigger_core::applier::{Applied, ApplyTask, Backlog};
+use outrigger_core::applier::ApplyTask;
 use outrigger_core::event::Event;
 use outrigger_core::lease::Countdown;
 use outrigger_core::log::Batch;
-use outrigger_core::mvcc::KeySpace;
-use outrigger_core::snapshot::SnapshotHeader;
+use outrigger_core::memory_pressure::Pressure;
 use outrigger_core::status::Shortage;
-use outrigger_core::types::{FetchId, Index, InstallEpoch};
-use outrigger_core::values::NO_FILE;
+use outrigger_core::types::{FetchId, Index};
 use outrigger_shell::snapshots::SnapshotError;
-use outrigger_shell::{publishing, snapshots};
+use outrigger_shell::{apply_loop, publishing, snapshots};
 use outrigger_storage::snapshot_store::StoreError;
 use outrigger_storage::{Preparation, ReadError, WriteError};
 
@@ -192,7 +190,7 @@ impl World {
                 self.at(wakes_at.as_micros() as u64, Happening::Process(at, Input::AskDisk));
             }
         }
-        running.shortage = Shortage { disk: found.is_full, log: found.is_log_full, ..Shortage::default() };
+        running.shortage = Shortage { disk: found.is_full, log: found.is_log_full, ..running.shortage };
         running.is_snapshot_due |= found.is_snapshot_due;
         Ok(())
     }
@@ -205,8 +203,17 @@ impl World {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
         running.is_applying = false;
-        let (mut events, mut decisions) = (Vec::new(), Vec::new());
-        while let Some(task) = running.apply.pop_front() {
+        let mut events = Vec::new();
+        if let Some(install) = running.install.take() {
+            match self.finish_install(at, running, install) {
+                Ok(applied) => events.extend(applied),
+                Err(ending) => return ending,
+            }
+        }
+        let decision = self.continue_poll(at, running, &mut events);
+        while !running.is_applying
+            && let Some(task) = running.apply.pop_front()
+        {
             if task.is_superseded(running.newest_install) {
                 continue;
             }
@@ -214,21 +221,23 @@ impl World {
                 ApplyTask::Entries { epoch, items } => {
                     for items in self.batches(items) {
                         // Published before it is reported: a caller that is answered finds its write in the view.
-                        let Running { applier, view, view_index, watching, .. } = &mut **running;
+                        let Running { applier, view, view_index, watching, shortage, .. } = &mut **running;
+                        let bytes_before = view.memory_bytes();
                         let mut readers = Readers { view, view_index, watching };
                         let applied = publishing::apply(applier, (epoch, items), &mut readers);
+                        if shortage.memory > Pressure::NONE {
+                            apply_loop::sweep_to(applier, bytes_before);
+                        }
                         events.push(Event::Applied(applied));
                         self.see_applied(running);
                     }
-                    decisions.extend(self.unblock(at, running, &mut events));
+                    self.unblock(at, running);
                 }
-                // The value that the state was requested for has turned up since.
-                ApplyTask::Install { epoch, header }
-                    if epoch == running.repairs.epoch && header.index <= running.applier.applied() => {}
-                ApplyTask::Install { epoch, header } => match self.install(at, running, epoch, &header) {
-                    Ok(applied) => events.push(Event::Applied(applied)),
-                    Err(ending) => return ending,
-                },
+                ApplyTask::Install { epoch, header } => {
+                    if let Err(ending) = self.begin_install(at, running, epoch, header) {
+                        return ending;
+                    }
+                }
                 ApplyTask::ReadLeases { term, tick, extension } => {
                     let index = running.applier.applied();
                     let countdown = Countdown::start(running.applier.view().leases(), tick, extension);
@@ -242,10 +251,13 @@ impl World {
                 }
             }
         }
-        while running.applier.tidy() {}
-        // The published view would keep the files of swept rows.
-        running.view = running.applier.view();
-        running.repairs.network().publish(&running.view, running.view_index);
+        // An install may have dropped the state.
+        if running.view_index == running.applier.applied() {
+            while running.applier.tidy() {}
+            // The published view would keep the files of swept rows.
+            running.view = running.applier.view();
+            running.repairs.network().publish(&running.view, running.view_index);
+        }
         if running.applied.is_empty() && !events.is_empty() {
             let longest = if self.chance.chance(50) { APPLIED_LATE_AFTER } else { APPLIED_AFTER };
             let delay = self.chance.within(0, longest);
@@ -253,41 +265,7 @@ impl World {
         }
         running.applied.extend(events);
         self.wake_watches(process);
-        self.node_inputs(process, decisions.into_iter().map(proposal))
-    }
-
-    fn install(
-        &mut self,
-        at: At,
-        running: &mut Running,
-        epoch: InstallEpoch,
-        header: &SnapshotHeader,
-    ) -> Result<Applied, Ending> {
-        running.snapshot = None;
-        let backlog = running.applier.replace_backlog(Backlog::default());
-        running.applier = running.snapshots.restore::<KeySpace>(header).map_err(|error| {
-            if is_of_the_disk(&error) {
-                return Ending::Crash(boundary::INSTALL);
-            }
-            let text = outrigger_text::error_chain(&error);
-            self.broken("a received snapshot can be restored", format!("orders-{}: {text}", at.pod));
-            Ending::Stopped
-        })?;
-        let Running { applier, view, view_index, watching, repairs, .. } = running;
-        applier.replace_backlog(backlog);
-        let what = if epoch == repairs.epoch { "state replaced" } else { "snapshot installed" };
-        self.coverage.note(what);
-        repairs.epoch = epoch;
-        self.retry_apply_after(at, repairs, 0);
-        let mut readers = Readers { view, view_index, watching };
-        readers.install();
-        publishing::installed(applier, &mut readers);
-        let (index, absent) =
-            (*view_index, view.stored_values().filter(|value| value.file == NO_FILE).count());
-        self.coverage.add("snapshot installed without some values", (absent > 0).into());
-        self.tell(Some(at), || format!("{what} at {index}, without {absent} values"), index.0);
-        self.see_state(running);
-        Ok(Applied { epoch, index, results: Vec::new(), leases: Vec::new() })
+        self.node_inputs(process, decision.map(proposal))
     }
 
     /// Reports applied entries to the node, which may have given the applier more in the meantime.
@@ -301,7 +279,9 @@ impl World {
     pub(super) fn take_snapshot(&mut self, process: &mut Process) -> Ending {
         let at = process.at;
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
-        if running.snapshot.is_none() {
+        if running.install.is_some() {
+            running.apply.push_back(ApplyTask::TakeSnapshot);
+        } else if running.snapshot.is_none() {
             running.snapshots.store().values().seal();
             running.snapshot = Some((running.applier.header(), running.applier.view()));
             let delay = self.sync_time(at.pod) * 3 + self.chance.within(0, 50 * MS);
@@ -374,16 +354,4 @@ impl World {
             }
         }
     }
-}
-
-/// Whether a call to the disk failed, which says nothing about the data on it.
-fn is_of_the_disk(error: &dyn std::error::Error) -> bool {
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        if error.is::<std::io::Error>() {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
 }

@@ -66,6 +66,7 @@ impl World {
                 self.after(u64::from(ms) * MS, Happening::FaultEnds(number));
                 true
             }
+            ValueFault::UnappliedCopy => self.start_unapplied_scenario(),
             ValueFault::LastCopy | ValueFault::NoCopy => self.start_scenario(fault == ValueFault::NoCopy),
         }
     }
@@ -139,12 +140,26 @@ impl World {
         (value.extent.crc % u32::from(self.damage.guardians.max(1))) as u8
     }
 
-    /// The revision of each guardian's snapshot. A later value is no safe copy: after a restart, an install may discard its entry unapplied.
+    /// The revision up to which each guardian has the values, in its snapshot or in its WAL. It need not have applied them.
     fn guarded_revisions(&self) -> Vec<i64> {
         let revision = |it: &Running| {
-            it.values.disk.undisturbed(|disk| marked_view(it, disk)).map_or(0, |view| view.revision().0)
+            it.values.disk.undisturbed(|disk| {
+                let marked = marked_view(it, disk).map_or(0, |view| view.revision().0);
+                marked.max(self.logged_revision(it).unwrap_or(0))
+            })
         };
         (0..self.damage.guardians).map(|pod| self.member_at(pod).map_or(0, revision)).collect()
+    }
+
+    /// The revision after the last committed entry in the member's WAL. The member may not know that it is committed.
+    fn logged_revision(&self, running: &Running) -> Option<i64> {
+        let truth = self.replays.applier(running.cluster)?;
+        let index = running.reader.last_index().min(truth.applied());
+        let term = running.reader.read(index..index.next(), 0).ok()?.pop()?.term;
+        let (_, _, _, commit, _) = running.node().indexes();
+        let is_committed =
+            term == truth.applied_term() || (index <= commit && running.node().log_term(index) == Some(term));
+        Some(self.replays.revision_at(running.cluster, index).filter(|_| is_committed)?.0)
     }
 
     fn is_guarded_elsewhere(&self, pod: u8, value: StoredValue<'_>, revisions: &[i64]) -> bool {

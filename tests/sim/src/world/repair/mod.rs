@@ -3,16 +3,16 @@
 mod checks;
 mod damage;
 mod network;
+mod poll;
 mod scenario;
+mod unapplied;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use outrigger_core::applier::ApplyTask;
 use outrigger_core::event::Event;
 use outrigger_core::mvcc::{Command, DeclareLoss};
-use outrigger_core::types::InstallEpoch;
-use outrigger_shell::repair::{Fetcher, Healer, Next, RETRY_INTERVAL, Unblocker};
+use outrigger_shell::repair::{Fetcher, Healer, Network as _, Next, Unblocker};
 use outrigger_shell::scrub::{Load, Scrubber};
 use outrigger_shell::snapshots::Snapshots;
 use outrigger_storage::LogReader;
@@ -25,7 +25,9 @@ use super::{Time, World, apps};
 use crate::random::Random;
 pub(super) use damage::ValueDamage;
 use network::Endpoint;
+use poll::Poll;
 pub(super) use scenario::{LOST_KEY, Step, needs_lost_key};
+pub(super) use unapplied::UnappliedStep;
 
 const PURPOSE: u64 = 0x4e9a;
 /// The client number of proposals whose results nobody reads.
@@ -45,10 +47,10 @@ pub(super) struct Repairs {
     pub(super) scrubber: Scrubber,
     scrub_speed: u64,
     started: Time,
-    /// When the entries that wait in the applier are tried again.
-    retry_at: Option<Time>,
-    /// The epoch of those entries.
-    pub(super) epoch: InstallEpoch,
+    /// The healer's thread waits for its requests until then.
+    heals_at: Time,
+    /// The requests that the applier's thread waits for.
+    poll: Option<Poll>,
 }
 
 impl Repairs {
@@ -61,7 +63,7 @@ impl Repairs {
     ) -> Self {
         let mut random = Random::new(world.schedule.seed, PURPOSE ^ u64::from(at.incarnation) << 16);
         let scrub_speed = random.pick(&SCRUB_SPEEDS).copied().unwrap_or(1);
-        let fetcher = Arc::new(Fetcher(Endpoint::new(random)));
+        let fetcher = Arc::new(Fetcher(Endpoint::new(wal.clone(), random)));
         snapshots.store().repair_values_from(Arc::<Fetcher<_>>::downgrade(&fetcher));
         Self {
             fetcher,
@@ -70,8 +72,8 @@ impl Repairs {
             scrubber: Scrubber::new(wal.clone(), snapshots.clone()),
             scrub_speed,
             started: world.now,
-            retry_at: None,
-            epoch: InstallEpoch::default(),
+            heals_at: 0,
+            poll: None,
         }
     }
 
@@ -86,12 +88,12 @@ impl World {
         let Life::Member(running) = &mut process.life else { return Ending::GoesOn };
         self.may_confirm(running);
         let Running { repairs, view, view_index, snapshots, is_snapshot_due, .. } = &mut **running;
-        let Repairs { scrubber, healer, fetcher, .. } = repairs;
+        let Repairs { scrubber, healer, fetcher, heals_at, .. } = repairs;
         let uptime = Duration::from_micros((self.now - repairs.started) * repairs.scrub_speed);
         let mut events = scrubber.poll(uptime, *view_index);
         for now in (0..SCRUB_STEPS).map(|step| uptime + step * SCRUB_STEP) {
             if scrubber.due_at() <= now {
-                scrubber.step(now, || Some(view.clone()));
+                scrubber.step(now, || fetcher.0.view());
                 scrubber.pause(now, Load::Idle);
                 events.extend(scrubber.poll(now, *view_index));
             }
@@ -105,9 +107,15 @@ impl World {
         }
         let mut inputs: Vec<_> = events.into_iter().map(NodeInput::Event).collect();
         let (values, network) = (snapshots.store().values(), &fetcher.0);
-        if healer.is_due(Duration::from_micros(self.now), values, view.lost_count(), &network.board) {
+        self.coverage.merge(&network.take_coverage());
+        if *heals_at <= self.now
+            && healer.is_due(Duration::from_micros(self.now), values, view.lost_count(), &network.board)
+            && let Some(view) = network.view()
+        {
             let before = values.stats().repairs;
-            let healed = Healer::pass(view, values, network, &network.board, || true);
+            let (healed, time) =
+                network.timed(|| Healer::pass(&view, values, network, &network.board, || true));
+            *heals_at = self.now + time;
             self.coverage.add("value repaired in the background", values.stats().repairs - before);
             self.tell(Some(process.at), || format!("{healed:?}, {:?}", values.stats()), 14);
             *is_snapshot_due |= healed.is_snapshot_due;
@@ -116,45 +124,62 @@ impl World {
         self.node_inputs(process, inputs)
     }
 
-    /// Asks the peers once, if the applier is blocked and has not just asked. Returns the decision to propose.
-    pub(super) fn unblock(
+    /// Follows each batch. A blocked applier starts to ask its peers, unless it has just asked.
+    pub(super) fn unblock(&mut self, at: At, running: &mut Running) {
+        let Running { repairs, applier, apply_loop, .. } = running;
+        let now = || Duration::from_micros(self.now);
+        if !apply_loop.is_step_due(applier, now) {
+            return;
+        }
+        let network = &repairs.fetcher.0;
+        if let Some(blocked) = applier.blocked() {
+            repairs.poll = Some(Poll::new(network, blocked.value.clone()));
+            self.keep_applier_busy(at, running, 0);
+        } else {
+            apply_loop.stepped(repairs.unblocker.step(applier, network, &network.board).as_ref(), now);
+        }
+    }
+
+    /// Asks the next peer, or takes the unblocker's step after the last one. Returns the decision to propose.
+    pub(super) fn continue_poll(
         &mut self,
         at: At,
         running: &mut Running,
         events: &mut Vec<Event>,
     ) -> Option<DeclareLoss> {
-        let Running { repairs, applier, .. } = running;
-        if applier.blocked().is_some() && repairs.retry_at > Some(self.now) {
+        let Running { repairs, applier, apply_loop, .. } = running;
+        let network = &repairs.fetcher.0;
+        if let Some(time) = repairs.poll.as_mut()?.ask_next(network) {
+            self.keep_applier_busy(at, running, time);
             return None;
         }
-        repairs.retry_at = None;
-        let network = &repairs.fetcher.0;
         let before = network.board.findings().waiting;
-        let Next::Wait(wait, decision) = repairs.unblocker.step(applier, network, &network.board)? else {
+        let next = repairs.unblocker.step(applier, &repairs.poll.take()?.replay(network), &network.board);
+        apply_loop.stepped(next.as_ref(), || Duration::from_micros(self.now));
+        let findings = network.board.findings().clone();
+        self.wake_for_retry(at, running);
+        let Next::Wait(wait, decision) = next? else {
             self.coverage.note("value fetched for the applier");
-            self.retry_apply_after(at, repairs, 0);
             return None;
         };
-        let findings = network.board.findings().clone();
         if findings.waiting != before || decision.is_some() {
             self.tell(Some(at), || format!("waits: {findings:?}, proposes {decision:?}"), wait.index.0);
             self.may_disturb_wait(findings.waiting, decision.as_ref());
         }
         events.push(Event::ApplierWaits(wait));
-        self.retry_apply_after(at, repairs, RETRY_INTERVAL.as_micros() as u64);
         decision
     }
 
-    pub(super) fn retry_apply_after(&mut self, at: At, repairs: &mut Repairs, delay: Time) {
-        repairs.retry_at = Some(self.now + delay);
-        self.after(delay, Happening::Process(at, Input::RetryApply));
+    pub(super) fn wake_for_retry(&mut self, at: At, running: &Running) {
+        if let Some(retry_at) = running.apply_loop.retry_at() {
+            self.at(retry_at.as_micros() as Time, Happening::Process(at, Input::RetryApply));
+        }
     }
 
     pub(super) fn retry_apply(&mut self, process: &mut Process) -> Ending {
         if let Life::Member(running) = &mut process.life
-            && running.repairs.retry_at.take_if(|at| *at <= self.now).is_some()
+            && let Some(task) = running.apply_loop.take_retry(|| Duration::from_micros(self.now))
         {
-            let task = ApplyTask::Entries { epoch: running.repairs.epoch, items: Vec::new() };
             self.hand_to_applier(process, task);
         }
         Ending::GoesOn
