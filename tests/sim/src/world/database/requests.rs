@@ -16,7 +16,7 @@ use crate::world::process::{NodeInput, WorldCallers};
 use crate::world::{SECOND, TICK, Time, World, apps};
 
 /// Patroni's client number; the number of a request is the time at which it was sent.
-const CALLER: usize = apps::CALLER - 16;
+const CALLER: usize = apps::CALLER - 4;
 const KEY: Bytes = Bytes::from_static(b"/service/pg/status");
 /// Nobody grants this lease, since the model expires its keys itself. A keepalive still needs the leader's response.
 const LEASE: LeaseId = LeaseId(1 << 21);

@@ -21,7 +21,7 @@ use crate::random::Random;
 
 const PURPOSE: u64 = 0x10c4;
 /// The sessions' client number. The number of a request is a ticket of `driver`, or 0 if nobody waits for the response.
-pub(super) const CALLER: usize = apps::CALLER - 16;
+pub(super) const CALLER: usize = apps::CALLER - 5;
 const NAME: &[u8] = b"lock";
 /// The sessions' leases have higher IDs than all others.
 const FIRST_LEASE: i64 = 1 << 32;
