@@ -110,6 +110,8 @@ mutants! {
     HoldNotDurable = "hold-not-durable",
     /// the replay of an archive applies a transaction that failed for a lost value
     ArchivedDecisionIgnored = "archived-decision-ignored",
+    /// a transaction that failed for a lost value is archived without the later entry that decided it
+    DecisionArchivedLate = "decision-archived-late",
     /// values go to files while a rollback to feature level 1 is still possible
     ValuesStoredBelowLevel = "values-stored-below-level",
     /// a vote is not written down

@@ -77,7 +77,14 @@ mod tests {
 
     fn batch(bytes: usize) -> Batch {
         let (after, entries) = (Link { index: 9, term: 2, checksum: 7 }, vec![0xa5; bytes].into());
-        Batch { after, entries, seen_millis: 5, in_sync_millis: 4, revision: 3 }
+        Batch {
+            after,
+            entries,
+            seen_millis: 5,
+            in_sync_millis: 4,
+            revision: 3,
+            later_decisions: vec!["a decision".into()],
+        }
     }
 
     #[test]

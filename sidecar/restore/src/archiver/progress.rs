@@ -137,7 +137,7 @@ impl<F> Progress<F> {
 
     /// Takes the response to a request for the entries after [`Self::cursor`]. Returns the batch to append to the open segment.
     pub(super) fn add(&mut self, response: ReadLogResponse, sent: i64, now: i64) -> Option<Batch> {
-        let ReadLogResponse { entries, last, revision, confirmed, has_decisions } = response;
+        let ReadLogResponse { entries, last, revision, confirmed, has_decisions, later_decisions } = response;
         let mut batch = None;
         if let (Some(head), Some(last), false) = (&mut self.current.head, last, entries.is_empty()) {
             if self.open.is_none() {
@@ -145,8 +145,9 @@ impl<F> Progress<F> {
             }
             let after = Link { index: head.end.index, term: head.term, checksum: head.entry_checksum };
             let (seen_millis, in_sync_millis) = (now, self.current.in_sync);
-            let bytes =
-                batch.insert(Batch { after, entries, seen_millis, in_sync_millis, revision }).encoded_len();
+            let bytes = batch
+                .insert(Batch { after, entries, seen_millis, in_sync_millis, revision, later_decisions })
+                .encoded_len();
             self.open.get_or_insert_default().push(Added { seen_millis, in_sync_millis, bytes });
             head.end = Point {
                 index: last.index,
@@ -270,7 +271,7 @@ mod tests {
             last,
             revision: index as i64,
             confirmed: true,
-            has_decisions: false,
+            ..ReadLogResponse::default()
         }
     }
 

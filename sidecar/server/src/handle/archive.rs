@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_proto::v1::ArchiveStatus;
-use outrigger_shell::archive::Position;
+use outrigger_shell::archive::{LookAhead, Position};
 use outrigger_storage::LogReader;
 use tokio::sync::oneshot;
 
@@ -35,6 +35,8 @@ pub trait StateQueries: Debug + Send + Sync {
 pub struct ArchiveSource {
     /// The WAL.
     pub log: LogReader,
+    /// The decisions in it that the archiver has not reached yet.
+    pub look_ahead: Mutex<LookAhead>,
     /// The data directory, for temporary files.
     pub dir: PathBuf,
     applier: Box<dyn StateQueries>,
@@ -45,7 +47,7 @@ impl ArchiveSource {
     /// A source without a report.
     #[must_use]
     pub fn new(log: LogReader, dir: PathBuf, applier: Box<dyn StateQueries>) -> Self {
-        Self { log, dir, applier, report: Mutex::default() }
+        Self { log, look_ahead: Mutex::default(), dir, applier, report: Mutex::default() }
     }
 
     /// Asks the applier; `None` if it has stopped.

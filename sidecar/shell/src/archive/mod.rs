@@ -7,7 +7,7 @@ mod tail;
 
 pub use replay::{Change, Replay};
 pub use segment::{Batch, Link, Segment};
-pub use tail::{Position, Tail, TailError, tail};
+pub use tail::{LookAhead, Position, Tail, TailError, tail};
 
 /// Why a base or segment cannot be replayed.
 #[derive(Debug, thiserror::Error)]

@@ -73,9 +73,12 @@ impl Replay {
     /// # Errors
     /// When the batch does not decode.
     pub fn look_ahead(&mut self, batch: &Batch) -> Result<(), ArchiveError> {
-        for loss in
-            batch.unpack()?.iter().filter_map(rebuild::decision).filter(|_| !mutant!(ArchivedDecisionIgnored))
-        {
+        let entries = batch.unpack()?;
+        let later = batch.later_decisions.iter().map(|command| DeclareLoss::of(command));
+        let later =
+            later.collect::<Option<Vec<_>>>().ok_or(ArchiveError::Damaged("a decision does not decode"))?;
+        let decisions = entries.iter().filter_map(rebuild::decision).chain(later);
+        for loss in decisions.filter(|_| !mutant!(ArchivedDecisionIgnored)) {
             self.decisions.entry(loss.entry).or_insert(loss);
         }
         Ok(())

@@ -51,6 +51,9 @@ pub struct Batch {
     /// The cluster's revision after them, or 0 if it is unknown.
     #[prost(int64, tag = "5")]
     pub revision: i64,
+    /// The commands of later entries that decide one of them, in log order. The archive may end before those entries.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub later_decisions: Vec<Bytes>,
 }
 
 impl Batch {
@@ -65,7 +68,8 @@ impl Batch {
             encode_varint(length as u64, out);
         };
         // Protobuf allows any order of fields, so the entries come last.
-        let (mut head, mut fields) = (Vec::new(), Self { entries: Bytes::new(), ..*self }.encode_to_vec());
+        let (mut head, mut fields) =
+            (Vec::new(), Self { entries: Bytes::new(), ..self.clone() }.encode_to_vec());
         start_field(self.entries.len(), &mut fields);
         start_field(fields.len() + self.entries.len(), &mut head);
         [head.as_slice(), &fields, &self.entries].into_iter().try_for_each(|part| file.write_all(part))

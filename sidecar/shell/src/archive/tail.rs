@@ -1,15 +1,21 @@
 //! Reads committed entries from a member's WAL, without keeping it from being released.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use outrigger_core::applier::Applier;
 use outrigger_core::log::Entry;
-use outrigger_core::mvcc::View;
+use outrigger_core::mvcc::{Command, DeclareLoss, View};
 use outrigger_core::rebuild;
 use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::{Index, Term};
+use outrigger_mutants::mutant;
 use outrigger_storage::{LogReader, ReadError};
 
 use super::segment::{Link, pack};
+
+/// What a [`LookAhead`] reads at once.
+const SCAN_BYTES: usize = 1 << 20;
 
 /// The last entry that a member has applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,13 +26,20 @@ pub struct Position {
     pub term: Term,
     /// The revision after it.
     pub revision: i64,
+    /// The last committed entry that its applier has received. One that still waits may have decided an applied one.
+    pub received: Index,
 }
 
 impl Position {
     /// The applier's position.
     #[must_use]
     pub fn of(applier: &Applier<impl StateMachine<View = View>>) -> Self {
-        Self { index: applier.applied(), term: applier.applied_term(), revision: applier.view().revision().0 }
+        Self {
+            index: applier.applied(),
+            term: applier.applied_term(),
+            revision: applier.view().revision().0,
+            received: applier.received(),
+        }
     }
 }
 
@@ -39,8 +52,40 @@ pub struct Tail {
     pub last: Link,
     /// The revision after it; 0 if more entries are applied.
     pub revision: i64,
-    /// Whether an entry decides an earlier one.
+    /// As in [`super::Batch::later_decisions`].
+    pub later_decisions: Vec<Bytes>,
+    /// Whether there are any of those, or an entry decides an earlier one.
     pub has_decisions: bool,
+}
+
+/// The decisions in one member's WAL that an archiver has not reached yet. Keeping it between calls of [`tail`] saves reading them again.
+#[derive(Debug, Default)]
+pub struct LookAhead {
+    scanned: Range<Index>,
+    found: Vec<(Index, DeclareLoss)>,
+}
+
+impl LookAhead {
+    /// The decisions for these entries that follow them, up to `received`.
+    fn decisions_for(
+        &mut self,
+        entries: Range<Index>,
+        log: &LogReader,
+        received: Index,
+    ) -> Result<Vec<Bytes>, TailError> {
+        if !(self.scanned.start..=self.scanned.end).contains(&entries.end) {
+            *self = Self { scanned: entries.end..entries.end, found: Vec::new() };
+        }
+        while self.scanned.end <= received {
+            let later = read(log, self.scanned.end..received.next(), SCAN_BYTES)?;
+            self.scanned.end = later.last().ok_or(TailError::NotDurable)?.index.next();
+            self.found
+                .extend(later.iter().filter_map(|entry| Some((entry.index, rebuild::decision(entry)?))));
+        }
+        let found =
+            self.found.iter().filter(|(at, loss)| *at >= entries.end && entries.contains(&Index(loss.entry)));
+        Ok(found.map(|(_, loss)| Command::from(loss.clone()).encode_to_bytes()).collect())
+    }
 }
 
 /// Why a member has no entries to hand out.
@@ -66,6 +111,7 @@ pub enum TailError {
 /// [`TailError`].
 pub fn tail(
     log: &LogReader,
+    look_ahead: &mut LookAhead,
     applied: Position,
     after: Option<Link>,
     max_bytes: usize,
@@ -90,17 +136,26 @@ pub fn tail(
     }
     let entries = log.read(Index(after.index).next()..applied.index.next(), max_bytes)?;
     let last = entries.last().map_or(after, Link::to);
+    let handed_out = Index(after.index).next()..Index(last.index).next();
+    let mut later_decisions = look_ahead.decisions_for(handed_out, log, applied.received)?;
+    later_decisions.retain(|_| !mutant!(DecisionArchivedLate));
     Ok(Tail {
         entries: pack(&entries),
         last,
         revision: if last.index == applied.index.0 { applied.revision } else { 0 },
-        has_decisions: entries.iter().any(|entry| rebuild::decision(entry).is_some()),
+        has_decisions: !later_decisions.is_empty()
+            || entries.iter().any(|entry| rebuild::decision(entry).is_some()),
+        later_decisions,
     })
 }
 
 fn entry(log: &LogReader, index: Index) -> Result<Entry, TailError> {
-    match log.read(index..index.next(), 1) {
+    read(log, index..index.next(), 1)?.pop().ok_or(TailError::NotDurable)
+}
+
+fn read(log: &LogReader, range: Range<Index>, max_bytes: usize) -> Result<Vec<Entry>, TailError> {
+    match log.read(range, max_bytes) {
         Err(ReadError::Unavailable { .. }) => Err(TailError::NotDurable),
-        read => read?.pop().ok_or(TailError::NotDurable),
+        read => Ok(read?),
     }
 }

@@ -53,10 +53,11 @@ pub(super) async fn read_log(
     let permit = READS.acquire().await;
     let read = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        tail(&source.log, applied, after, BATCH_BYTES)
+        let mut look_ahead = source.look_ahead.lock().unwrap_or_else(PoisonError::into_inner);
+        tail(&source.log, &mut look_ahead, applied, after, BATCH_BYTES)
     });
     let read = read.await.map_err(|_| stopping())?;
-    let Tail { entries, last, revision, has_decisions } = read.map_err(|error| {
+    let Tail { entries, last, revision, later_decisions, has_decisions } = read.map_err(|error| {
         let is_final = confirmed && !matches!(error, TailError::NotDurable);
         if is_final {
             Status::out_of_range(error_chain(&error))
@@ -65,7 +66,7 @@ pub(super) async fn read_log(
         }
     })?;
     let last = Some(v1::LogLink { index: last.index, term: last.term, checksum: last.checksum });
-    Ok(v1::ReadLogResponse { entries, last, revision, confirmed, has_decisions })
+    Ok(v1::ReadLogResponse { entries, last, revision, confirmed, has_decisions, later_decisions })
 }
 
 pub(super) async fn base(context: &AdminContext) -> Result<SnapshotFile, Status> {
