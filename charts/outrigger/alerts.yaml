@@ -300,7 +300,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.raftcluster }} has a member that cannot apply writes without a damaged value"
-          description: "Start the missing members, or run `outrigger lost confirm` if their data is gone."
+          description: "Start the missing members. If this lasts, `outrigger lost list` says what to do."
           runbook: docs/operating/troubleshooting.md#a-value-is-lost
       - alert: OutriggerDamageNotRepaired
         expr: |

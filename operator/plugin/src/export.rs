@@ -159,6 +159,8 @@ async fn receive(api: &Api<Pod>, worker: &str, export: &Export) -> Result<u64, P
     drop(progress);
     let how = AttachParams::default().container(WORKER).stdin(false).stdout(true).stderr(true);
     let command = EXPORT_COMMAND.into_iter().chain(export.skip_damaged.then_some("--skip-damaged"));
+    let command = command.chain(export.assume.iter().flat_map(|assumption| ["--assume", assumption]));
+    let command: Vec<&str> = command.collect();
     let mut process = match api.exec(worker, command, &how).await {
         Ok(process) => process,
         Err(error) => {
@@ -183,8 +185,10 @@ async fn receive(api: &Api<Pod>, worker: &str, export: &Export) -> Result<u64, P
     };
     let ((), saved) = tokio::try_join!(said, saved)?;
     if saved.is_some() {
-        for skipped in complaint.lines().filter(|line| line.starts_with("skipped")) {
-            output::line(&mut io::stdout(), &printable(skipped)).ok();
+        for line in
+            complaint.lines().filter(|line| line.starts_with("skipped") || line.starts_with("assumed"))
+        {
+            output::line(&mut io::stdout(), &printable(line)).ok();
         }
     }
     saved.ok_or_else(|| {

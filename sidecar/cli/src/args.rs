@@ -10,6 +10,7 @@ pub(super) mod store;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use outrigger_shell::offline::Assumption;
 use outrigger_sidecar::config::RunArgs;
 
 use self::app::AppVerb;
@@ -254,9 +255,8 @@ pub(super) enum SnapshotVerb {
         /// With `-`: wait for a line on standard input first, so that a client that attaches later misses no output. Do not use it as a container's command: the file would go to the log
         #[arg(long)]
         when_asked: bool,
-        /// Leave out the keys whose values are damaged, and list them, instead of failing
-        #[arg(long)]
-        skip_damaged: bool,
+        #[command(flatten)]
+        damage: DamageArgs,
     },
     /// Upload a snapshot to a member with an empty disk, to bootstrap a cluster from it
     Stage(StageFileArgs),
@@ -273,8 +273,19 @@ pub(super) enum LostVerb {
     List,
     /// Declare the values lost that no reachable member has
     ///
-    /// A transaction that waits for one is decided without it. If it compares the value with < or >, it fails, even if it was acknowledged before a restart.
+    /// A transaction that waits for one is decided by the value's checksum. If it compares the value with < or > and may have been acknowledged, this command fails and changes nothing.
     Confirm,
+}
+
+/// What an export does about damaged values.
+#[derive(Debug, Args)]
+pub(super) struct DamageArgs {
+    /// Leave out the keys whose values are damaged, and list them, instead of failing
+    #[arg(long)]
+    pub(super) skip_damaged: bool,
+    /// The result of a transaction's comparison of a damaged value with < or >: true, false, or skip to drop the transaction. Without INDEX it counts for all others too. A list such as true,false answers several comparisons in order. Repeatable
+    #[arg(long, value_name = "[INDEX=]RESULT")]
+    pub(super) assume: Vec<Assumption>,
 }
 
 #[derive(Debug, Args)]

@@ -153,6 +153,9 @@ pub(super) enum CliError {
     /// `lost confirm` left values or an entry undecided; the text says why.
     #[error("the loss is not decided yet: {0}")]
     LossUndecided(String),
+    /// `lost confirm` cannot decide the waiting entry; the text says why, and what to do instead.
+    #[error("the loss cannot be confirmed: {0}")]
+    LossRefused(String),
     /// The log has damage that no crash can cause.
     #[error("the WAL in {dir:?} is damaged, and a member would halt on it: {}; give that member an empty volume, and it gets the data from the others", damages.join("; "))]
     Damaged {
@@ -229,6 +232,7 @@ impl CliError {
             | Self::Recovery(_)
             | Self::NotSkipped { .. }
             | Self::LossUndecided(_)
+            | Self::LossRefused(_)
             | Self::SaveTimedOut(_)
             | Self::Disk(_) => 1,
         }
@@ -275,6 +279,7 @@ impl CliError {
             | Self::Recovery(_)
             | Self::NotSkipped { .. }
             | Self::LossUndecided(_)
+            | Self::LossRefused(_)
             | Self::ScrubInterrupted(_)
             | Self::Unrepaired { .. }
             | Self::SaveTimedOut(_)

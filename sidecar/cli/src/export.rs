@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, Write as _};
 use std::path::Path;
 
+use super::args::DamageArgs;
 use super::error::CliError;
 use super::snapshot;
 use crate::output::{Format, Output};
@@ -16,13 +17,14 @@ pub(super) fn to_stdout(
     dir: &Path,
     work: &Path,
     when_asked: bool,
-    skip_damaged: bool,
+    damage: &DamageArgs,
 ) -> Result<(), CliError> {
     let path = work.join("export.db");
-    // Standard output has the file, so the skipped keys go to standard error.
+    // Standard output has the file, so what was skipped or assumed goes to standard error.
+    let is_reported = damage.skip_damaged || !damage.assume.is_empty();
     let mut report =
-        Output::to(if skip_damaged { Box::new(io::stderr()) } else { Box::new(io::sink()) }, Format::Table);
-    snapshot::export(dir, &path, skip_damaged, &mut report)?;
+        Output::to(if is_reported { Box::new(io::stderr()) } else { Box::new(io::sink()) }, Format::Table);
+    snapshot::export(dir, &path, damage, &mut report)?;
     let failed = |source| CliError::File { path: path.clone(), done: "read", source };
     let mut file = File::open(&path).map_err(failed)?;
     // The open file stays until it is read: nothing is left behind, however this ends.

@@ -142,11 +142,11 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         }
         AskVerb::Metadata(MetadataVerb::Delete { key }) => metadata::delete(endpoints, key, output).await,
         AskVerb::Snapshot(SnapshotVerb::Save { file }) => snapshot::save(endpoints, &file, output).await,
-        AskVerb::Snapshot(SnapshotVerb::Export { dir, file, work_dir, when_asked, skip_damaged }) => {
+        AskVerb::Snapshot(SnapshotVerb::Export { dir, file, work_dir, when_asked, damage }) => {
             if file.as_os_str() == "-" {
-                return export::to_stdout(&dir, &work_dir, when_asked, skip_damaged);
+                return export::to_stdout(&dir, &work_dir, when_asked, &damage);
             }
-            snapshot::export(&dir, &file, skip_damaged, output)
+            snapshot::export(&dir, &file, &damage, output)
         }
         AskVerb::Snapshot(SnapshotVerb::Stage(args)) => stage_file::stage(endpoints, &args, output).await,
         AskVerb::Snapshot(SnapshotVerb::Status { file }) => snapshot::status(&file, output),

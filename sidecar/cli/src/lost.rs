@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use outrigger_proto::v1::lost_values_response::Remedy;
 use outrigger_proto::v1::{LostValue, LostValuesRequest, LostValuesResponse};
 use outrigger_text::{printable, table};
 use serde_json::{Value, json};
@@ -10,6 +11,8 @@ use serde_json::{Value, json};
 use super::connect::Endpoints;
 use super::error::CliError;
 use super::output::{Format, Output};
+
+const CONFIRM: &str = "start the missing members, or run `outrigger lost confirm` if their data is gone";
 
 pub(super) async fn run(endpoints: &Endpoints, confirm: bool, output: &mut Output) -> Result<(), CliError> {
     let mut asked = endpoints.admin().await?;
@@ -27,24 +30,67 @@ pub(super) async fn run(endpoints: &Endpoints, confirm: bool, output: &mut Outpu
         found.lost.extend(more);
     }
     print(&found, output)?;
-    if !confirm || (found.waiting_index == 0 && found.unrepaired.is_empty()) {
+    if !confirm {
+        let advice = advice(&found).filter(|_| output.format() == Format::Table);
+        return Ok(advice.iter().flat_map(|advice| advice.lines()).try_for_each(|line| output.line(line))?);
+    }
+    if found.waiting_index == 0 && found.unrepaired.is_empty() {
         return Ok(());
     }
-    Err(CliError::LossUndecided(if found.unreachable_members.is_empty() {
-        "it needs a quorum, and a member that responds may still have a copy: check `outrigger status`, and run this again".to_owned()
+    Err(if found.remedy() == Remedy::Restore {
+        CliError::LossRefused(how_to_restore(&found))
     } else {
-        let names = found.unreachable_members.join(", ");
-        format!(
-            "{names} may have applied entry {}: start each of these members, or replace its volume if its data is gone, and run this again",
-            found.waiting_index
+        CliError::LossUndecided(
+            "it needs a quorum, and a member that responds may still have a copy: check `outrigger status`, and run this again".to_owned(),
         )
-    }))
+    })
+}
+
+fn advice(found: &LostValuesResponse) -> Option<String> {
+    match found.remedy() {
+        Remedy::Restore => Some(how_to_restore(found)),
+        Remedy::Confirm => (!found.unreachable_members.is_empty()).then(|| CONFIRM.to_owned()),
+        Remedy::Unspecified => {
+            (found.waiting_index == 0 && !found.unrepaired.is_empty()).then(|| CONFIRM.to_owned())
+        }
+        Remedy::Wait => None,
+    }
+}
+
+fn how_to_restore(found: &LostValuesResponse) -> String {
+    let (index, value) = (found.waiting_index, awaited_text(found));
+    let first = match found.unreachable_members.join(", ").as_str() {
+        "" => "Keep the volumes".to_owned(),
+        names => {
+            format!("Start {names}, which may have a copy. If that data is gone, keep the other volumes")
+        }
+    };
+    format!(
+        "entry {index} compares {value} with < or >, and may have been acknowledged. Deciding it without the value could undo later writes.\n\
+         {first}, and replace the cluster in one of these ways (docs/operating/troubleshooting.md#a-transaction-cannot-be-decided):\n\
+         - from the archive or a backup: `kubectl outrigger recover NAME --to-end`, or `--from-backup BACKUP`\n\
+         - from a stopped member's volume: restore the file of `kubectl outrigger export NAME MEMBER -o FILE --skip-damaged` \
+         (`outrigger snapshot export DIR FILE --skip-damaged`), which shows the comparison and asks for its result"
+    )
+}
+
+fn awaited_text(found: &LostValuesResponse) -> String {
+    found
+        .awaited
+        .as_ref()
+        .map_or_else(|| "a damaged value".to_owned(), |value| format!("the value of {}", key_text(value)))
 }
 
 fn print(found: &LostValuesResponse, output: &mut Output) -> Result<(), CliError> {
-    let LostValuesResponse { lost, unrepaired, waiting_index, awaited, unreachable_members } = found;
+    let LostValuesResponse { lost, unrepaired, waiting_index, awaited, unreachable_members, .. } = found;
     if output.format() == Format::Json {
-        let waiting = (*waiting_index > 0).then(|| json!({ "index": waiting_index, "value": awaited.as_ref().map(to_json), "unreachableMembers": unreachable_members }));
+        let remedy = match found.remedy() {
+            Remedy::Unspecified => None,
+            Remedy::Wait => Some("wait"),
+            Remedy::Confirm => Some("confirm"),
+            Remedy::Restore => Some("restore"),
+        };
+        let waiting = (*waiting_index > 0).then(|| json!({ "index": waiting_index, "value": awaited.as_ref().map(to_json), "unreachableMembers": unreachable_members, "remedy": remedy }));
         let list = |values: &[LostValue]| values.iter().map(to_json).collect::<Value>();
         return Ok(output
             .json(&json!({ "lost": list(lost), "unrepaired": list(unrepaired), "waiting": waiting }))?);
@@ -64,10 +110,7 @@ fn print(found: &LostValuesResponse, output: &mut Output) -> Result<(), CliError
     };
     text.lines().try_for_each(|line| output.line(line))?;
     if *waiting_index > 0 {
-        let value = awaited.as_ref().map_or_else(
-            || "a damaged value".to_owned(),
-            |value| format!("the value of {}", key_text(value)),
-        );
+        let value = awaited_text(found);
         output.line(&format!("entry {waiting_index} and all later writes wait for {value}"))?;
     }
     if !unreachable_members.is_empty() {

@@ -10,7 +10,7 @@ use outrigger_etcd_file::{self as etcd_file, Found, Origin};
 use outrigger_proto::v1;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_restore::{Content, Draft};
-use outrigger_shell::offline;
+use outrigger_shell::offline::{self, Outcome};
 use outrigger_sidecar::lifecycle::draw;
 use outrigger_storage::WalOptions;
 use outrigger_storage::fs::RealFs;
@@ -21,6 +21,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tonic::transport::Channel;
 
+use super::args::DamageArgs;
 use super::connect::{Asked, Endpoints};
 use super::error::CliError;
 use super::lost;
@@ -68,24 +69,40 @@ pub(super) async fn receive(
 pub(super) fn export(
     dir: &Path,
     path: &Path,
-    skip_damaged: bool,
+    damage: &DamageArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    if damage
+        .assume
+        .iter()
+        .any(|one| damage.assume.iter().any(|other| one.index == other.index && one != other))
+    {
+        return Err(CliError::Usage("--assume gives one transaction two different results".to_owned()));
+    }
     let fs = RealFs::shared();
     let owner = owner(dir)?;
     let progress = Progress::start("Exporting");
     // Opening the directory locks it, so that no member runs on it meanwhile.
     let opened = DataDir::open(Arc::clone(&fs), dir, MemberId(draw()))?;
     let options = WalOptions { must_exist: true, ..WalOptions::new(owner.cluster, owner.member) };
-    let salvaged = offline::last_state(fs, dir, options)?;
+    let salvaged = offline::last_state_assuming(fs, dir, options, &damage.assume)?;
+    let assumed = salvaged.assumed.clone();
+    let mut named = damage.assume.iter().filter_map(|assumption| assumption.index);
+    if let Some(index) = named.find(|named| assumed.iter().all(|(index, _)| index != named)) {
+        return Err(CliError::Usage(format!(
+            "--assume names index {index}, but no transaction there needs it"
+        )));
+    }
     let skipped: Vec<_> = salvaged
         .damaged
         .iter()
         .map(|id| v1::LostValue { key: id.key.clone(), revision: id.revision, length: id.len })
         .collect();
-    let undecided: Vec<_> = salvaged.undecided.iter().map(|index| index.0).collect();
+    let (dropped, assumed): (Vec<_>, Vec<_>) =
+        assumed.into_iter().partition(|(_, outcome)| *outcome == Outcome::Skip);
+    let dropped: Vec<_> = dropped.iter().map(|(index, _)| index.0).collect();
     let view = salvaged.applier.view().without(&salvaged.damaged);
-    let state = if skip_damaged { salvaged.applier } else { salvaged.whole()? };
+    let state = if damage.skip_damaged { salvaged.applier } else { salvaged.whole()? };
     let header = state.header();
     let origin = Origin { applied: state.applied(), term: header.term, ..owner };
     let saved = SavedState { view, metadata: header.metadata() };
@@ -98,16 +115,23 @@ pub(super) fn export(
     match output.format() {
         Format::Json => {
             let skipped: Vec<_> = skipped.iter().map(lost::to_json).collect();
+            let assumed: Vec<_> = assumed
+                .iter()
+                .map(|(index, outcome)| json!({ "index": index.0, "results": outcome.results() }))
+                .collect();
             output.json(&json!({
                 "file": path, "bytes": written, "keys": keys, "revision": revision, "index": index,
-                "skipped": skipped, "skippedEntries": undecided,
+                "skipped": skipped, "skippedEntries": dropped, "assumedEntries": assumed,
             }))?;
         }
         Format::Table => {
             for value in &skipped {
                 output.line(&format!("skipped {}: its value is damaged", lost::key_text(value)))?;
             }
-            for entry in undecided {
+            for (index, outcome) in &assumed {
+                output.line(&format!("assumed {outcome} for the transaction at index {index}"))?;
+            }
+            for entry in dropped {
                 output.line(&format!(
                     "skipped the transaction at index {entry}: it compares a damaged value"
                 ))?;

@@ -13,7 +13,7 @@ use crate::dedup_windows::Windows;
 use crate::lease::{Grant, LeaseChange};
 use crate::log::ConfState;
 use crate::membership::Membership;
-use crate::mvcc::{Answer, Command, DeclareLoss};
+use crate::mvcc::{Answer, Command, DeclareLoss, KeySpace};
 use crate::snapshot::SnapshotHeader;
 use crate::state_machine::{ChunkSource, RestoreError, StateMachine};
 use crate::types::{ClusterId, Index, InstallEpoch, MemberId, ProposalId, Term};
@@ -278,6 +278,21 @@ impl<S: StateMachine<Answer: Into<Output>>> Applier<S> {
     }
 }
 
+impl Applier<KeySpace> {
+    /// Applies the blocked entry by checksum, and then the backlog. No member may continue from the resulting state.
+    ///
+    /// The entry's comparisons of unreadable values with `<` or `>` have these results, in order, and the last one repeats. Without
+    /// results it stays blocked at the first of them. With `None` it fails there.
+    pub fn force(&mut self, results: Option<&[bool]>) {
+        let Some(blocked) = &self.blocked else { return };
+        self.decide(DeclareLoss { entry: blocked.index.0, by_checksum: true, ..DeclareLoss::default() });
+        if let Some(results) = results {
+            self.state.assume(results.to_vec());
+        }
+        self.apply(InstallEpoch(0), Vec::new());
+    }
+}
+
 impl<S: StateMachine> Applier<S> {
     /// The empty state of a joiner before its first snapshot.
     #[must_use]
@@ -335,6 +350,19 @@ impl<S: StateMachine> Applier<S> {
     #[must_use]
     pub const fn blocked(&self) -> Option<&Blocked> {
         self.blocked.as_ref()
+    }
+
+    /// Its command.
+    #[must_use]
+    pub fn blocked_command(&self) -> Option<Command> {
+        let ApplyKind::Command { command, .. } = &self.backlog.items.front()?.kind else { return None };
+        Command::from_bytes(command)
+    }
+
+    /// The last entry that is applied or waits in the backlog.
+    #[must_use]
+    pub fn received(&self) -> Index {
+        self.backlog.items.back().map_or(self.index, |item| item.index.max(self.index))
     }
 
     /// The size of the commands that wait behind it.

@@ -8,7 +8,7 @@ use crate::v1;
 pub const LOST_KEYS_REMEDY: &str = "`outrigger lost list` names them; overwrite or delete them";
 /// What to do about an applier that waits for a value.
 pub const AWAITED_VALUE_REMEDY: &str =
-    "start the missing members, or run `outrigger lost confirm` if their data is gone";
+    "start the missing members; if this lasts, `outrigger lost list` says what to do";
 /// What to do about damage that lasts.
 pub const DAMAGE_REMEDY: &str =
     "if this lasts, check that all members run and that the volume has free space";

@@ -16,9 +16,9 @@ use crate::snapshots::SnapshotError;
 pub fn of_recovery(error: &RecoveryError) -> FaultKind {
     match error {
         RecoveryError::Open(error) => of_log(error),
-        RecoveryError::Read(ReadError::Corruption { .. }) | RecoveryError::DamagedValues { .. } => {
-            FaultKind::Damaged
-        }
+        RecoveryError::Read(ReadError::Corruption { .. })
+        | RecoveryError::DamagedValues { .. }
+        | RecoveryError::UnknownOutcome { .. } => FaultKind::Damaged,
         RecoveryError::Snapshot(error) => of_snapshot(error),
         RecoveryError::Rebuild(fatal) => of_consensus(fatal),
         // The log does not return what it claims to hold, but no checksum failed, so this may be a bug.

@@ -1,21 +1,24 @@
 //! The state in the data directory of a stopped member, whose damaged values no peer can repair.
 
+mod assumption;
+
 use std::path::Path;
 use std::sync::Arc;
 
 use outrigger_core::applier::Applier;
 use outrigger_core::level::Level;
 use outrigger_core::log::Recovered as RecoveredLog;
-use outrigger_core::mvcc::{DeclareLoss, KeySpace};
+use outrigger_core::mvcc::KeySpace;
 use outrigger_core::node::{Buffers, NodeConfig};
 use outrigger_core::roster::Route;
-use outrigger_core::types::{ClusterId, Index, InstallEpoch, MemberId};
+use outrigger_core::types::{ClusterId, Index, MemberId};
 use outrigger_core::values::ValueId;
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::snapshot_store::SnapshotStore;
 use outrigger_storage::{Opened, Wal, WalOptions};
 
 use crate::recovery::{RecoveryError, replay, restore};
+pub use assumption::{Assumption, Outcome};
 
 /// A state, and what damage has taken from it.
 #[derive(Debug)]
@@ -24,19 +27,19 @@ pub struct Salvaged {
     pub applier: Applier<KeySpace>,
     /// The current values that cannot be read.
     pub damaged: Vec<ValueId>,
-    /// The transactions that may have been dropped, because they compare the order of a damaged value.
-    pub undecided: Vec<Index>,
+    /// The transactions whose outcome a person has named, because they compare the order of a damaged value.
+    pub assumed: Vec<(Index, Outcome)>,
 }
 
 impl Salvaged {
-    /// The state, if it is complete.
+    /// The state, if no current value is damaged.
     ///
     /// # Errors
     /// [`RecoveryError::DamagedValues`].
     pub fn whole(self) -> Result<Applier<KeySpace>, RecoveryError> {
-        match (self.damaged.len(), self.undecided.len()) {
-            (0, 0) => Ok(self.applier),
-            (values, transactions) => Err(RecoveryError::DamagedValues { values, transactions }),
+        match self.damaged.len() {
+            0 => Ok(self.applier),
+            values => Err(RecoveryError::DamagedValues { values }),
         }
     }
 }
@@ -52,11 +55,24 @@ pub fn last_state(
     dir: &Path,
     options: WalOptions,
 ) -> Result<Salvaged, RecoveryError> {
+    last_state_assuming(fs, dir, options, &[])
+}
+
+/// As [`last_state`], with the outcomes of transactions that cannot be replayed.
+///
+/// # Errors
+/// [`RecoveryError`].
+pub fn last_state_assuming(
+    fs: Arc<dyn FileSystem>,
+    dir: &Path,
+    options: WalOptions,
+    assumptions: &[Assumption],
+) -> Result<Salvaged, RecoveryError> {
     let mut opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
     let last = opened.recovered.last_index;
     let commit = &mut opened.recovered.hard_state.commit;
     *commit = last.max(*commit);
-    salvage(&SnapshotStore::new(fs, dir, options.cluster).with_scratch(), &options, opened)
+    salvage(&SnapshotStore::new(fs, dir, options.cluster).with_scratch(), &options, opened, assumptions)
 }
 
 /// What the log holds, and the complete state at its persisted commit index. Blocks.
@@ -70,24 +86,37 @@ pub fn committed_state(
 ) -> Result<(RecoveredLog, Applier<KeySpace>), RecoveryError> {
     let opened = Wal::open(Arc::clone(&fs), dir, options.clone())?;
     let store = SnapshotStore::new(fs, dir, options.cluster).with_scratch();
-    Ok((opened.recovered.clone(), salvage(&store, &options, opened)?.whole()?))
+    Ok((opened.recovered.clone(), salvage(&store, &options, opened, &[])?.whole()?))
 }
 
 fn salvage(
     store: &SnapshotStore,
     options: &WalOptions,
     mut opened: Opened,
+    assumptions: &[Assumption],
 ) -> Result<Salvaged, RecoveryError> {
     let cluster = options.cluster;
     let restored = restore(&opened, store, cluster)?;
     let (_, mut applier) = replay(&mut opened, restored, config(cluster, options.member))?;
-    let mut undecided = Vec::new();
-    while let Some(blocked) = applier.blocked() {
-        undecided.extend((!blocked.is_decided_by_checksums).then_some(blocked.index));
-        applier.decide(DeclareLoss { entry: blocked.index.0, by_checksum: true, ..DeclareLoss::default() });
-        applier.apply(InstallEpoch(0), Vec::new());
+    let mut assumed = Vec::new();
+    while let Some(blocked) = applier.blocked().cloned() {
+        // The cluster may have failed a held entry, in a part of the log that this member lacks.
+        let is_held = blocked.value.is_none();
+        if blocked.is_decided_by_checksums {
+            applier.force(None);
+        } else if !is_held {
+            // The values that it orders may be intact.
+            applier.force(Some(&[]));
+        }
+        let Some(blocked) = applier.blocked().filter(|still| still.index == blocked.index) else { continue };
+        let Some(outcome) = assumption::outcome_of(blocked.index, assumptions) else {
+            let transaction = assumption::describe(blocked, applier.blocked_command().as_ref());
+            return Err(RecoveryError::UnknownOutcome { index: blocked.index, transaction });
+        };
+        assumed.push((blocked.index, outcome.clone()));
+        applier.force(outcome.results());
     }
-    Ok(Salvaged { damaged: applier.view().damaged_values(), applier, undecided })
+    Ok(Salvaged { damaged: applier.view().damaged_values(), applier, assumed })
 }
 
 /// Settings for a replay that starts no node: only the cluster and the level matter.

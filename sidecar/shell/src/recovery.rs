@@ -48,13 +48,21 @@ pub enum RecoveryError {
     },
     /// The state of a stopped member is incomplete.
     #[error(
-        "{values} keys have damaged values, and {transactions} transactions depend on one: use another member's volume, or export the rest with `outrigger snapshot export --skip-damaged`, which lists them"
+        "{values} keys have damaged values: use another member's volume, or export the rest with `outrigger snapshot export --skip-damaged`, which lists them"
     )]
     DamagedValues {
         /// The current values that cannot be read.
         values: usize,
-        /// The entries whose outcome is unknown.
-        transactions: usize,
+    },
+    /// The WAL of a stopped member has a transaction that cannot be replayed.
+    #[error(
+        "the transaction at index {index} compares a damaged value with < or >, and later writes may depend on its outcome: {transaction}. Use another member's volume or a backup, or export this volume with the result of that comparison: `--assume {index}=true` or `--assume {index}=false`"
+    )]
+    UnknownOutcome {
+        /// Its entry.
+        index: Index,
+        /// What it compares and writes.
+        transaction: String,
     },
     /// A committed entry does not decode, or does not fit the state.
     #[error("the WAL cannot be replayed")]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::fixture::*;
 use super::tests::{act, wait};
 use super::*;
-use crate::facts::RaftRole;
-use crate::ids::{ConfigurationIndex, Ordinal};
+use crate::facts::{Integrity, RaftRole};
+use crate::ids::{ConfigurationIndex, Index, Ordinal};
 
 fn running() -> Facts {
     Facts { hibernated: true, ..healthy(3) }
@@ -33,6 +33,17 @@ fn all_pods_stop_once_every_member_is_in_step_and_has_the_configuration() {
     let mut volatile = running();
     edit_all(&mut volatile, |report| report.durable_configuration_index = ConfigurationIndex(19));
     assert!(matches!(wait(&volatile), Wait::ConfigurationNotDurable { .. }));
+}
+
+#[test]
+fn a_cluster_that_waits_for_a_value_stops_without_its_missing_member_so_that_it_can_be_exported() {
+    let mut facts = running();
+    let waiting = Integrity { awaited_value: Some(Index(7)), ..Integrity::default() };
+    edit_all(&mut facts, |report| report.integrity = Some(waiting));
+    silence(&mut facts, 2);
+    assert_eq!(act(&facts), Step::SetPods { from: 3, to: 0 });
+    facts.terminating.insert(Ordinal(1));
+    assert!(matches!(wait(&facts), Wait::VolumesTerminating { .. }));
 }
 
 #[test]

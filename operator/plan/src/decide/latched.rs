@@ -27,6 +27,10 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
     if leader.configuration.is_joint() {
         return Decision::Wait(Wait::ConfigurationChanging);
     }
+    // No member can join or catch up while the leader waits for a value, and an export needs stopped pods.
+    if facts.hibernated && leader.integrity.is_some_and(|found| found.awaited_value.is_some()) {
+        return stop_all(&live);
+    }
     if let Some(decision) =
         repair::repair(&live).or_else(|| scale::roster(&live)).or_else(|| scale::pods(&live))
     {
@@ -57,11 +61,12 @@ fn after_scaling(live: &Live<'_>) -> Decision {
 
 /// Stops all pods, once every member has everything: whichever of the volumes comes back then, a quorum of them is complete.
 fn hibernate(live: &Live<'_>) -> Option<Decision> {
-    if !live.facts.hibernated || !live.unwell().is_empty() {
-        return None;
-    }
+    (live.facts.hibernated && live.unwell().is_empty()).then(|| stop_all(live))
+}
+
+fn stop_all(live: &Live<'_>) -> Decision {
     let stop = Decision::Act(Step::SetPods { from: live.facts.pods_wanted, to: 0 });
-    Some(live.not_durable().or_else(|| volumes_terminating(live.facts)).map_or(stop, Decision::Wait))
+    live.not_durable().or_else(|| volumes_terminating(live.facts)).map_or(stop, Decision::Wait)
 }
 
 /// Whether a silent pod may only be out of reach: it serves, or has not been silent for long.

@@ -245,7 +245,7 @@ pub enum Wait {
     /// A member is neither removed nor replaced while a voter that stays has unrepaired damage.
     #[error(
         "{} kept, and may have the only intact copy of a value that is damaged on {}: if the repair does not finish, start the missing \
-         members, or run `outrigger lost confirm` if their data is gone",
+         members, or see what `outrigger lost list` advises",
         plural(kept),
         pods.join(", ")
     )]

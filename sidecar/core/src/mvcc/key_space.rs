@@ -52,9 +52,16 @@ pub struct KeySpace {
     events: Option<Vec<Event>>,
     /// What became of leases since the owner took the changes last.
     lease_changes: Vec<LeaseChange>,
+    /// See [`KeySpace::assume`].
+    assumed: Option<Vec<bool>>,
 }
 
 impl KeySpace {
+    /// Gives the next command that is decided by checksum the results of its orderings of unreadable values.
+    pub(crate) fn assume(&mut self, results: Vec<bool>) {
+        self.assumed = Some(results);
+    }
+
     /// Applies a command that is decoded already.
     pub fn apply_command(&mut self, command: &Command) -> Answer {
         self.apply_reading(command, &mut Reading::Local(&[]))
@@ -213,7 +220,13 @@ impl StateMachine for KeySpace {
         (self.index, self.term) = at;
         let answer = match decision.and_then(DeclareLoss::of) {
             None => self.apply_reading(&decoded, &mut Reading::Local(supplied)),
-            Some(loss) if loss.by_checksum => self.apply_reading(&decoded, &mut Reading::ByChecksum),
+            Some(loss) if loss.by_checksum => {
+                let assumed = self.assumed.take();
+                self.apply_reading(
+                    &decoded,
+                    &mut assumed.as_deref().map_or(Reading::ByChecksum, Reading::Assuming),
+                )
+            }
             Some(loss) => self.fail(&decoded, &loss),
         };
         match answer.result {

@@ -27,10 +27,12 @@ impl DeclareLoss {
 }
 
 impl Command {
-    /// Whether lengths and checksums decide the command as its values would, unless two checksums collide.
+    /// Whether lengths and checksums leave the same state as the command's values would, unless two checksums collide.
+    ///
+    /// They cannot order values, so such a transaction fails. That leaves the same state only if neither branch writes.
     #[must_use]
     pub fn is_decided_by_checksums(&self) -> bool {
-        !matches!(&self.op, Some(KvOp::Txn(txn)) if orders_values(txn))
+        !matches!(&self.op, Some(KvOp::Txn(txn)) if orders_values(txn) && !txn.is_read_only())
     }
 }
 

@@ -4,10 +4,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use outrigger_core::types::{Index, MemberId};
 use outrigger_core::values::ValueId;
+use outrigger_mutants::mutant;
 use outrigger_storage::snapshot_store::Hold;
 
 /// What a member knows and has promised about the entry at which its applier waits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Standing {
     /// It has never applied the entry.
     Unapplied,
@@ -26,6 +27,17 @@ pub struct Waiting {
     pub standing: Standing,
 }
 
+/// What a person can do about the entry at which the applier waits, apart from starting the unreachable members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// Nothing: the members may still get past it on their own.
+    Wait,
+    /// Give up the copies of the unreachable members. Checksums then decide it.
+    Confirm,
+    /// Replace the cluster. The entry may have been acknowledged, and its outcome is unknown without the value.
+    Restore,
+}
+
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
@@ -33,6 +45,8 @@ pub struct Findings {
     pub waiting: Option<Waiting>,
     /// The value that it waits for.
     pub awaited: Option<ValueId>,
+    /// Set while the applier waits.
+    pub remedy: Option<Remedy>,
     /// The members that may have that value, and do not respond.
     pub silent: Vec<MemberId>,
     /// The first current values that are neither repaired nor declared lost.
@@ -57,9 +71,12 @@ impl Board {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that a person has given up what is missing now.
+    /// Records that a person has given up what is missing now. Does nothing while an entry waits that this would not decide.
     pub fn confirm(&self) {
         let mut findings = self.findings();
+        if findings.remedy.is_some_and(|remedy| remedy != Remedy::Confirm) && !mutant!(ConfirmedEntryFails) {
+            return;
+        }
         findings.confirmed_entry = findings.waiting.map(|waiting| waiting.index);
         findings.are_values_confirmed = !findings.unrepaired.is_empty();
     }

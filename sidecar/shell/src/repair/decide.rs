@@ -1,7 +1,7 @@
 //! What to do about an entry whose value no member has supplied, when no member has applied it either.
 //!
 //! An entry fails only if no member has ever applied it and none ever will: each must have persisted a hold. If one may have applied it, its
-//! outcome must not change. Checksums then reproduce it, unless it orders values; only a person may fail such an entry.
+//! outcome must not change. Checksums then reproduce it, unless it orders values; such an entry waits for a copy or a restore.
 
 use outrigger_mutants::mutant;
 use outrigger_storage::snapshot_store::Hold;
@@ -22,9 +22,11 @@ pub(super) enum Witness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Wait,
-    Hold(Hold),
+    Hold,
     Fail,
     ByChecksum,
+    /// A member may have applied the entry, and only the value can tell with which outcome.
+    Refuse,
 }
 
 /// `is_confirmed`: a person has given the value up.
@@ -34,54 +36,52 @@ pub(super) fn decide(
     is_decided_by_checksums: bool,
     is_confirmed: bool,
 ) -> Decision {
-    const CONFIRMED: Witness = Witness::Waits(Standing::Held(Hold::Confirmed));
-    let all = || others.iter().copied().chain([Witness::Waits(own)]);
-    let has = |wanted| all().any(|witness| witness == wanted);
+    let has = |wanted| others.contains(&wanted) || Witness::Waits(own) == wanted;
+    let is_silent = has(Witness::Silent) && !mutant!(SilentMemberHolds);
+    // A member of 0.2.0 takes a confirmed hold for an entry that may have been applied.
+    let may_be_applied = is_silent
+        || has(Witness::Removed)
+        || has(Witness::Waits(Standing::Replaying))
+        || has(Witness::Waits(Standing::Held(Hold::Confirmed)));
     if has(Witness::Undecided) {
         Decision::Wait
-    } else if has(Witness::Silent) && !mutant!(SilentMemberHolds) {
-        // It may return with the entry applied, so the entry must not fail.
-        if is_confirmed && is_decided_by_checksums { Decision::ByChecksum } else { Decision::Wait }
-    } else if !has(Witness::Waits(Standing::Replaying)) && !has(Witness::Removed) && !has(CONFIRMED) {
-        if has(Witness::Waits(Standing::Unapplied)) {
-            Decision::Hold(Hold::Unapplied)
+    } else if !may_be_applied {
+        if has(Witness::Waits(Standing::Unapplied)) { Decision::Hold } else { Decision::Fail }
+    } else if !is_decided_by_checksums {
+        if mutant!(ConfirmedEntryFails) && is_confirmed && !is_silent {
+            Decision::ByChecksum
         } else {
-            Decision::Fail
+            Decision::Refuse
         }
-    } else if is_decided_by_checksums || all().all(|witness| matches!(witness, CONFIRMED | Witness::Removed))
-    {
-        Decision::ByChecksum
-    } else if is_confirmed || has(CONFIRMED) {
-        Decision::Hold(Hold::Confirmed)
-    } else {
+    } else if is_silent && !is_confirmed {
         Decision::Wait
+    } else {
+        Decision::ByChecksum
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Decision::{ByChecksum, Fail, Wait};
+    use super::Decision::{ByChecksum, Fail, Refuse, Wait};
     use super::Standing::{Held, Replaying, Unapplied};
     use super::Witness::{Removed, Silent, Undecided, Waits};
     use super::*;
 
     #[test]
     fn an_entry_fails_only_once_no_member_can_have_applied_it() {
-        let (held, confirmed) = (Held(Hold::Unapplied), Held(Hold::Confirmed));
-        let (hold, confirm) = (Decision::Hold(Hold::Unapplied), Decision::Hold(Hold::Confirmed));
+        let held = Held(Hold::Unapplied);
+        let keeps_outcome = [Refuse, ByChecksum, Refuse, ByChecksum];
         // The decisions for an ordering and for an equality, without and then with a person's confirmation.
         let table = [
-            (Unapplied, Waits(held), [hold; 4]),
-            (held, Waits(Unapplied), [hold; 4]),
+            (Unapplied, Waits(held), [Decision::Hold; 4]),
+            (held, Waits(Unapplied), [Decision::Hold; 4]),
             (held, Waits(held), [Fail; 4]),
             (held, Undecided, [Wait; 4]),
-            (held, Silent, [Wait, Wait, Wait, ByChecksum]),
-            (held, Removed, [Wait, ByChecksum, confirm, ByChecksum]),
-            (held, Waits(Replaying), [Wait, ByChecksum, confirm, ByChecksum]),
-            (Replaying, Waits(held), [Wait, ByChecksum, confirm, ByChecksum]),
-            (Replaying, Waits(confirmed), [confirm, ByChecksum, confirm, ByChecksum]),
-            (confirmed, Waits(confirmed), [ByChecksum; 4]),
-            (confirmed, Removed, [ByChecksum; 4]),
+            (held, Silent, [Refuse, Wait, Refuse, ByChecksum]),
+            (held, Removed, keeps_outcome),
+            (held, Waits(Replaying), keeps_outcome),
+            (Replaying, Waits(held), keeps_outcome),
+            (held, Waits(Held(Hold::Confirmed)), keeps_outcome),
         ];
         for (own, other, expected) in table {
             let cases = [(false, false), (true, false), (false, true), (true, true)];

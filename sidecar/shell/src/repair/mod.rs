@@ -8,7 +8,7 @@ mod fetch;
 mod heal;
 mod unblock;
 
-pub use board::{Board, Findings, Standing, Waiting};
+pub use board::{Board, Findings, Remedy, Standing, Waiting};
 pub use fetch::{Fetcher, Network, Reply, Response};
 pub use heal::{Healed, Healer};
 pub use unblock::{Next, RETRY_INTERVAL, Unblocker};

@@ -13,7 +13,7 @@ use outrigger_core::values::{NoCopy, ValueId};
 use outrigger_mutants::mutant;
 use outrigger_storage::snapshot_store::{Hold, NotFetched, SnapshotStore, StoreError};
 
-use super::board::{Board, Standing, Waiting};
+use super::board::{Board, Remedy, Standing, Waiting};
 use super::decide::{Decision, Witness, decide};
 use super::fetch::{Network, Poll, Reply};
 
@@ -75,7 +75,8 @@ impl Unblocker {
         if self.attempts.index != index {
             self.attempts = Attempts { index, ..Attempts::default() };
             let mut findings = board.findings();
-            (findings.waiting, findings.awaited, findings.silent) = (None, None, Vec::new());
+            (findings.waiting, findings.awaited, findings.remedy) = (None, None, None);
+            findings.silent.clear();
         }
         let blocked = applier.blocked()?.clone();
         let wanted = blocked.value.as_ref().filter(|_| !self.holds.contains_key(&index));
@@ -97,13 +98,20 @@ impl Unblocker {
         let proposal = if is_own_damaged { self.carry_out(decision, &blocked, applier) } else { None };
         let mut findings = board.findings();
         findings.waiting = Some(Waiting { index, standing: self.standing() });
+        findings.remedy = Some(match decision {
+            Decision::Refuse => Remedy::Restore,
+            _ if blocked.is_decided_by_checksums => Remedy::Confirm,
+            Decision::Wait | Decision::Hold | Decision::Fail | Decision::ByChecksum => Remedy::Wait,
+        });
         (findings.awaited, findings.silent) = (blocked.value, poll.silent());
         Some(Next::Wait(self.wait(&poll), proposal))
     }
 
     fn standing(&self) -> Standing {
         match self.holds.get(&self.attempts.index) {
-            Some(hold) => Standing::Held(*hold),
+            Some(Hold::Unapplied) => Standing::Held(Hold::Unapplied),
+            // Left by 0.2.0, whose members fail the entry once all report this hold.
+            Some(Hold::Confirmed) => Standing::Replaying,
             None if self.attempts.index <= self.replayed && !mutant!(ReplayedEntryFails) => {
                 Standing::Replaying
             }
@@ -152,8 +160,9 @@ impl Unblocker {
     ) -> Option<DeclareLoss> {
         let index = blocked.index;
         match decision {
-            Decision::Wait => None,
-            Decision::Hold(hold) => {
+            Decision::Wait | Decision::Refuse => None,
+            Decision::Hold => {
+                let hold = Hold::Unapplied;
                 // If the write fails, the next step tries again.
                 if self.standing() != Standing::Held(hold)
                     && (mutant!(HoldNotDurable) || self.store.hold(index, hold).is_ok())

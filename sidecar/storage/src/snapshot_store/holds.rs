@@ -14,11 +14,11 @@ const PREFIX: &str = "hold-";
 const CONFIRMED: &str = ".confirmed";
 
 /// Why an entry is held.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Hold {
     /// This member has never applied it.
     Unapplied,
-    /// A person has accepted that its outcome may change.
+    /// A person has accepted that its outcome may change. Only 0.2.0 creates this hold.
     Confirmed,
 }
 

@@ -69,7 +69,7 @@ mod tests {
             (
                 Integrity { awaited_value: Some(Index(7)), lost_keys: 2, ..damaged },
                 "ValueAwaited",
-                "outrigger lost confirm",
+                "start the missing members",
             ),
         ] {
             let mut facts = healthy(1);

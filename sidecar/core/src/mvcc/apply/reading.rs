@@ -22,6 +22,8 @@ pub(in crate::mvcc) enum Reading<'a> {
     Local(&'a Supplied),
     /// From nowhere: equal lengths and checksums count as equal values, and an ordering fails.
     ByChecksum,
+    /// As [`Reading::ByChecksum`], but an ordering reads this member's disk, and takes the next of these results if that fails.
+    Assuming(&'a [bool]),
     /// From nowhere: the first value that is needed counts as lost.
     Failing,
 }
@@ -39,6 +41,7 @@ impl Reading<'_> {
                 let fetched = supplied.iter().find(|(id, _)| id.key == row.key());
                 fetched.map(|(_, value)| Value::Read(value.clone())).or_else(|| row.local_value().ok())
             }
+            Self::Assuming(_) => row.local_value().ok(),
             Self::ByChecksum | Self::Failing => return Err(row.unreadable(NoCopy::Lost)),
         };
         value.ok_or_else(|| {
@@ -50,6 +53,20 @@ impl Reading<'_> {
         Ok((*self.value(view, row)?).cmp(given))
     }
 
+    /// The assumed result of the ordering that failed with this error. The last result also counts for all further ones.
+    pub(super) fn assume(&mut self, error: Unreadable) -> Result<bool, Unreadable> {
+        let Self::Assuming(results) = self else { return Err(error) };
+        let (result, rest) = results.split_first().filter(|_| error.cause == NoCopy::NotNow).ok_or(error)?;
+        if !rest.is_empty() {
+            *results = rest;
+        }
+        Ok(*result)
+    }
+
+    const fn trusts_checksums(&self) -> bool {
+        matches!(self, Self::ByChecksum | Self::Assuming(_))
+    }
+
     pub(super) fn equals(&mut self, view: &View, row: &Row, given: &[u8]) -> Result<bool, Unreadable> {
         refuse_lost(view, row)?;
         // Values of different lengths or checksums differ, so every member gets this result with or without the value.
@@ -59,18 +76,14 @@ impl Reading<'_> {
         match self.order(view, row, given) {
             Ok(order) => Ok(order.is_eq()),
             Err(_) if !row.id().matches(given) => Ok(false),
-            Err(_) if matches!(self, Self::ByChecksum) => Ok(true),
+            Err(_) if self.trusts_checksums() => Ok(true),
             Err(error) => Err(error),
         }
     }
 
     /// Checks that a put can keep the row's value.
     pub(super) fn keeps(&mut self, view: &View, row: &Row) -> Result<(), Unreadable> {
-        if matches!(self, Self::ByChecksum) {
-            refuse_lost(view, row)
-        } else {
-            self.value(view, row).map(drop)
-        }
+        if self.trusts_checksums() { refuse_lost(view, row) } else { self.value(view, row).map(drop) }
     }
 }
 

@@ -103,7 +103,10 @@ fn holds(
             CompareTarget::ModRevision(given) => row.map_or(0, |row| row.mark().revision).cmp(given),
             CompareTarget::Lease(given) => meta(|meta| meta.lease).cmp(given),
             CompareTarget::Value(given) => match row {
-                Some(row) if !is_equality => reading.order(view, row, given)?,
+                Some(row) if !is_equality => match reading.order(view, row, given) {
+                    Ok(order) => order,
+                    Err(error) => return reading.assume(error),
+                },
                 Some(row) if reading.equals(view, row, given)? => Ordering::Equal,
                 Some(_) => Ordering::Less,
                 None => return Ok(false),

@@ -104,6 +104,68 @@ fn a_command_waits_or_has_the_same_outcome_with_and_without_the_value() {
 }
 
 #[test]
+fn a_command_that_checksums_decide_leaves_the_state_that_its_value_would() {
+    let with_value = |result| compare("k", "", result, CompareTarget::Value("value".into()));
+    let whole = KeyRange { key: "k".into(), end: Bytes::new() };
+    let read = TxnOp::Range(Range { range: whole.clone(), ..Range::default() });
+    let branches = [
+        vec![read.clone()],
+        vec![read, TxnOp::Put(put("a", "b"))],
+        vec![TxnOp::Put(Put { prev_kv: true, ..put("k", "new") })],
+        vec![TxnOp::Put(Put { prev_kv: true, ignore_value: true, ..put("k", "") })],
+        vec![TxnOp::DeleteRange(DeleteRange { range: whole, prev_kv: true })],
+        vec![TxnOp::Txn(txn(
+            vec![with_value(CompareResult::Equal)],
+            vec![TxnOp::Put(put("a", "b"))],
+            vec![],
+        ))],
+        vec![TxnOp::Txn(txn(vec![with_value(CompareResult::Less)], vec![], vec![TxnOp::Put(put("a", "b"))]))],
+    ];
+    let decision =
+        Command::from(DeclareLoss { by_checksum: true, ..DeclareLoss::default() }).encode_to_bytes();
+    let mut decided = 0;
+    for result in [CompareResult::Equal, CompareResult::NotEqual, CompareResult::Greater] {
+        for branch in &branches {
+            let command =
+                Command::new(KvOp::Txn(txn(vec![with_value(result)], branch.clone(), branch.clone())));
+            let ([mut damaged, mut intact], bytes) = (members(), command.encode_to_bytes());
+            damaged.try_apply((Index(9), Term(1)), &bytes, &[], Some(&decision)).unwrap();
+            intact.try_apply((Index(9), Term(1)), &bytes, &[], None).unwrap().result.unwrap();
+            let is_same = KeySpace::digest(&damaged.view()) == KeySpace::digest(&intact.view());
+            assert_eq!(is_same, command.is_decided_by_checksums(), "{command:?}");
+            decided += usize::from(is_same);
+        }
+    }
+    assert_eq!(decided, 13);
+}
+
+#[test]
+fn assumed_results_count_in_order_and_only_for_unreadable_values() {
+    let greater = || vec![compare("k", "", CompareResult::Greater, CompareTarget::Value("a".into()))];
+    let inner = |name: [&'static str; 2]| {
+        vec![TxnOp::Txn(txn(
+            greater(),
+            vec![TxnOp::Put(put(name[0], ""))],
+            vec![TxnOp::Put(put(name[1], ""))],
+        ))]
+    };
+    let command =
+        Command::new(KvOp::Txn(txn(greater(), inner(["tt", "tf"]), inner(["ft", "ff"])))).encode_to_bytes();
+    let decision =
+        Command::from(DeclareLoss { by_checksum: true, ..DeclareLoss::default() }).encode_to_bytes();
+    for (results, expected) in
+        [(&[][..], None), (&[true], Some("tt")), (&[false], Some("ff")), (&[false, true], Some("ft"))]
+    {
+        let written = members().map(|mut space| {
+            space.assume(results.to_vec());
+            space.try_apply((Index(9), Term(1)), &command, &[], Some(&decision)).ok()?;
+            ["tt", "tf", "ft", "ff"].into_iter().find(|key| space.view().row(key.as_bytes()).is_some())
+        });
+        assert_eq!(written, [expected, Some("tt")], "{results:?}");
+    }
+}
+
+#[test]
 fn a_member_that_can_read_a_lost_value_fails_like_the_others_until_the_key_is_written() {
     for mut space in members() {
         let declaration = KvOp::DeclareLoss(DeclareLoss { lost: version("k", 2), ..DeclareLoss::default() });

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use outrigger_core::level::Level;
 use outrigger_core::values::ValueId;
+use outrigger_proto::v1::lost_values_response as pb;
 use outrigger_proto::v1::{LostValue, LostValuesRequest, LostValuesResponse};
+use outrigger_shell::repair::Remedy;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -39,7 +41,8 @@ pub(super) async fn respond(
     loop {
         let response = list(node, &request.after_key).await?;
         let is_settled = response.waiting_index == 0 && response.unrepaired.is_empty();
-        if !request.confirm || is_settled || Instant::now() >= deadline {
+        let is_refused = response.remedy() == pb::Remedy::Restore;
+        if !request.confirm || is_settled || is_refused || Instant::now() >= deadline {
             return Ok(response);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -53,7 +56,14 @@ async fn list(node: &NodeHandle, after_key: &[u8]) -> Result<LostValuesResponse,
     let is_open =
         |id: &ValueId| !view.is_lost(id) && view.live_value(id).is_some_and(|value| value.is_suspect());
     let silent = status.members.iter().filter(|member| findings.silent.contains(&member.route.id));
+    let remedy = match findings.remedy {
+        None => pb::Remedy::Unspecified,
+        Some(Remedy::Wait) => pb::Remedy::Wait,
+        Some(Remedy::Confirm) => pb::Remedy::Confirm,
+        Some(Remedy::Restore) => pb::Remedy::Restore,
+    };
     Ok(LostValuesResponse {
+        remedy: remedy.into(),
         lost: page(view.lost_values(after_key)),
         unrepaired: page(findings.unrepaired.into_iter().filter(is_open)),
         waiting_index: findings.waiting.map_or(0, |waiting| waiting.index.0),
