@@ -100,7 +100,7 @@ pub const BOUNDARIES: [&str; 17] = [
 ];
 
 /// What happens to value files; every set of runs has to have met each.
-pub const VALUES: [&str; 23] = [
+pub const VALUES: [&str; 25] = [
     "value moved",
     "value file deleted",
     "snapshot requested for garbage",
@@ -119,7 +119,9 @@ pub const VALUES: [&str; 23] = [
     "lost value found",
     "transaction failed for a lost value",
     "transaction applied by checksum",
-    "transaction failed by a person",
+    "confirmation refused",
+    "copy returned after a refusal",
+    "decision archived with its entry",
     "scrub found a damaged file",
     "idle cluster damaged",
     "value supplied from an unapplied entry",

@@ -316,8 +316,7 @@ impl World {
         match happening {
             Happening::Fault(fault) => self.fault(fault),
             Happening::FaultEnds(fault) => self.fault_ends(fault),
-            Happening::Scenario(step)
-                if self.nemesis.is_over && !matches!(step, repair::Step::ReplaceFaulted) => {}
+            Happening::Scenario(step) if self.nemesis.is_over && step.is_fault() => {}
             Happening::Scenario(step) => self.scenario_step(step),
             Happening::Unapplied(step) => self.unapplied_step(step),
             Happening::Client(client) => self.client_acts(client),

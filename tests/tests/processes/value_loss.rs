@@ -1,15 +1,20 @@
 //! A value of which no member has an intact copy costs its key, and nothing else.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
 use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::etcdserverpb::watch_request::RequestUnion;
 use outrigger_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use outrigger_tests::archiver::{Backups, caught_up};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, STEP};
-use outrigger_tests::etcd_wire::{CompareResult, DeleteRangeRequest, PutRequest, lazy_channel};
+use outrigger_tests::etcd_wire::{
+    Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RequestOp,
+    RequestUnion as Operation, TargetUnion, TxnRequest, lazy_channel,
+};
 use outrigger_tests::releases::contents;
 use outrigger_tests::stored_values::{self, Values};
 use serde_json::Value;
@@ -54,6 +59,53 @@ async fn waits(cluster: &Cluster) -> Result<()> {
         Ok(())
     };
     cluster.seen("a waiting applier", is_waiting).await
+}
+
+/// Waits until `lost confirm` is refused although all members respond, and returns the entry that waits.
+async fn is_refused(cluster: &Cluster) -> Result<u64> {
+    let needs_restore = async || {
+        let list = outrigger(cluster, &["lost", "list"]).await?;
+        let is_everyone_there =
+            list.pointer("/waiting/unreachableMembers") == Some(&Value::Array(Vec::new()));
+        ensure!(list.pointer("/waiting/remedy") == Some(&"restore".into()) && is_everyone_there, "{list}");
+        list.pointer("/waiting/index").and_then(Value::as_u64).context("no index")
+    };
+    let index = cluster.seen("an entry that needs a restore", needs_restore).await?;
+    let refusal = outrigger(cluster, &["lost", "confirm"]).await.err().context("the entry was decided")?;
+    let parts =
+        [&format!("entry {index}"), &Values::key(0), "may have been acknowledged", "recover", "export"];
+    ensure!(parts.iter().all(|part| refusal.to_string().contains(part)), "{refusal}");
+    Ok(index)
+}
+
+/// A new cluster of one member, in a folder beside the file.
+async fn restored(file: &Path) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, &file.with_extension("cluster"), 1).await?;
+    cluster.extra_flags = vec!["--found".to_owned(), format!("--restore-from={}", file.display())];
+    cluster.spawn_all()?;
+    cluster.serving().await?;
+    Ok(cluster)
+}
+
+/// Counts to 20 in `counter`, each time comparing its last revision. Returns the final one.
+async fn count_by_swaps(cluster: &Cluster) -> Result<i64> {
+    let (mut client, mut revision) = (cluster.member(0)?.etcd()?, 0);
+    for count in 1..=20 {
+        let compare = Compare {
+            key: "counter".into(),
+            target: CompareTarget::Mod.into(),
+            target_union: Some(TargetUnion::ModRevision(revision)),
+            ..Compare::default()
+        };
+        let put =
+            PutRequest { key: "counter".into(), value: count.to_string().into(), ..PutRequest::default() };
+        let success = vec![RequestOp { request: Some(Operation::RequestPut(put)) }];
+        let response =
+            client.txn(TxnRequest { compare: vec![compare], success, ..TxnRequest::default() }, STEP).await?;
+        ensure!(response.succeeded, "swap {count} failed");
+        revision = response.header.context("no header")?.revision;
+    }
+    Ok(revision)
 }
 
 fn damage_all(cluster: &Cluster, number: usize) -> Result<()> {
@@ -180,7 +232,7 @@ async fn a_transaction_waits_for_the_member_with_the_last_copy() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_transaction_that_waits_for_a_dead_member_is_decided_once_its_volume_is_replaced() -> Result<()> {
+async fn a_transaction_that_a_removed_member_may_have_applied_is_never_failed() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut cluster = filled(&folder, 3).await?;
     let old_id = cluster.status(2).await?.member_id;
@@ -192,10 +244,15 @@ async fn a_transaction_that_waits_for_a_dead_member_is_decided_once_its_volume_i
     waits(&cluster).await?;
     cluster.wipe(2)?;
     cluster.spawn(2)?;
-    cluster.seen("a confirmed loss", async || outrigger(&cluster, &["lost", "confirm"]).await).await?;
-    cluster.back_as_a_new_voter(2, old_id).await?;
-    ensure!(cluster.get(2, "decided").await?.is_none());
-    Values { numbers: 1..6, ..VALUES }.check(&cluster, 2).await
+    cluster.until(0, "the removal", |status| status.members.iter().all(|member| member.id != old_id)).await?;
+    let index = is_refused(&cluster).await?;
+    cluster.kill_all()?;
+    let (data, file) = (cluster.member(0)?.data.display().to_string(), folder.path().join("export.db"));
+    let export =
+        ["snapshot", "export", &data, &file.display().to_string(), "--skip-damaged", "--assume=skip"];
+    ensure!(outrigger(&cluster, &export).await?["skippedEntries"] == serde_json::json!([index]));
+    ensure!(restored(&file).await?.get(0, "decided").await?.is_none());
+    Ok(())
 }
 
 #[tokio::test]
@@ -220,25 +277,69 @@ async fn a_person_confirms_a_loss_for_an_absent_member_and_its_replacement_joins
 }
 
 #[tokio::test]
-async fn only_a_person_drops_an_acknowledged_transaction_that_a_replay_cannot_decide() -> Result<()> {
+async fn an_acknowledged_transaction_is_replayed_by_checksum_or_with_a_copy_that_turns_up() -> Result<()> {
     for result in [CompareResult::Equal, CompareResult::Greater] {
         let folder = tempfile::tempdir()?;
         let mut cluster = filled(&folder, 3).await?;
         ensure!(cluster.member(0)?.etcd()?.txn(comparing(result, 0..1), STEP).await?.succeeded);
-        cluster.put(0, "later", "write").await?;
+        count_by_swaps(&cluster).await?;
         cluster.kill_all()?;
+        let file = stored_values::files(&cluster.member(1)?.data)?.remove(0);
+        let intact = fs::read(&file)?;
         damage_all(&cluster, 0)?;
         cluster.spawn_all()?;
         if result == CompareResult::Greater {
-            waits(&cluster).await?;
-            cluster
-                .seen("a confirmed loss", async || outrigger(&cluster, &["lost", "confirm"]).await)
-                .await?;
+            is_refused(&cluster).await?;
+            cluster.kill(1)?;
+            fs::write(&file, intact)?;
+            cluster.spawn(1)?;
         }
         for place in 0..3 {
-            ensure!(cluster.get(place, "decided").await?.is_some() == (result == CompareResult::Equal));
-            ensure!(cluster.get(place, "later").await?.is_some());
+            ensure!(cluster.get(place, "decided").await?.is_some());
+            ensure!(cluster.get(place, "counter").await?.as_deref() == Some("20"));
         }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_refused_confirmation_the_archive_and_an_export_restore_every_write() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = filled(&folder, 1).await?;
+    let backups = Backups::of(&cluster, folder.path())?;
+    let _archiver = backups.archiver()?;
+    backups.base().await?;
+    ensure!(cluster.member(0)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded);
+    let revision = count_by_swaps(&cluster).await?;
+    caught_up(&cluster).await?;
+    let old_id = cluster.status(0).await?.cluster_id;
+    cluster.kill_all()?;
+    damage_all(&cluster, 0)?;
+    cluster.spawn_all()?;
+
+    let index = is_refused(&cluster).await?;
+    let list = backups.run("lost list").await?;
+    ensure!(list.contains("export") && !list.contains("lost confirm"), "{list}");
+    backups.refuses("snapshot save early.db", &Values::key(0)).await?;
+    backups.refuses("backup save --stale --label=early --connect-retry=0s", &Values::key(0)).await?;
+    backups.run("backup fetch --latest=shop/orders archived.db").await?;
+
+    cluster.kill_all()?;
+    let export = format!("snapshot export {} exported.db --skip-damaged", cluster.member(0)?.data.display());
+    backups.refuses(&export, r#"if value("large/000") > "0" then {put "decided"} else {}"#).await?;
+    backups.refuses(&format!("{export} --assume=1=true"), &format!("--assume {index}=true")).await?;
+    backups.refuses(&format!("{export} --assume=1=true --assume=true"), "names index 1").await?;
+    backups.refuses(&format!("{export} --assume=false --assume=true"), "two different results").await?;
+    let report = backups.run(&format!("{export} --assume={index}=true")).await?;
+    ensure!(report.contains(&format!("assumed true for the transaction at index {index}")), "{report}");
+
+    for (name, first_value) in [("archived.db", 0), ("exported.db", 1)] {
+        let new = restored(&folder.path().join(name)).await?;
+        ensure!(new.get(0, "counter").await?.as_deref() == Some("20"), "{name}");
+        ensure!(new.get(0, "decided").await?.is_some(), "{name}");
+        Values { numbers: first_value..6, ..VALUES }.check(&new, 0).await?;
+        let status = new.status(0).await?;
+        ensure!(status.cluster_id != old_id && status.revision > revision, "{status:?}");
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 //! record a fixture again to make a test pass.
 
 mod archive;
+mod confirmed;
 mod store;
 
 use std::collections::BTreeSet;

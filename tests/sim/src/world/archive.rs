@@ -1,12 +1,14 @@
 //! An archiver that reads the WAL of whichever member has just been compared, without changing the run.
 //!
-//! At the end, replaying from each base must give every state that a member had.
+//! At the end, replaying from each base must give every state that a member had, wherever the archive ends.
 
 use std::collections::BTreeMap;
 
-use outrigger_core::types::{ClusterId, Index};
+use outrigger_core::types::{ClusterId, Index, Revision};
 use outrigger_core::values::Values;
-use outrigger_shell::archive::{ArchiveError, Batch, Link, Position, Replay, TailError, base, tail};
+use outrigger_shell::archive::{
+    ArchiveError, Batch, Link, LookAhead, Position, Replay, TailError, base, tail,
+};
 
 use super::World;
 use super::observe::digest_with;
@@ -28,7 +30,7 @@ struct Archive {
     cursor: Option<Link>,
     failures: u32,
     spans: Vec<Span>,
-    states: BTreeMap<Index, u64>,
+    states: BTreeMap<Index, (Revision, u64)>,
 }
 
 /// A base, and the batches that were read before the next one.
@@ -41,27 +43,62 @@ struct Span {
 
 impl Archive {
     fn follow(&mut self, running: &Running) -> Result<(), TailError> {
+        let (applied, mut look_ahead) = (Position::of(&running.applier), LookAhead::default());
         loop {
-            let read = tail(&running.reader, Position::of(&running.applier), self.cursor, BATCH_BYTES)?;
+            let mut read = tail(&running.reader, &mut look_ahead, applied, self.cursor, BATCH_BYTES)?;
+            if read.has_decisions {
+                // The archive may end between an entry and its decision.
+                read = tail(&running.reader, &mut look_ahead, applied, self.cursor, 1)?;
+            }
             let after = self.cursor.replace(read.last).filter(|_| !read.entries.is_empty());
             let Some((after, span)) = after.zip(self.spans.last_mut()) else { return Ok(()) };
-            span.batches.push(Batch { after, entries: read.entries, ..Batch::default() });
+            span.batches.push(Batch {
+                after,
+                entries: read.entries,
+                later_decisions: read.later_decisions,
+                ..Batch::default()
+            });
             span.has_decisions |= read.has_decisions;
         }
     }
 
-    /// Returns how many states were compared.
+    /// Notes a member's state. The error is an earlier one that it contradicts.
+    fn see(&mut self, index: Index, state: (Revision, u64)) -> Result<(), String> {
+        let known = *self.states.entry(index).or_insert(state);
+        let before = self.states.range(..index).next_back().filter(|(_, before)| before.0 > state.0);
+        let after =
+            self.states.range(index..).find(|(at, _)| **at > index).filter(|(_, after)| after.0 < state.0);
+        let other = before.or(after).or((known != state).then_some((&index, &known)));
+        other.map_or(Ok(()), |(at, other)| Err(format!("{state:?} at {index}, but {other:?} at {at}")))
+    }
+
+    /// Restores each point from an archive that ends there, and again from the whole one.
     fn check(&self, span: &Span) -> Result<u64, ArchiveError> {
+        let deciding = self.spans.iter().filter(|span| span.has_decisions).flat_map(|span| &span.batches);
+        if span.has_decisions {
+            self.replay(span, std::iter::empty())?;
+        }
+        self.replay(span, deciding)
+    }
+
+    /// Returns how many states were compared.
+    fn replay<'a>(
+        &self,
+        span: &Span,
+        mut deciding: impl Iterator<Item = &'a Batch>,
+    ) -> Result<u64, ArchiveError> {
         let (mut replay, mut compared) = (Replay::start(span.base.as_slice(), Values::default(), NEWER)?, 0);
-        let mut deciding = self.spans.iter().filter(|span| span.has_decisions).flat_map(|span| &span.batches);
         deciding.try_for_each(|batch| replay.look_ahead(batch))?;
         for batch in &span.batches {
+            if span.has_decisions {
+                replay.look_ahead(batch)?;
+            }
             for run in
                 replay.unapplied(batch)?.split_inclusive(|entry| self.states.contains_key(&entry.index))
             {
                 replay.apply(run.to_vec())?;
                 let state = replay.state();
-                let Some(expected) = self.states.get(&state.applied()) else { continue };
+                let Some((_, expected)) = self.states.get(&state.applied()) else { continue };
                 if digest_with(state, &state.view()) != *expected {
                     return Err(ArchiveError::Differs(state.applied().0));
                 }
@@ -76,7 +113,9 @@ impl World {
     /// `digest` is that of the member's state.
     pub(super) fn archive_from(&mut self, running: &Running, digest: u64) {
         let archive = self.archives.0.entry(running.cluster).or_default();
-        archive.states.insert(running.view_index, digest);
+        if let Err(what) = archive.see(running.view_index, (running.view.revision(), digest)) {
+            return self.broken("a state never changes, and a revision never falls", what);
+        }
         // Reading a member's own values could start a repair.
         let Some(truth) = self
             .replays
@@ -109,6 +148,12 @@ impl World {
         if self.violation.is_some() {
             return;
         }
+        let batches =
+            self.archives.0.values().flat_map(|archive| &archive.spans).flat_map(|span| &span.batches);
+        self.coverage.add(
+            "decision archived with its entry",
+            batches.map(|batch| batch.later_decisions.len() as u64).sum(),
+        );
         let checks =
             self.archives.0.values().flat_map(|archive| archive.spans.iter().map(|span| archive.check(span)));
         match checks.sum::<Result<u64, _>>() {

@@ -78,17 +78,13 @@ impl World {
         command: &Command,
         was_applied: bool,
     ) {
-        let mut members = self.pods.iter().filter_map(|pod| pod.process.as_ref()?.running());
-        let (name, is_allowed) = match (loss.by_checksum, command.is_decided_by_checksums()) {
-            (false, _) => ("transaction failed for a lost value", !was_applied),
-            (true, true) => ("transaction applied by checksum", true),
-            (true, false) => (
-                "transaction failed by a person",
-                self.damage.confirmed.contains(&loss.entry) && members.all(|it| it.view_index.0 < loss.entry),
-            ),
+        let name = if loss.by_checksum {
+            "transaction applied by checksum"
+        } else {
+            "transaction failed for a lost value"
         };
         self.coverage.note(name);
-        if !is_allowed {
+        if was_applied && !(loss.by_checksum && command.is_decided_by_checksums()) {
             self.broken(KEEPS_OUTCOME, format!("{name}: {loss:?}"));
         }
     }

@@ -12,6 +12,7 @@ use outrigger_storage::fs::FileSystem as _;
 
 use super::LOST_KEY;
 use super::checks::marked_view;
+use super::scenario::LostKey;
 use crate::random::Random;
 use crate::schedule::{ValueCall, ValueFault};
 use crate::world::event::Happening;
@@ -34,8 +35,7 @@ pub(in crate::world) struct ValueDamage {
     pub(in crate::world) grown_at: Option<Time>,
     /// Whether [`LOST_KEY`] is in use.
     pub(in crate::world) may_lose: bool,
-    /// The entries whose values a person has given up.
-    pub(super) confirmed: BTreeSet<u64>,
+    pub(super) lost_key: LostKey,
 }
 
 impl ValueDamage {
@@ -46,7 +46,7 @@ impl ValueDamage {
             files: BTreeSet::new(),
             grown_at: None,
             may_lose: false,
-            confirmed: BTreeSet::new(),
+            lost_key: LostKey::default(),
         }
     }
 }
