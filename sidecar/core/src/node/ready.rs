@@ -355,6 +355,9 @@ impl Node {
         let has_news = store.snapshot_header().is_none_or(|newest| newest.index < reachable);
         // The count omits the entries that were appended while the last snapshot was written.
         let log_bytes = if has_news { store.bytes_since_snapshot.max(1) } else { 0 };
+        // An applier that waits for a value would write the same snapshot each time that a new member asks for a later one.
+        let is_futile = !has_news && self.waits.index().is_some() && !self.space.is_snapshot_missing();
+        let is_wanted = is_wanted && !is_futile;
         if self.applying.handed() > Index(0)
             && self.space.starts_snapshot(is_wanted, log_bytes, self.config.snapshot_every_bytes)
         {
@@ -368,6 +371,7 @@ impl Node {
         if delivery == Delivery::NoFile && index == newest {
             // If an older file is gone, the newer snapshot is sent next; only a missing newest file needs a new snapshot.
             self.raw.store().want_snapshot();
+            self.space.set_missing(index);
         }
         let status = match delivery {
             Delivery::Delivered => SnapshotStatus::Finish,

@@ -74,3 +74,22 @@ fn a_followers_state_replaces_the_applied_one_and_the_log_term_and_vote_stay() {
         (before.hard_state.term, before.hard_state.vote)
     );
 }
+
+#[test]
+fn a_waiting_applier_takes_no_snapshot_that_it_has_already() {
+    let mut cluster = Cluster::formed_at(Level::THIRD, &["a", "b", "c"]);
+    let want = |cluster: &mut Cluster| {
+        cluster.members[&MemberId(1)].node.raw.store().want_snapshot();
+        cluster.tick();
+    };
+    want(&mut cluster);
+    let index = cluster.block(1);
+    cluster.start_put(1, "waits");
+    cluster.event(
+        MemberId(1),
+        Event::ApplierWaits(ValueWait { index, source: None, waiting_peers: Vec::new() }),
+    );
+    want(&mut cluster);
+    let tasks = cluster.members[&MemberId(1)].stalled.as_ref().unwrap();
+    assert!(!tasks.is_empty() && !tasks.iter().any(|task| matches!(task, ApplyTask::TakeSnapshot)));
+}
