@@ -23,18 +23,18 @@ impl Encoder {
     }
 
     pub(super) fn append(&mut self, cluster: u64, batch: &Batch) -> io::Result<()> {
-        let file = self.take_or_start(cluster)?;
+        let file = self.take_or_start(cluster, Some(batch))?;
         batch.append_to(self.open.insert(file))
     }
 
     /// The file as it is stored. It may have no batches.
     pub(super) fn finish(&mut self, cluster: u64) -> io::Result<(&[u8], Checksum)> {
-        let Hashed { bytes, sum } = self.take_or_start(cluster)?.finish()?;
+        let Hashed { bytes, sum } = self.take_or_start(cluster, None)?.finish()?;
         self.finished = bytes;
         Ok((&self.finished, Checksum::new(sum.finish().as_ref())))
     }
 
-    fn take_or_start(&mut self, cluster: u64) -> io::Result<Writer<Hashed>> {
+    fn take_or_start(&mut self, cluster: u64, first: Option<&Batch>) -> io::Result<Writer<Hashed>> {
         if let Some(file) = self.open.take() {
             return Ok(file);
         }
@@ -42,7 +42,7 @@ impl Encoder {
         bytes.clear();
         let mut file =
             self.recipients.writer(Hashed { bytes, sum: digest::Context::new(&digest::SHA256) })?;
-        file.write_all(&Segment { cluster, batches: Vec::new() }.to_file())?;
+        file.write_all(&Segment::head(cluster, first))?;
         Ok(file)
     }
 }

@@ -98,6 +98,10 @@ impl Archiver<'_> {
             let response = connection.read_log(ReadLogRequest { cluster_id, after }).await?;
             let (is_confirmed, has_more) = (response.confirmed, response.revision == 0);
             if after.is_some() {
+                if !response.later_decisions.is_empty() {
+                    // The first batch sets a segment's format.
+                    self.seal()?;
+                }
                 let batch = self.progress.borrow_mut().add(response, sent, now_millis());
                 let appended =
                     batch.map_or(Ok(()), |batch| self.encoder.borrow_mut().append(cluster_id, &batch));

@@ -60,7 +60,7 @@ pub fn write(header: &SnapshotHeader, view: &View, out: &mut impl Write) -> io::
 pub fn summary(file: &mut impl Read) -> Result<Summary, ArchiveError> {
     let mut head = [0; MAGIC.len() + 1];
     file.read_exact(&mut head).map_err(|_| ArchiveError::Damaged("it is cut short"))?;
-    body(&head, MAGIC)?;
+    body(&head, MAGIC, FORMAT)?;
     let summary = record(file).ok().and_then(|bytes| Summary::decode(bytes).ok());
     summary.ok_or(ArchiveError::Damaged("its summary does not decode"))
 }

@@ -37,13 +37,13 @@ pub enum ArchiveError {
     Differs(u64),
 }
 
-/// The format number of bases and segments.
+/// The format number of bases, and of segments without [`Batch::later_decisions`].
 const FORMAT: u8 = 1;
 
-/// What follows the magic bytes and the format number.
-fn body<'a>(file: &'a [u8], magic: &[u8]) -> Result<&'a [u8], ArchiveError> {
+/// What follows the magic bytes and a format number of at most `newest`.
+fn body<'a>(file: &'a [u8], magic: &[u8], newest: u8) -> Result<&'a [u8], ArchiveError> {
     match file.strip_prefix(magic) {
-        Some([FORMAT, body @ ..]) => Ok(body),
+        Some([format, body @ ..]) if (FORMAT..=newest).contains(format) => Ok(body),
         Some([format, ..]) => Err(ArchiveError::Format(*format)),
         Some([]) | None => Err(ArchiveError::Damaged("its first bytes are wrong")),
     }

@@ -11,6 +11,8 @@ use prost::encoding::{WireType, decode_varint, encode_key, encode_varint};
 use super::{ArchiveError, FORMAT, body};
 
 const MAGIC: &[u8] = b"OUTRLOG";
+/// The format of a segment with [`Batch::later_decisions`]. A reader that ignored them could restore a wrong state.
+const FORMAT_WITH_DECISIONS: u8 = 2;
 
 /// Identifies an entry. Index and term are not enough after all volumes were rolled back.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -57,7 +59,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Appends it to a file from [`Segment::to_file`], without copying its entries.
+    /// Appends it to a file that begins with [`Segment::head`], without copying its entries.
     ///
     /// # Errors
     /// Those of the writer.
@@ -128,12 +130,12 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// The file's bytes.
+    /// The start of a file to which `first` and further batches are appended. Only the first batch may have later decisions.
     #[must_use]
-    pub fn to_file(&self) -> Vec<u8> {
-        let mut file = [MAGIC, &[FORMAT]].concat();
-        file.reserve_exact(self.encoded_len());
-        self.encode_raw(&mut file);
+    pub fn head(cluster: u64, first: Option<&Batch>) -> Vec<u8> {
+        let has_decisions = first.is_some_and(|batch| !batch.later_decisions.is_empty());
+        let mut file = [MAGIC, &[if has_decisions { FORMAT_WITH_DECISIONS } else { FORMAT }]].concat();
+        Self { cluster, batches: Vec::new() }.encode_raw(&mut file);
         file
     }
 
@@ -142,7 +144,39 @@ impl Segment {
     /// # Errors
     /// When it is damaged, or has a newer format.
     pub fn from_file(file: &Bytes) -> Result<Self, ArchiveError> {
-        Self::decode(file.slice_ref(body(file, MAGIC)?))
+        Self::decode(file.slice_ref(body(file, MAGIC, FORMAT_WITH_DECISIONS)?))
             .map_err(|_| ArchiveError::Damaged("it does not decode"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Format 2: cluster 7, and one batch with two bytes of entries and the decision `d`.
+    const FORMAT_2: &[u8] =
+        b"OUTRLOG\x02\x09\x07\0\0\0\0\0\0\0\x12\x0d\x0a\x04\x08\x09\x10\x02\x32\x01d\x12\x02ab";
+
+    fn file(batch: &Batch) -> Vec<u8> {
+        let mut file = Segment::head(7, Some(batch));
+        batch.append_to(&mut file).unwrap();
+        file
+    }
+
+    #[test]
+    fn only_a_segment_with_later_decisions_has_format_2() {
+        let plain = Batch {
+            after: Link { index: 9, term: 2, checksum: 0 },
+            entries: "ab".into(),
+            ..Batch::default()
+        };
+        assert!(file(&plain).starts_with(b"OUTRLOG\x01"));
+        let batch = Batch { later_decisions: vec!["d".into()], ..plain };
+        assert_eq!(file(&batch), FORMAT_2);
+        assert_eq!(
+            Segment::from_file(&FORMAT_2.into()).unwrap(),
+            Segment { cluster: 7, batches: vec![batch] }
+        );
+        assert!(matches!(Segment::from_file(&"OUTRLOG\x03".into()), Err(ArchiveError::Format(3))));
     }
 }
