@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use super::commands::command::{Command, KvOp, Put, Txn, TxnOp};
 use super::state::view::View;
-use crate::log::Entry;
-use crate::node::progress::committed::{self, Change};
+use crate::log::{Entry, EntryKind};
 use crate::types::Index;
 use crate::values::{Owner as _, ValueId};
+use crate::wire::{self, Payload};
 
 /// The checksum of every value that ends with its own CRC-32C. It cannot tell two such values apart.
 const SELF_CHECKED_CRC: u32 = 0x4867_4bc7;
@@ -35,8 +35,8 @@ pub struct LoggedValues {
 impl LoggedValues {
     /// Adds an entry's puts, from both branches of a transaction.
     pub fn add(&mut self, entry: &Entry) {
-        if let Ok(Change::Expiry(grants)) = committed::decode(entry) {
-            self.expired_leases += grants.len() as u64;
+        if let Some(Payload::Expiry(expiry)) = payload(entry) {
+            self.expired_leases += expiry.grants.len() as u64;
         }
         for put in puts(entry) {
             let value = (!put.ignore_value).then(|| (put.value.len() as u32, crc32c::crc32c(&put.value)));
@@ -103,8 +103,12 @@ fn only(id: &ValueId, mut candidates: impl Iterator<Item = Bytes>) -> Option<Byt
     candidates.all(|other| other == first).then_some(first)
 }
 
+fn payload(entry: &Entry) -> Option<Payload> {
+    (entry.kind == EntryKind::Normal).then(|| wire::decode_payload(&entry.data)).flatten()
+}
+
 fn puts(entry: &Entry) -> Vec<Put> {
-    let Ok(Change::Command { command, .. }) = committed::decode(entry) else { return Vec::new() };
+    let Some(Payload::Command { command, .. }) = payload(entry) else { return Vec::new() };
     let op = Command::from_bytes(&command).and_then(|command| command.op);
     if let Some(KvOp::Put(put)) = op {
         vec![put]
@@ -129,11 +133,9 @@ fn puts_of_txn(txn: Txn) -> Vec<Put> {
 mod tests {
     use super::*;
     use crate::lease::Grant;
-    use crate::log::EntryKind;
     use crate::mvcc::{KeySpace, TxnOperation};
     use crate::state_machine::StateMachine as _;
     use crate::types::{LeaseId, MemberId, ProposalId, Term};
-    use crate::wire;
 
     fn put(key: &'static str, value: &[u8]) -> Put {
         Put { key: key.into(), value: Bytes::copy_from_slice(value), ..Put::default() }

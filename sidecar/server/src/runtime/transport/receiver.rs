@@ -126,7 +126,9 @@ impl Peer for PeerService {
         request: Request<FetchValueRequest>,
     ) -> Result<Response<FetchValueResponse>, Status> {
         let (acceptor, caller) = (self.acceptor()?, Caller::of(&request));
-        repair::respond(&acceptor, &caller, request.into_inner()).await.map(Response::new)
+        repair::respond(&acceptor.local, &acceptor.wal, &caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn ping(&self, _request: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {

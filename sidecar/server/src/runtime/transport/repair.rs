@@ -11,6 +11,7 @@ use outrigger_proto::v1::fetch_value_response as pb;
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::{FetchValueRequest, FetchValueResponse};
 use outrigger_shell::repair::{Network, Reply, Response, Standing, Waiting};
+use outrigger_shell::wal_values::WalValues;
 use outrigger_storage::snapshot_store::{Hold, NotFetched};
 use outrigger_text::LogThrottle;
 use tokio::runtime::Handle;
@@ -21,7 +22,6 @@ use tonic::{Code, Status};
 
 use super::Local;
 use super::claim::{Claim, verify};
-use super::receiver::Acceptor;
 use crate::net::tls::Caller;
 
 /// A peer that exceeds it is not asked for as long again.
@@ -65,7 +65,8 @@ impl Sources {
 
 /// Responds to another member's request.
 pub(super) async fn respond(
-    Acceptor { local, wal, .. }: &Acceptor,
+    local: &Local,
+    wal: &Arc<WalValues>,
     caller: &Caller,
     request: FetchValueRequest,
 ) -> Result<FetchValueResponse, Status> {
