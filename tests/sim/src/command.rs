@@ -18,6 +18,9 @@ use crate::world::{Outcome, SECOND};
 
 /// The most faults that a planted bug's failing seed may shrink to.
 const FEW_FAULTS: usize = 25;
+/// How many of a planted bug's failing seeds first get a short attempt at shrinking, and its length.
+const SHORT_ATTEMPTS: usize = 4;
+const SHORT_ATTEMPT_RUNS: usize = 30;
 
 /// Runs the command.
 #[must_use]
@@ -122,22 +125,13 @@ fn mutants(only: &[String], seeds: u64, threads: usize, shape: ShapeArgs) -> any
         let last = if only_databases { seeds.saturating_mul(SEEDS_PER_DATABASE) } else { seeds };
         let mut hunt =
             Hunt { name: mutant.name(), next: 1, last, threads, shape: shape.into(), only_databases };
-        let mut total = hunt.next_failure();
+        let total = hunt.next_failure();
         all_runs.merge(&total);
         if total.failures.is_empty() {
             say(&format!("{:<26} SURVIVED {} seeds:{}", mutant.name(), total.seeds, mutant.says()));
             survivors.push(mutant.name());
         }
-        let mut small = true;
-        // A seed that needs rare draws may not shrink to few faults; another seed that finds the bug may.
-        while let Some(found) = total.failures.first() {
-            small = hunt.shrinks(found, &total)?;
-            if small {
-                break;
-            }
-            total = hunt.next_failure();
-        }
-        if !small {
+        if !total.failures.is_empty() && !hunt.finds_small(total)? {
             large.push(mutant.name());
         }
     }
@@ -173,6 +167,30 @@ struct Hunt {
 }
 
 impl Hunt {
+    /// Whether this failure or a later one shrinks to few faults.
+    ///
+    /// A seed that needs rare draws shrinks slowly or not at all, so the first few get only a short attempt.
+    fn finds_small(&mut self, first: Total) -> anyhow::Result<bool> {
+        let (mut total, mut postponed) = (first, Vec::new());
+        while let Some(found) = total.failures.first().filter(|_| postponed.len() < SHORT_ATTEMPTS) {
+            if self.shrinks(found, &total, SHORT_ATTEMPT_RUNS)? {
+                return Ok(true);
+            }
+            postponed.push(total);
+            total = self.next_failure();
+        }
+        loop {
+            if let Some(found) = total.failures.first() {
+                if self.shrinks(found, &total, SHRINKING_RUNS)? {
+                    return Ok(true);
+                }
+            } else if postponed.is_empty() {
+                return Ok(false);
+            }
+            total = postponed.pop().unwrap_or_else(|| self.next_failure());
+        }
+    }
+
     /// Runs seeds until one finds the bug.
     fn next_failure(&mut self) -> Total {
         let count = (self.last + 1).saturating_sub(self.next);
@@ -193,7 +211,7 @@ impl Hunt {
     }
 
     /// Prints and shrinks a failure; returns whether few faults are left.
-    fn shrinks(&self, found: &Outcome, total: &Total) -> anyhow::Result<bool> {
+    fn shrinks(&self, found: &Outcome, total: &Total, runs: usize) -> anyhow::Result<bool> {
         say(&format!(
             "{:<26} found by seed {:>3} ({:.1} simulated h, {:.0} s): {}",
             self.name,
@@ -206,7 +224,7 @@ impl Hunt {
         say(&format!("{:<26} replay: {again}", ""));
         let out = Path::new("target/sim").join(self.name).with_extension("json");
         // Shrinking further would take most of the time and could not change the result.
-        let (faults, text) = shrunk_within(&found.schedule, &out, SHRINKING_RUNS, Some(FEW_FAULTS))?;
+        let (faults, text) = shrunk_within(&found.schedule, &out, runs, Some(FEW_FAULTS))?;
         say(&format!("{:<26} {text}", ""));
         Ok(faults <= FEW_FAULTS)
     }
