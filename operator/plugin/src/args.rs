@@ -267,7 +267,7 @@ pub(super) struct Export {
     /// Leave out the keys whose values are damaged, and list them.
     #[arg(long)]
     pub(super) skip_damaged: bool,
-    /// The result of a transaction's comparison of a damaged value with < or >: true, false, or skip to drop the transaction. Without INDEX it counts for all others too. A list such as true,false answers several comparisons in order. Repeatable.
+    /// The result of a transaction's comparison of a damaged value with < or >: true, false, or skip to drop the transaction. Without INDEX, it applies to every such transaction that no other --assume names. A list such as true,false answers several comparisons in order. Repeatable.
     #[arg(long, value_name = "[INDEX=]RESULT")]
     pub(super) assume: Vec<String>,
 }

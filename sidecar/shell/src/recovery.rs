@@ -56,7 +56,7 @@ pub enum RecoveryError {
     },
     /// The WAL of a stopped member has a transaction that cannot be replayed.
     #[error(
-        "the transaction at index {index} compares a damaged value with < or >, and later writes may depend on its outcome: {transaction}. Use another member's volume or a backup, or export this volume with the result of that comparison: `--assume {index}=true` or `--assume {index}=false`"
+        "the transaction at index {index} compares a damaged value with < or >, and later writes may depend on its outcome: {transaction}. Use another member's volume or a backup, or export this volume with the result of that comparison: `--assume {index}=true` or `--assume {index}=false`; a list such as `{index}=true,false` for several comparisons; or `{index}=skip` if its client got DataLoss"
     )]
     UnknownOutcome {
         /// Its entry.

@@ -53,7 +53,7 @@ impl FromStr for Assumption {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const EXPECTED: &str = "expected true, false or skip, optionally after an index, as in 47=true";
+        const EXPECTED: &str = "expected true, false, a list such as true,false, or skip, optionally after an index, as in 47=true";
         let (index, outcome) = match text.split_once('=') {
             Some((index, outcome)) => (Some(Index(index.parse().map_err(|_| EXPECTED)?)), outcome),
             None => (None, text),
