@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use outrigger_core::lease::LeaseChange;
+use outrigger_core::error::Refusal;
+use outrigger_core::lease::{LeaseChange, LeaseRequest};
 use outrigger_core::mvcc::{KvOp, LeaseGrant};
 use outrigger_core::types::{LeaseId, Term};
+use outrigger_shell::callers::Answer;
 
-use super::{ELECTION_TICKS, MS, SECOND, TICK, Time, World};
+use super::process::{NodeInput, WorldCallers};
+use super::{ELECTION_TICKS, MS, SECOND, TICK, Time, World, apps};
 
+const CALLER: usize = apps::CALLER - 6;
 /// The shortest TTL that the API grants with the default election timeout.
 const TTL_SECONDS: i64 = 2;
 /// etcd's client waits for a third of the TTL, and checks twice a second whether a keepalive is due.
@@ -52,12 +56,30 @@ impl World {
             }
         }
         for pod in due {
-            self.send_keepalive(pod, LeaseId(FIRST_RENEWED + i64::from(pod)));
+            let request = LeaseRequest { id: LeaseId(FIRST_RENEWED + i64::from(pod)), renews: true };
+            self.send_to(pod, [NodeInput::Lease { request, caller: (CALLER, now) }]);
         }
         if let Some(&pod) = self.lease_bounds.renewed.keys().next() {
             self.lease_bounds.grants += 1;
             self.grant_probe(pod, FIRST_ABANDONED + self.lease_bounds.grants);
         }
+    }
+
+    /// Checks the response to one of these keepalives; returns any other response.
+    pub(super) fn take_keepalive(
+        &mut self,
+        pod: u8,
+        answer: Answer<WorldCallers>,
+    ) -> Option<Answer<WorldCallers>> {
+        let Answer::Lease((CALLER, _), outcome) = &answer else { return Some(answer) };
+        if *outcome == Err(Refusal::TooManyRequests) {
+            // Some runs allow only eight pending requests. The client was told that its lease is not renewed, and gives it up.
+            self.lease_bounds.renewed.remove(&pod);
+        } else if *outcome == Ok(None) && self.lease_bounds.renewed.contains_key(&pod) {
+            let what = format!("orders-{pod} no longer finds its client's lease; {}", self.all_shown());
+            self.broken("a lease that is renewed does not expire", what);
+        }
+        None
     }
 
     /// Follows the committed log.

@@ -143,15 +143,11 @@ impl World {
                 requests.push(Request::HasRoom(STREAM));
             }
             self.send_watch_requests(pod, requests);
-            self.send_keepalive(pod, LEASE);
+            let request = LeaseRequest { id: LEASE, renews: true };
+            self.send_to(pod, [NodeInput::Lease { request, caller: (CALLER, self.now) }]);
             self.send_read(pod);
             self.send_write(pod);
         }
-    }
-
-    pub(super) fn send_keepalive(&mut self, pod: u8, id: LeaseId) {
-        let request = LeaseRequest { id, renews: true };
-        self.send_to(pod, [NodeInput::Lease { request, caller: (CALLER, self.now) }]);
     }
 
     pub(super) fn send_write(&mut self, pod: u8) {

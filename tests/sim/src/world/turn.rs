@@ -246,6 +246,7 @@ impl World {
             );
         }
         let Some(answer) = self.probes.take_own(process.at.pod, answer) else { return };
+        let Some(answer) = self.take_keepalive(process.at.pod, answer) else { return };
         let Some(answer) = self.database.take_own(process.at.pod, answer, self.now) else { return };
         match answer {
             Answer::Proposal(call, outcome) => {
