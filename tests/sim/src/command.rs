@@ -21,6 +21,7 @@ const FEW_FAULTS: usize = 25;
 /// How many of a planted bug's failing seeds first get a short attempt at shrinking, and its length.
 const SHORT_ATTEMPTS: usize = 4;
 const SHORT_ATTEMPT_RUNS: usize = 30;
+const SHORT_SEED_SECONDS: u32 = 20;
 
 /// Runs the command.
 #[must_use]
@@ -176,6 +177,9 @@ impl Hunt {
             if self.shrinks(found, &total, SHORT_ATTEMPT_RUNS)? {
                 return Ok(true);
             }
+            if postponed.is_empty() && self.finds_in_short_seeds(found)? {
+                return Ok(true);
+            }
             postponed.push(total);
             total = self.next_failure();
         }
@@ -189,6 +193,18 @@ impl Hunt {
             }
             total = postponed.pop().unwrap_or_else(|| self.next_failure());
         }
+    }
+
+    /// A failure after the schedule's end, as in a race, hardly depends on its faults. Short seeds have few to begin with.
+    fn finds_in_short_seeds(&self, found: &Outcome) -> anyhow::Result<bool> {
+        let end = u64::from(found.schedule.seconds) * SECOND;
+        let is_after_end = found.violation.as_ref().is_some_and(|violation| violation.at > end);
+        if !is_after_end || self.only_databases || self.shape.seconds <= SHORT_SEED_SECONDS {
+            return Ok(false);
+        }
+        let total = Self { next: 1, shape: Shape { seconds: SHORT_SEED_SECONDS, ..self.shape }, ..*self }
+            .next_failure();
+        total.failures.first().map_or(Ok(false), |found| self.shrinks(found, &total, SHORT_ATTEMPT_RUNS))
     }
 
     /// Runs seeds until one finds the bug.
