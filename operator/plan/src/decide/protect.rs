@@ -13,6 +13,7 @@ use crate::facts::Facts;
 use crate::ids::Ordinal;
 use crate::readiness;
 use crate::rollout::{ALLOW_DISRUPTION_ANNOTATION, Leader};
+use crate::standing::Standing;
 
 /// How long a failover may take: Patroni's default lease of 30 s, and as long again for the promotion.
 pub(super) const FAILOVER_WITHIN: Duration = Duration::from_secs(60);
@@ -168,8 +169,14 @@ fn leader_last(live: &Live<'_>, pod: Ordinal, is_due: fn(&Facts, Ordinal) -> boo
             && set.rollout.just_ready.contains(&other)
             && !mutant!(ApplicationStandbyNotAwaited)
     };
+    // A learner whose messages are lost stays ready, although its application cannot write to the store.
+    let is_unheard = |set: &Facts, other| Standing::of(set, other, Some(live.leader)) == Standing::Unheard;
     let pods = others(live, pod, voting.sets(), |set, other| {
-        is_early || is_due(set, other) || !is_ready(set, other) || is_new(set, other)
+        is_early
+            || is_due(set, other)
+            || !is_ready(set, other)
+            || is_new(set, other)
+            || is_unheard(set, other)
     });
     let leader = live.facts.name.pod(pod);
     (!pods.is_empty()).then(|| Wait::ApplicationLeaderLast { leader, pods, bypass: bypass(live, pod) })

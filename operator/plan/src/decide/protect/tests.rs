@@ -57,6 +57,16 @@ fn updates_and_storage_moves_take_the_applications_leader_last() {
 }
 
 #[test]
+fn the_applications_leader_waits_for_a_ready_learner_that_the_raft_leader_does_not_hear() {
+    let mut facts = with_learners(updating("orders-2", &[2]), 1);
+    assert_eq!(act(&facts), restart(2));
+    edit(&mut facts, 1, |leader| leader.peers.last_mut().unwrap().progress.as_mut().unwrap().active = false);
+    assert!(
+        matches!(wait(&facts), Wait::ApplicationLeaderLast { pods, .. } if pods == ["orders-learners-0"])
+    );
+}
+
+#[test]
 fn the_raft_leader_hands_over_to_a_pod_that_is_not_restarted_next() {
     let transfer = Step::Transfer { pod: Ordinal(1), cluster: cluster(A), to: Ordinal(0) };
     assert_eq!(act(&updating("orders-2", &[1, 2])), transfer);
