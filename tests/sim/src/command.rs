@@ -170,7 +170,7 @@ struct Hunt {
 impl Hunt {
     /// Whether this failure or a later one shrinks to few faults.
     ///
-    /// A seed that needs rare draws shrinks slowly or not at all, so the first few get only a short attempt.
+    /// A seed that needs rare draws shrinks slowly or not at all, so the first few, within a quarter of the seeds, get only a short attempt.
     fn finds_small(&mut self, first: Total) -> anyhow::Result<bool> {
         let (mut total, mut postponed) = (first, Vec::new());
         while let Some(found) = total.failures.first().filter(|_| postponed.len() < SHORT_ATTEMPTS) {
@@ -181,7 +181,7 @@ impl Hunt {
                 return Ok(true);
             }
             postponed.push(total);
-            total = self.next_failure();
+            total = self.next_failure_through(self.last / 4);
         }
         loop {
             if let Some(found) = total.failures.first() {
@@ -209,7 +209,11 @@ impl Hunt {
 
     /// Runs seeds until one finds the bug.
     fn next_failure(&mut self) -> Total {
-        let count = (self.last + 1).saturating_sub(self.next);
+        self.next_failure_through(self.last)
+    }
+
+    fn next_failure_through(&mut self, last: u64) -> Total {
+        let count = (last + 1).saturating_sub(self.next);
         let budget = Duration::from_secs(3_600);
         let (first, threads) = (self.next, self.threads);
         let plan = Plan {
@@ -222,7 +226,7 @@ impl Hunt {
             observer: None,
         };
         let total = run_seeds(plan, self.shape, Some(self.name));
-        self.next = total.failures.first().map_or(self.last + 1, |found| found.schedule.seed + 1);
+        self.next = total.failures.first().map_or(first + count, |found| found.schedule.seed + 1);
         total
     }
 

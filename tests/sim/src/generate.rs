@@ -26,6 +26,7 @@ const OF_APPS: u64 = 0x5c4e_a995;
 const OF_AUTH: u64 = 0x5c4e_a071;
 const OF_HUNG_DISKS: u64 = 0x5c4e_d15c;
 const OF_VALUES: u64 = 0x5c4e_7a1e;
+const OF_RESTORES: u64 = 0x5c4e_4e57;
 const OF_MEMORY: u64 = 0x5c4e_3e30;
 
 /// The schedule of a seed.
@@ -83,6 +84,7 @@ pub(crate) fn without_database(seed: u64, shape: Shape) -> Schedule {
     let restores = random.chance(120);
     if restores {
         around_a_restore(&mut faults, &mut random);
+        faults.extend(wipe_after_permit(&mut Random::new(seed, OF_RESTORES)));
     }
     let (pods, mut of_values) = (replicas.max(3), Random::new(seed, OF_VALUES));
     faults.extend(recurring(HUNG_DISK, end_ms, pods, &mut Random::new(seed, OF_HUNG_DISKS)));
@@ -151,6 +153,11 @@ fn around_a_restore(faults: &mut Vec<Fault>, random: &mut Random) {
             faults.push(Fault { at_ms: random.within(500, 8_000), kind });
         }
     }
+}
+
+/// Wipes the founder's disk at about the time of its permit. An undisturbed restore forms within a second of that.
+fn wipe_after_permit(random: &mut Random) -> Option<Fault> {
+    random.chance(500).then(|| Fault { at_ms: random.within(3_500, 5_000), kind: Kind::Wipe { pod: 0 } })
 }
 
 /// The most pods that a scale asks for.
