@@ -26,6 +26,7 @@ const OF_APPS: u64 = 0x5c4e_a995;
 const OF_AUTH: u64 = 0x5c4e_a071;
 const OF_HUNG_DISKS: u64 = 0x5c4e_d15c;
 const OF_VALUES: u64 = 0x5c4e_7a1e;
+const OF_JOINS: u64 = 0x5c4e_701a;
 const OF_RESTORES: u64 = 0x5c4e_4e57;
 const OF_MEMORY: u64 = 0x5c4e_3e30;
 
@@ -81,11 +82,7 @@ pub(crate) fn without_database(seed: u64, shape: Shape) -> Schedule {
         }
         at_ms += random.within(every_ms / 4, every_ms * 2);
     }
-    let restores = random.chance(120);
-    if restores {
-        around_a_restore(&mut faults, &mut random);
-        faults.extend(wipe_after_permit(&mut Random::new(seed, OF_RESTORES)));
-    }
+    let restores = around_the_start(seed, &mut faults, &mut random);
     let (pods, mut of_values) = (replicas.max(3), Random::new(seed, OF_VALUES));
     faults.extend(recurring(HUNG_DISK, end_ms, pods, &mut Random::new(seed, OF_HUNG_DISKS)));
     faults.extend(recurring(VALUE_ROT, end_ms, pods, &mut of_values));
@@ -139,6 +136,17 @@ fn recurring(kind: usize, end_ms: u64, pods: u8, random: &mut Random) -> Vec<Fau
     faults
 }
 
+/// Disturbs the joins, and the restore if the cluster begins with one. Returns whether it does.
+fn around_the_start(seed: u64, faults: &mut Vec<Fault>, random: &mut Random) -> bool {
+    faults.extend(end_in_joining(&mut Random::new(seed, OF_JOINS)));
+    let restores = random.chance(120);
+    if restores {
+        around_a_restore(faults, random);
+        faults.extend(wipe_after_permit(&mut Random::new(seed, OF_RESTORES)));
+    }
+    restores
+}
+
 /// Disturbs a founding with a snapshot: the founder's disk is lost before or after the permit, operators die between steps or are two.
 fn around_a_restore(faults: &mut Vec<Fault>, random: &mut Random) {
     let pod = 0;
@@ -158,6 +166,12 @@ fn around_a_restore(faults: &mut Vec<Fault>, random: &mut Random) {
 /// Wipes the founder's disk at about the time of its permit. An undisturbed restore forms within a second of that.
 fn wipe_after_permit(random: &mut Random) -> Option<Fault> {
     random.chance(500).then(|| Fault { at_ms: random.within(3_500, 5_000), kind: Kind::Wipe { pod: 0 } })
+}
+
+/// Ends a process at one of its first writes after all pods have started, which are those of its join.
+fn end_in_joining(random: &mut Random) -> Option<Fault> {
+    let kind = Kind::Fuse { pod: 1, changes: random.within(0, 4) as u32, power: random.chance(500) };
+    random.chance(100).then_some(Fault { at_ms: 3_100, kind })
 }
 
 /// The most pods that a scale asks for.
