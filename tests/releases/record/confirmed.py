@@ -3,7 +3,17 @@
 
 No later release fails an acknowledged transaction, so this is not part of `record_release`.
 """
-import base64, contextlib, json, os, pathlib, shutil, subprocess, sys, tempfile, time, urllib.request
+import base64
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
 
 PROGRAM, FIXTURES = os.path.abspath(sys.argv[1]), pathlib.Path(sys.argv[2]).absolute()
 HOST, LOST = '127.79.0.1', 'lost'

@@ -309,9 +309,22 @@ async fn after_a_refused_confirmation_the_archive_and_an_export_restore_every_wr
     let backups = Backups::of(&cluster, folder.path())?;
     let _archiver = backups.archiver()?;
     backups.base().await?;
-    ensure!(cluster.member(0)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded);
+    // Returns an index below the transaction's.
+    let compare = async || {
+        let before = cluster.status(0).await?.commit_index;
+        ensure!(
+            cluster.member(0)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded
+        );
+        Ok(before)
+    };
+    let mut before = compare().await?;
     let revision = count_by_swaps(&cluster).await?;
     caught_up(&cluster).await?;
+    // A restart does not replay a transaction that a snapshot in the background has covered meanwhile.
+    while cluster.status(0).await?.snapshot_index > before {
+        before = compare().await?;
+        caught_up(&cluster).await?;
+    }
     let old_id = cluster.status(0).await?.cluster_id;
     cluster.kill_all()?;
     damage_all(&cluster, 0)?;
