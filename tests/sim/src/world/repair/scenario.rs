@@ -17,6 +17,7 @@ use outrigger_storage::snapshot_store::snapshot_dir;
 use super::proposal;
 use crate::history::ValueId;
 use crate::schedule::Kind;
+use crate::world::end::Ending;
 use crate::world::event::Happening;
 use crate::world::process::{Life, Running};
 use crate::world::value_checks::value_file;
@@ -256,6 +257,17 @@ impl World {
     }
 
     fn return_copy(&mut self, pod: u8) {
+        let Some(at) = self.process(pod).map(|process| process.at) else { return };
+        let ending = self.unless_values_fail(at, |world| {
+            world.write_copy(pod);
+            Ending::GoesOn
+        });
+        if !matches!(ending, Ending::GoesOn) {
+            self.crash(pod, false);
+        }
+    }
+
+    fn write_copy(&mut self, pod: u8) {
         let Some(running) = self.member_at(pod) else { return };
         let Some(id) = running.applier.blocked().and_then(|blocked| blocked.value.as_ref()) else { return };
         let mut copies = self.damage.lost_key.values.iter().map(|value| value.to_bytes(VALUE_BYTES));
