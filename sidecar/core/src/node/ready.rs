@@ -371,7 +371,7 @@ impl Node {
         if delivery == Delivery::NoFile && index == newest {
             // If an older file is gone, the newer snapshot is sent next; only a missing newest file needs a new snapshot.
             self.raw.store().want_snapshot();
-            self.space.set_missing(index);
+            self.space.snapshot_missing();
         }
         let status = match delivery {
             Delivery::Delivered => SnapshotStatus::Finish,

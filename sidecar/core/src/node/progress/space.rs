@@ -26,8 +26,8 @@ pub(in crate::node) struct Space {
     /// A snapshot is due whatever the size of the log, because only the log release after it frees space.
     is_snapshot_due: bool,
     is_snapshot_running: bool,
-    /// The index of the newest snapshot, if a transfer found that its file is gone.
-    missing: Option<Index>,
+    /// Whether a transfer found that the newest snapshot's file is gone.
+    is_snapshot_missing: bool,
     damage: Option<Damage>,
     /// Whether the last snapshot that started may have the index of the one before.
     may_rewrite: bool,
@@ -55,12 +55,12 @@ impl Space {
         self.is_snapshot_due = true;
     }
 
-    pub(in crate::node) fn set_missing(&mut self, snapshot: Option<Index>) {
-        self.missing = snapshot;
+    pub(in crate::node) fn snapshot_missing(&mut self) {
+        self.is_snapshot_missing = true;
     }
 
     pub(in crate::node) fn is_snapshot_missing(&self) -> bool {
-        self.missing.is_some()
+        self.is_snapshot_missing
     }
 
     pub(in crate::node) fn set_damage(&mut self, damage: Option<Damage>) {
@@ -93,7 +93,7 @@ impl Space {
             return false;
         }
         (self.is_snapshot_running, self.is_snapshot_due) = (true, false);
-        (self.may_rewrite, self.missing) = (may_rewrite, None);
+        (self.may_rewrite, self.is_snapshot_missing) = (may_rewrite, false);
         true
     }
 
