@@ -131,17 +131,21 @@ impl SnapshotStore {
         files
             .entry(NO_FILE)
             .and_modify(|file| *file = Arc::new(ValueFile { id: NO_FILE, source: Arc::clone(&file.source) }));
-        if files.len() == 1 {
-            return Ok(Outgoing { info: reader.info(), reader, expansion: None });
+        let mut refers_to_values = files.len() > 1;
+        let mut may_omit =
+            reader.chunks().next().transpose()?.is_some_and(|header| ExpandedChunk::may_omit(&header));
+        let unchanged = |reader: SnapshotReader| Outgoing { info: reader.info(), reader, expansion: None };
+        // A received snapshot lists no value files, but its rows may lack values.
+        if !refers_to_values && !may_omit {
+            return Ok(unchanged(reader));
         }
         let mut preface = Vec::new();
         format::put_preface(&mut preface, format::SELF_CONTAINED, self.cluster, id, reader.header());
         let mut len = (preface.len() + TRAILER_BYTES) as u64;
         let mut expanded = Expanded::new(&reader, files);
-        let mut may_omit =
-            reader.chunks().next().transpose()?.is_some_and(|header| ExpandedChunk::may_omit(&header));
         let mut may_fetch = true;
         let mut omits = |value: StoredValue<'_>| {
+            refers_to_values = true;
             if !may_omit || !value.is_suspect() {
                 return false;
             }
@@ -158,6 +162,9 @@ impl SnapshotStore {
         };
         while let Some(chunk) = expanded.next(&mut omits)? {
             len += (CHUNK_HEAD_BYTES + chunk.bytes()) as u64;
+        }
+        if !refers_to_values {
+            return Ok(unchanged(reader));
         }
         // A file ends with its own checksum, so the checksum of the whole is the same for every valid file.
         let info = SnapshotInfo { len, ..reader.info() };

@@ -187,6 +187,18 @@ fn a_transfer_leaves_out_no_value_whose_last_copy_the_receiver_may_have() {
 }
 
 #[test]
+fn a_received_snapshot_that_lacks_values_is_not_forwarded_over_a_copy() {
+    let (member, peer) = damaged(remove);
+    *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::NotNow));
+    let relay = transferred(&member);
+    relay.store.repair_values_from(Arc::<Peer>::downgrade(&peer));
+    let is_sent = |to| relay.store.outgoing(id(2), MemberId(to)).unwrap().read_range(0, usize::MAX).is_ok();
+    assert_eq!([2, 3, 4].map(is_sent), [true, false, false]);
+    *peer.response.lock().unwrap() = None;
+    assert_eq!(read_all(&transferred(&relay)), Ok(100));
+}
+
+#[test]
 fn a_transfer_fails_while_no_copy_is_reachable_and_resumes_whole() {
     let (member, peer) = damaged(flip);
     let mut outgoing = member.store.outgoing(id(2), MemberId(2)).unwrap();
