@@ -28,6 +28,7 @@ const OF_HUNG_DISKS: u64 = 0x5c4e_d15c;
 const OF_VALUES: u64 = 0x5c4e_7a1e;
 const OF_JOINS: u64 = 0x5c4e_701a;
 const OF_RESTORES: u64 = 0x5c4e_4e57;
+const OF_TEARS: u64 = 0x5c4e_7ea5;
 const OF_MEMORY: u64 = 0x5c4e_3e30;
 
 /// The schedule of a seed.
@@ -139,6 +140,7 @@ fn recurring(kind: usize, end_ms: u64, pods: u8, random: &mut Random) -> Vec<Fau
 /// Disturbs the joins, and the restore if the cluster begins with one. Returns whether it does.
 fn around_the_start(seed: u64, faults: &mut Vec<Fault>, random: &mut Random) -> bool {
     faults.extend(end_in_joining(&mut Random::new(seed, OF_JOINS)));
+    faults.extend(repeated_tears(&mut Random::new(seed, OF_TEARS)));
     let restores = random.chance(120);
     if restores {
         around_a_restore(faults, random);
@@ -172,6 +174,12 @@ fn wipe_after_permit(random: &mut Random) -> Option<Fault> {
 fn end_in_joining(random: &mut Random) -> Option<Fault> {
     let kind = Kind::Fuse { pod: 1, changes: random.within(0, 4) as u32, power: random.chance(500) };
     random.chance(100).then_some(Fault { at_ms: 3_100, kind })
+}
+
+/// Tears many consecutive WAL writes of one member, so that a write meets the remains of an earlier one.
+fn repeated_tears(random: &mut Random) -> Option<Fault> {
+    let kind = Kind::TornWrites { pod: 1, times: 40 };
+    random.chance(150).then(|| Fault { at_ms: random.within(8_000, 12_000), kind })
 }
 
 /// The most pods that a scale asks for.
