@@ -58,11 +58,15 @@ pub struct Tail {
     pub has_decisions: bool,
 }
 
-/// The decisions in one member's WAL that an archiver has not reached yet. Keeping it between calls of [`tail`] saves reading them again.
+/// What [`tail`] has learned about one member's WAL. Keeping it between calls saves reading whole frames again.
 #[derive(Debug, Default)]
 pub struct LookAhead {
     scanned: Range<Index>,
     found: Vec<(Index, DeclareLoss)>,
+    /// The WAL's entries up to here are known to be committed.
+    committed: Index,
+    /// The last entry that was handed out.
+    last: Option<Link>,
 }
 
 impl LookAhead {
@@ -74,7 +78,7 @@ impl LookAhead {
         received: Index,
     ) -> Result<Vec<Bytes>, TailError> {
         if !(self.scanned.start..=self.scanned.end).contains(&entries.end) {
-            *self = Self { scanned: entries.end..entries.end, found: Vec::new() };
+            *self = Self { scanned: entries.end..entries.end, found: Vec::new(), ..*self };
         }
         while self.scanned.end <= received {
             let later = read(log, self.scanned.end..received.next(), SCAN_BYTES)?;
@@ -126,16 +130,21 @@ pub fn tail(
     }
     // While a snapshot is installed, the WAL may still have uncommitted entries below the applied index. Once it has the applied entry,
     // all earlier ones are committed too.
-    let newest = entry(log, applied.index)?;
-    if newest.term != applied.term {
-        return Err(TailError::NotDurable);
+    let newest = || {
+        let newest = entry(log, applied.index)?;
+        if newest.term == applied.term { Ok(newest) } else { Err(TailError::NotDurable) }
+    };
+    let Some(after) = after else { return Ok(nothing(Link::to(&newest()?))) };
+    if look_ahead.committed.0 <= after.index {
+        look_ahead.committed = newest()?.index;
     }
-    let Some(after) = after else { return Ok(nothing(Link::to(&newest))) };
-    if Link::to(&entry(log, Index(after.index))?) != after {
+    if look_ahead.last != Some(after) && Link::to(&entry(log, Index(after.index))?) != after {
         return Err(TailError::Forked(after.index));
     }
-    let entries = log.read(Index(after.index).next()..applied.index.next(), max_bytes)?;
+    let end = look_ahead.committed.min(applied.index).next();
+    let entries = log.read(Index(after.index).next()..end, max_bytes)?;
     let last = entries.last().map_or(after, Link::to);
+    look_ahead.last = Some(last);
     let handed_out = Index(after.index).next()..Index(last.index).next();
     let mut later_decisions = look_ahead.decisions_for(handed_out, log, applied.received)?;
     later_decisions.retain(|_| !mutant!(DecisionArchivedLate));
