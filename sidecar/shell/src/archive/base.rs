@@ -3,19 +3,22 @@
 //! The first record is a [`Summary`], the second a snapshot header, and the others are the chunks of a self-contained snapshot. An empty
 //! record ends them. A file in etcd's format would lack the deduplication windows, the membership and the grants of leases.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use outrigger_core::applier::Applier;
-use outrigger_core::mvcc::{KeySpace, View};
+use outrigger_core::mvcc::{KeySpace, StoredValue, View};
 use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::state_machine::StateMachine as _;
-use outrigger_core::values::Values;
+use outrigger_core::values::{ValueId, Values};
 use prost::Message;
 
 use super::{ArchiveError, FORMAT, body};
 
 const MAGIC: &[u8; 7] = b"OUTRBAS";
+/// The format of a base that leaves out superseded values which no member can read.
+const FORMAT_WITH_OMISSIONS: u8 = 2;
 
 /// What the member says about its state.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -34,10 +37,14 @@ pub struct Summary {
 /// Writes a base. Blocks.
 ///
 /// # Errors
-/// When the writer fails, or a value cannot be read.
+/// When the writer fails, or a current value cannot be read.
 pub fn write(header: &SnapshotHeader, view: &View, out: &mut impl Write) -> io::Result<()> {
+    let superseded =
+        view.stored_values().filter(|value| value.is_suspect() && view.live_value(&value.id()).is_none());
+    let omitted: BTreeSet<ValueId> =
+        superseded.filter(|value| value.check().is_err()).map(StoredValue::id).collect();
     out.write_all(MAGIC)?;
-    out.write_all(&[FORMAT])?;
+    out.write_all(&[if omitted.is_empty() { FORMAT } else { FORMAT_WITH_OMISSIONS }])?;
     let mut record = |bytes: &[u8]| {
         out.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_le_bytes())?;
         out.write_all(bytes)
@@ -47,7 +54,7 @@ pub fn write(header: &SnapshotHeader, view: &View, out: &mut impl Write) -> io::
             .encode_to_vec(),
     )?;
     record(&header.encode())?;
-    for chunk in view.chunks_referring(|_, _| false) {
+    for chunk in view.chunks_without(&omitted) {
         record(&chunk.map_err(io::Error::other)?)?;
     }
     record(&[])
@@ -60,7 +67,7 @@ pub fn write(header: &SnapshotHeader, view: &View, out: &mut impl Write) -> io::
 pub fn summary(file: &mut impl Read) -> Result<Summary, ArchiveError> {
     let mut head = [0; MAGIC.len() + 1];
     file.read_exact(&mut head).map_err(|_| ArchiveError::Damaged("it is cut short"))?;
-    body(&head, MAGIC, FORMAT)?;
+    body(&head, MAGIC, FORMAT_WITH_OMISSIONS)?;
     let summary = record(file).ok().and_then(|bytes| Summary::decode(bytes).ok());
     summary.ok_or(ArchiveError::Damaged("its summary does not decode"))
 }

@@ -37,7 +37,7 @@ pub enum ArchiveError {
     Differs(u64),
 }
 
-/// The format number of bases, and of segments without [`Batch::later_decisions`].
+/// The format number of bases with every value, and of segments without [`Batch::later_decisions`].
 const FORMAT: u8 = 1;
 
 /// What follows the magic bytes and a format number of at most `newest`.

@@ -266,7 +266,7 @@ impl SnapshotStore {
     /// Where the values of a self-contained snapshot go when it is restored.
     #[must_use]
     pub fn new_values(&self) -> Values {
-        Values { store: self.sink.clone(), ..Values::default() }
+        Values { store: self.sink.clone(), files: self.values.only_absent() }
     }
 
     /// The value files.

@@ -1,5 +1,6 @@
 //! From a view to chunks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
@@ -16,7 +17,7 @@ use crate::auth::AuthRecord;
 use crate::lease::Lease;
 use crate::level::Level;
 use crate::types::MemberId;
-use crate::values::{Extent, Unreadable};
+use crate::values::{Extent, Owner as _, Unreadable, ValueId};
 
 pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 /// The length field of a record.
@@ -81,15 +82,28 @@ impl View {
         &'a self,
         is_durable: impl Fn(u64, Extent) -> bool + Send + 'a,
     ) -> impl Iterator<Item = Result<Bytes, Unreadable>> + Send + 'a {
-        chunks(self, Box::new(is_durable))
+        chunks(self, Box::new(move |out, row| put_row(out, row, &is_durable)))
+    }
+
+    /// The chunks of a self-contained snapshot that leaves out these stored values. Leaving any out needs feature level 3. May block.
+    pub fn chunks_without<'a>(
+        &'a self,
+        omitted: &'a BTreeSet<ValueId>,
+    ) -> impl Iterator<Item = Result<Bytes, Unreadable>> + Send + 'a {
+        let put = |out: &mut Vec<u8>, row: &Row| {
+            let is_omitted = !omitted.is_empty() && row.is_stored() && omitted.contains(&row.id());
+            put_bytes(out, &if is_omitted { row.without_value().into() } else { row.self_contained()? });
+            Ok(())
+        };
+        chunks(self, Box::new(put))
     }
 }
 
-type IsDurable<'a> = Box<dyn Fn(u64, Extent) -> bool + Send + 'a>;
+type PutRow<'a> = Box<dyn Fn(&mut Vec<u8>, &Row) -> Result<(), Unreadable> + Send + 'a>;
 
 fn chunks<'a>(
     view: &'a View,
-    is_durable: IsDurable<'a>,
+    put_row: PutRow<'a>,
 ) -> impl Iterator<Item = Result<Bytes, Unreadable>> + Send + 'a {
     let layout = layout_of(view);
     let has_versions = !view.app_log.versions().is_empty() && !mutant!(AppVersionsForgotten);
@@ -113,13 +127,13 @@ fn chunks<'a>(
         .chain(view.lost.iter().map(Record::Lost))
         .chain(has_versions.then_some(Record::AppVersions))
         .chain(std::iter::once(Record::End));
-    Chunks { view, layout, is_durable, records, pending: None, counts: Counts::default() }
+    Chunks { view, layout, put_row, records, pending: None, counts: Counts::default() }
 }
 
 struct Chunks<'a, I> {
     view: &'a View,
     layout: Layout,
-    is_durable: IsDurable<'a>,
+    put_row: PutRow<'a>,
     records: I,
     /// The record that did not fit the last chunk.
     pending: Option<(Kind, Vec<u8>)>,
@@ -146,11 +160,11 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 Kind::Alarms
             }
             Record::Before(row) => {
-                put_row(&mut out, row, &self.is_durable)?;
+                (self.put_row)(&mut out, row)?;
                 Kind::Before
             }
             Record::Since(row) => {
-                put_row(&mut out, row, &self.is_durable)?;
+                (self.put_row)(&mut out, row)?;
                 Kind::Since
             }
             Record::AppLog => {
@@ -264,7 +278,7 @@ fn put_app_log(out: &mut Vec<u8>, log: &AppLog) {
     }
 }
 
-fn put_row(out: &mut Vec<u8>, row: &Row, is_durable: &IsDurable<'_>) -> Result<(), Unreadable> {
+fn put_row(out: &mut Vec<u8>, row: &Row, is_durable: impl Fn(u64, Extent) -> bool) -> Result<(), Unreadable> {
     let Some((file, extent)) = row.location().filter(|(file, extent)| is_durable(*file, *extent)) else {
         return row.self_contained().map(|packed| put_bytes(out, &packed));
     };

@@ -170,6 +170,11 @@ impl ValueLog {
         Ok(files)
     }
 
+    /// The files of a self-contained snapshot, whose rows may lack values.
+    pub(super) fn only_absent(&self) -> ValueFiles {
+        ValueFiles::from_iter([(NO_FILE, Arc::clone(&self.absent.handle))])
+    }
+
     /// Releases the files that only an earlier version of this snapshot listed. The new version must be durable.
     pub(super) fn unpin_replaced(&self, snapshot: SnapshotId, list: &ValueList) {
         if let Some(files) = self.pinned().get_mut(&snapshot) {
