@@ -2,9 +2,11 @@
 //!
 //! A file's name has all that resuming, choosing and pruning need, so none of them needs a private key.
 
-mod catalog;
+mod chain;
+mod clock;
 #[cfg(test)]
 mod tests;
 
 pub use crate::archive_name::{Base, Point, Segment, base_folder, log_folder, time_text};
-pub use catalog::{Catalog, Chain, Target, Unreachable, oldest_needed};
+pub use chain::{Chain, Target};
+pub use clock::{Located, Sighting, Sightings};

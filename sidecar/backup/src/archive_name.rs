@@ -9,6 +9,8 @@ use time::macros::format_description;
 use crate::Stored;
 use crate::name::{Checksum, Mark};
 
+const RECIPIENTS: &str = ".to-";
+
 /// Where the bases are, given the folder of a cluster ID.
 #[must_use]
 pub fn base_folder(cluster: &str) -> String {
@@ -80,9 +82,22 @@ pub struct Base {
 impl Base {
     /// The key of a new base in the folder of a cluster ID.
     #[must_use]
-    pub fn key(cluster: &str, point: Point, checksum: Checksum, mark: Option<Mark<'_>>) -> String {
-        let name = checksum.after(&point.stem());
+    pub fn key(
+        cluster: &str,
+        point: Point,
+        checksum: Checksum,
+        recipients: Option<&str>,
+        mark: Option<Mark<'_>>,
+    ) -> String {
+        let mut name = checksum.after(&point.stem());
+        name.extend(recipients.map(|fingerprint| format!("{RECIPIENTS}{fingerprint}")));
         format!("{}/{}.base", base_folder(cluster), mark.map_or(name.clone(), |mark| mark.after(&name)))
+    }
+
+    /// The fingerprint of the keys that it is encrypted to. `None` if it is plaintext, or if 0.2.0 wrote it.
+    #[must_use]
+    pub fn recipients(&self) -> Option<&str> {
+        self.file.key.rsplit('/').next()?.split_once(RECIPIENTS)?.1.split('.').next()
     }
 
     /// `None` for any other file.

@@ -1,10 +1,13 @@
 //! Encrypts whole files in the age format, so that the stock `age` tool opens them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, BufRead, Read, Write};
 
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile};
+
+use crate::name::fingerprint;
 
 /// The first bytes of an encrypted file.
 pub const MAGIC: &[u8] = b"age-encryption.org/";
@@ -20,9 +23,14 @@ pub enum KeyError {
     /// age rejects the recipients together.
     #[error("--encrypt-to (encryption.recipients) mixes post-quantum and other keys: use one kind")]
     Mixed,
-    /// The identity file does not parse, or is empty.
+    /// The identity file has no key.
     #[error("--identity (identitySecret) has no valid private key: use the file that `age-keygen` wrote")]
     Identity,
+    /// The line with this number, counted from 1, is neither a private key nor a comment.
+    #[error(
+        "line {0} of --identity (identitySecret) is no valid private key: use the file that `age-keygen` wrote, and start comments with #"
+    )]
+    IdentityLine(usize),
     /// No identity was given.
     #[error("it is encrypted: pass its private key with --identity (identitySecret)")]
     Missing,
@@ -36,24 +44,36 @@ pub enum KeyError {
 
 /// Public keys. Without any, files are stored in plaintext.
 #[derive(Default)]
-pub struct Recipients(Vec<Box<dyn age::Recipient>>);
+pub struct Recipients {
+    keys: Vec<Box<dyn age::Recipient>>,
+    fingerprint: Option<String>,
+}
 
 impl Recipients {
-    /// Parses X25519 or post-quantum keys.
+    /// Parses X25519 or post-quantum keys. One item may have several, as the lines of a recipients file.
     ///
     /// # Errors
     /// [`KeyError::Recipient`], [`KeyError::Mixed`].
     #[expect(deprecated, reason = "X25519 is what age-keygen writes by default")]
     pub fn parse(keys: &[String]) -> Result<Self, KeyError> {
-        let mut recipients = Self::default();
-        for (number, key) in (1..).zip(keys) {
-            recipients.0.push(match key.trim().parse::<age::x25519::Recipient>() {
+        let lines = keys.iter().flat_map(|text| text.trim_start_matches('\u{feff}').split(['\r', '\n']));
+        let words = lines.flat_map(|line| line.split('#').next().unwrap_or_default().split_whitespace());
+        let (mut recipients, mut sorted) = (Self::default(), BTreeSet::new());
+        for (number, key) in (1..).zip(words) {
+            recipients.keys.push(match key.parse::<age::x25519::Recipient>() {
                 Ok(key) => Box::new(key),
-                Err(_) => Box::new(
-                    key.trim().parse::<age::pq::Recipient>().map_err(|_| KeyError::Recipient(number))?,
-                ),
+                Err(_) => {
+                    Box::new(key.parse::<age::pq::Recipient>().map_err(|_| KeyError::Recipient(number))?)
+                }
             });
+            sorted.insert(key.to_lowercase());
         }
+        // An empty variable must not turn encryption off.
+        if sorted.is_empty() && !keys.is_empty() {
+            return Err(KeyError::Recipient(1));
+        }
+        recipients.fingerprint = (!sorted.is_empty())
+            .then(|| fingerprint(String::from_iter(sorted).as_bytes()).chars().take(8).collect());
         recipients.copy(io::empty(), io::sink()).map_err(|_| KeyError::Mixed)?;
         Ok(recipients)
     }
@@ -61,7 +81,13 @@ impl Recipients {
     /// Whether files are stored in plaintext.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.keys.is_empty()
+    }
+
+    /// Stands for this set of keys in the name of a base. `None` for plaintext.
+    #[must_use]
+    pub fn fingerprint(&self) -> Option<&str> {
+        self.fingerprint.as_deref()
     }
 
     /// Copies a file, and encrypts it if there are recipients.
@@ -82,7 +108,7 @@ impl Recipients {
         if self.is_empty() {
             return Ok(Writer::Plaintext(to));
         }
-        let encryptor = Encryptor::with_recipients(self.0.iter().map(AsRef::as_ref));
+        let encryptor = Encryptor::with_recipients(self.keys.iter().map(AsRef::as_ref));
         Ok(Writer::Encrypted(encryptor.map_err(|_| io::Error::other(KeyError::Mixed))?.wrap_output(to)?))
     }
 }
@@ -132,12 +158,16 @@ impl Identities {
     /// Parses the files of `age-keygen`, concatenated.
     ///
     /// # Errors
-    /// [`KeyError::Identity`].
+    /// [`KeyError::Identity`], [`KeyError::IdentityLine`].
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        let lines: Vec<&str> = text.split(['\r', '\n']).map(str::trim).collect();
-        let file = IdentityFile::from_buffer(lines.join("\n").as_bytes()).ok();
-        let keys = file.and_then(|file| file.into_identities().ok());
-        keys.filter(|keys| !keys.is_empty()).map(Self).ok_or(KeyError::Identity)
+        let mut keys = Vec::new();
+        for (number, line) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
+            let file = IdentityFile::from_buffer(line.trim().as_bytes()).ok();
+            keys.extend(
+                file.and_then(|file| file.into_identities().ok()).ok_or(KeyError::IdentityLine(number))?,
+            );
+        }
+        if keys.is_empty() { Err(KeyError::Identity) } else { Ok(Self(keys)) }
     }
 
     /// The plaintext of a file, which need not be encrypted. Reading fails where the ciphertext is damaged.
@@ -162,7 +192,7 @@ impl Identities {
 
 impl fmt::Debug for Recipients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} recipients", self.0.len())
+        write!(f, "{} recipients", self.keys.len())
     }
 }
 
@@ -175,5 +205,30 @@ impl<W> fmt::Debug for Writer<W> {
 impl fmt::Debug for Identities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} identities", self.0.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ONE: &str = "age1h880hvpt7ls0uleu2fsdxgd9m4nw94q8cjsrjq3uqrh9a8u9v3sq79hxhe";
+    const OTHER: &str = "age1xtp0xhvck7tf0ufanhyw8v5fracy0ezpvn03jcstuxj9l3n29srqx9s0xp";
+    const PRIVATE: &str = "AGE-SECRET-KEY-1C5Q54QV29M903YDTM7DUDHNVK0JG92V6PT8PTRWS93A6LAUSLMRQ7A8KG3";
+
+    #[test]
+    fn a_fingerprint_depends_only_on_the_set_of_keys() {
+        let of = |keys: &[String]| Recipients::parse(keys).ok().map(|keys| keys.fingerprint);
+        let both = of(&[ONE.to_owned(), OTHER.to_owned()]);
+        assert_eq!(of(&[format!("# on call\r\n{OTHER}\r\n{ONE}\n")]), both);
+        assert_ne!(of(&[ONE.to_owned()]), both);
+        assert_eq!((of(&[]), of(&[" ".to_owned()])), (Some(None), None));
+    }
+
+    #[test]
+    fn a_bad_line_of_a_key_file_is_named() {
+        let file = format!("# created\r\n\r\n{PRIVATE}\r\n");
+        assert_eq!(Identities::parse(&file).unwrap().0.len(), 1);
+        assert!(matches!(Identities::parse(&format!("{file}{ONE}")), Err(KeyError::IdentityLine(4))));
     }
 }

@@ -157,6 +157,11 @@ pub enum StoreError {
     /// There is one with this key already.
     #[error("there is a file {0:?} in the store already, and backups are never overwritten")]
     Exists(String),
+    /// The store has refused an upload as if the key existed, but it does not.
+    #[error(
+        "the store refuses the upload of {0:?} (precondition failed), but has no such file: check the bucket's policies, such as required encryption"
+    )]
+    Precondition(String),
     /// The local file cannot be read.
     #[error("{path:?} cannot be read")]
     Local {
@@ -217,6 +222,7 @@ impl StoreError {
             | Self::Answer { .. }
             | Self::Missing(_)
             | Self::Exists(_)
+            | Self::Precondition(_)
             | Self::Local { .. }
             | Self::Kept(_)
             | Self::Full { .. }

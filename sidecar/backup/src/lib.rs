@@ -1,11 +1,12 @@
 //! Where backups are kept: S3, Azure Blob Storage, Google Cloud Storage, or a folder such as a mounted PVC.
 //!
-//! A store has whole files by their keys. A file that is there is never written again, and one that could not be written whole is not there. What is
-//! in a file is nothing that this crate knows.
+//! A store has whole files by their keys. A file that is there is never written again, and one that could not be written whole is not there. This crate
+//! reads the names and records that say which data a file has, but never the data.
 
 pub mod archive;
 mod archive_name;
 mod bucket;
+pub mod catalog;
 mod cloud;
 mod connection;
 mod credentials;
@@ -13,8 +14,11 @@ mod dial;
 pub mod encryption;
 mod error;
 mod folder;
+pub mod history;
 pub mod name;
+pub mod plan;
 mod proxy;
+pub mod record;
 pub mod retention;
 mod retry;
 mod role;
@@ -29,6 +33,7 @@ mod url;
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use bucket::Bucket;
 pub use cloud::{Cloud, Provider};
@@ -57,7 +62,7 @@ pub struct Store(Kind);
 #[derive(Debug)]
 enum Kind {
     Bucket(Bucket),
-    Folder(Folder),
+    Folder(Arc<Folder>),
 }
 
 impl Store {
@@ -82,7 +87,7 @@ impl Store {
     /// # Errors
     /// When it cannot be opened.
     pub fn folder(path: &Path) -> Result<Self, StoreError> {
-        Ok(Self(Kind::Folder(Folder::open(path)?)))
+        Ok(Self(Kind::Folder(Arc::new(Folder::open(path)?))))
     }
 
     /// Copies a local file into the store, whole or not at all.
@@ -92,7 +97,12 @@ impl Store {
     pub async fn put(&self, key: &str, from: &Path) -> Result<(), StoreError> {
         match &self.0 {
             Kind::Bucket(bucket) => bucket.put(key, from).await,
-            Kind::Folder(folder) => folder.put(key, from),
+            Kind::Folder(folder) => {
+                // The archiver goes on reading while the file is synced.
+                let (folder, key, path) = (Arc::clone(folder), key.to_owned(), from.to_owned());
+                let put = tokio::task::spawn_blocking(move || folder.put(&key, &path)).await;
+                put.map_err(|error| StoreError::Local { path: from.to_owned(), source: error.into() })?
+            }
         }
     }
 

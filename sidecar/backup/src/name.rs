@@ -3,9 +3,7 @@
 //! Files of the schedule have a folder of their own, in which old ones are deleted; what a person asked for is under `requested`. Each attempt has
 //! a key of its own, so that no two ever write the same one. The attempt may end with a [`Mark`], which older releases read as part of it.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-
+use md5::{Digest as _, Md5};
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use time::{OffsetDateTime, PrimitiveDateTime};
@@ -132,29 +130,17 @@ impl Home {
     pub fn cluster_folder(&self, cluster_id: u64) -> String {
         format!("{}/{cluster_id:016x}", self.0)
     }
+}
 
-    /// The cluster ID whose folder holds this key.
-    #[must_use]
-    pub fn cluster_of(&self, key: &str) -> Option<u64> {
-        let (id, _) = key.strip_prefix(&self.0)?.strip_prefix('/')?.split_once('/')?;
-        u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16)
-    }
+/// The folder of a file's cluster ID: a key ends with CLUSTER-ID/KIND/FILE.
+#[must_use]
+pub fn cluster_folder(key: &str) -> &str {
+    key.rsplitn(3, '/').last().unwrap_or_default()
+}
 
-    /// The folders of other cluster ids that have backups among `keys`, the one with the newest backup first.
-    #[must_use]
-    pub fn other_clusters<'a>(&self, keys: impl Iterator<Item = &'a str>, cluster_id: u64) -> Vec<String> {
-        let mut newest = BTreeMap::new();
-        for key in keys {
-            if let (Some(id), Some(taken)) = (self.cluster_of(key).filter(|id| *id != cluster_id), taken(key))
-            {
-                let time = newest.entry(id).or_insert(taken);
-                *time = taken.max(*time);
-            }
-        }
-        let mut newest: Vec<(u64, i64)> = newest.into_iter().collect();
-        newest.sort_by_key(|(_, taken)| Reverse(*taken));
-        newest.into_iter().map(|(id, _)| self.cluster_folder(id)).collect()
-    }
+/// 32 hexadecimal digits that stand for these bytes in a name. They detect accidents, not forgeries.
+pub(crate) fn fingerprint(bytes: &[u8]) -> String {
+    data_encoding::HEXLOWER.encode(&Md5::digest(bytes))
 }
 
 /// A path below a prefix, which may be empty or end with a slash.
@@ -254,22 +240,5 @@ mod tests {
         ] {
             assert_eq!(taken(key), None, "{key}");
         }
-    }
-
-    #[test]
-    fn other_clusters_are_those_with_backups_under_the_same_name() {
-        let key = |cluster, id, taken| {
-            format!("{}/{}", Home::new("", cluster).unwrap().folder(id, true), file(taken, "a", "b").unwrap())
-        };
-        let keys = [
-            key("shop/orders", 1, 10),
-            key("shop/orders", 2, 30),
-            key("shop/orders", 2, 5),
-            key("shop/orders", 3, 40),
-            key("shop/orders-2", 4, 50),
-            "shop/orders/0000000000000005/notes.txt".to_owned(),
-        ];
-        let others = Home::new("", "shop/orders").unwrap().other_clusters(keys.iter().map(String::as_str), 3);
-        assert_eq!(others, ["shop/orders/0000000000000002", "shop/orders/0000000000000001"]);
     }
 }

@@ -1,7 +1,10 @@
-//! Which backups of a schedule may go.
+//! Which files no promised point needs.
+//!
+//! Log indexes order the files. A file counts as old only if both its name and the store say so.
 
-use crate::Stored;
-use crate::name;
+use crate::archive::{Base, Point};
+use crate::history::{Backup, History};
+use crate::record::relative;
 
 /// How many are kept: the newest ones, and all that are young enough.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,119 +19,157 @@ pub struct Keep {
 
 const DAY_SECONDS: i64 = 86_400;
 
-/// The keys to delete among `files`, the oldest first.
-///
-/// Only files directly in `folder` count, and only those that [`name::file`] named. Their age is what the store says: `written` was written a
-/// moment ago, so no other clock is needed. What the store calls later than that was written under a wrong clock, this time or then: it stays, and does not count.
-#[must_use]
-pub fn surplus<'a>(files: &'a [Stored], folder: &str, written: &str, keep: Keep) -> Vec<&'a str> {
-    surplus_across(files, &[folder.to_owned()], written, keep)
+/// The histories that a writer may delete from.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention<'a> {
+    /// The writer's.
+    pub own: &'a History,
+    /// Those that it has replaced, oldest first.
+    pub replaced: &'a [&'a History],
+    /// The key of the backup that it has just stored, if it has.
+    pub written: Option<&'a str>,
+    /// The Unix time by the writer's clock.
+    pub now: i64,
 }
 
-/// As [`surplus`], with the files of all `folders` counted together.
-#[must_use]
-pub fn surplus_across<'a>(
-    files: &'a [Stored],
-    folders: &[String],
-    written: &str,
-    keep: Keep,
-) -> Vec<&'a str> {
-    let is_ours = |key: &str| {
-        let parent = key.rsplit_once('/').map(|(parent, _)| parent);
-        folders.iter().any(|folder| Some(folder.as_str()) == parent) && name::taken(key).is_some()
-    };
-    let Some(now) = files.iter().find(|file| file.key == written).map(|file| file.modified) else {
-        return Vec::new();
-    };
-    let mut ours: Vec<&Stored> =
-        files.iter().filter(|file| is_ours(&file.key) && file.modified <= now).collect();
-    ours.sort_unstable_by_key(|file| (file.key == written, file.modified, &file.key));
-    let oldest = now.saturating_sub(i64::from(keep.days).saturating_mul(DAY_SECONDS));
-    ours.truncate(ours.len().saturating_sub(keep.last.max(1)));
-    ours.retain(|file| keep.days == 0 || file.modified < oldest);
-    ours.retain(|file| keep.since.is_none() || name::taken(&file.key) < keep.since);
-    ours.into_iter().map(|file| file.key.as_str()).collect()
+impl Retention<'_> {
+    /// The time `days` ago, by the writer's clock or the store's, whichever is earlier.
+    fn days_ago(&self, days: u32) -> i64 {
+        let files = self.own.backups.iter().map(|backup| &backup.file);
+        let files = files.filter(|file| self.written.is_none_or(|written| file.key == written));
+        let stored = files.map(|file| file.modified).max().unwrap_or(0);
+        self.now.min(stored).saturating_sub(i64::from(days) * DAY_SECONDS)
+    }
+
+    /// The scheduled backups to delete, oldest first.
+    #[must_use]
+    pub fn backups(&self, keep: Keep) -> Vec<&Backup> {
+        let is_written = |backup: &Backup| Some(backup.file.key.as_str()) == self.written;
+        let mut surplus = Vec::new();
+        for history in self.replaced.iter().copied().chain([self.own]) {
+            let scheduled =
+                history.backups.iter().filter(|it| relative(&it.file.key).starts_with("scheduled/"));
+            let mut scheduled: Vec<&Backup> = scheduled.collect();
+            scheduled.sort_by_cached_key(|it| {
+                (history.is_valid(it), it.position, is_written(it), it.taken(), &it.file.key)
+            });
+            surplus.extend(scheduled);
+        }
+        surplus.truncate(surplus.len().saturating_sub(keep.last.max(1)));
+        let oldest = self.days_ago(keep.days);
+        surplus.retain(|backup| {
+            !is_written(backup)
+                && (keep.days == 0 || backup.file.modified.max(backup.named) < oldest)
+                && keep.since.is_none_or(|since| backup.named < since)
+        });
+        surplus
+    }
+
+    /// The files that no point of the last `days` needs.
+    #[must_use]
+    pub fn archive(&self, days: u32) -> Expired {
+        let mut expired = Expired::default();
+        let Some(needed) = self.oldest_needed(self.days_ago(days)) else { return expired };
+        for chain in &self.own.chains {
+            let is_discarded = self.own.has_discarded(chain) && chain.end().chain < needed.chain;
+            let is_old =
+                |point: Point| is_discarded || (point.chain <= needed.chain && point.index < needed.index);
+            let is_repeated = |point: Point| point.chain == needed.chain && point < needed;
+            let bases = chain.bases.iter().filter(|base| is_old(base.point) || is_repeated(base.point));
+            expired.bases.extend(bases.map(|base| base.file.key.clone()));
+            let segments = chain.segments.iter().filter(|segment| is_old(segment.end));
+            expired.segments.extend(segments.map(|segment| segment.key(&chain.cluster)));
+        }
+        // The writer's own archive covers the whole window.
+        for chain in self.replaced.iter().flat_map(|history| &history.chains) {
+            expired.bases.extend(chain.bases.iter().map(|base| base.file.key.clone()));
+            expired.segments.extend(chain.segments.iter().map(|segment| segment.key(&chain.cluster)));
+        }
+        expired
+    }
+
+    /// The base that a recovery window from `since` starts with. All earlier ones must be old too.
+    fn oldest_needed(&self, since: i64) -> Option<Point> {
+        let is_old = |base: &&Base| base.file.modified.max(base.point.millis / 1000) <= since;
+        self.own.bases().take_while(is_old).last().map(|base| base.point)
+    }
+}
+
+/// The keys to delete from archives.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Expired {
+    /// These go first, so that no base is left without its segments.
+    pub bases: Vec<String>,
+    /// The others.
+    pub segments: Vec<String>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::tests::Files;
 
-    const FOLDER: &str = "p/shop/orders/01/scheduled";
-
-    fn file(day: i64, key: &str) -> Stored {
-        Stored { key: format!("{FOLDER}/{key}"), bytes: 1, modified: day * DAY_SECONDS }
-    }
-
-    fn ours(day: i64) -> Stored {
-        file(day, &name::file(day * DAY_SECONDS, "x", "y").unwrap())
+    /// Each backup is given by its day and its index. The last one has just been written.
+    fn deleted_days(backups: &[(i64, Option<u64>)], keep: Keep) -> Vec<i64> {
+        let mut files = Files::default();
+        let keys: Vec<String> =
+            backups.iter().map(|(day, index)| files.backup(1, day * DAY_SECONDS, *index, None)).collect();
+        for (from, to) in [("scheduled", "requested"), ("scheduled/", "scheduled/old/"), (".db", ".txt")] {
+            files.add(keys[0].replace(from, to), 0);
+        }
+        let (catalog, now) = (files.catalog(), backups[backups.len() - 1].0 * DAY_SECONDS);
+        let written = keys.last().map(String::as_str);
+        let retention = Retention { own: &catalog.histories[0], replaced: &[], written, now };
+        retention.backups(keep).iter().map(|backup| backup.named / DAY_SECONDS).collect()
     }
 
     #[test]
-    fn the_newest_and_the_young_ones_stay() {
-        let table = [
-            // Keep the last, keep days; the days of the files; those that go.
-            ((2, 0), vec![1, 2, 3, 4], vec![1, 2]),
-            ((0, 0), vec![1, 2, 3], vec![1, 2]),
-            ((1, 0), vec![3, 1, 2], vec![1, 2]),
-            ((9, 0), vec![1, 2], vec![]),
-            ((0, 2), vec![1, 2, 3, 4], vec![1]),
-            ((3, 1), vec![1, 2, 3, 4], vec![1]),
-            ((1, 3), vec![1, 2, 3, 9], vec![1, 2, 3]),
-            ((1, u32::MAX), vec![1, 2, 3], vec![]),
-            ((1, 0), vec![], vec![]),
-        ];
-        for ((last, days), files, expected) in table {
-            let files: Vec<Stored> = files.into_iter().map(ours).collect();
-            let expected: Vec<String> = expected.into_iter().map(|day| ours(day).key).collect();
-            let written = files.iter().max_by_key(|file| file.modified).map_or("", |file| &file.key);
-            assert_eq!(
-                surplus(&files, FOLDER, written, Keep { last, days, since: None }),
-                expected,
-                "{last} {days}"
-            );
+    fn the_newest_and_the_young_scheduled_backups_stay() {
+        for (last, days, files, expected) in [
+            (2, 0, vec![1, 2, 3, 4], vec![1, 2]),
+            (0, 0, vec![1, 2, 3], vec![1, 2]),
+            (9, 0, vec![1, 2], vec![]),
+            (0, 2, vec![1, 2, 3, 4], vec![1]),
+            (3, 1, vec![1, 2, 3, 4], vec![1]),
+            (1, 3, vec![1, 2, 3, 9], vec![1, 2, 3]),
+            (1, u32::MAX, vec![1, 2, 3], vec![]),
+        ] {
+            let files: Vec<_> = files.into_iter().map(|day| (day, None)).collect();
+            assert_eq!(deleted_days(&files, Keep { last, days, since: None }), expected, "{last} {days}");
         }
     }
 
     #[test]
-    fn the_file_that_was_just_written_stays_whatever_the_clocks_say() {
-        // The clock was ahead on the days 8 and 9, or is behind now: nobody can tell.
-        let files: Vec<Stored> = [1, 2, 3, 8, 9].into_iter().map(ours).collect();
-        for (last, days, expected) in [(1, 0, vec![1, 2]), (2, 0, vec![1]), (1, 1, vec![1])] {
-            let expected: Vec<String> = expected.into_iter().map(|day| ours(day).key).collect();
-            assert_eq!(
-                surplus(&files, FOLDER, &ours(3).key, Keep { last, days, since: None }),
-                expected,
-                "{last} {days}"
-            );
-        }
-        assert!(surplus(&files, FOLDER, "not listed", Keep { last: 1, ..Keep::default() }).is_empty());
-    }
-
-    #[test]
-    fn what_is_not_of_this_schedule_stays_and_does_not_count() {
-        let requested = Stored { key: ours(1).key.replace("scheduled", "requested"), ..ours(1) };
-        let other = Stored { key: ours(1).key.replace("/01/", "/02/"), ..ours(1) };
-        let deeper = Stored { key: ours(1).key.replace("scheduled/", "scheduled/old/"), ..ours(1) };
-        let neighbour = Stored { key: ours(1).key.replace("scheduled/", "scheduled-2/"), ..ours(1) };
-        let files =
-            [file(1, "notes.txt"), file(9, "copy.db"), requested, other, deeper, neighbour, ours(2), ours(3)];
-        assert_eq!(surplus(&files, FOLDER, &ours(3).key, Keep { last: 1, ..Keep::default() }), [ours(2).key]);
-    }
-
-    #[test]
-    fn two_of_one_second_are_told_apart_by_their_names() {
-        let files = [file(1, "20260101T000000Z-x-b.db"), file(1, "20260101T000000Z-x-a.db")];
-        let [b, a] = &files;
-        assert_eq!(surplus(&files, FOLDER, &b.key, Keep { last: 1, ..Keep::default() }), [a.key.as_str()]);
-        assert_eq!(surplus(&files, FOLDER, &a.key, Keep { last: 1, ..Keep::default() }), [b.key.as_str()]);
+    fn indexes_order_the_backups_and_the_one_just_written_stays() {
+        let keep = Keep { last: 2, ..Keep::default() };
+        assert_eq!(deleted_days(&[(7, None), (9, Some(1)), (1, Some(2)), (2, Some(3))], keep), [7, 9]);
+        assert_eq!(deleted_days(&[(1, Some(5)), (2, Some(6)), (3, Some(7)), (4, Some(4))], keep), [1]);
+        assert_eq!(deleted_days(&[(8, Some(5)), (9, Some(5)), (1, Some(5))], keep), [8]);
     }
 
     #[test]
     fn a_burst_of_files_does_not_push_out_those_of_the_last_days() {
-        let mut files: Vec<Stored> = [1, 2, 3].into_iter().map(ours).collect();
-        files.extend((0..5).map(|n| file(4, &name::file(4 * DAY_SECONDS + n, "x", "y").unwrap())));
-        let keep = Keep { last: 3, days: 0, since: Some(2 * DAY_SECONDS) };
-        assert_eq!(surplus(&files, FOLDER, &files[7].key, keep), [ours(1).key]);
+        let files: Vec<_> = (1..9).map(|day| (day, None)).collect();
+        assert_eq!(deleted_days(&files, Keep { last: 3, days: 0, since: Some(2 * DAY_SECONDS) }), [1]);
+    }
+
+    #[test]
+    fn the_base_that_the_window_starts_from_stays() {
+        let mut files = Files::default();
+        [10, 20, 30].into_iter().for_each(|index| files.base(1, 1, index));
+        let mut own = files.catalog().histories.remove(0);
+        let needed = |own: &History, since| {
+            Retention { own, replaced: &[], written: None, now: 0 }
+                .oldest_needed(since)
+                .map(|point| point.index)
+        };
+        assert_eq!([9, 10, 29, 1000].map(|since| needed(&own, since)), [None, Some(10), Some(20), Some(30)]);
+        let last = &mut own.chains[0].bases[2];
+        (last.point.millis, last.file.modified) = (0, 0);
+        assert_eq!(
+            needed(&own, 15),
+            Some(10),
+            "a base that was written under a wrong clock replaces nothing"
+        );
     }
 }

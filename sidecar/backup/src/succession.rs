@@ -1,218 +1,254 @@
-//! How the clusters that back up under one name relate: which one replaced which, and which is only a copy.
+//! Which history has replaced which, and what a writer records about its own (ADR 21).
 //!
-//! A drill and a real disaster recovery both restore production's backup at another site, and the store cannot tell them apart. So the
-//! backups of such a cluster are marked as unconfirmed until a person says that it takes over. `latest` never silently picks one of those,
-//! and their cluster deletes no files of others.
+//! A drill and a real disaster recovery both restore production's backup at another site, and the store cannot tell them apart. So such a
+//! cluster replaces nothing until a person says that it takes over.
 
 use std::collections::BTreeMap;
 
-use crate::Stored;
-use crate::archive_name::Base;
-use crate::name::{self, Home, Mark};
+use outrigger_proto::ancestry::Ancestry;
 
-/// The cluster that is about to write a backup.
-#[derive(Clone, Copy, Debug)]
-pub struct Writer<'a> {
+use crate::catalog::Catalog;
+use crate::history::History;
+use crate::record::{Basis, FORMAT, Record, Replacement, relative};
+
+/// The most histories that a warning names, so that it fits in an Event.
+const MAX_NAMED: usize = 3;
+
+/// A backup Job or an archiver.
+#[derive(Clone, Debug, Default)]
+pub struct Writer {
     /// Its cluster ID.
-    pub cluster_id: u64,
-    /// Where it runs, such as a fingerprint of its Kubernetes cluster.
-    pub site: Option<&'a str>,
+    pub cluster: String,
+    /// What the members have recorded.
+    pub ancestry: Option<Ancestry>,
+    /// Where the cluster runs, such as a fingerprint of its Kubernetes cluster.
+    pub site: Option<String>,
+    /// An archiver without a site may run anywhere, because only `backup save` needs one.
+    pub is_archiver: bool,
     /// A person has confirmed that it replaces the other clusters of its name.
     pub takes_over: bool,
+    /// The last committed entry, if a quorum has confirmed it after the catalog was read.
+    pub confirmed_index: Option<u64>,
 }
 
-/// The backups under one name, as they are before the writer adds one.
-#[derive(Debug)]
-pub struct Succession<'a> {
-    writer: Writer<'a>,
-    /// Oldest first.
-    backups: Vec<Backup<'a>>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Backup<'a> {
-    cluster_id: u64,
-    taken: i64,
-    mark: Option<Mark<'a>>,
-}
-
-impl Backup<'_> {
-    fn is_confirmed(&self) -> bool {
-        self.mark.is_none_or(|mark| mark.is_confirmed)
+impl History {
+    /// How it is known that this history replaces the other one, if it does.
+    pub(crate) fn replaces(&self, other: &Self) -> Option<Basis> {
+        let holds = |it: &&Replacement| it.basis == Basis::Retired || !other.has_gone_past(it.seen);
+        let recorded = self.replacements().filter(|it| it.cluster == other.id()).filter(holds);
+        let is_inferred =
+            || self.ancestry().is_none() && !other.is_after(self.id()) && self.seems_to_follow(other);
+        recorded.map(|it| it.basis).max().or_else(|| is_inferred().then_some(Basis::Inferred))
     }
 
-    fn site(&self) -> Option<&str> {
-        self.mark.map(|mark| mark.site)
+    /// Whether a record shows that it came after this cluster ID.
+    fn is_after(&self, id: &str) -> bool {
+        self.descends_from(id) || self.replacements().any(|it| it.cluster == id)
     }
-}
 
-impl<'a> Succession<'a> {
-    /// `files` is the listing of `home`.
-    #[must_use]
-    pub fn new(home: &Home, files: &'a [Stored], writer: Writer<'a>) -> Self {
-        let backup = |file: &'a Stored| {
-            // A base may outlive the backups of its cluster.
-            let taken = name::taken(&file.key).or_else(|| Some(Base::parse(file)?.point.millis / 1000))?;
-            let (cluster_id, taken) = (home.cluster_of(&file.key)?, taken.min(file.modified));
-            Some(Backup { cluster_id, taken, mark: Mark::of(&file.key) })
+    /// Whether times, revisions and marks all say that a history without an ancestry is the successor.
+    fn seems_to_follow(&self, other: &Self) -> bool {
+        let times = |it: &Self| it.extent.millis.clone().or(it.started_millis().map(|at| at..=at));
+        let Some((own, theirs)) =
+            times(self).zip(times(other)).filter(|(own, theirs)| own.end() > theirs.end())
+        else {
+            return false;
         };
-        let mut backups: Vec<_> = files.iter().filter_map(backup).collect();
-        backups.sort_by_key(|backup| backup.taken);
-        Self { writer, backups }
+        let is_copy = |it: &Self| it.marks().next().is_some() && !it.is_confirmed();
+        if is_copy(self) != is_copy(other) {
+            return is_copy(other);
+        }
+        let revisions = self.extent.revisions.as_ref().zip(other.extent.revisions.as_ref());
+        // The names of backups have whole seconds.
+        theirs.end() / 1000 <= own.start() / 1000
+            && revisions.is_none_or(|(own, theirs)| own.start() > theirs.end())
+    }
+}
+
+impl Catalog {
+    /// The histories that nothing replaces.
+    #[must_use]
+    pub fn current(&self) -> Vec<&History> {
+        self.histories.iter().filter(|history| self.is_current(history)).collect()
     }
 
-    /// The cluster at another site that the writer may be a copy of. If there is one, the new backup is unconfirmed.
+    /// Whether nothing replaces the history.
     #[must_use]
-    pub fn original(&self) -> Option<u64> {
-        if self.writer.takes_over || self.own().any(Backup::is_confirmed) {
+    pub fn is_current(&self, history: &History) -> bool {
+        self.histories.iter().all(|new| new.replaces(history).is_none())
+    }
+
+    /// A history, followed by all that it replaces, also through others.
+    #[must_use]
+    pub fn line<'a>(&'a self, history: &'a History) -> Vec<&'a History> {
+        let (mut line, mut visited) = (vec![history], 0);
+        while let Some(new) = line.get(visited).copied() {
+            for old in self.histories.iter().rev().filter(|old| new.replaces(old).is_some()) {
+                if line.iter().all(|known| known.folder != old.folder) {
+                    line.push(old);
+                }
+            }
+            visited += 1;
+        }
+        line
+    }
+}
+
+impl Writer {
+    /// The record that must be stored before the writer's next file, if it knows anything new.
+    #[must_use]
+    pub fn record(&self, catalog: &Catalog, now_millis: i64) -> Option<Record> {
+        let blank = History::default();
+        let own = catalog.history(&self.cluster).unwrap_or(&blank);
+        let is_ahead = |index: u64| self.confirmed_index.is_some_and(|confirmed| index > confirmed);
+        // Without a record, a discarded chain is only inferred, and the first record ends that.
+        let chains = own.chains.iter().filter(|chain| own.records.is_empty() || !own.has_discarded(chain));
+        let chains = chains.map(|chain| chain.end()).filter(|end| is_ahead(end.index));
+        let backups =
+            own.valid_backups().filter(|backup| backup.position.is_some_and(|at| is_ahead(at.index)));
+        let record = Record {
+            format: FORMAT,
+            written_millis: now_millis,
+            ancestry: self.ancestry.clone(),
+            site: self.site.clone(),
+            replaces: self.replacements(catalog, own),
+            discarded_chains: chains.map(|end| (end.chain, end.index)).collect(),
+            discarded_backups: backups.map(|backup| relative(&backup.file.key).to_owned()).collect(),
+        };
+        let is_news = own.records.is_empty()
+            || (own.ancestry().is_none() && self.ancestry.is_some())
+            || !record.replaces.is_empty()
+            || !record.discarded_chains.is_empty()
+            || !record.discarded_backups.is_empty();
+        is_news.then_some(record)
+    }
+
+    /// The replacements that are not recorded yet.
+    fn replacements(&self, catalog: &Catalog, own: &History) -> Vec<Replacement> {
+        let mut found: BTreeMap<&str, Basis> = BTreeMap::new();
+        let may_replace = |other: &&History| other.id() != self.cluster && !other.is_after(&self.cluster);
+        if let Some(ancestry) = &self.ancestry {
+            // Later, another current history may be a newer sibling.
+            let is_first =
+                own.ancestry().is_none() || (own.backups.is_empty() && own.sites().next().is_none());
+            let current =
+                catalog.current().into_iter().filter(|other| self.succeeds(ancestry, catalog, other));
+            let retired = ancestry.retired.iter().filter_map(|id| catalog.history(id));
+            for last in current.chain(retired).filter(|_| is_first).filter(may_replace) {
+                // Naming them all keeps them replaced when the folder of `last` is deleted.
+                for old in catalog.line(last).into_iter().filter(may_replace) {
+                    let is_direct = old.id() == last.id() || ancestry.from.iter().any(|id| id == old.id());
+                    let basis = last.replaces(old).max(is_direct.then_some(Basis::Restored));
+                    found.insert(old.id(), basis.unwrap_or(Basis::Inferred));
+                }
+            }
+            found.extend(ancestry.retired.iter().map(|id| (id.as_str(), Basis::Retired)));
+            found.retain(|id, _| own.replacements().all(|known| known.cluster != *id));
+        }
+        for other in catalog.histories.iter().filter(|_| self.takes_over).filter(may_replace) {
+            if own.replaces(other) < Some(Basis::Restored) {
+                found
+                    .entry(other.id())
+                    .and_modify(|it| *it = Basis::TakenOver.max(*it))
+                    .or_insert(Basis::TakenOver);
+            }
+        }
+        let replacement = |(id, basis): (&str, Basis)| {
+            let mut seen = catalog.history(id).map(|old| old.extent.seen).unwrap_or_default();
+            // The parent's archiver may still upload entries that this cluster has.
+            let inherited =
+                self.ancestry.as_ref().filter(|it| it.from.first().is_some_and(|parent| parent == id));
+            seen.index = seen.index.max(inherited.map_or(0, |it| it.index));
+            Replacement { cluster: id.to_owned(), basis, seen }
+        };
+        found.into_iter().map(replacement).collect()
+    }
+
+    /// Whether the other history has data of the same origin, and ran at the writer's site.
+    fn succeeds(&self, ancestry: &Ancestry, catalog: &Catalog, other: &History) -> bool {
+        let is_related =
+            |old: &&History| ancestry.from.iter().any(|id| id == old.id() || old.descends_from(id));
+        let is_here = other.sites().next().is_none()
+            || self.shares_site(other)
+            || (self.site.is_none() && !self.is_archiver);
+        is_here && catalog.line(other).iter().any(is_related)
+    }
+
+    fn shares_site(&self, other: &History) -> bool {
+        other.sites().any(|site| Some(site) == self.site.as_deref())
+    }
+
+    fn rivals<'a>(&self, catalog: &'a Catalog) -> Vec<&'a History> {
+        catalog.current().into_iter().rev().filter(|other| other.id() != self.cluster).collect()
+    }
+
+    /// The cluster at another site that the writer may be a copy of. Its files are then marked, which keeps older releases from choosing them.
+    #[must_use]
+    pub fn original<'a>(&self, catalog: &'a Catalog) -> Option<&'a History> {
+        if self.site.is_none()
+            || self.takes_over
+            || catalog.history(&self.cluster).is_some_and(History::is_confirmed)
+        {
             return None;
         }
-        let newest = self.backups.iter().rfind(|backup| backup.is_confirmed())?;
-        (newest.site()? != self.writer.site?).then_some(newest.cluster_id)
+        let is_elsewhere = |other: &History| other.sites().next().is_some() && !self.shares_site(other);
+        self.rivals(catalog).into_iter().find(|other| other.is_confirmed() && is_elsewhere(other))
     }
 
-    /// Another cluster that has written a backup since the writer's previous one, so both are running.
+    /// Why a restore of the latest backup will not select the writer's history. `is_restored` is the user's word for it.
     #[must_use]
-    pub fn concurrent(&self) -> Option<u64> {
-        let (previous, newest) = (self.own().last()?, self.backups.last()?);
-        (newest.taken > previous.taken).then_some(newest.cluster_id)
+    pub fn warning(&self, catalog: &Catalog, is_restored: bool) -> Option<String> {
+        if let Some((key, problem)) = &catalog.unreadable {
+            return Some(format!("cannot read the record {key}: {problem}; put it back or delete it"));
+        }
+        let (own, id, home) = (catalog.history(&self.cluster)?, &self.cluster, &catalog.folder);
+        let take_over = format!(
+            "annotate the RaftCluster with outrigger.dev/take-over-backups={id} (--take-over) and take another backup"
+        );
+        if let Some(History { folder, .. }) = self.original(catalog) {
+            return Some(format!(
+                "this backup is unconfirmed, because {folder} has backups from another site (Kubernetes cluster), so a restore of the \
+                 latest backup is refused. For a drill, back up to another prefix and delete {}. If this cluster replaces the other, {take_over}",
+                own.folder
+            ));
+        }
+        let mut rivals = self.rivals(catalog);
+        if let Some(History { folder, .. }) = rivals.iter().find(|other| other.is_after(id)) {
+            return Some(format!(
+                "another cluster with this name, such as a drill, was restored into {folder} while this one is running, so a restore of \
+                 the latest backup is refused: give one of the two another prefix, and move its folder out of {home}"
+            ));
+        }
+        if is_restored && self.ancestry.as_ref().is_some_and(|ancestry| ancestry.from.is_empty()) {
+            rivals.retain(|other| !other.records.is_empty());
+        }
+        let folders: Vec<&str> = rivals.iter().take(MAX_NAMED).map(|other| other.folder.as_str()).collect();
+        if !folders.is_empty() {
+            return Some(format!(
+                "another cluster with this name has backups in {}, so a restore of the latest backup in {home} is refused: to recover that \
+                 data, restore the latest backup in such a folder; otherwise move or delete it, or {take_over}",
+                folders.join(", ")
+            ));
+        }
+        // An older release may have recreated this cluster empty.
+        let is_doubtful = self.ancestry.is_none() && !is_restored;
+        let earlier = catalog
+            .histories
+            .iter()
+            .rfind(|old| is_doubtful && own.replaces(old) == Some(Basis::Inferred))?;
+        Some(format!(
+            "another cluster with this name has backups in {}, and the latest backup in {home} is now this cluster's: to recover that data, \
+             restore the latest backup in that folder; otherwise move or delete it",
+            earlier.folder
+        ))
     }
 
-    /// The clusters whose scheduled backups the writer's retention may delete.
-    ///
-    /// They have written nothing since the writer's oldest backup. Unless the writer takes over, they also ran at its site.
+    /// The histories that the writer's retention may cover: it is current, and has replaced them by a recorded fact.
     #[must_use]
-    pub fn replaced(&self) -> Vec<u64> {
-        let Some(oldest) = self.own().next().filter(|_| self.original().is_none()) else { return Vec::new() };
-        let newest: BTreeMap<u64, &Backup<'_>> =
-            self.backups.iter().map(|backup| (backup.cluster_id, backup)).collect();
-        let ran_here = |backup: &Backup<'_>| self.writer.site.is_some() && backup.site() == self.writer.site;
-        let silent = newest.into_values().filter(|backup| backup.taken < oldest.taken);
-        silent
-            .filter(|backup| self.writer.takes_over || ran_here(backup))
-            .map(|backup| backup.cluster_id)
-            .collect()
-    }
-
-    fn own(&self) -> impl Iterator<Item = &Backup<'a>> {
-        self.backups.iter().filter(|backup| backup.cluster_id == self.writer.cluster_id)
-    }
-}
-
-/// The newest backup is unconfirmed, and another cluster has confirmed ones.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the newest backup is from a copy of the cluster at another site, such as a drill in another Kubernetes cluster: set \
-     restoreFrom.from.latest (--latest) to {original} for the original's data, or to {copy} for the copy's"
-)]
-pub struct Ambiguous {
-    /// The folder of the cluster with the newest confirmed backup.
-    pub original: String,
-    /// The folder of the cluster with the newest backup.
-    pub copy: String,
-}
-
-/// The folder of a file's cluster ID: a key ends with CLUSTER-ID/KIND/FILE.
-#[must_use]
-pub fn cluster_folder(key: &str) -> &str {
-    key.rsplitn(3, '/').last().unwrap_or_default()
-}
-
-/// The backup that `latest` selects among these keys, which are sorted newest first.
-///
-/// # Errors
-/// [`Ambiguous`].
-pub fn latest<'a>(mut keys: impl Iterator<Item = &'a str>) -> Result<Option<&'a str>, Ambiguous> {
-    let is_confirmed = |key: &&str| Mark::of(key).is_none_or(|mark| mark.is_confirmed);
-    let folder = |key: &str| cluster_folder(key).to_owned();
-    let Some(newest) = keys.next() else { return Ok(None) };
-    match keys.find(is_confirmed).filter(|other| !is_confirmed(&newest) && folder(other) != folder(newest)) {
-        Some(other) => Err(Ambiguous { original: folder(other), copy: folder(newest) }),
-        None => Ok(Some(newest)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const PRODUCTION: Writer<'static> = Writer { cluster_id: 1, site: Some("a"), takes_over: false };
-    const DRILL: Writer<'static> = Writer { cluster_id: 2, site: Some("b"), takes_over: false };
-    const RECOVERED: Writer<'static> = Writer { cluster_id: 3, ..PRODUCTION };
-    const RELEASED: Writer<'static> = Writer { cluster_id: 4, site: None, takes_over: false };
-    const TAKES_OVER: Writer<'static> = Writer { takes_over: true, ..DRILL };
-
-    fn home() -> Home {
-        Home::new("", "shop/db").unwrap()
-    }
-
-    /// The store after each writer has saved one backup, in this order.
-    fn store(writers: &[Writer<'static>]) -> Vec<Stored> {
-        let mut files = Vec::new();
-        for (taken, writer) in (1..).zip(writers) {
-            let is_confirmed = Succession::new(&home(), &files, *writer).original().is_none();
-            let attempt = writer.site.map_or("y".to_owned(), |site| Mark { site, is_confirmed }.after("y"));
-            let name = name::file(taken, "x", &attempt).unwrap();
-            let key = format!("{}/{name}", home().folder(writer.cluster_id, true));
-            files.push(Stored { key, bytes: 1, modified: taken });
-        }
-        files
-    }
-
-    fn latest_cluster(files: &[Stored]) -> Result<Option<u64>, Ambiguous> {
-        let key = latest(files.iter().rev().map(|file| file.key.as_str()))?;
-        Ok(key.and_then(|key| home().cluster_of(key)))
-    }
-
-    #[test]
-    fn latest_stops_only_at_an_unconfirmed_copy() {
-        let rotated = Writer { site: Some("c"), ..PRODUCTION };
-        for (writers, expected) in [
-            (vec![PRODUCTION, DRILL], None),
-            (vec![PRODUCTION, DRILL, DRILL, Writer { cluster_id: 9, ..DRILL }], None),
-            (vec![PRODUCTION, DRILL, PRODUCTION], Some(1)),
-            (vec![PRODUCTION, DRILL, RECOVERED], Some(3)),
-            (vec![PRODUCTION, DRILL, TAKES_OVER, DRILL], Some(2)),
-            (vec![PRODUCTION, rotated, Writer { cluster_id: 9, ..rotated }], Some(9)),
-            (vec![RELEASED, DRILL], Some(2)),
-            (vec![PRODUCTION, RELEASED], Some(4)),
-        ] {
-            assert_eq!(latest_cluster(&store(&writers)).ok(), expected.map(Some), "{writers:?}");
-        }
-        let files = store(&[PRODUCTION, DRILL, DRILL]);
-        let (original, copy) = (home().cluster_folder(1), home().cluster_folder(2));
-        assert_eq!(latest_cluster(&files), Err(Ambiguous { original, copy }));
-        assert_eq!(latest_cluster(&files[1..]), Ok(Some(2)), "the copy's own folder can be named");
-    }
-
-    #[test]
-    fn clusters_that_write_in_turns_notice_each_other() {
-        for (writers, next, expected) in [
-            (vec![RELEASED, DRILL], RELEASED, Some(2)),
-            (vec![RELEASED, DRILL, RELEASED], DRILL, Some(4)),
-            (vec![RELEASED, DRILL, RELEASED], RELEASED, None),
-            (vec![PRODUCTION], RECOVERED, None),
-        ] {
-            assert_eq!(
-                Succession::new(&home(), &store(&writers), next).concurrent(),
-                expected,
-                "{writers:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn retention_reaches_only_clusters_that_were_replaced() {
-        for (writers, next, expected) in [
-            (vec![PRODUCTION, RECOVERED], RECOVERED, vec![1]),
-            (vec![PRODUCTION], RECOVERED, vec![]),
-            (vec![PRODUCTION, RECOVERED, PRODUCTION, RECOVERED], RECOVERED, vec![]),
-            (vec![PRODUCTION, DRILL, DRILL], DRILL, vec![]),
-            (vec![RELEASED, DRILL, DRILL], DRILL, vec![]),
-            (vec![RELEASED, PRODUCTION, DRILL], TAKES_OVER, vec![1, 4]),
-            (vec![PRODUCTION, DRILL, PRODUCTION], TAKES_OVER, vec![]),
-        ] {
-            assert_eq!(Succession::new(&home(), &store(&writers), next).replaced(), expected, "{writers:?}");
-        }
+    pub fn prunable<'a>(&self, catalog: &'a Catalog) -> Vec<&'a History> {
+        let own = catalog.current().into_iter().find(|own| own.id() == self.cluster);
+        let Some(own) = own.filter(|_| catalog.unreadable.is_none()) else { return Vec::new() };
+        let replaced = catalog.histories.iter().filter(|old| own.replaces(old) >= Some(Basis::Restored));
+        replaced.filter(|old| self.takes_over || self.shares_site(old)).collect()
     }
 }

@@ -80,10 +80,14 @@ impl Bucket {
         let may_be_stored = failure.is_temporary()
             || matches!(failure, StoreError::Exists(_))
             || matches!(cause(&error), Some(Trouble::Refused { status: 404, .. }));
-        if may_be_stored && matches!(self.is_stored(key, from).await, Ok(true)) {
-            Ok(())
-        } else {
-            Err(failure)
+        if !may_be_stored {
+            return Err(failure);
+        }
+        match (self.is_stored(key, from).await, failure) {
+            (Ok(true), _) => Ok(()),
+            // Stores also respond with 412 to a violated policy.
+            (Ok(false), StoreError::Exists(key)) => Err(StoreError::Precondition(key)),
+            (Err(error), StoreError::Exists(_)) | (_, error) => Err(error),
         }
     }
 

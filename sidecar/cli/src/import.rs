@@ -29,6 +29,9 @@ struct Counts {
     written: u64,
     existing: u64,
     lease_ended: u64,
+    /// Any of these fails the command, which then prints no JSON.
+    #[serde(skip)]
+    too_large: u64,
 }
 
 struct Importer<'a> {
@@ -46,7 +49,13 @@ pub(super) async fn import(
     let mut importer =
         Importer { endpoints, client: None, overwrite: args.overwrite, counts: Counts::default() };
     let done = importer.file(&args.file).await;
-    let Counts { written, existing, lease_ended } = importer.counts;
+    let Counts { written, existing, lease_ended, too_large } = importer.counts;
+    let done = done.and_then(|()| match too_large {
+        0 => Ok(()),
+        _ => Err(CliError::Incomplete(format!(
+            "{too_large} of the keys did not fit in a request: raise --max-request-bytes (spec.clients.maxRequestSize), or import only those with --overwrite"
+        ))),
+    });
     let summary = format!(
         "{written} written, {existing} skipped because they exist, {lease_ended} skipped because their lease has ended"
     );
@@ -102,16 +111,32 @@ impl Importer<'_> {
             Some(asked) => asked,
             None => self.endpoints.kv().await?,
         };
-        let calls = group
-            .iter()
-            .map(async |put| asked.within.answer(asked.client.clone().txn(txn(put, self.overwrite))).await);
+        let calls = group.iter().map(async |put| {
+            let mut client = asked.client.clone();
+            // A transaction around the largest possible put would be too large.
+            if self.overwrite {
+                return asked.within.answer(client.put(put.clone())).await.map(|_| true);
+            }
+            asked.within.answer(client.txn(if_absent(put))).await.map(|response| response.get_ref().succeeded)
+        });
         let (responses, mut failure) = (join_all(calls).await, None);
         for (put, response) in std::mem::take(group).into_iter().zip(responses) {
+            let skip = |count: &mut u64, why: &str| {
+                *count += 1;
+                note(&format!("skipped {:?}: {why}", String::from_utf8_lossy(&put.key)));
+            };
             match response {
-                Ok(response) if response.get_ref().succeeded => self.counts.written += 1,
-                Ok(_) => self.counts.existing += 1,
+                Ok(true) => self.counts.written += 1,
+                Ok(false) => skip(&mut self.counts.existing, "it exists"),
                 Err(status) if put.lease != 0 && status.code() == Code::NotFound => {
-                    self.counts.lease_ended += 1
+                    skip(&mut self.counts.lease_ended, "its lease has ended");
+                }
+                Err(status)
+                    if ["too large", "larger than max"]
+                        .iter()
+                        .any(|text| status.message().contains(text)) =>
+                {
+                    skip(&mut self.counts.too_large, "the request is too large");
                 }
                 Err(status) => {
                     failure.get_or_insert_with(|| asked.refused(&status));
@@ -149,7 +174,7 @@ fn parse(line: &Value) -> Option<pb::PutRequest> {
     Some(pb::PutRequest { key: bytes("key")?, value: bytes("value")?, lease, ..pb::PutRequest::default() })
 }
 
-fn txn(put: &pb::PutRequest, overwrite: bool) -> pb::TxnRequest {
+fn if_absent(put: &pb::PutRequest) -> pb::TxnRequest {
     let is_absent = pb::Compare {
         key: put.key.clone(),
         target: compare::CompareTarget::Create.into(),
@@ -157,7 +182,7 @@ fn txn(put: &pb::PutRequest, overwrite: bool) -> pb::TxnRequest {
         ..pb::Compare::default()
     };
     pb::TxnRequest {
-        compare: Vec::from_iter((!overwrite).then_some(is_absent)),
+        compare: vec![is_absent],
         success: vec![pb::RequestOp { request: Some(request_op::Request::RequestPut(put.clone())) }],
         failure: Vec::new(),
     }

@@ -8,6 +8,7 @@ use outrigger_core::app_log::{
 };
 use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::SavedState;
+use outrigger_proto::ancestry;
 use serde::de::IgnoredAny;
 
 use super::errors::Problem;
@@ -23,6 +24,7 @@ pub(super) struct Extras {
     saved: SavedState,
     pub(super) taken: Option<u64>,
     pub(super) index: Option<u64>,
+    pub(super) cluster: Option<u64>,
     /// Whether the file names members of an etcd.
     pub(super) has_members: bool,
     pub(super) commands: usize,
@@ -71,7 +73,7 @@ impl Extras {
     }
 
     pub(super) fn metadata_keys(&self) -> usize {
-        self.saved.metadata.len()
+        self.saved.metadata.keys().filter(|key| *key != ancestry::METADATA_KEY).count()
     }
 
     pub(super) fn app_state_bytes(&self) -> Option<u64> {
@@ -104,6 +106,9 @@ impl Extras {
         }
         if key == super::INDEX {
             self.index = number;
+        }
+        if key == super::CLUSTER {
+            self.cluster = number;
         }
         if key == TAKEN {
             self.taken = number;

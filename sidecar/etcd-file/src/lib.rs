@@ -66,6 +66,7 @@ const OTHERS: [&str; 4] = ["alarm", "cluster", MEMBERS, "members_removed"];
 
 const COMPACTED: &[u8] = b"finishedCompactRev";
 const COMPACTION_BEGUN: &[u8] = b"scheduledCompactRev";
+const CLUSTER: &[u8] = b"cluster";
 const INDEX: &[u8] = b"index";
 const TAKEN: &[u8] = b"taken";
 /// The number of the last command that is in the application's saved state.

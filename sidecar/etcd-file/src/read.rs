@@ -56,6 +56,8 @@ pub struct Found {
     pub taken: Option<u64>,
     /// The last log entry in it; `None` if another program wrote it.
     pub index: Option<u64>,
+    /// The cluster ID; `None` if another program wrote it.
+    pub cluster: Option<u64>,
     /// Whether auth is enabled.
     pub has_users: bool,
     /// The number of users.
@@ -249,6 +251,7 @@ fn scan(opened: &Opened<'_>) -> Result<(Found, LiveKeys, Extras), Problem> {
         has_checksum: opened.has_checksum,
         taken: extras.taken,
         index: extras.index,
+        cluster: extras.cluster.filter(|_| !extras.has_members),
         has_users: auth.is_enabled(),
         users: auth.user_count(),
         roles: auth.role_count(),

@@ -209,7 +209,7 @@ pub(super) fn write<W: Write + Seek>(
     let metadata =
         state.metadata.iter().map(|(key, value)| ([METADATA, key.as_bytes()].concat(), value.to_vec()));
     let mut own: Vec<_> = metadata.collect();
-    own.push((b"cluster".to_vec(), origin.cluster.0.to_be_bytes().to_vec()));
+    own.push((super::CLUSTER.to_vec(), origin.cluster.0.to_be_bytes().to_vec()));
     own.push((super::INDEX.to_vec(), origin.applied.0.to_be_bytes().to_vec()));
     own.push((TAKEN.to_vec(), taken.to_be_bytes().to_vec()));
     let app_state = view.app_log().snapshot();

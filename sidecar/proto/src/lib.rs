@@ -1,5 +1,6 @@
 //! The wire protocols of Outrigger: `outrigger.v1` and the packages of etcd's v3 protocol, generated from `proto/`.
 
+pub mod ancestry;
 pub mod higher_level;
 pub mod integrity;
 pub mod restore;

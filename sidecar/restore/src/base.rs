@@ -1,23 +1,18 @@
-//! The archive of one cluster ID, for its writers: where it ends, a new base, and retention.
+//! The archive of one cluster ID, for its writers: where it ends, and a new base.
 
 use std::fs::File;
-use std::io::Write as _;
 
-use futures::{StreamExt as _, TryStreamExt as _};
-use outrigger_backup::archive::{Base, Point, Segment, base_folder, log_folder, oldest_needed};
-use outrigger_backup::encryption::MAGIC;
+use outrigger_backup::archive::{Base, Point, Segment, base_folder, log_folder};
 use outrigger_backup::name::Mark;
 use outrigger_backup::{ConnectRetry, Store, StoreError, Stored};
 use outrigger_shell::archive::base;
 
 use super::connection::{Connector, Content};
 use super::error::RestoreError;
-use super::files::{Upload, file_error, unusable};
+use super::files::{Upload, file_error, is_encrypted, unusable};
 use super::members::Candidate;
 use super::options::SaveOptions;
 use super::{now_millis, work_file};
-
-const DELETES_AT_ONCE: usize = 16;
 
 pub(super) struct Archive<'a> {
     pub(super) store: &'a Store,
@@ -56,28 +51,30 @@ impl Archive<'_> {
         Ok(end)
     }
 
-    /// Fails if the newest segment is encrypted.
-    pub(super) async fn ensure_plaintext(&self) -> Result<(), RestoreError> {
-        let Some(newest) = self.end(&self.bases().await?).await?.segment else { return Ok(()) };
-        let mut stored = Vec::new();
-        self.store.read(&newest.key(&self.folder), |piece| stored.write_all(piece)).await?;
-        if stored.starts_with(MAGIC) {
-            return Err(RestoreError::Usage(format!(
-                "the archive in {} is encrypted: pass --encrypt-to. To turn encryption off, restart the archiver without it and write a key",
-                self.folder
-            )));
-        }
-        Ok(())
+    /// Whether the newest segment is encrypted, if there is one.
+    pub(super) async fn is_encrypted(&self) -> Result<Option<bool>, StoreError> {
+        let Some(newest) = self.end(&self.bases().await?).await?.segment else { return Ok(None) };
+        is_encrypted(self.store, &newest.key(&self.folder)).await.map(Some)
     }
 
-    /// Stores a member's state as a base of the newest chain, and returns its key.
+    /// Whether the store lists a segment of this chain that ends at the point or later.
+    pub(super) async fn reaches(&self, point: Point) -> Result<bool, StoreError> {
+        let mut is_listed = false;
+        let visit = |file: Stored| {
+            is_listed |= Segment::parse(&file.key).is_some_and(|it| it.end.chain == point.chain)
+        };
+        self.store.each(&log_folder(&self.folder), &point.offset(&self.folder), visit).await?;
+        Ok(is_listed)
+    }
+
+    /// Stores a member's state as a base of the newest chain.
     pub(super) async fn add_base(
         &self,
         connector: &dyn Connector,
         member: &Candidate,
         args: &SaveOptions<'_>,
         mark: Option<Mark<'_>>,
-    ) -> Result<String, RestoreError> {
+    ) -> Result<(), RestoreError> {
         // The chain must exist before the state is taken, or the entries in between would be missing.
         let newest = async || {
             self.end(&self.bases().await?).await?.segment.ok_or_else(|| {
@@ -88,60 +85,21 @@ impl Archive<'_> {
             })
         };
         let retry = ConnectRetry::within(args.connect_retry);
-        let chain = retry.run(newest, |error| matches!(error, RestoreError::Incomplete(_))).await?.end.chain;
+        let end = retry.run(newest, |error| matches!(error, RestoreError::Incomplete(_))).await?.end;
         let file = work_file(args.work_dir, &format!("{:016x}.base", rand::random::<u64>()))?;
         member.receive(connector, Content::Base, true, &file.0).await?;
         let summary = base::summary(&mut File::open(&file.0).map_err(file_error(&file.0, "read"))?);
         let base::Summary { index, revision, .. } =
             summary.map_err(|error| unusable("the member's base", error))?;
-        let point = Point { chain, index, revision, millis: now_millis() };
+        if index < end.index {
+            return Err(RestoreError::Incomplete(format!(
+                "the archive in {} is ahead of the cluster, whose volumes were rolled back: wait until `outrigger backup archive` asks for a base",
+                self.folder
+            )));
+        }
+        let point = Point { chain: end.chain, index, revision, millis: now_millis() };
         let upload = Upload::new(file, args.recipients)?;
-        let key = Base::key(&self.folder, point, upload.checksum(), mark);
-        upload.send(self.store, &key, args.reporter).await?;
-        Ok(key)
-    }
-
-    /// Deletes what no point of the `days` before the base `written` needs, also in the folders of `replaced` cluster IDs.
-    pub(super) async fn prune(
-        &self,
-        written: &str,
-        days: u32,
-        replaced: &[String],
-    ) -> Result<(), StoreError> {
-        let bases = self.bases().await?;
-        let Some(newest) = bases.iter().find(|base| base.file.key == written) else { return Ok(()) };
-        let since = newest.file.modified.min(newest.point.millis / 1000) - i64::from(days) * 86_400;
-        let Some(needed) = oldest_needed(&bases, since) else { return Ok(()) };
-        self.delete_before(needed).await?;
-        // This cluster now covers the whole window, and those have written no backup since its oldest one.
-        for folder in replaced {
-            Self { store: self.store, folder: folder.clone() }
-                .delete_before(Point { index: 0, ..needed })
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Bases go first, so that none is left without its segments.
-    async fn delete_before(&self, needed: Point) -> Result<(), StoreError> {
-        for base in self.bases().await?.iter().filter(|base| base.point < needed) {
-            self.delete(&base.file.key).await?;
-        }
-        let is_old =
-            |segment: &Segment| (segment.end.chain, segment.end.index) < (needed.chain, needed.index);
-        let mut old = Vec::new();
-        self.store
-            .each(&log_folder(&self.folder), "", |file| old.extend(Segment::parse(&file.key).filter(is_old)))
-            .await?;
-        let deletes =
-            futures::stream::iter(old).map(async |segment| self.delete(&segment.key(&self.folder)).await);
-        deletes.buffer_unordered(DELETES_AT_ONCE).try_collect().await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        match self.store.delete(key).await {
-            Err(StoreError::Missing(_)) => Ok(()),
-            deleted => deleted,
-        }
+        let key = Base::key(&self.folder, point, upload.checksum(), args.recipients.fingerprint(), mark);
+        upload.send(self.store, &key, args.reporter).await.map(drop)
     }
 }

@@ -3,14 +3,16 @@
 use std::io;
 use std::ops::ControlFlow;
 
-use outrigger_backup::archive::{Catalog, Point};
+use outrigger_backup::archive::Point;
 use outrigger_core::mvcc::{KeyRange, KeyValue, Range};
+use outrigger_etcd_file::Verified;
 
 use super::Pending;
 use super::error::RestoreError;
 use super::files::{Files, unusable};
 use super::options::RestorePoint;
-use super::restore::{archive_end, archive_point};
+use super::restore::Wanted;
+use super::select::{State, select};
 
 /// The size and the point of an extract.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +32,7 @@ pub enum Extracted {
     Key(KeyValue),
 }
 
-/// Replays the archive in `folder` up to a point, and passes the keys of a range to `take`.
+/// Restores a point of `folder` as [`crate::fetch()`] would, and passes the keys of a range to `take`.
 pub fn extract<'a>(
     files: &'a Files,
     folder: &'a str,
@@ -39,18 +41,23 @@ pub fn extract<'a>(
     take: &'a mut dyn FnMut(Extracted) -> io::Result<()>,
 ) -> Pending<'a, Summary> {
     Box::pin(async move {
-        let catalog = Catalog::read(&files.store, folder).await?;
-        let replayed = match point.target {
-            Some(target) => archive_point(files, folder, &catalog, target, point.cluster_ids).await?.0,
-            None => archive_end(files, folder, &catalog).await?.0,
+        let (values, scratch) = files.scratch_values()?;
+        let wanted = Wanted { point, sha256: None, quota_bytes: None, to: &scratch.path().join("backup.db") };
+        let state = select(files, &mut files.catalog(folder).await?, wanted).await?.state;
+        let view = match &state {
+            State::Replayed(replayed, _) => replayed.replay.state().view(),
+            State::Backup(backup) => {
+                Verified::open(backup.draft.path(), Some(1), u64::MAX, scratch.path())?
+                    .load(values.store)?
+                    .view
+            }
         };
-        replayed.accept(files, point.allow_partial)?;
-        let lookup = replayed.replay.state().view().lookup(Range { range, ..Range::default() });
+        let lookup = view.lookup(Range { range, ..Range::default() });
         let mut keys = lookup
             .map_err(|error| unusable(folder, error))?
             .select()
             .map_err(|error| unusable(folder, error))?;
-        let summary = Summary { count: keys.count(), point: replayed.point };
+        let summary = Summary { count: keys.count(), point: state.point() };
         take(Extracted::Summary(summary)).map_err(RestoreError::Output)?;
         let mut written = Ok(());
         let read = keys.read_next(|pair| {

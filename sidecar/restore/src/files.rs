@@ -4,11 +4,18 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use outrigger_backup::catalog::Catalog;
 use outrigger_backup::encryption::{Identities, KeyError, MAGIC, Recipients};
 use outrigger_backup::name::Checksum;
-use outrigger_backup::{Store, StoreError};
-use outrigger_etcd_file as etcd_file;
+use outrigger_backup::{ConnectRetry, Store, StoreError};
+use outrigger_core::types::ClusterId;
+use outrigger_core::values::Values;
+use outrigger_etcd_file::{self as etcd_file, FileError};
+use outrigger_storage::fs::RealFs;
+use outrigger_storage::snapshot_store::{SnapshotStore, snapshot_dir};
+use outrigger_text::error_chain;
 use ring::digest::{self, Digest};
 use tempfile::TempDir;
 
@@ -17,6 +24,8 @@ use super::error::RestoreError;
 use super::reporter::Reporter;
 
 const BUFFER_BYTES: usize = 256 << 10;
+/// How long the read of a listed file is retried after its first temporary error.
+const OUTAGE_RETRY: Duration = Duration::from_secs(90);
 
 pub(super) fn unusable(key: &str, problem: impl Display) -> RestoreError {
     RestoreError::Unusable { key: key.to_owned(), problem: problem.to_string() }
@@ -111,6 +120,32 @@ impl Files {
             .map_err(file_error(&self.work_dir, "written"))
     }
 
+    /// A place for the values of a state, and its directory.
+    pub(super) fn scratch_values(&self) -> Result<(Values, TempDir), RestoreError> {
+        let scratch = self.scratch()?;
+        std::fs::create_dir(snapshot_dir(scratch.path())).map_err(file_error(scratch.path(), "written"))?;
+        let store = SnapshotStore::new(RealFs::shared(), scratch.path(), ClusterId(0));
+        Ok((store.with_scratch().new_values(), scratch))
+    }
+
+    pub(super) async fn catalog(&self, folder: &str) -> Result<Catalog, RestoreError> {
+        Ok(Catalog::read(&self.store, folder).await?)
+    }
+
+    /// Repeats a read during an outage of the store. It is for listed files only, so that a wrong endpoint fails at once.
+    pub(super) async fn retrying<T>(
+        &self,
+        read: impl AsyncFn() -> Result<T, RestoreError>,
+    ) -> Result<T, RestoreError> {
+        match read().await {
+            Err(error) if error.is_temporary() => {
+                self.reporter.warn(&format!("retrying for {OUTAGE_RETRY:?}: {}", error_chain(&error)));
+                ConnectRetry::within(OUTAGE_RETRY).run(|| read(), RestoreError::is_temporary).await
+            }
+            result => result,
+        }
+    }
+
     /// Reads a file as it is stored, and verifies the checksum in its name, if there is one.
     pub(super) async fn read(
         &self,
@@ -129,8 +164,12 @@ impl Files {
 
     /// The plaintext of a small file. Its checksum is computed on another thread, so that a replay can go on meanwhile.
     pub(super) async fn load(&self, key: &str) -> Result<Vec<u8>, RestoreError> {
-        let mut stored = Vec::new();
-        self.store.read(key, |piece| stored.write_all(piece)).await?;
+        let read = async || {
+            let mut stored = Vec::new();
+            self.store.read(key, |piece| stored.write_all(piece)).await?;
+            Ok(stored)
+        };
+        let stored = self.retrying(read).await?;
         let hashed = tokio::task::spawn_blocking(move || (digest::digest(&digest::SHA256, &stored), stored));
         let (sum, stored) = hashed.await.map_err(|error| RestoreError::Runtime(error.into()))?;
         verified(key, sum)?;
@@ -147,8 +186,12 @@ impl Files {
     /// The plaintext of a large file.
     pub(super) async fn download(&self, key: &str) -> Result<Box<dyn Read>, RestoreError> {
         let failed = file_error(&self.work_dir, "written");
-        let mut file = tempfile::tempfile_in(&self.work_dir).map_err(failed)?;
-        self.read(key, |piece| file.write_all(piece)).await?;
+        let read = async || {
+            let mut file = tempfile::tempfile_in(&self.work_dir).map_err(failed)?;
+            self.read(key, |piece| file.write_all(piece)).await?;
+            Ok(file)
+        };
+        let mut file = self.retrying(read).await?;
         file.rewind().map_err(failed)?;
         self.decrypt(key, BufReader::with_capacity(BUFFER_BYTES, file))
     }
@@ -175,9 +218,24 @@ fn verified(key: &str, sum: Digest) -> Result<Digest, RestoreError> {
     Ok(sum)
 }
 
-/// Whether another attempt, with any key, would fail too. Only then may a restore go on without the file.
-pub(super) const fn is_damage(error: &RestoreError) -> bool {
-    matches!(error, RestoreError::Unusable { .. } | RestoreError::Store(StoreError::Missing(_)))
+/// Whether the file is damaged, missing or encrypted to another key. Only then may a restore go on without it.
+pub(super) const fn is_unusable(error: &RestoreError) -> bool {
+    matches!(
+        error,
+        RestoreError::Unusable { .. }
+            | RestoreError::Store(StoreError::Missing(_))
+            | RestoreError::Key { source: KeyError::Wrong, .. }
+            | RestoreError::Snapshot(
+                FileError::Pages { .. } | FileError::Checksum { .. } | FileError::Content { .. }
+            )
+    )
+}
+
+/// Whether a small file is encrypted.
+pub(super) async fn is_encrypted(store: &Store, key: &str) -> Result<bool, StoreError> {
+    let mut stored = Vec::new();
+    store.read(key, |piece| stored.write_all(piece)).await?;
+    Ok(stored.starts_with(MAGIC))
 }
 
 #[cfg(test)]

@@ -16,18 +16,19 @@ mod files;
 mod log;
 mod members;
 mod options;
+mod prune;
+mod record;
 mod replay;
 mod reporter;
 mod restore;
 mod save;
+mod select;
 mod stage;
 mod verify;
 
 use std::path::{Path, PathBuf};
 
 use futures::future::LocalBoxFuture;
-use outrigger_backup::archive::Catalog;
-use outrigger_backup::{StoreError, Stored, name};
 use ring::digest;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -40,7 +41,7 @@ pub use extract::{Extracted, Summary, extract};
 pub use fetch::{Fetched, fetch};
 pub use files::Files;
 pub use log::{ChangeLog, Row};
-pub use options::{ArchiveOptions, LogFilter, RestorePoint, SaveOptions, Source, StageOptions};
+pub use options::{ArchiveOptions, LogFilter, OpenStore, RestorePoint, SaveOptions, Source, StageOptions};
 pub use reporter::Reporter;
 pub use restore::Wanted;
 pub use save::{Saved, save};
@@ -49,23 +50,6 @@ pub use verify::{Verified, verify};
 
 /// An operation or a request that runs when it is awaited.
 pub type Pending<'a, T> = LocalBoxFuture<'a, Result<T, RestoreError>>;
-
-/// The files that are backups by their names, with the times at which they were taken. No file is younger than the store says: the clock that
-/// named it was ahead, and it would be taken for the newest until that time has come.
-#[must_use]
-pub fn newest_first(files: Vec<Stored>) -> Vec<(i64, Stored)> {
-    let taken = |file: &Stored| Some(name::taken(&file.key)?.min(file.modified));
-    let mut backups: Vec<_> = files.into_iter().filter_map(|file| Some((taken(&file)?, file))).collect();
-    backups.sort_unstable_by(|(taken, file), (other, than)| (other, &than.key).cmp(&(taken, &file.key)));
-    backups
-}
-
-/// The backup that `--latest` selects in a folder.
-fn newest_backup(catalog: &Catalog) -> Result<Option<String>, RestoreError> {
-    let backups = newest_first(catalog.others.clone());
-    let newest = outrigger_backup::succession::latest(backups.iter().map(|(_, file)| file.key.as_str()));
-    Ok(newest.map_err(|ambiguous| RestoreError::Usage(ambiguous.to_string()))?.map(str::to_owned))
-}
 
 fn now_millis() -> i64 {
     i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
@@ -104,9 +88,4 @@ fn work_file(directory: &Path, name: &str) -> Result<WorkFile, RestoreError> {
     Err(RestoreError::Usage(format!(
         "--work-dir {directory:?} is not a directory: name one with enough space for the snapshot"
     )))
-}
-
-/// What is wrong with a store that has nothing where something is wanted.
-fn nothing_in(folder: &str) -> RestoreError {
-    RestoreError::Store(StoreError::Missing(format!("{folder}/…")))
 }

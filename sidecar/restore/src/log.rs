@@ -1,18 +1,25 @@
 //! `backup log`: the changes in an archive, found by replaying it. Values, passwords and commands are never shown.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::RangeInclusive;
 
-use outrigger_backup::archive::{Catalog, Point, Target, Unreachable};
+use outrigger_backup::archive::{Chain, Point, Target};
+use outrigger_backup::catalog::Catalog;
+use outrigger_backup::history::History;
+use outrigger_backup::plan::{Refusal, current};
 use outrigger_core::auth::AuthOp;
 use outrigger_core::mvcc::{Event, EventKind, KvOp};
 use outrigger_shell::archive::Change;
-use outrigger_text::lease_hex;
+use outrigger_text::{error_chain, lease_hex};
 
 use super::Pending;
 use super::error::RestoreError;
-use super::files::{Files, is_damage, unusable};
+use super::files::{Files, is_unusable, unusable};
 use super::options::LogFilter;
 use super::replay::{Replayed, spans};
+use super::select::refused;
+use super::verify::settled_catalog;
 
 /// One action of a log entry.
 #[derive(Debug)]
@@ -40,10 +47,11 @@ impl<'a> ChangeLog<'a> {
     /// Lists the folder, and fails if nothing in it can be replayed.
     pub fn open(files: &'a Files, folder: &'a str) -> Pending<'a, Self> {
         Box::pin(async move {
-            let catalog = Catalog::read(&files.store, folder).await?;
-            if catalog.chains.iter().all(|chain| chain.bases.is_empty()) {
-                return Err(unusable(folder, Unreachable::NoBase));
+            let catalog = settled_catalog(files, folder).await?;
+            if catalog.histories.iter().flat_map(History::bases).next().is_none() {
+                return Err(unusable(folder, Refusal::NoBase));
             }
+            current(&catalog).map_err(|why| refused(folder, &why))?;
             Ok(Self { files, catalog })
         })
     }
@@ -66,36 +74,60 @@ async fn read(
 ) -> Result<(), RestoreError> {
     let mut show = |point, change: &Change| rows(args, point, change, take);
     let mut problems = Vec::new();
-    for (number, chain) in catalog.chains.iter().enumerate() {
+    let newest = current(catalog).map_err(|why| refused(&catalog.folder, &why))?;
+    let chains = catalog.line(newest).into_iter().rev().flat_map(|history| &history.chains);
+    for (number, chain) in chains.enumerate() {
         if let Some(first) =
             chain.bases.first().filter(|first| number > 0 && overlaps(args, first.point, first.point))
         {
             files.reporter.note(&format!("a gap or a restore precedes {}", first.point));
         }
-        // A base is dated when it is complete, so the entries after it may have earlier times.
-        for (base, end) in spans(chain).filter(|(base, end)| {
-            overlaps(args, Point { millis: base.point.millis - 3_600_000, ..base.point }, *end)
-        }) {
-            let target = Target::Index(end.index.min(chain.archived()));
+        let selected = selected_entries(args, chain);
+        for (base, end) in spans(chain) {
+            let last = end.index.min(*selected.end());
+            if last <= base.point.index || last < *selected.start() {
+                continue;
+            }
             match Replayed::start(files, base).await {
-                Ok(started) => {
-                    problems.extend(started.advance(files, chain, target, Some(&mut show)).await?.shortfall)
-                }
-                Err(error) if is_damage(&error) => problems.push(error.to_string()),
+                Ok(started) => problems.extend(
+                    started.advance(files, chain, Target::Index(last), Some(&mut show)).await?.shortfall,
+                ),
+                Err(error) if is_unusable(&error) => problems.push(error_chain(&error)),
                 Err(error) => return Err(error),
             }
         }
     }
-    if let Some(newest) = catalog.chains.last() {
+    if let Some(chain) = newest.newest_chain() {
+        let archived = chain.segments.iter().map(|segment| segment.end).max().unwrap_or_default();
         files
             .reporter
-            .note(&format!("the archive ends with {}; a commit takes up to 10 s to appear", newest.end()));
+            .note(&format!("the archive ends with {archived}; a commit takes up to 10 s to appear"));
+        let unlisted =
+            if chain.bases.is_empty() { chain.points().min().unwrap_or_default() } else { archived };
+        problems.extend(chain.problem().filter(|_| overlaps(args, unlisted, chain.end())));
     }
     if problems.is_empty() {
         Ok(())
     } else {
         Err(RestoreError::Incomplete(format!("the list is incomplete: {}", problems.join("; "))))
     }
+}
+
+/// The entries that may pass the filter, judging by the names of the segments.
+fn selected_entries(args: &LogFilter<'_>, chain: &Chain) -> RangeInclusive<u64> {
+    let ends: BTreeMap<u64, Point> = chain.segments.iter().map(|it| (it.end.index, it.end)).collect();
+    let revisions: BTreeSet<i64> = ends.values().map(|end| end.revision).collect();
+    let selected = chain.segments.iter().filter(|it| {
+        let before = ends.get(&it.after).copied().unwrap_or_default();
+        let (first, last) = (before.millis.min(it.end.millis), before.millis.max(it.end.millis));
+        // The name of a segment that was written while catching up has too low a revision.
+        let revision = revisions.range(it.end.revision + 1..).next().copied();
+        let end = Point { millis: last, revision: revision.unwrap_or(i64::MAX), ..it.end };
+        overlaps(args, Point { millis: first, ..before }, end)
+    });
+    let (first, last) =
+        selected.fold((u64::MAX, 0), |(first, last), it| (first.min(it.after + 1), last.max(it.end.index)));
+    first..=last
 }
 
 fn overlaps(args: &LogFilter<'_>, from: Point, to: Point) -> bool {

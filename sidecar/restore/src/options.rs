@@ -9,6 +9,7 @@ use outrigger_backup::encryption::Recipients;
 use outrigger_backup::name::Home;
 use outrigger_backup::retention::Keep;
 
+use super::error::RestoreError;
 use super::reporter::Reporter;
 
 /// How a backup is taken, named and pruned.
@@ -52,11 +53,22 @@ pub struct SaveOptions<'a> {
     pub reporter: &'a dyn Reporter,
 }
 
+/// A store that is opened again from time to time, because its credentials or its mount may have changed.
+pub trait OpenStore: std::fmt::Debug {
+    /// Sends no request.
+    ///
+    /// # Errors
+    /// When the settings or the credentials cannot be used.
+    fn open(&self) -> Result<Store, RestoreError>;
+}
+
 /// Whose log is archived, and where.
 #[derive(Debug)]
 pub struct ArchiveOptions<'a> {
     /// Where the segments go.
-    pub store: Store,
+    pub store: &'a dyn OpenStore,
+    /// Where the cluster runs.
+    pub site: Option<&'a str>,
     /// The cluster's folder in the store.
     pub home: Home,
     /// The admin ports of the members.
@@ -102,8 +114,10 @@ pub struct StageOptions<'a> {
     pub allow_none: bool,
     /// The store's prefix. With `allow_none`, the same folder under it must be empty too.
     pub prefix: &'a str,
-    /// The folder of this cluster's own backups. With `allow_none`, it must be empty too.
+    /// The folder of this cluster's own backups. It must have nothing newer than the source, and with `allow_none` be empty too.
     pub own_folder: Option<&'a str>,
+    /// The cluster IDs in that folder whose data a person has given up.
+    pub discarded: &'a [String],
     /// The admin port of the member.
     pub member: &'a str,
     /// The member's ID.

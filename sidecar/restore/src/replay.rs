@@ -1,24 +1,21 @@
-//! Feeds the files of a chain to a replay, up to a target.
+//! Feeds the files of a chain to a replay, up to a revision or an index.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::ops::ControlFlow;
 
 use futures::StreamExt as _;
-use outrigger_backup::archive::{self, Base, Chain, Point, Target, time_text};
+use outrigger_backup::archive::{self, Base, Chain, Point, Sighting, Target};
 use outrigger_core::level::Level;
-use outrigger_core::types::ClusterId;
 use outrigger_shell::archive::{ArchiveError, Batch, Change, Position, Replay, Segment};
-use outrigger_storage::fs::RealFs;
-use outrigger_storage::snapshot_store::{SnapshotStore, snapshot_dir};
 use outrigger_text::error_chain;
 use tempfile::TempDir;
 
 use super::error::RestoreError;
-use super::files::{Files, file_error, is_damage, unusable};
+use super::files::{Files, is_unusable, unusable};
 
 pub(super) const READS_AT_ONCE: usize = 8;
-/// A restore to a time may lack the commits of at most this long before it.
-const MAX_UNSEEN_MILLIS: i64 = 10_000;
+/// The most that is loaded ahead of the replay, unless a single segment is larger.
+const READ_AHEAD_BYTES: u64 = 32 << 20;
 
 /// Receives each entry's change, with the point after it.
 pub(super) type Observer<'a> = &'a mut dyn FnMut(Point, &Change) -> io::Result<()>;
@@ -27,58 +24,42 @@ pub(super) type Observer<'a> = &'a mut dyn FnMut(Point, &Change) -> io::Result<(
 pub(super) struct Replayed {
     pub(super) replay: Replay,
     pub(super) point: Point,
+    /// The revision before the last step.
+    pub(super) previous_revision: i64,
     /// Why it stopped before its target.
     pub(super) shortfall: Option<String>,
-    base_millis: i64,
+    /// When other archivers saw the entries of the current segment. Only an observer needs that.
+    also_seen: Vec<Sighting>,
     _scratch: TempDir,
 }
 
 impl Replayed {
-    /// Replays from the nearest intact base.
+    /// Replays from the nearest usable base.
     pub(super) async fn to(files: &Files, chain: &Chain, target: Target) -> Result<Self, RestoreError> {
-        let mut damage = None;
+        let mut problem = None;
         for base in chain.bases_for(target) {
             match Self::start(files, base).await {
-                Ok(replayed) => return replayed.advance(files, chain, target, None).await,
-                Err(error) if is_damage(&error) => {
-                    files.reporter.warn(&error_chain(&error));
-                    damage.get_or_insert(error);
+                Ok(replayed) => {
+                    problem.inspect(|problem| files.reporter.warn(&error_chain(problem)));
+                    return replayed.advance(files, chain, target, None).await;
                 }
+                Err(error) if is_unusable(&error) => problem = problem.or(Some(error)),
                 Err(error) => return Err(error),
             }
         }
-        Err(damage.unwrap_or_else(|| unusable(&chain.cluster, "its archive has no base")))
-    }
-
-    /// Replays a cluster ID's archive as far as it goes. `None` if it has no base.
-    pub(super) async fn to_end(files: &Files, chains: &[&Chain]) -> Result<Option<Self>, RestoreError> {
-        let Some(chain) = chains.iter().rfind(|chain| !chain.bases.is_empty()) else { return Ok(None) };
-        let mut replayed = Self::to(files, chain, Target::Index(chain.end().index)).await?;
-        // A stray archiver may have started a chain that this one has overtaken.
-        let is_beyond = |later: &Point| {
-            later.index > chain.end().index
-                || (later.index < chain.end().index && later.millis > chain.end().millis)
-        };
-        if let Some(later) = chains.last().map(|later| later.end()).filter(is_beyond) {
-            replayed
-                .shortfall
-                .get_or_insert(format!("the archive goes on to {later} after a gap, but has no base there"));
-        }
-        Ok(Some(replayed))
+        Err(problem.unwrap_or_else(|| unusable(&chain.cluster, "its archive has no base")))
     }
 
     pub(super) async fn start(files: &Files, base: &Base) -> Result<Self, RestoreError> {
-        let (key, scratch) = (&base.file.key, files.scratch()?);
-        std::fs::create_dir(snapshot_dir(scratch.path())).map_err(file_error(scratch.path(), "written"))?;
-        let values =
-            SnapshotStore::new(RealFs::shared(), scratch.path(), ClusterId(0)).with_scratch().new_values();
+        let (key, (values, scratch)) = (&base.file.key, files.scratch_values()?);
         let replay = Replay::start(files.download(key).await?, values, Level::UNDERSTOOD)
             .map_err(|error| invalid(key, &error))?;
         Ok(Self {
             replay,
             point: base.point,
+            previous_revision: base.point.revision,
             shortfall: None,
-            base_millis: base.point.millis,
+            also_seen: Vec::new(),
             _scratch: scratch,
         })
     }
@@ -90,59 +71,55 @@ impl Replayed {
         target: Target,
         mut observer: Option<Observer<'_>>,
     ) -> Result<Self, RestoreError> {
-        let segments: Vec<_> =
-            chain.segments.iter().filter(|segment| segment.end.index > self.point.index).collect();
-        for segment in segments.iter().filter(|segment| segment.has_decisions) {
+        let start = self.point.index;
+        for segment in chain.segments.iter().filter(|it| it.has_decisions && it.end.index > start) {
             self.look_ahead(files, chain, segment).await?;
         }
-        let reads = futures::stream::iter(segments).map(async |segment| {
-            let key = segment.key(&chain.cluster);
-            (read(files, &key).await, key)
-        });
-        let (mut reads, mut damage) = (reads.buffered(READS_AT_ONCE), None);
-        while !self.has_reached(target)
-            && let Some((segment, key)) = reads.next().await
-        {
-            let before = self.point.index;
-            let is_beyond = segment
-                .as_ref()
-                .is_ok_and(|segment| segment.batches.first().is_some_and(|batch| batch.after.index > before));
-            match segment.and_then(|segment| self.segment(&key, &segment, target, &mut observer)) {
-                Ok(ControlFlow::Break(())) => return Ok(self),
-                Ok(ControlFlow::Continue(())) => damage = damage.filter(|_| self.point.index == before),
-                // A second archiver may have uploaded the same entries.
-                Err(error) if is_damage(&error) => {
-                    damage.get_or_insert(error_chain(&error));
-                }
-                Err(error) => return Err(error),
-            }
-            if is_beyond {
+        let at_once = (READ_AHEAD_BYTES / chain.max_segment_bytes.max(1)) as usize;
+        let (mut tried, mut problem) = (BTreeSet::new(), None);
+        while !target.is_reached_at(self.point) {
+            let route = chain.route(self.point.index, target, &tried);
+            if route.is_empty() {
+                self.shortfall = Some(problem.unwrap_or_else(|| chain.obstacle(self.point.index, target)));
                 break;
             }
-        }
-        let is_at_time = matches!(target, Target::Time(millis) if millis == self.point.millis);
-        if !self.has_reached(target) && !is_at_time {
-            self.shortfall = Some(damage.unwrap_or_else(|| {
-                format!(
-                    "the archive does not reach {target}: nothing later was committed, or it was not archived"
-                )
-            }));
+            let reads = futures::stream::iter(route)
+                .map(async |name| (read(files, &name.key(&chain.cluster)).await, name));
+            let mut reads = reads.buffered(at_once.clamp(1, READS_AT_ONCE));
+            while !target.is_reached_at(self.point)
+                && let Some((segment, name)) = reads.next().await
+            {
+                if observer.is_some() {
+                    self.read_overlaps(files, chain, &name).await?;
+                }
+                let key = name.key(&chain.cluster);
+                tried.insert(name);
+                match segment.and_then(|segment| self.segment(&key, &segment, target, &mut observer)) {
+                    Ok(()) => problem = None,
+                    // A second archiver may have uploaded the same entries.
+                    Err(error) if is_unusable(&error) => {
+                        problem.get_or_insert(error_chain(&error));
+                        break;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
         }
         Ok(self)
     }
 
-    /// Fails unless the target was reached, or the user accepts less.
-    pub(super) fn accept(&self, files: &Files, allow_partial: bool) -> Result<(), RestoreError> {
-        self.shortfall.as_ref().map_or(Ok(()), |why| fall_short(files, why, self.point, allow_partial))
-    }
-
-    /// A time is reached only by seeing a later batch.
-    const fn has_reached(&self, target: Target) -> bool {
-        match target {
-            Target::Time(_) => false,
-            Target::Revision(revision) => self.point.revision >= revision,
-            Target::Index(index) => self.point.index >= index,
+    async fn read_overlaps(
+        &mut self,
+        files: &Files,
+        chain: &Chain,
+        name: &archive::Segment,
+    ) -> Result<(), RestoreError> {
+        self.also_seen.clear();
+        let earlier = chain.segments.iter().take_while(|other| other.after < name.end.index);
+        for other in earlier.filter(|other| other.end.index > self.point.index && *other != name) {
+            self.also_seen.extend(sightings(files, chain, other).await?);
         }
+        Ok(())
     }
 
     async fn look_ahead(
@@ -159,7 +136,7 @@ impl Replayed {
                 .try_for_each(|batch| self.replay.look_ahead(batch))
                 .map_err(|error| invalid(&key, &error)),
             // The replay reports it if it gets there.
-            Err(error) if is_damage(&error) => Ok(()),
+            Err(error) if is_unusable(&error) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -170,16 +147,16 @@ impl Replayed {
         segment: &Segment,
         target: Target,
         observer: &mut Option<Observer<'_>>,
-    ) -> Result<ControlFlow<()>, RestoreError> {
+    ) -> Result<(), RestoreError> {
         if segment.cluster != self.replay.cluster().0 {
             return Err(unusable(key, "it belongs to another cluster ID"));
         }
         for batch in &segment.batches {
-            if self.batch(key, batch, target, observer)?.is_break() {
-                return Ok(ControlFlow::Break(()));
+            if !target.is_reached_at(self.point) {
+                self.batch(key, batch, target, observer)?;
             }
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(())
     }
 
     fn batch(
@@ -188,24 +165,16 @@ impl Replayed {
         batch: &Batch,
         target: Target,
         observer: &mut Option<Observer<'_>>,
-    ) -> Result<ControlFlow<()>, RestoreError> {
+    ) -> Result<(), RestoreError> {
         let failed = |error| invalid(key, &error);
         let entries = self.replay.unapplied(batch).map_err(failed)?;
         let Some(last) = entries.last().map(|entry| entry.index.0) else {
-            return Ok(ControlFlow::Continue(()));
+            return Ok(());
         };
         let may_stop_inside = match target {
-            Target::Time(millis) if batch.seen_millis > millis => {
-                let known = batch.in_sync_millis.max(self.base_millis);
-                let outage = format!("from {} to {}", time_text(known), time_text(batch.seen_millis));
-                let fix = "only a revision can select a commit in between";
-                self.shortfall = (millis - known > MAX_UNSEEN_MILLIS)
-                    .then(|| format!("the archiver was not following the cluster {outage}, so {fix}"));
-                return Ok(ControlFlow::Break(()));
-            }
-            Target::Time(_) => false,
+            Target::Time(_) => true,
             Target::Revision(revision) => batch.revision == 0 || batch.revision >= revision,
-            Target::Index(index) => last >= index,
+            Target::Index(index) => last > index,
         };
         if may_stop_inside || observer.is_some() {
             for entry in entries {
@@ -214,7 +183,7 @@ impl Replayed {
                 if let Some(observer) = observer {
                     observer(self.point, &change).map_err(RestoreError::Output)?;
                 }
-                if self.has_reached(target) {
+                if target.is_reached_at(self.point) {
                     break;
                 }
             }
@@ -225,12 +194,15 @@ impl Replayed {
         if self.point.index == last && batch.revision != 0 && batch.revision != self.point.revision {
             return Err(failed(ArchiveError::Differs(last)));
         }
-        Ok(if self.has_reached(target) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        Ok(())
     }
 
     fn moved(&mut self, batch: &Batch) {
         let Position { index, revision, .. } = Position::of(self.replay.state());
-        self.point = Point { index: index.0, revision, millis: batch.seen_millis, ..self.point };
+        let also_seen = self.also_seen.iter().filter(|other| other.has(index.0));
+        let millis = also_seen.map(|other| other.seen_millis).fold(batch.seen_millis, i64::min);
+        self.previous_revision = self.point.revision;
+        self.point = Point { index: index.0, revision, millis, ..self.point };
     }
 }
 
@@ -239,21 +211,28 @@ pub(super) fn spans(chain: &Chain) -> impl Iterator<Item = (&Base, Point)> {
     chain.bases.iter().zip(chain.bases.iter().skip(1).map(|next| next.point).chain([chain.end()]))
 }
 
-/// The error or the warning of a restore that ends at `last`, before its target.
-pub(super) fn fall_short(
+/// When the entries of a segment were seen. Empty, with a warning, if it is unusable.
+pub(super) async fn sightings(
     files: &Files,
-    why: &str,
-    last: Point,
-    allow_partial: bool,
-) -> Result<(), RestoreError> {
-    let problem = format!("{why}. The last reachable point is {last}");
-    if !allow_partial {
-        return Err(RestoreError::Incomplete(format!(
-            "{problem}: to stop there, set --allow-partial (restoreFrom.from.allowPartial)"
-        )));
-    }
-    files.reporter.warn(&problem);
-    Ok(())
+    chain: &Chain,
+    name: &archive::Segment,
+) -> Result<Vec<Sighting>, RestoreError> {
+    let batches = match read(files, &name.key(&chain.cluster)).await {
+        Err(error) if is_unusable(&error) => {
+            files.reporter.warn(&error_chain(&error));
+            return Ok(Vec::new());
+        }
+        segment => segment?.batches,
+    };
+    let lasts = batches.iter().skip(1).map(|next| next.after.index).chain([name.end.index]);
+    let sightings = batches.iter().zip(lasts).map(|(batch, last)| Sighting {
+        after: batch.after.index,
+        last,
+        seen_millis: batch.seen_millis,
+        in_sync_millis: batch.in_sync_millis,
+        is_behind: batch.revision == 0,
+    });
+    Ok(sightings.collect())
 }
 
 async fn read(files: &Files, key: &str) -> Result<Segment, RestoreError> {

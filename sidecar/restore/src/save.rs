@@ -2,22 +2,23 @@
 
 use std::path::Path;
 
-use outrigger_backup::archive::Segment;
-use outrigger_backup::name::{self, Checksum, Home, Mark};
-use outrigger_backup::retention::{self, Keep};
-use outrigger_backup::succession::{Succession, Writer};
-use outrigger_backup::{Store, Stored};
+use outrigger_backup::catalog::Catalog;
+use outrigger_backup::history::History;
+use outrigger_backup::name::{self, Checksum, Mark};
+use outrigger_backup::record::Position;
+use outrigger_backup::succession::Writer;
 use outrigger_etcd_file::{self as etcd_file, Found};
 use outrigger_text::error_chain;
 use serde::Serialize;
 
-use super::base;
+use super::base::Archive;
 use super::connection::{Connector, Content};
 use super::error::RestoreError;
 use super::files::Upload;
 use super::members::{self, Candidate};
 use super::options::SaveOptions;
-use super::{Pending, hex, now_millis, rfc3339, work_file};
+use super::prune::prune;
+use super::{Pending, hex, now_millis, record, rfc3339, work_file};
 
 /// A backup that is in the store.
 #[derive(Debug, Serialize)]
@@ -57,56 +58,44 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
     name::file(0, args.label, attempt)?;
     name::file(0, args.label, &marked(false, Checksum::default()))?;
     let file = work_file(args.work_dir, &format!("{attempt}.db"))?;
-    // A store that refuses a file may close the connection before it says why. So it is asked first, for the files of no cluster.
-    store.list(&home.folder(0, args.scheduled)).await?;
-    // By this machine's clock, as all files of a schedule: the newest is found by its name, and each member has another clock.
+    // This comes first, so that the snapshot is later than every listed file. Also, a store that refuses an upload may not say why.
+    let mut catalog = Catalog::read(store, home.path()).await?;
     let taken = now_millis() / 1000;
     let (member, found) = take(connector, args, &file.0).await?;
-    let cluster_id = member.status.cluster_id;
-    let archive = base::Archive { store, folder: home.cluster_folder(cluster_id) };
-    // The operator, which names a site, gives its Jobs and the archiver the same recipients.
-    if args.base && recipients.is_empty() && site.is_none() {
-        archive.ensure_plaintext().await?;
-    }
-    let mut warnings = Vec::new();
-    let mut files = Vec::new();
-    let listed =
-        store.each(home.path(), "", |file| files.extend(Segment::parse(&file.key).is_none().then_some(file)));
-    if let Err(error) = listed.await {
-        warnings.push(format!("cannot check for backups of other clusters: {}", error_chain(&error)));
-        files.clear();
-    }
-    let succession = Succession::new(home, &files, Writer { cluster_id, site, takes_over: args.take_over });
-    let (is_confirmed, upload) = (succession.original().is_none(), Upload::new(file, recipients)?);
-    let name = name::file(taken, args.label, &marked(is_confirmed, upload.checksum()))?;
-    let key = format!("{}/{name}", home.folder(cluster_id, args.scheduled));
-    let sha256 = upload.send(store, &key, args.reporter).await?;
-    // A cluster that started empty has replaced nobody's data: it may have been recreated by mistake.
-    let is_successor = args.restored || args.take_over;
-    let unrelated =
-        other_clusters(&files, home, cluster_id).filter(|_| !is_successor && succession.original().is_none());
-    warnings.extend(unrelated.or_else(|| copy_warning(&succession, home, cluster_id)));
-    let replaced =
-        if args.prune_replaced_clusters && is_successor { succession.replaced() } else { Vec::new() };
-    if args.base {
-        let base = archive.add_base(connector, &member, args, mark(is_confirmed)).await;
-        if base.is_err() {
-            // The backups of repeated attempts would push out older ones.
-            drop(store.delete(&key).await);
-        }
-        let key = base?;
-        let replaced: Vec<String> = replaced.iter().map(|id| home.cluster_folder(*id)).collect();
-        if let Some(days) = args.window_days
-            && let Err(error) = archive.prune(&key, days, &replaced).await
+    let (cluster_id, confirmed_index) = (member.status.cluster_id, found.index.filter(|_| !args.stale));
+    let writer =
+        Writer { takes_over: args.take_over, confirmed_index, ..record::writer(&member.status, site) };
+    let archive = Archive { store, folder: home.cluster_folder(cluster_id) };
+    let plaintext = check_encryption(args, &archive, catalog.history(&writer.cluster)).await?;
+    let stored = async {
+        record::update(store, &mut catalog, &writer, args.work_dir).await?;
+        let (is_confirmed, upload) = (writer.original(&catalog).is_none(), Upload::new(file, recipients)?);
+        let name = name::file(taken, args.label, &marked(is_confirmed, upload.checksum()))?;
+        let key = format!("{}/{name}", home.folder(cluster_id, args.scheduled));
+        let sha256 = upload.send(store, &key, args.reporter).await?;
+        let position = Position { index: found.index.unwrap_or(0), revision: found.revision }.key(&key);
+        record::put(store, &position, name.as_bytes(), args.work_dir).await?;
+        if args.base
+            && let Err(error) = archive.add_base(connector, &member, args, mark(is_confirmed)).await
         {
-            warnings.push(format!("old files of the archive stay: {}", error_chain(&error)));
+            // The backups of repeated attempts would push out older ones.
+            if store.delete(&key).await.is_ok() {
+                drop(store.delete(&position).await);
+            }
+            return Err(error);
         }
-    }
-    if let Some(keep) = args.keep {
-        let folders: Vec<String> =
-            replaced.iter().chain([&cluster_id]).map(|id| home.folder(*id, true)).collect();
-        warnings.extend(tidy(store, &folders, &key, keep).await);
-    }
+        Ok((key, sha256))
+    };
+    let (key, sha256) = match stored.await {
+        // The store may be full. A shorter retention then makes room for the next attempt.
+        Err(RestoreError::Store(error)) if !error.is_temporary() => {
+            prune(args, &writer, None).await;
+            return Err(error.into());
+        }
+        stored => stored?,
+    };
+    let mut warnings = Vec::from_iter(writer.warning(&catalog, args.restored).into_iter().chain(plaintext));
+    warnings.extend(prune(args, &writer, Some(&key)).await);
     let Found { revision, keys, bytes, .. } = found;
     let (sha256, taken, member) = (hex(&sha256), rfc3339(taken), member.status.name);
     let prunes_replaced_clusters = args.prune_replaced_clusters;
@@ -126,7 +115,8 @@ async fn take(
             Ok::<_, RestoreError>(etcd_file::read(to)?)
         };
         match taken.await {
-            Ok(found) => return Ok((member, found)),
+            Ok(found) if found.cluster == Some(member.status.cluster_id) => return Ok((member, found)),
+            Ok(_) => problems.push(format!("{} has joined another cluster meanwhile", member.address)),
             // This machine's own disk fails for every member.
             Err(error @ RestoreError::File { .. }) => return Err(error),
             Err(error) => problems.push(error_chain(&error)),
@@ -135,54 +125,31 @@ async fn take(
     Err(RestoreError::NoSnapshot { problems })
 }
 
-/// A warning if this cluster may be a copy of another one, or if two clusters take turns at writing the latest backup.
-fn copy_warning(succession: &Succession<'_>, home: &Home, cluster_id: u64) -> Option<String> {
-    if let Some(original) = succession.original() {
-        return Some(format!(
-            "this backup is unconfirmed, because {} has backups from another site (Kubernetes cluster), and a restore of the latest backup \
-             stops while it is the newest. For a drill, back up to another prefix and delete {}. If this cluster replaces the other, annotate \
-             the RaftCluster with outrigger.dev/take-over-backups={cluster_id:016x} (--take-over) and take another backup",
-            home.cluster_folder(original),
-            home.cluster_folder(cluster_id)
-        ));
+/// A warning if plaintext follows encrypted files. Fails if the user may have forgotten the keys for a base.
+async fn check_encryption(
+    args: &SaveOptions<'_>,
+    archive: &Archive<'_>,
+    own: Option<&History>,
+) -> Result<Option<String>, RestoreError> {
+    let is_log_encrypted = if args.base { archive.is_encrypted().await? } else { None };
+    let (folder, was_encrypted) = (&archive.folder, own.is_some_and(History::has_encrypted_files));
+    if !args.recipients.is_empty() {
+        // After encryption was turned on, the last segment of an idle cluster is still plaintext.
+        let first = own.and_then(|own| own.bases().find(|base| base.recipients().is_some()));
+        let has_grown = first
+            .zip(own.and_then(History::newest_chain))
+            .is_some_and(|(base, log)| log.archived() > base.point.index);
+        return Ok((is_log_encrypted == Some(false) && has_grown).then(|| {
+            format!("the log in {folder} is stored in plaintext: restart the archiver with --encrypt-to")
+        }));
     }
-    Some(format!(
-        "another running cluster with this name, such as a drill, writes backups to {}, so the latest backup in {} may be its: give one of \
-         the two another prefix",
-        home.cluster_folder(succession.concurrent()?),
-        home.path()
-    ))
-}
-
-/// A warning if another cluster with this name has backups: this one may have been recreated empty by mistake.
-fn other_clusters(files: &[Stored], home: &Home, cluster_id: u64) -> Option<String> {
-    let mut folders = home.other_clusters(files.iter().map(|file| file.key.as_str()), cluster_id);
-    // The warning must fit in an Event.
-    folders.truncate(3);
-    let fix = "to recover that data, restore the latest backup in such a folder; otherwise move or delete it";
-    (!folders.is_empty()).then(|| {
-        format!(
-            "another cluster with this name has backups in {}, and the latest backup in {} is now this cluster's: {fix}",
-            folders.join(", "),
-            home.path()
-        )
-    })
-}
-
-/// Deletes what the schedule does not keep; what cannot be deleted is a warning, because the new backup is there.
-async fn tidy(store: &Store, folders: &[String], written: &str, keep: Keep) -> Vec<String> {
-    let mut files = Vec::new();
-    for folder in folders {
-        match store.list(folder).await {
-            Ok(listed) => files.extend(listed),
-            Err(error) => return vec![format!("old backups stay: {}", error_chain(&error))],
-        }
+    // The operator, which names a site, gives its Jobs and the archiver the same recipients.
+    if is_log_encrypted == Some(true) && args.site.is_none() {
+        return Err(RestoreError::Usage(format!(
+            "the archive in {folder} is encrypted: pass --encrypt-to. To turn encryption off, restart the archiver without it and write a key"
+        )));
     }
-    let mut warnings = Vec::new();
-    for key in retention::surplus_across(&files, folders, written, keep) {
-        if let Err(error) = store.delete(key).await {
-            warnings.push(format!("{key} stays: {}", error_chain(&error)));
-        }
-    }
-    warnings
+    Ok(was_encrypted.then(|| {
+        format!("this backup is stored in plaintext, but {folder} has encrypted files: set --encrypt-to (spec.backup.encryption)")
+    }))
 }

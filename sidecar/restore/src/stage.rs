@@ -4,8 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use outrigger_backup::archive::Catalog;
+use outrigger_backup::plan::{Origin, superseding};
 use outrigger_backup::{ConnectRetry, Store, name};
+use outrigger_proto::ancestry::{cluster_id, file_id};
 use outrigger_proto::v1::{StageRequest, Staged};
 use serde::Serialize;
 
@@ -52,6 +53,8 @@ pub struct Done {
     sha256: String,
     source: String,
     taken: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    choice: Option<String>,
 }
 
 /// Uploads a backup, or a point of the archive, to a member with an empty disk.
@@ -71,23 +74,21 @@ async fn work(
     let file = work_file(args.work_dir, "staged.db")?;
     let wanted =
         Wanted { point: args.point, sha256: args.sha256, quota_bytes: args.quota_bytes, to: &file.0 };
-    let Restored { key, found, sha256 } = match args.from {
+    let restored = match args.from {
         Source::Key(key) => wanted.file(files, key).await?,
         Source::Latest(folder) => {
-            let catalog = Catalog::read(&files.store, folder).await?;
+            let catalog = files.catalog(folder).await?;
             // Files with other names may be snapshots too, so they do not count as an empty folder.
-            if args.allow_none
-                && args.point.target.is_none()
-                && catalog.others.is_empty()
-                && catalog.chains.is_empty()
-            {
+            if args.allow_none && args.point.target.is_none() && catalog.is_empty() {
                 let meant = [Some(name::under(args.prefix, folder)), args.own_folder.map(str::to_owned)];
                 confirm_none(&files.store, folder, meant.iter().flatten()).await?;
                 return Ok(Outcome::NoBackup { folder: folder.to_owned() });
             }
-            wanted.latest(files, folder, &catalog).await?
+            wanted.latest(files, catalog).await?
         }
     };
+    ensure_nothing_newer(files, &args, &restored).await?;
+    let Restored { key, found, sha256, choice } = restored;
     let digest = hex(&sha256);
     let mut source = args.source.unwrap_or(&key).to_owned();
     while source.len() > MAX_SOURCE_BYTES {
@@ -104,7 +105,32 @@ async fn work(
         .run(|| send(connector, args.member, first.clone(), &file.0), RestoreError::is_temporary);
     let Staged { source, bytes, keys, revision, .. } = sent.await?;
     let taken = found.taken.and_then(|seconds| i64::try_from(seconds).ok()).map(rfc3339);
-    Ok(Outcome::Staged(Done { key, revision, keys, bytes, sha256: digest, source, taken }))
+    Ok(Outcome::Staged(Done { key, revision, keys, bytes, sha256: digest, source, taken, choice }))
+}
+
+/// Fails if the source was restored before, and the cluster has stored newer data since. The source may be a leftover in a manifest.
+async fn ensure_nothing_newer(
+    files: &Files,
+    args: &StageOptions<'_>,
+    source: &Restored,
+) -> Result<(), RestoreError> {
+    let Some(own) = args.own_folder.map(|folder| folder.trim_matches('/')) else { return Ok(()) };
+    if args.point.target.is_none()
+        && matches!(args.from, Source::Latest(folder) if folder.trim_matches('/') == own)
+    {
+        return Ok(());
+    }
+    let id = source.found.cluster.map_or_else(|| file_id(source.sha256.as_ref()), cluster_id);
+    let origin = Origin { id: &id, taken: source.found.taken.map(u64::cast_signed) };
+    let catalog = files.catalog(own).await?;
+    let Some(newer) = superseding(&catalog, origin, args.discarded) else { return Ok(()) };
+    Err(RestoreError::Usage(format!(
+        "this cluster has newer data than {} in {}: to restore that, set restoreFrom.from.latest (--latest) to {own}, without a time or \
+         revision; to give it up, add {:?} to restoreFrom.discardClusterIDs (--discard-cluster-ids)",
+        source.key,
+        newer.describe(),
+        newer.id()
+    )))
 }
 
 /// Rules out two mistakes that look like an empty `folder`: the endpoint is not the store, or the backups are in a folder that was `meant`.

@@ -1,20 +1,31 @@
-//! `backup verify`: proves that the newest backup and its cluster's archive can be restored.
+//! `backup verify`: proves that the newest state in a folder, and every point that its archives list, can be restored.
+
+use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use outrigger_backup::archive::{Catalog, Chain, Target};
+use outrigger_backup::archive::{Chain, Target};
+use outrigger_backup::catalog::Catalog;
 use outrigger_backup::encryption::KeyError;
+use outrigger_backup::history::History;
 use outrigger_backup::name::Checksum;
-use outrigger_backup::succession::cluster_folder;
+use outrigger_backup::plan::{Refusal, current, plan};
+use outrigger_backup::record::Position;
 use outrigger_core::mvcc::KeySpace;
 use outrigger_core::state_machine::StateMachine as _;
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 
+use super::Pending;
 use super::error::RestoreError;
-use super::files::{Files, unusable};
+use super::files::{Files, is_encrypted, unusable};
 use super::options::RestorePoint;
 use super::replay::{READS_AT_ONCE, Replayed, spans};
-use super::restore::{Wanted, chains_of};
-use super::{Pending, newest_backup};
+use super::restore::Wanted;
+use super::select::refused;
+
+/// A running archiver uploads a commit within 10 s.
+const ARCHIVER_WAIT: Duration = Duration::from_secs(15);
+const LIST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A successful verification.
 #[derive(Debug, Serialize)]
@@ -24,39 +35,41 @@ pub struct Verified {
     checksums_only: bool,
 }
 
-/// Restores the newest backup in a folder and replays its cluster's archive, in a scratch directory.
+/// Restores the newest backup in a folder and replays its archives, in a scratch directory.
 pub fn verify<'a>(files: &'a Files, folder: &'a str) -> Pending<'a, Verified> {
     Box::pin(work(files, folder))
 }
 
-async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
-    let catalog = Catalog::read(&files.store, folder).await?;
-    let key = newest_backup(&catalog)?.ok_or_else(|| {
-        unusable(folder, "it has no backup: check the name, or run `outrigger backup save`")
-    })?;
-    let scratch = files.scratch()?;
-    let wanted = Wanted {
-        point: RestorePoint::default(),
-        sha256: None,
-        quota_bytes: None,
-        to: &scratch.path().join("verified.db"),
-    };
-    let mut checksums_only = match wanted.file(files, &key).await {
-        Err(error) if lacks_key(&error) && Checksum::of(&key).is_some() => true,
-        restored => restored.map(|_| false)?,
-    };
-    drop(scratch);
-    let mut chains = chains_of(&catalog, cluster_folder(&key));
-    if let Some(chain) =
-        chains.iter().max_by_key(|chain| chain.end().millis).filter(|chain| chain.bases.is_empty())
-    {
-        return Err(unusable(
-            &chain.cluster,
-            "the newest part of its archive has no base: run `outrigger backup save --base`",
-        ));
+/// Lists a folder. While a base is ahead of the log, waits for as long as the archiver makes progress toward it.
+pub(super) async fn settled_catalog(files: &Files, folder: &str) -> Result<Catalog, RestoreError> {
+    let (mut archived, mut since) = (0, Instant::now());
+    loop {
+        let catalog = files.catalog(folder).await?;
+        let behind = current(&catalog).ok().and_then(History::newest_chain).filter(|chain| chain.is_behind());
+        match behind.map(Chain::archived) {
+            Some(now) if now > archived => (archived, since) = (now, Instant::now()),
+            Some(_) if since.elapsed() < ARCHIVER_WAIT => {}
+            Some(_) | None => return Ok(catalog),
+        }
+        sleep(LIST_INTERVAL).await;
     }
-    chains.retain(|chain| !chain.bases.is_empty());
-    for chain in &chains {
+}
+
+async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
+    let mut catalog = settled_catalog(files, folder).await?;
+    let refusal =
+        |why: Refusal| if why == Refusal::Empty { unusable(folder, why) } else { refused(folder, &why) };
+    let history = current(&catalog).map_err(refusal)?;
+    if let Some(problem) = history.newest_chain().and_then(Chain::problem) {
+        return Err(unusable(&history.folder, problem));
+    }
+    let key =
+        history.newest_backup().ok_or_else(|| unusable(&history.folder, Refusal::Empty))?.file.key.clone();
+    let position = restore_backup(files, &key).await?;
+    position.inspect(|position| catalog.set_position(&key, *position));
+    let history = plan(&catalog, None, &[]).map_err(refusal)?.history;
+    let mut checksums_only = position.is_none();
+    for chain in catalog.histories.iter().flat_map(|it| &it.chains).filter(|chain| !chain.bases.is_empty()) {
         match replay(files, chain).await {
             Err(error) if lacks_key(&error) => {
                 checksums_only = true;
@@ -72,13 +85,30 @@ async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
     } else {
         format!("restored with matching hashes: {key}")
     };
-    if let Some((first, last)) = chains.first().and_then(|chain| chain.bases.first()).zip(chains.last()) {
+    if let Some((first, last)) = history.bases().next().zip(history.newest_chain()) {
         verified += &format!(", and the archive from {} to {}", first.point, last.end());
-    }
-    if chains.len() > 1 {
-        verified += "; the archive has a gap: see `outrigger backup list --archive`";
+        if history.chains.iter().flat_map(Chain::windows).count() > 1 {
+            verified += "; the archive has a gap: see `outrigger backup list --archive`";
+        }
+        if let Some(segment) = last.segments.iter().max().filter(|_| history.has_encrypted_files())
+            && !is_encrypted(&files.store, &segment.key(&last.cluster)).await?
+        {
+            verified += "; warning: the log is stored in plaintext, although other files are encrypted";
+        }
     }
     Ok(Verified { verified, checksums_only })
+}
+
+/// Returns `None` if only the checksum could be verified.
+async fn restore_backup(files: &Files, key: &str) -> Result<Option<Position>, RestoreError> {
+    let scratch = files.scratch()?;
+    let to = &scratch.path().join("verified.db");
+    let wanted = Wanted { point: RestorePoint::default(), sha256: None, quota_bytes: None, to };
+    match files.retrying(async || wanted.download(files, key).await).await.map(|file| file.restored.point()) {
+        Ok(point) => Ok(Some(Position { index: point.index, revision: point.revision })),
+        Err(error) if lacks_key(&error) && Checksum::of(key).is_some() => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 const fn lacks_key(error: &RestoreError) -> bool {
@@ -114,6 +144,7 @@ async fn checksums(files: &Files, chain: &Chain) -> Result<(), RestoreError> {
     }
     let segments = chain.segments.iter().map(|segment| segment.key(&chain.cluster));
     let keys = chain.bases.iter().map(|base| base.file.key.clone()).chain(segments);
-    let reads = futures::stream::iter(keys).map(async |key| files.read(&key, |_| Ok(())).await.map(drop));
+    let reads = futures::stream::iter(keys)
+        .map(async |key| files.retrying(async || files.read(&key, |_| Ok(())).await.map(drop)).await);
     reads.buffered(READS_AT_ONCE).try_collect().await
 }

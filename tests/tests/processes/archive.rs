@@ -14,9 +14,9 @@ use outrigger_tests::releases::{SMALL_WAL_FLAGS, writes};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const FETCH: &str = "backup fetch --latest=shop/orders out.db";
+pub(crate) const FETCH: &str = "backup fetch --latest=shop/orders out.db";
 
-async fn start(size: u8) -> Result<(TempDir, Cluster, Backups)> {
+pub(crate) async fn start(size: u8) -> Result<(TempDir, Cluster, Backups)> {
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, &folder.path().join("members"), size).await?;
     cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
@@ -26,13 +26,13 @@ async fn start(size: u8) -> Result<(TempDir, Cluster, Backups)> {
     Ok((folder, cluster, backups))
 }
 
-async fn restores(backups: &Backups, flags: &str, keys: u64) -> Result<()> {
+pub(crate) async fn restores(backups: &Backups, flags: &str, keys: u64) -> Result<()> {
     let fetched = backups.json(&format!("{FETCH} {flags}")).await?;
     ensure!(fetched.get("keys") == Some(&json!(keys)), "{flags}: expected {keys} keys: {fetched}");
     Ok(())
 }
 
-async fn put(cluster: &Cluster, key: &str) -> Result<()> {
+pub(crate) async fn put(cluster: &Cluster, key: &str) -> Result<()> {
     cluster
         .seen("a put", async || cluster.put(cluster.leader().await?, key, "secret value").await)
         .await
@@ -198,6 +198,7 @@ async fn a_released_wal_and_a_rolled_back_volume_are_gaps() -> Result<()> {
     ensure!(!backups.run("backup extract --prefix=").await?.contains("undone"));
 
     archiver.kill()?;
+    cluster.until(0, "the report's expiry", |status| status.archive.is_none()).await?;
     writes::pad_log(cluster.member(0)?.address, 24 << 20).await?;
     writes::force_snapshot(&cluster).await?;
     let _archiver = backups.archiver()?;

@@ -30,6 +30,7 @@ mod full_app_port;
 mod full_ports;
 mod gateway;
 mod harness;
+mod histories;
 mod keepalive_backlog;
 mod kill9;
 mod large_requests;

@@ -193,6 +193,23 @@ async fn a_lost_key_fails_with_data_loss_until_it_is_overwritten_or_deleted() ->
 }
 
 #[tokio::test]
+async fn a_base_can_be_taken_once_a_lost_value_is_overwritten() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = filled(&folder, 1).await?;
+    let backups = Backups::of(&cluster, folder.path())?;
+    let _archiver = backups.archiver()?;
+    damage_all(&cluster, 0)?;
+    backups.refuses("backup save --base --label=a", "large/000").await?;
+    cluster.put(0, &Values::key(0), "cured").await?;
+    backups.base().await?;
+    cluster.put(0, "after", "the base").await?;
+    caught_up(&cluster).await?;
+    backups.run("backup verify").await?;
+    ensure!(backups.json("backup fetch --latest=shop/orders out.db").await?["keys"] == 7);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_transaction_that_failed_for_a_lost_value_stays_failed_when_the_value_turns_up() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut cluster = filled(&folder, 3).await?;

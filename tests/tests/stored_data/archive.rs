@@ -27,6 +27,23 @@ async fn format_1_replays() -> Result<()> {
     check(&folder).await
 }
 
+/// A base of format 2 without a superseded lost value, and the records of a rollback to revision 4.
+#[tokio::test]
+async fn format_2_and_the_records_of_a_rollback_restore() -> Result<()> {
+    let (folder, fixture) = (tempfile::tempdir()?, fixture().with_file_name("archive-2.tar.gz"));
+    ensure!(Command::new("tar").arg("-xzf").arg(fixture).current_dir(&folder).status()?.success());
+    let backups = Backups::of(&prepare(&folder, 1).await?, folder.path())?;
+    backups.run("backup verify").await?;
+    for (flag, has, lacks) in [("--to-revision=5", "bad", "new"), ("", "new", "bad")] {
+        let keys = backups.run(&format!("backup extract --prefix= {flag}")).await?;
+        ensure!(keys.contains("cured") && keys.contains(has) && !keys.contains(lacks), "{keys}");
+    }
+    ensure!(
+        backups.run("backup fetch --latest=shop/orders end.db -o json").await?.contains("it has replaced")
+    );
+    Ok(())
+}
+
 /// With `OUTRIGGER_RECORD`, this also writes a fixture that does not exist yet.
 #[tokio::test]
 async fn the_current_format_replays() -> Result<()> {

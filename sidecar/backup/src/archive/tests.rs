@@ -1,31 +1,7 @@
 use super::*;
 use crate::Stored;
 use crate::name::{self, Checksum, Mark};
-
-/// Entry N has revision 10 N, and was seen at second N.
-fn point(chain: u64, index: u64) -> Point {
-    Point { chain, index, revision: index as i64 * 10, millis: index as i64 * 1000 }
-}
-
-fn marked(cluster: &str, chain: u64, index: u64, mark: Option<Mark<'_>>) -> Stored {
-    Stored {
-        key: Base::key(cluster, point(chain, index), Checksum::new(&[7; 32]), mark),
-        bytes: 1,
-        modified: index as i64,
-    }
-}
-
-fn base(cluster: &str, chain: u64, index: u64) -> Stored {
-    marked(cluster, chain, index, None)
-}
-
-fn segment(cluster: &str, chain: u64, after: u64, last: u64) -> Stored {
-    Stored {
-        key: Segment { end: point(chain, last), after, ..Segment::default() }.key(cluster),
-        bytes: 1,
-        modified: 0,
-    }
-}
+use crate::plan::tests::{Files, point};
 
 #[test]
 fn names_round_trip_and_are_not_taken_for_backups() {
@@ -42,7 +18,9 @@ fn names_round_trip_and_are_not_taken_for_backups() {
     assert_eq!(Segment::parse(&format!("{key}.copy")), None);
     assert!(point(3, 9).offset("log/base/log/1") < key && key < point(3, 10).offset("log/base/log/1"));
     let mark = Some(Mark { site: "a-b", is_confirmed: false });
-    let file = marked("log/base/log/1", 3, 9, mark);
+    let base = Base::key("log/base/log/1", point(3, 9), Checksum::new(&[7; 32]), Some("ab"), mark);
+    let file = Stored { key: base, bytes: 1, modified: 0 };
+    assert_eq!(Base::parse(&file).unwrap().recipients(), Some("ab"));
     assert_eq!(Base::parse(&file).unwrap().point, point(3, 9));
     assert_eq!((Mark::of(&file.key), Checksum::of(&file.key)), (mark, Some(Checksum::new(&[7; 32]))));
     assert_eq!((name::taken(&key), name::taken(&file.key)), (None, None));
@@ -50,50 +28,76 @@ fn names_round_trip_and_are_not_taken_for_backups() {
 
 #[test]
 fn overlaps_join_a_window_and_a_missing_segment_splits_it() {
-    let segments = [(0, 5), (3, 9), (4, 6), (12, 20)].map(|(after, last)| segment("a", 1, after, last));
-    let catalog: Catalog = segments.into_iter().chain([2, 7, 15].map(|index| base("a", 1, index))).collect();
-    let chain = &catalog.chains[0];
+    let mut files = Files::default();
+    [(0, 5), (3, 9), (4, 6), (12, 20)].into_iter().for_each(|(after, last)| files.segment(1, 1, after, last));
+    [2, 7, 15].into_iter().for_each(|index| files.base(1, 1, index));
+    let chain = &files.catalog().histories[0].chains[0];
+    let route = |target, unusable: &[Segment]| {
+        Vec::from_iter(
+            chain.route(2, target, &unusable.iter().copied().collect()).iter().map(|it| it.end.index),
+        )
+    };
+    assert_eq!(route(Target::Index(20), &[]), [5, 9]);
+    assert_eq!(route(Target::Revision(50), &[]), [5]);
+    assert_eq!(route(Target::Index(20), &chain.segments[1..2]), [5, 6]);
     assert_eq!(chain.windows(), [(point(1, 2), point(1, 9)), (point(1, 15), point(1, 20))]);
     let nearest = |revision| chain.bases_for(Target::Revision(revision))[0].point.index;
     assert_eq!([20, 70, 71, 150].map(nearest), [2, 2, 7, 15]);
 }
 
-#[test]
-fn a_point_selects_the_cluster_that_ran_then() {
-    let mut files =
-        vec![base("old", 1, 2), segment("old", 1, 0, 9), base("new", 2, 20), segment("new", 2, 20, 30)];
-    let chosen = |files: &[Stored], millis| {
-        Catalog::from_iter(files.to_vec())
-            .chain_for(Target::Time(millis), &[])
-            .map(|chain| chain.cluster.clone())
-    };
-    assert_eq!(
-        [5_000, 15_000, 25_000, 99_000].map(|millis| chosen(&files, millis).unwrap()),
-        ["old", "old", "new", "new"]
-    );
-    assert_eq!(chosen(&files, 1_999), Err(Unreachable::TooEarly(Target::Time(1_999), point(1, 2))));
-    assert_eq!(chosen(&[], 1), Err(Unreachable::NoBase));
-    files.extend([
-        marked("drill", 3, 24, Some(Mark { site: "x", is_confirmed: false })),
-        segment("drill", 3, 24, 50),
-    ]);
-    for millis in [25_000, 40_000] {
-        assert_eq!(
-            Catalog::from_iter(files.clone())
-                .chain_for(Target::Time(millis), &["new".to_owned()])
-                .unwrap()
-                .cluster,
-            "new"
-        );
-        assert_eq!(chosen(&files, millis), Err(Unreachable::Ambiguous("new".to_owned(), "drill".to_owned())));
+/// Entries that were seen together, with the times in seconds.
+fn seen(after: u64, last: u64, in_sync: i64, seen: i64) -> Sighting {
+    Sighting { after, last, seen_millis: seen * 1000, in_sync_millis: in_sync * 1000, is_behind: false }
+}
+
+/// The results for some times in a chain with a segment for each sighting, and with bases at an index and a time.
+fn located(sightings: &[Sighting], bases: &[(u64, i64)], times: &[i64]) -> String {
+    let mut files = Files::default();
+    for sighting in sightings {
+        let end = Point { millis: sighting.seen_millis, ..point(1, sighting.last) };
+        files.segment_at(1, sighting.after, end, vec![*sighting]);
     }
+    for (index, seconds) in bases {
+        files.base_at(1, Point { millis: seconds * 1000, ..point(1, *index) });
+    }
+    let chain = &files.catalog().histories[0].chains[0];
+    let result = |seconds: &i64| match chain.locate(seconds * 1000, &files.sightings) {
+        Located::At { index, shortfall } => format!("{index}{}", shortfall.map_or("", |_| "?")),
+        other @ (Located::Unread(_) | Located::TooEarly | Located::Contradictory) => format!("{other:?}"),
+    };
+    Vec::from_iter(times.iter().map(result)).join(" ")
 }
 
 #[test]
-fn retention_keeps_the_base_that_the_window_starts_from() {
-    let mut bases = [10, 20, 30].map(|index| Base::parse(&base("a", 1, index)).unwrap());
-    let needed = |bases: &[Base], since| oldest_needed(bases, since).map(|point| point.index);
-    assert_eq!([9, 10, 29, 1000].map(|since| needed(&bases, since)), [None, Some(10), Some(20), Some(30)]);
-    (bases[2].point.millis, bases[2].file.modified) = (0, 0);
-    assert_eq!(needed(&bases, 15), Some(10), "a base that was written under a wrong clock replaces nothing");
+fn the_earliest_sighting_dates_an_entry() {
+    let (paused, live) =
+        (seen(1, 4, 100, 190), [seen(1, 2, 119, 120), seen(2, 3, 139, 140), seen(3, 4, 159, 160)]);
+    let times = [99, 100, 110, 120, 150, 190, 191];
+    assert_eq!(located(&[&[paused], &live[..]].concat(), &[(1, 100)], &times), "TooEarly 1 1 2 3 4 4?");
+    assert_eq!(located(&[paused], &[(1, 100)], &times), "TooEarly 1 1 1? 1? 4 4?");
+}
+
+#[test]
+fn a_later_base_proves_an_idle_time_and_dates_an_outage() {
+    assert_eq!(located(&[seen(1, 2, 119, 120)], &[(1, 100), (2, 500)], &[300, 500, 501]), "2 2 2?");
+    assert_eq!(located(&[seen(1, 9, 100, 900)], &[(1, 100), (5, 500)], &[499, 500, 510, 511]), "1? 5 5 5?");
+}
+
+#[test]
+fn a_jobs_clock_does_not_override_the_archivers() {
+    let log = [seen(1, 1, 0, 100), seen(1, 2, 119, 120), seen(2, 3, 139, 140)];
+    assert_eq!(located(&log, &[(1, 10), (3, 50)], &[20, 60, 130]), "Contradictory Contradictory 2");
+    assert_eq!(located(&log, &[(1, 1000), (3, 1040)], &[60, 130]), "TooEarly 2");
+}
+
+#[test]
+fn a_time_that_a_clock_has_shown_twice_is_refused() {
+    let log = [seen(1, 2, 119, 120), seen(2, 3, 299, 300), seen(3, 4, 199, 200), seen(4, 5, 399, 400)];
+    assert_eq!(located(&log, &[(1, 100)], &[150, 195, 250, 350]), "2 Contradictory Contradictory 4");
+}
+
+#[test]
+fn a_restart_while_catching_up_does_not_hide_the_outage() {
+    let log = [Sighting { is_behind: true, ..seen(1, 5, 100, 900) }, seen(5, 9, 900, 905)];
+    assert_eq!(located(&log, &[(1, 100)], &[902, 905]), "5? 9");
 }

@@ -144,3 +144,10 @@ async fn another_object_is_never_overwritten_or_mistaken_for_the_upload() {
 async fn a_request_timeout_is_retried() {
     assert_eq!(stored(Bucket { timeouts: 2, ..Bucket::default() }, SMALL).await.len(), 3);
 }
+
+#[tokio::test]
+async fn a_failed_precondition_without_an_object_is_not_taken_for_an_earlier_upload() {
+    let rejects_condition = Some(Reply::Error(412, "PreconditionFailed"));
+    let Upload { result, .. } = upload(Bucket { rejects_condition, ..Bucket::default() }, SMALL).await;
+    assert!(matches!(result, Err(StoreError::Precondition(_))), "{result:?}");
+}

@@ -30,6 +30,9 @@ pub(crate) struct ArchiveArgs {
     /// Directory for up to 256 MiB of segments that wait for the store
     #[arg(long, value_name = "DIR", env = "OUTRIGGER_WORK_DIR")]
     pub(crate) work_dir: PathBuf,
+    /// Where the cluster runs, as for `outrigger backup save`
+    #[arg(long, value_name = "NAME", env = "OUTRIGGER_SITE", value_parser = outrigger_backup::name::site)]
+    pub(crate) site: Option<String>,
     #[command(flatten)]
     pub(crate) encrypt: EncryptArgs,
 }
@@ -67,7 +70,7 @@ pub(crate) struct PointArgs {
     /// If the archive does not reach the point, use the last reachable one and lose the writes after it
     #[arg(long)]
     pub(crate) allow_partial: bool,
-    /// Look for that time or revision only in the archives of these cluster IDs
+    /// Look for that time or revision only in the archives of these cluster IDs and, before their start, of their predecessors
     #[arg(long, value_name = "HEX,…", env = "OUTRIGGER_CLUSTER_IDS", value_delimiter = ',')]
     pub(crate) cluster_ids: Vec<String>,
 }
@@ -129,8 +132,19 @@ pub(crate) struct ImportArgs {
     pub(crate) overwrite: bool,
 }
 
-fn unix_millis(text: &str) -> Result<i64, String> {
-    let time = OffsetDateTime::parse(text.trim(), &Rfc3339)
+/// Accepts RFC 3339, also without seconds, with a space before the zone, and with a zone such as `+0100`, `+01` or `UTC`.
+pub(super) fn unix_millis(text: &str) -> Result<i64, String> {
+    let text = text.trim().to_uppercase();
+    let (date, rest) = text.split_once(['T', ' ']).unwrap_or_default();
+    let (clock, zone) = rest.split_at(rest.find(['Z', 'U', '+', '-', ' ']).unwrap_or(rest.len()));
+    let seconds = if clock.len() == "12:00".len() { ":00" } else { "" };
+    let zone = match zone.trim().split_at_checked("+01".len()) {
+        Some(("UTC", "")) => "Z".to_owned(),
+        Some((hours, "")) => format!("{hours}:00"),
+        Some((hours, minutes)) => format!("{hours}:{}", minutes.trim_start_matches(':')),
+        None => zone.trim().to_owned(),
+    };
+    let time = OffsetDateTime::parse(&format!("{date}T{}{seconds}{zone}", clock.replace(',', ".")), &Rfc3339)
         .map_err(|_| "write a time with its zone, such as 2026-11-29T12:00:00Z")?;
     Ok(time.unix_timestamp() * 1000 + i64::from(time.millisecond()))
 }
@@ -144,4 +158,26 @@ fn time_or_age(text: &str) -> Result<i64, String> {
         return unix_millis(text).map_err(|fix| format!("{fix}, or a duration such as 30m"));
     };
     Ok(OffsetDateTime::now_utc().unix_timestamp().saturating_sub_unsigned(age.as_secs()).max(0) * 1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_needs_a_zone_but_no_particular_spelling() {
+        for text in [
+            "2026-12-31T20:05:00Z",
+            "2026-12-31t20:05z",
+            "2026-12-31T20:05:00+0000",
+            "2026-12-31 21:05+01",
+            "2026-12-31 14:35:00,000 -05:30",
+            "2026-12-31 20:05:00 UTC",
+        ] {
+            assert_eq!(unix_millis(text), Ok(1_798_747_500_000), "{text}");
+        }
+        for text in ["2026-12-31T20:05", "2026-12-31", "2026-12-31 20:05 CET", "2026-12-31T20:05+100", ""] {
+            assert!(unix_millis(text).is_err(), "{text}");
+        }
+    }
 }

@@ -3,10 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-use super::archive::{ArchiveArgs, ExtractArgs, LogArgs, PointArgs, SourceArgs};
+use super::archive::{ArchiveArgs, ExtractArgs, LogArgs, PointArgs, SourceArgs, unix_millis};
 use super::store::{EncryptArgs, IdentityArgs, StoreArgs};
 
 #[derive(Debug, Subcommand)]
@@ -32,7 +30,7 @@ pub(crate) enum BackupVerb {
     Log(LogArgs),
     /// Print the keys of a prefix as of a point, for `outrigger import`
     Extract(ExtractArgs),
-    /// Restore the newest backup and replay its cluster's archive in a scratch directory, and compare hashes
+    /// Restore the newest backup and replay the folder's archives in a scratch directory, and compare hashes
     ///
     /// Without the private key, only the checksums of encrypted files are verified.
     Verify(VerifyArgs),
@@ -79,11 +77,11 @@ pub(crate) struct SaveArgs {
     /// With --keep-last or --keep-days: also keep all files taken since this time, such as 2026-11-29T12:00:00Z
     #[arg(long, value_name = "TIME", env = "OUTRIGGER_KEEP_SINCE", value_parser = unix_seconds)]
     pub(crate) keep_since: Option<i64>,
-    /// The cluster was restored from a backup: do not warn about files of earlier clusters with its name
+    /// The cluster was restored from a backup: do not warn about the files that older releases stored for earlier clusters with its name
     #[arg(long, env = "OUTRIGGER_RESTORED")]
     pub(crate) restored: bool,
-    /// Where the cluster runs, used in the file name. If the latest backup is another cluster's from another site, this backup is
-    /// marked as unconfirmed, and --latest does not select it
+    /// Where the cluster runs, used in the file name. A cluster replaces one at another site only with --take-over. Until then its backups are
+    /// marked as unconfirmed, and --latest is ambiguous
     #[arg(long, value_name = "NAME", env = "OUTRIGGER_SITE", value_parser = outrigger_backup::name::site)]
     pub(crate) site: Option<String>,
     /// Confirm that this cluster replaces the other clusters of its name, also those at other sites
@@ -118,7 +116,7 @@ pub(crate) struct ListArgs {
     /// The cluster
     #[arg(long, value_name = "NAMESPACE/CLUSTER", env = "OUTRIGGER_CLUSTER")]
     pub(crate) name: String,
-    /// Show the ranges that the log archive can restore instead
+    /// Show the ranges that the log archive can restore instead, and how the cluster IDs descend from each other
     #[arg(long)]
     pub(crate) archive: bool,
 }
@@ -170,9 +168,12 @@ pub(crate) struct StageArgs {
     /// With --latest: succeed without staging a file if the store responds that the folder is empty
     #[arg(long, env = "OUTRIGGER_ALLOW_NONE", conflicts_with = "key")]
     pub(crate) allow_none: bool,
-    /// With --allow-none: the folder of this cluster's own backups, which must then be empty too
+    /// The folder of this cluster's own backups. It must have no data that descends from the source, and with --allow-none be empty too
     #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_OWN_FOLDER")]
     pub(crate) own_folder: Option<String>,
+    /// With --own-folder: restore the source although these cluster IDs have newer data
+    #[arg(long, value_name = "HEX,…", env = "OUTRIGGER_DISCARD_CLUSTER_IDS", value_delimiter = ',')]
+    pub(crate) discard_cluster_ids: Vec<String>,
     #[command(flatten)]
     pub(crate) point: PointArgs,
     #[command(flatten)]
@@ -200,9 +201,7 @@ pub(crate) struct StageArgs {
 }
 
 fn unix_seconds(text: &str) -> Result<i64, String> {
-    let time = OffsetDateTime::parse(text, &Rfc3339);
-    time.map(OffsetDateTime::unix_timestamp)
-        .map_err(|_| "write a time such as 2026-11-29T12:00:00Z".to_owned())
+    unix_millis(text).map(|millis| millis.div_euclid(1000))
 }
 
 fn hexadecimal(text: &str) -> Result<u64, String> {

@@ -16,7 +16,7 @@ pub(crate) struct StoreArgs {
     /// The region of the bucket
     #[arg(long, value_name = "REGION", help_heading = STORE, env = "OUTRIGGER_S3_REGION", default_value = "us-east-1")]
     pub(crate) s3_region: String,
-    /// The bucket
+    /// The bucket, or `s3://BUCKET/PREFIX`
     #[arg(long, value_name = "BUCKET", help_heading = STORE, env = "OUTRIGGER_S3_BUCKET")]
     pub(crate) s3_bucket: Option<String>,
     /// Prefix of all object keys
@@ -48,7 +48,7 @@ pub(crate) struct StoreArgs {
     /// The account's URL [default: `https://ACCOUNT.blob.core.windows.net`]
     #[arg(long, value_name = "URL", help_heading = STORE, env = "OUTRIGGER_AZURE_ENDPOINT")]
     pub(crate) azure_endpoint: Option<String>,
-    /// Use this bucket of Google Cloud Storage
+    /// Use this bucket of Google Cloud Storage, or `gs://BUCKET/PREFIX`
     #[arg(long, value_name = "BUCKET", help_heading = STORE, env = "OUTRIGGER_GCS_BUCKET")]
     #[arg(conflicts_with_all = ["s3_bucket", "folder"])]
     pub(crate) gcs_bucket: Option<String>,
@@ -58,6 +58,9 @@ pub(crate) struct StoreArgs {
     /// Get tokens for GCS from the metadata server instead of a key
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_GCS_WORKLOAD_IDENTITY")]
     pub(crate) gcs_workload_identity: bool,
+    /// A directory, such as a mounted Secret, whose files replace the credential variables of the same names. The archiver rereads it
+    #[arg(long, value_name = "DIR", help_heading = STORE, env = "OUTRIGGER_CREDENTIALS_DIR")]
+    pub(crate) credentials_dir: Option<PathBuf>,
     /// How long to retry connecting to the store and the members; a new pod may have to wait for its NetworkPolicy
     /// [default: 45s for save and stage, otherwise 0s]
     #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_CONNECT_RETRY")]

@@ -24,7 +24,8 @@ pub(super) async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), C
             quota_bytes: args.quota_bytes,
             to: &args.file,
         };
-        let from = args.key.as_deref().map(Source::Key).or(args.latest.as_deref().map(Source::Latest));
+        let latest = store::path(&args.store, args.latest.as_deref())?.map(Source::Latest);
+        let from = store::path(&args.store, args.key.as_deref())?.map(Source::Key).or(latest);
         let from = from.ok_or_else(|| {
             CliError::Usage(
                 "name the folder of the archive with --latest PREFIX/NAMESPACE/CLUSTER".to_owned(),
@@ -57,15 +58,16 @@ pub(super) async fn stage(
         let member = connect::address("--member", &args.member)?;
         let (store, prefix) = store::open(&args.store)?;
         let files = store::files(store, &args.identity, &args.work_dir)?;
-        let latest = Source::Latest(args.latest.as_deref().unwrap_or_default());
+        let latest = Source::Latest(store::path(&args.store, args.latest.as_deref())?.unwrap_or_default());
         let options = StageOptions {
-            from: args.key.as_deref().map_or(latest, Source::Key),
+            from: store::path(&args.store, args.key.as_deref())?.map_or(latest, Source::Key),
             point: args.point.restore_point(),
             sha256: args.sha256.as_deref(),
             quota_bytes: args.quota_bytes,
             allow_none: args.allow_none,
             prefix,
             own_folder: args.own_folder.as_deref(),
+            discarded: &args.discard_cluster_ids,
             member: &member,
             member_id: args.member_id,
             source: args.source.as_deref(),

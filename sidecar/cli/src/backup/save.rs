@@ -80,9 +80,10 @@ fn keep(args: &SaveArgs) -> Option<Keep> {
 }
 
 pub(super) async fn archive(endpoints: &Endpoints, args: &ArchiveArgs) -> Result<(), CliError> {
-    let (store, prefix) = store::open_with(&args.store, Duration::ZERO)?;
+    let (_, prefix) = store::open_with(&args.store, Duration::ZERO)?;
     let options = ArchiveOptions {
-        store,
+        store: &args.store,
+        site: args.site.as_deref(),
         members: addresses(&args.members)?,
         home: Home::new(prefix, &args.name)?,
         recipients: store::recipients(&args.encrypt)?,

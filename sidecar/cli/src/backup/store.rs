@@ -8,9 +8,9 @@ use std::time::Duration;
 use outrigger_backup::encryption::{Identities, Recipients};
 use outrigger_backup::name::Home;
 use outrigger_backup::{Cloud, ConnectRetry, Credentials, Provider, Proxies, S3, Store};
-use outrigger_restore::Files;
+use outrigger_restore::{Files, OpenStore, RestoreError};
 use outrigger_settings::parse;
-use outrigger_text::read_text;
+use outrigger_text::{error_chain, read_text};
 
 use super::terminal::Terminal;
 use crate::args::archive::SourceArgs;
@@ -33,8 +33,12 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
     if let Some(folder) = &args.folder {
         return Ok((Store::folder(folder)?, &args.folder_path));
     }
-    let variable = |name: &str| std::env::var(name).ok();
-    if let Some(bucket) = args.azure_container.as_ref().or(args.gcs_bucket.as_ref()) {
+    let variable = |name: &str| {
+        let file = args.credentials_dir.as_ref().and_then(|dir| std::fs::read_to_string(dir.join(name)).ok());
+        file.or_else(|| std::env::var(name).ok())
+    };
+    let (bucket, prefix) = location(args)?;
+    if args.azure_container.is_some() || args.gcs_bucket.is_some() {
         let (provider, endpoint) = match args.azure_account.clone().filter(|_| args.azure_container.is_some())
         {
             Some(account) => (Provider::Azure { account }, &args.azure_endpoint),
@@ -42,7 +46,7 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
         };
         let settings = Cloud {
             provider,
-            bucket: bucket.clone(),
+            bucket: bucket.to_owned(),
             endpoint: endpoint.clone(),
             authorities: args.s3_ca_file.clone(),
             allow_plaintext: args.s3_allow_plaintext,
@@ -50,18 +54,12 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
             connect_retry,
             proxies: Proxies::from_env(variable),
         };
-        return Ok((Store::cloud(&settings, variable)?, &args.s3_prefix));
+        return Ok((Store::cloud(&settings, variable)?, prefix));
     }
-    let bucket = args.s3_bucket.clone().ok_or_else(|| {
-        CliError::Usage(
-            "no store is named: give --s3-bucket, --azure-container, --gcs-bucket or --folder".to_owned(),
-        )
-    })?;
-
     let settings = S3 {
         endpoint: args.s3_endpoint.clone(),
         region: args.s3_region.clone(),
-        bucket,
+        bucket: bucket.to_owned(),
         is_path_style: args.s3_path_style,
         authorities: args.s3_ca_file.clone(),
         allow_plaintext: args.s3_allow_plaintext,
@@ -73,7 +71,53 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
         let fix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (s3.credentialsSecret), or give the service account a role with IRSA or EKS Pod Identity";
         CliError::Usage(format!("there are no credentials for the bucket: {fix}"))
     })?;
-    Ok((Store::bucket(&settings, credentials)?, &args.s3_prefix))
+    Ok((Store::bucket(&settings, credentials)?, prefix))
+}
+
+impl OpenStore for StoreArgs {
+    fn open(&self) -> Result<Store, RestoreError> {
+        let opened = open_with(self, Duration::ZERO);
+        opened.map(|(store, _)| store).map_err(|error| RestoreError::Usage(error_chain(&error)))
+    }
+}
+
+/// The bucket and the path of `s3://BUCKET/PATH` or `gs://BUCKET/PATH`.
+fn split_url(text: &str) -> Option<(&str, &str)> {
+    let rest = text.strip_prefix("s3://").or_else(|| text.strip_prefix("gs://"))?;
+    Some(rest.trim_end_matches('/').split_once('/').unwrap_or((rest.trim_end_matches('/'), "")))
+}
+
+/// The bucket or container, and the prefix.
+fn location(args: &StoreArgs) -> Result<(&str, &str), CliError> {
+    let given = args.azure_container.as_ref().or(args.gcs_bucket.as_ref()).or(args.s3_bucket.as_ref());
+    let given = given.ok_or_else(|| {
+        CliError::Usage(
+            "no store is named: give --s3-bucket, --azure-container, --gcs-bucket or --folder".to_owned(),
+        )
+    })?;
+    if given.starts_with(if args.gcs_bucket.is_some() { "s3://" } else { "gs://" }) {
+        return Err(CliError::Usage(format!(
+            "{given} is in another store: use --s3-bucket for s3://, and --gcs-bucket for gs://"
+        )));
+    }
+    match (split_url(given).unwrap_or((given, "")), args.s3_prefix.trim_matches('/')) {
+        ((bucket, ""), prefix) => Ok((bucket, prefix)),
+        ((bucket, path), prefix) if prefix.is_empty() || prefix == path => Ok((bucket, path)),
+        (_, prefix) => {
+            Err(CliError::Usage(format!("{given} and --s3-prefix {prefix} name two prefixes: remove one")))
+        }
+    }
+}
+
+/// The value of `--key` or `--latest`, which may be a URL in the store's bucket.
+pub(super) fn path<'a>(args: &StoreArgs, given: Option<&'a str>) -> Result<Option<&'a str>, CliError> {
+    let Some((bucket, path)) = given.and_then(split_url) else { return Ok(given) };
+    if location(args).is_ok_and(|(own, _)| own == bucket) {
+        return Ok(Some(path));
+    }
+    Err(CliError::Usage(format!(
+        "{path} is in the bucket {bucket}: name that with --s3-bucket or --gcs-bucket"
+    )))
 }
 
 /// The period of `--connect-retry`.
@@ -99,8 +143,8 @@ pub(super) fn files(store: Store, args: &IdentityArgs, work_dir: &Path) -> Resul
 /// The files of the store, and the folder that the arguments name.
 pub(super) fn source(args: &SourceArgs) -> Result<(Files, String), CliError> {
     let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
-    let folder = match &args.latest {
-        Some(folder) => folder.clone(),
+    let folder = match path(&args.store, args.latest.as_deref())? {
+        Some(folder) => folder.to_owned(),
         None => Home::new(prefix, args.name.as_deref().unwrap_or_default())?.path().to_owned(),
     };
     Ok((files(store, &args.identity, &args.work_dir.clone().unwrap_or_else(std::env::temp_dir))?, folder))
@@ -121,4 +165,34 @@ fn identities(path: &Path) -> Result<Identities, CliError> {
         source,
     })?)
     .map_err(|error| CliError::Usage(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        store: StoreArgs,
+    }
+
+    #[test]
+    fn a_url_names_the_bucket_and_the_prefix() {
+        let parse = |flags: &str| Command::parse_from(["x"].into_iter().chain(flags.split(' '))).store;
+        for (flags, expected) in [
+            ("--s3-bucket=s3://b/p/q/", Some(("b", "p/q"))),
+            ("--s3-bucket=s3://b/ --s3-prefix=p", Some(("b", "p"))),
+            ("--gcs-bucket=gs://b/p", Some(("b", "p"))),
+            ("--s3-bucket=gs://b/p", None),
+            ("--s3-bucket=s3://b/p --s3-prefix=q", None),
+        ] {
+            assert_eq!(location(&parse(flags)).ok(), expected, "{flags}");
+        }
+        let paths =
+            ["p/x", "s3://b/p/x", "s3://c/p/x"].map(|given| path(&parse("--s3-bucket=b"), Some(given)).ok());
+        assert_eq!(paths, [Some(Some("p/x")), Some(Some("p/x")), None]);
+    }
 }

@@ -3,16 +3,19 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use outrigger_backup::catalog::Catalog;
+use outrigger_backup::succession::Writer;
 use outrigger_proto::v1::ReadLogRequest;
 use outrigger_text::error_chain;
 use tokio::time::sleep;
 
 use super::progress::Part;
 use super::{Archiver, RETRY, TICK};
+use crate::base::Archive;
 use crate::error::{MemberErrorKind, RestoreError};
 use crate::files::file_error;
 use crate::members::{self, Candidate};
-use crate::now_millis;
+use crate::{now_millis, record};
 
 /// The name that `--log-level` directives use for this module.
 const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver::follow";
@@ -51,7 +54,7 @@ impl Archiver<'_> {
             // Before a gap too: another archiver may have uploaded what this one missed.
             if skips_gap || !self.progress.borrow().follows(cluster) {
                 let refused = self.progress.borrow().cursor();
-                self.resume(cluster).await?;
+                self.resume(&member).await?;
                 skips_gap &= refused == self.progress.borrow().cursor();
             }
             match self.read_from(&member, std::mem::take(&mut skips_gap)).await {
@@ -70,11 +73,28 @@ impl Archiver<'_> {
         Ok(is_refused)
     }
 
-    /// Continues where the store ends.
-    async fn resume(&self, cluster: u64) -> Result<(), RestoreError> {
+    /// Records the member's history, and continues where the store ends.
+    async fn resume(&self, member: &Candidate) -> Result<(), RestoreError> {
+        let cluster_id = member.status.cluster_id;
         self.seal()?;
-        self.progress.borrow_mut().switch_to(cluster);
-        let archive = self.archive(cluster);
+        self.progress.borrow_mut().switch_to(cluster_id);
+        // The record says where a replaced cluster's archive ends.
+        while self.progress.borrow().next_upload().is_some() {
+            sleep(TICK).await;
+        }
+        let store = self.reopen()?;
+        let mut catalog = Catalog::read(&store, self.home.path()).await?;
+        let end = async {
+            let mut connection = self.connector.connect(&member.address, Some(READ_TIMEOUT)).await?;
+            connection.read_log(ReadLogRequest { cluster_id, ..<_>::default() }).await
+        };
+        // The next read reports any error.
+        let confirmed_index =
+            end.await.ok().filter(|end| end.confirmed).and_then(|end| Some(end.last?.index));
+        let writer =
+            Writer { is_archiver: true, confirmed_index, ..record::writer(&member.status, self.site) };
+        record::update(&store, &mut catalog, &writer, self.work_dir).await?;
+        let archive = Archive { store: &store, folder: self.home.cluster_folder(cluster_id) };
         let bases = archive.bases().await?;
         let end = archive.end(&bases).await?;
         tracing::info!(
@@ -84,18 +104,21 @@ impl Archiver<'_> {
             "archiving"
         );
         self.progress.borrow_mut().resume(bases, &end);
+        self.warn_of_plaintext();
         Ok(())
     }
 
     async fn read_from(&self, member: &Candidate, mut skips_gap: bool) -> Result<(), RestoreError> {
         let cluster_id = member.status.cluster_id;
         let mut connection = self.connector.connect(&member.address, Some(READ_TIMEOUT)).await?;
+        self.progress.borrow_mut().change_member();
+        let mut is_behind = false;
         while self.progress.borrow().follows(cluster_id) {
             while self.progress.borrow().is_full() {
                 sleep(TICK).await;
             }
             let (after, sent) = (self.progress.borrow().cursor().filter(|_| !skips_gap), now_millis());
-            let response = connection.read_log(ReadLogRequest { cluster_id, after }).await?;
+            let response = connection.read_log(ReadLogRequest { cluster_id, after, is_behind }).await?;
             let (is_confirmed, has_more) = (response.confirmed, response.revision == 0);
             if after.is_some() {
                 if !response.later_decisions.is_empty() {
@@ -119,16 +142,17 @@ impl Archiver<'_> {
             if self.progress.borrow().is_due(now_millis()) {
                 self.seal()?;
             }
-            if !is_confirmed && !has_more {
+            if !is_confirmed && !has_more && !is_behind {
                 return Err(RestoreError::Incomplete(format!(
                     "no quorum confirms that {} is in sync",
                     member.status.name
                 )));
             }
             self.set_problem(Part::Reading, None);
-            if !has_more {
+            if !has_more && !is_behind {
                 sleep(TICK).await;
             }
+            is_behind = has_more;
         }
         Ok(())
     }

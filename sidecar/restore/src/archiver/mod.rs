@@ -6,11 +6,13 @@
 mod encoder;
 mod follow;
 mod progress;
+mod spool;
 
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::io::Write as _;
 use std::path::Path;
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::{LocalBoxFuture, join_all};
@@ -21,11 +23,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::encoder::Encoder;
 use self::progress::{Part, Progress};
+use self::spool::Spool;
 use super::base::Archive;
 use super::connection::Connector;
 use super::error::RestoreError;
 use super::files::file_error;
-use super::options::ArchiveOptions;
+use super::options::{ArchiveOptions, OpenStore};
 use super::{Pending, now_millis};
 
 /// The name that `--log-level` directives use for this module.
@@ -43,7 +46,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 struct Archiver<'a> {
     connector: &'a dyn Connector,
     members: Vec<String>,
-    store: Store,
+    opener: &'a dyn OpenStore,
+    store: RefCell<Rc<Store>>,
+    site: Option<&'a str>,
     home: Home,
     encoder: RefCell<Encoder>,
     work_dir: &'a Path,
@@ -65,16 +70,19 @@ async fn run(
     options: ArchiveOptions<'_>,
     stop: LocalBoxFuture<'_, ()>,
 ) -> Result<(), RestoreError> {
-    let ArchiveOptions { store, home, members, recipients, work_dir } = options;
-    tempfile::tempfile_in(work_dir).map_err(file_error(work_dir, "written"))?;
+    let ArchiveOptions { store, site, home, members, recipients, work_dir } = options;
+    let spool = Spool::create(work_dir).map_err(file_error(work_dir, "written"))?;
+    let progress = Progress::new(now_millis(), recipients.fingerprint().map(str::to_owned));
     let archiver = Archiver {
         connector,
         members,
-        store,
+        opener: store,
+        store: RefCell::new(Rc::new(store.open()?)),
+        site,
         home,
         encoder: RefCell::new(Encoder::new(recipients)),
-        work_dir,
-        progress: RefCell::new(Progress::new(now_millis())),
+        work_dir: &spool.path,
+        progress: RefCell::new(progress),
         warned: RefCell::new(Instant::now()),
     };
     let stop = async {
@@ -87,7 +95,7 @@ async fn run(
         Err(error) = archiver.follow() => return Err(error),
         Err(error) = archiver.seal_when_due() => return Err(error),
         Err(error) = archiver.upload() => return Err(error),
-        () = archiver.watch_bases() => {}
+        () = archiver.watch_store() => {}
         _ = join_all(archiver.members.iter().map(|member| archiver.report_to(member))) => {}
     }
     archiver.seal()?;
@@ -99,8 +107,11 @@ async fn run(
 }
 
 impl Archiver<'_> {
-    fn archive(&self, cluster: u64) -> Archive<'_> {
-        Archive { store: &self.store, folder: self.home.cluster_folder(cluster) }
+    /// Opens the store anew, with the current credentials.
+    fn reopen(&self) -> Result<Rc<Store>, RestoreError> {
+        let store = Rc::new(self.opener.open()?);
+        self.store.replace(Rc::clone(&store));
+        Ok(store)
     }
 
     async fn seal_when_due(&self) -> Result<Infallible, RestoreError> {
@@ -139,9 +150,9 @@ impl Archiver<'_> {
             })
         };
         while let Some((key, path)) = next() {
-            match self.store.put(&key, &path).await {
-                // The key contains the checksum, so this is the same file.
-                Ok(()) | Err(StoreError::Exists(_)) => {
+            let store = Rc::clone(&self.store.borrow());
+            match put_segment(&store, &key, &path).await {
+                Ok(()) => {
                     self.progress.borrow_mut().uploaded();
                     self.set_problem(Part::Upload, None);
                 }
@@ -150,14 +161,16 @@ impl Archiver<'_> {
                 Err(error) => {
                     self.set_problem(Part::Upload, Some(error_chain(&error)));
                     sleep(RETRY).await;
+                    // If this fails, the next listing reports it.
+                    drop(self.reopen());
                 }
             }
         }
         Ok(())
     }
 
-    /// Lists the bases every minute, and more often just after one became due.
-    async fn watch_bases(&self) {
+    /// Checks the store every minute, and more often just after a base became due.
+    async fn watch_store(&self) {
         let (mut listed, mut due_since) = (Instant::now(), None);
         loop {
             sleep(RETRY).await;
@@ -171,20 +184,47 @@ impl Archiver<'_> {
             due_since = status.needs_base.then(|| due_since.unwrap_or_else(Instant::now));
             let interval = due_since.map_or(LIST_INTERVAL, |since| (since.elapsed() / 10).min(LIST_INTERVAL));
             if status.cluster_id != 0 && listed.elapsed() >= interval {
-                let bases = self.archive(status.cluster_id).bases().await;
-                let stored =
-                    bases.map(|bases| self.progress.borrow_mut().set_bases(status.cluster_id, bases));
+                let stored = self.check_store(status.cluster_id).await;
                 self.set_problem(Part::Listing, stored.err().map(|error| error_chain(&error)));
                 listed = Instant::now();
             }
         }
     }
 
+    /// Lists the bases, and checks that the last upload is still there: the bucket or the mount may have been replaced.
+    async fn check_store(&self, cluster: u64) -> Result<(), RestoreError> {
+        let (store, stored) = (self.reopen()?, self.progress.borrow().stored());
+        let archive = Archive { store: &store, folder: self.home.cluster_folder(cluster) };
+        let bases = archive.bases().await?;
+        self.progress.borrow_mut().set_bases(cluster, bases);
+        self.warn_of_plaintext();
+        if let Some(stored) = stored
+            && !archive.reaches(stored).await?
+        {
+            tracing::warn!(target: LOG_TARGET, %stored, "the store has lost an uploaded segment");
+            self.progress.borrow_mut().forget_store();
+        }
+        Ok(())
+    }
+
+    fn warn_of_plaintext(&self) {
+        if self.progress.borrow().has_dropped_encryption() {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "the log is stored in plaintext, but the archive has encrypted bases: set --encrypt-to (spec.backup.encryption)"
+            );
+        }
+    }
+
     /// The operator reads the report in the members' status, so the archiver needs no port.
     async fn report_to(&self, member: &str) {
         loop {
+            let status = || self.progress.borrow().status(now_millis());
+            // Members keep their WAL from the first report on, and refuse one without their cluster ID.
+            while status().cluster_id == 0 {
+                sleep(TICK).await;
+            }
             if let Ok(mut connection) = self.connector.connect(member, None).await {
-                let status = || self.progress.borrow().status(now_millis());
                 while connection.report_archive(status()).await.is_ok() {
                     sleep(REPORT_INTERVAL).await;
                 }
@@ -211,4 +251,17 @@ impl Archiver<'_> {
             None => {}
         }
     }
+}
+
+/// Another archiver may have stored the same file. That counts only if it reads back the same.
+async fn put_segment(store: &Store, key: &str, path: &Path) -> Result<(), StoreError> {
+    let result = store.put(key, path).await;
+    if matches!(result, Err(StoreError::Exists(_))) {
+        let mut stored = Vec::new();
+        store.read(key, |piece| stored.write_all(piece)).await?;
+        if std::fs::read(path).is_ok_and(|own| own == stored) {
+            return Ok(());
+        }
+    }
+    result
 }

@@ -59,12 +59,16 @@ struct Current {
     bases: Vec<Base>,
     bytes_since_base: u64,
     in_sync: i64,
+    /// When the last confirmed request was sent. The archiver was in sync then, once it has read all that the member had.
+    confirmed: i64,
     gap_after: i64,
 }
 
 /// `F` is a sealed segment's file. Times are Unix times in milliseconds.
 pub(super) struct Progress<F> {
     started: i64,
+    /// The fingerprint of the keys that segments are encrypted to.
+    recipients: Option<String>,
     current: Current,
     /// The batches of the open segment. The first one of a chain has none.
     open: Option<Vec<Added>>,
@@ -74,9 +78,10 @@ pub(super) struct Progress<F> {
 }
 
 impl<F> Progress<F> {
-    pub(super) fn new(started: i64) -> Self {
+    pub(super) fn new(started: i64, recipients: Option<String>) -> Self {
         Self {
             started,
+            recipients,
             current: Current::default(),
             open: None,
             sealed: VecDeque::new(),
@@ -158,8 +163,11 @@ impl<F> Progress<F> {
             (head.term, head.entry_checksum) = (last.term, last.checksum);
             head.has_decisions |= has_decisions;
         }
-        if confirmed && revision != 0 {
-            self.current.in_sync = sent;
+        if confirmed {
+            self.current.confirmed = sent;
+        }
+        if revision != 0 && self.current.confirmed != 0 {
+            self.current.in_sync = std::mem::take(&mut self.current.confirmed);
         }
         batch
     }
@@ -211,6 +219,25 @@ impl<F> Progress<F> {
         }
     }
 
+    /// The end of the last segment that the store has accepted.
+    pub(super) fn stored(&self) -> Option<Point> {
+        Some(self.current.stored).filter(|stored| stored.chain != 0)
+    }
+
+    /// Makes the archiver read again where the store ends.
+    pub(super) const fn forget_store(&mut self) {
+        self.current.is_resumed = false;
+    }
+
+    /// Forgets a confirmation, because it holds only for the member that gave it.
+    pub(super) const fn change_member(&mut self) {
+        self.current.confirmed = 0;
+    }
+
+    pub(super) fn has_dropped_encryption(&self) -> bool {
+        self.recipients.is_none() && self.current.bases.iter().any(|base| base.recipients().is_some())
+    }
+
     pub(super) fn set_bases(&mut self, cluster: u64, bases: Vec<Base>) {
         let current = &mut self.current;
         if cluster != current.cluster {
@@ -229,10 +256,14 @@ impl<F> Progress<F> {
     }
 
     pub(super) fn status(&self, now: i64) -> ArchiveStatus {
-        let Current { cluster, head, stored, bases, bytes_since_base, in_sync, gap_after, is_resumed } =
-            &self.current;
+        let Current {
+            cluster, head, stored, bases, bytes_since_base, in_sync, gap_after, is_resumed, ..
+        } = &self.current;
         let chain = head.map(|head| head.end.chain);
-        let own = || bases.iter().filter(|base| Some(base.point.chain) == chain);
+        let has_other_keys = |base: &Base| base.recipients() != self.recipients.as_deref();
+        // The window is what the current keys can restore.
+        let readable = bases.rsplit(|base| base.recipients().is_some() && has_other_keys(base)).next();
+        let own = || readable.into_iter().flatten().filter(|base| Some(base.point.chain) == chain);
         let end = own().next_back().map(|base| base.point.max(*stored)).unwrap_or_default();
         let is_outdated = |base: &Base| {
             stored.index > base.point.index
@@ -251,8 +282,9 @@ impl<F> Progress<F> {
             lag_millis: oldest.map_or(0, |oldest| (now - oldest.max(self.started)).max(1).cast_unsigned()),
             needs_base: *is_resumed
                 && chain == Some(stored.chain)
-                && own().next_back().is_none_or(is_outdated),
+                && own().next_back().is_none_or(|base| is_outdated(base) || has_other_keys(base)),
             gap_after_millis: *gap_after,
+            stored_index: Some(stored.index),
             problem: self.problems.values().next().cloned().unwrap_or_default(),
         }
     }
@@ -287,7 +319,7 @@ mod tests {
     }
 
     fn following() -> Progress<()> {
-        let mut progress = Progress::new(0);
+        let mut progress = Progress::new(0, None);
         progress.switch_to(7);
         progress.resume(Vec::new(), &End::default());
         progress.start_chain(&response(5, 0), 1_000);
@@ -334,6 +366,36 @@ mod tests {
         assert_eq!(progress.status(31_000).lag_millis, 30_000);
         progress.add(response(6, 1), 31_000, 31_000);
         assert!(progress.is_due(32_000));
+    }
+
+    #[test]
+    fn other_recipients_need_a_base_and_start_a_new_window() {
+        let mut progress = following();
+        progress.recipients = Some("new".to_owned());
+        let mut bases = Vec::new();
+        for (name, expected) in
+            [("a.base", (true, 1)), ("a.to-old.base", (true, 0)), ("a.to-new.base", (false, 3))]
+        {
+            let mut next = base(1_000).remove(0);
+            (next.file.key, next.point.millis) = (name.to_owned(), bases.len() as i64 + 1);
+            bases.push(next);
+            progress.set_bases(7, bases.clone());
+            let status = progress.status(1_000);
+            assert_eq!((status.needs_base, status.window_start_millis), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_confirmation_counts_once_the_same_member_has_sent_everything() {
+        for (changes_member, expected) in [(false, 2_000), (true, 1_000)] {
+            let mut progress = following();
+            progress.add(ReadLogResponse { revision: 0, ..response(6, 1) }, 2_000, 2_100);
+            if changes_member {
+                progress.change_member();
+            }
+            let rest = progress.add(ReadLogResponse { confirmed: false, ..response(7, 1) }, 2_100, 2_200);
+            assert_eq!((rest.unwrap().in_sync_millis, progress.current.in_sync), (1_000, expected));
+        }
     }
 
     #[test]

@@ -1,9 +1,14 @@
-//! The checks of metadata keys and values that need no node.
+//! What the gRPC and HTTP handlers of the cluster's metadata share.
 
+use bytes::Bytes;
+use outrigger_core::admin::AdminRequest;
+use outrigger_core::error::{MembershipRefusal, Refusal};
+use outrigger_proto::ancestry;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::audit::Text;
+use crate::handle::inbox::NodeHandle;
 
 /// Longest key in bytes.
 const MAX_KEY_BYTES: usize = 256;
@@ -19,6 +24,25 @@ pub(crate) enum Problem {
     LargeValue(usize),
     #[error("the value is not JSON ({0}): a text is sent with its quotes, as in \"blue\"")]
     NotJson(String),
+}
+
+/// The keys that users see.
+pub(crate) fn keys(node: &NodeHandle) -> Vec<String> {
+    node.status().metadata.keys().filter(|key| *key != ancestry::METADATA_KEY).cloned().collect()
+}
+
+/// Sets a key that has passed [`check`], or deletes one. The ancestry is deleted if it takes space that the limits promise to users.
+pub(crate) async fn set(node: &NodeHandle, key: &str, value: Option<Bytes>) -> Result<(), Refusal> {
+    let set = |key: &str, value| node.admin(AdminRequest::SetMetadata { key: key.to_owned(), value });
+    let result = set(key, value.clone()).await;
+    let is_full = matches!(result, Err(Refusal::Membership(MembershipRefusal::InvalidMetadata { .. })))
+        && value.is_some()
+        && !key.is_empty();
+    if is_full && node.status().metadata.contains_key(ancestry::METADATA_KEY) {
+        set(ancestry::METADATA_KEY, None).await?;
+        return set(key, value).await.map(drop);
+    }
+    result.map(drop)
 }
 
 /// What the audit log says about a change.

@@ -2,11 +2,12 @@
 
 use std::fmt::Debug;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::SnapshotHeader;
+use outrigger_core::types::Index;
 use outrigger_proto::v1::ArchiveStatus;
 use outrigger_shell::archive::{LookAhead, Position};
 use outrigger_storage::LogReader;
@@ -35,19 +36,25 @@ pub trait StateQueries: Debug + Send + Sync {
 pub struct ArchiveSource {
     /// The WAL.
     pub log: LogReader,
-    /// The decisions in it that the archiver has not reached yet.
+    /// What earlier reads have learned about it.
     pub look_ahead: Mutex<LookAhead>,
     /// The data directory, for temporary files.
     pub dir: PathBuf,
+    /// The archiver's progress.
+    pub report: Arc<ArchiverReport>,
     applier: Box<dyn StateQueries>,
-    report: Mutex<Option<(Instant, ArchiveStatus)>>,
 }
 
 impl ArchiveSource {
-    /// A source without a report.
+    /// A source that has read nothing yet.
     #[must_use]
-    pub fn new(log: LogReader, dir: PathBuf, applier: Box<dyn StateQueries>) -> Self {
-        Self { log, look_ahead: Mutex::default(), dir, applier, report: Mutex::default() }
+    pub fn new(
+        log: LogReader,
+        dir: PathBuf,
+        applier: Box<dyn StateQueries>,
+        report: Arc<ArchiverReport>,
+    ) -> Self {
+        Self { log, look_ahead: Mutex::default(), dir, applier, report }
     }
 
     /// Asks the applier; `None` if it has stopped.
@@ -56,16 +63,28 @@ impl ArchiveSource {
         self.applier.send(query(reply));
         response.await.ok()
     }
+}
 
-    /// Replaces the archiver's report.
-    pub fn set_report(&self, report: ArchiveStatus) {
-        *self.report.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), report));
+/// The last report of an archiver, for the member's status and for its WAL.
+#[derive(Debug, Default)]
+pub struct ArchiverReport(Mutex<Option<(Instant, ArchiveStatus)>>);
+
+impl ArchiverReport {
+    /// Replaces the report.
+    pub fn set(&self, report: ArchiveStatus) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), report));
     }
 
-    /// The archiver's report, if it is recent.
+    /// The report, if it is recent.
     #[must_use]
-    pub fn report(&self) -> Option<ArchiveStatus> {
-        let (at, report) = self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+    pub fn get(&self) -> Option<ArchiveStatus> {
+        let (at, report) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
         (at.elapsed() < REPORT_TTL).then_some(report)
+    }
+
+    /// The first entry that a running archiver may still read.
+    #[must_use]
+    pub fn first_needed(&self) -> Option<Index> {
+        self.get()?.stored_index.map(Index)
     }
 }

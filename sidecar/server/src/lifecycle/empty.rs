@@ -164,6 +164,7 @@ impl Lifecycle {
             quota_bytes: self.config.quota_bytes,
             memory_limit_bytes: self.config.memory.limit_bytes,
             value_options: self.value_options(),
+            retired: self.config.retirement.retired.clone(),
         }
     }
 }

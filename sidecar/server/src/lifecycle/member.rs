@@ -34,7 +34,7 @@ use crate::handle::process_state::Phase;
 use crate::handle::publication::Publication;
 use crate::handle::watch::WatchThread;
 use crate::runtime::apply_task::{ApplyThread, ApplyWiring};
-use crate::runtime::disk::{SyncMetrics, WalLog};
+use crate::runtime::disk::{SyncMetrics, Unarchived, WalLog};
 use crate::runtime::driver::{Driver, Exit};
 use crate::runtime::healer::HealerThread;
 use crate::runtime::log_thread::LogThread;
@@ -227,7 +227,9 @@ impl Lifecycle {
         let space = memory_meter::measured_space(self.config.quota_bytes, &self.config.memory, &published)
             .map_err(LifecycleError::Thread)?;
         let (metrics, segment_bytes) = (Arc::clone(&self.metrics), self.config.wal_segment_bytes);
-        let log = WalLog::new(writer, store, segment_bytes, metrics, Arc::clone(&space));
+        let report = Arc::default();
+        let log = WalLog::new(writer, store, segment_bytes, metrics, Arc::clone(&space))
+            .keeping(Unarchived { report: Arc::clone(&report), dir: self.path() });
         let (log_thread, log) =
             LogThread::start(log, answers.clone(), SyncMetrics(Arc::clone(&self.metrics)))
                 .map_err(LifecycleError::Thread)?;
@@ -251,7 +253,7 @@ impl Lifecycle {
         let scrubber = Scrubber::new(reader.clone(), snapshots.clone());
         scrub::start(scrubber, handle.clone(), answers.clone(), Arc::clone(&self.metrics))
             .map_err(LifecycleError::Thread)?;
-        let archive = Arc::new(ArchiveSource::new(reader.clone(), self.path(), applier.queries()));
+        let archive = Arc::new(ArchiveSource::new(reader.clone(), self.path(), applier.queries(), report));
         let driver = Driver {
             node: NodeLoop::new(node, waiting),
             inputs: inbox,

@@ -4,6 +4,7 @@
 //! was found that has not admitted this member yet. `Member` runs a node. `Removed` moves its data aside and becomes
 //! `Empty` under a new id. `Faulted` keeps the process running to report the fault; it neither votes nor serves.
 
+mod ancestry;
 mod by_hand;
 mod data_dir_care;
 mod empty;

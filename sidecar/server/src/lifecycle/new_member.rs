@@ -8,13 +8,14 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use outrigger_core::roster::Route;
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::ClusterId;
+use outrigger_proto::ancestry::Ancestry;
 use outrigger_shell::founding::{self, Failure, Founding, FoundingRefusal, Ground};
 use outrigger_shell::restored_values::RestoredValues;
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::identity::DataDir;
 use outrigger_storage::snapshot_store::ValueOptions;
 
-use super::LifecycleError;
+use super::{LifecycleError, ancestry};
 use crate::etcd_file::{self, Exclusions, FileError, Found, Verified};
 use crate::handle::lifecycle_commands::{Beginning, LifecycleRefusal};
 use crate::memory::{MIN_LIMIT_BYTES, needed_for_keyspace};
@@ -55,6 +56,7 @@ pub(super) struct NewMember {
     pub(super) quota_bytes: u64,
     pub(super) memory_limit_bytes: Option<u64>,
     pub(super) value_options: ValueOptions,
+    pub(super) retired: Vec<ClusterId>,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +65,7 @@ struct InitialState {
     /// The files with its values, unless they are in memory.
     values: Option<Arc<RestoredValues>>,
     excluded_keys: Option<u64>,
+    origin: Ancestry,
 }
 
 impl NewMember {
@@ -86,10 +89,11 @@ impl NewMember {
             if !matches!(initial, Ok(Ok(_))) {
                 self.dir().clear_unfounded()?;
             }
-            let InitialState { state, values, excluded_keys } = match initial? {
+            let InitialState { mut state, values, excluded_keys, origin } = match initial? {
                 Ok(initial) => initial,
                 Err(refusal) => return Ok(Err(refusal)),
             };
+            ancestry::record(&mut state, origin, cluster, &self.retired);
             self.write(cluster, |ground| match values {
                 Some(values) => values.found(
                     ground,
@@ -157,7 +161,8 @@ impl NewMember {
         if state.view.stored_bytes() > 0 {
             tracing::info!("the values are restored to disk, so the cluster starts at feature level 2");
         }
-        Ok(InitialState { state, values, excluded_keys })
+        let origin = ancestry::of_file(path, &file.found, &state)?;
+        Ok(InitialState { state, values, excluded_keys, origin })
     }
 
     /// Whether the cluster can start at feature level 1, which older versions can join, but which keeps all values in memory.
@@ -222,6 +227,7 @@ mod tests {
                 quota_bytes: 1 << 20,
                 memory_limit_bytes: None,
                 value_options: ValueOptions::default(),
+                retired: Vec::new(),
             };
             if is_founder {
                 let roster = vec![RosterEntry::voter("a".to_owned())];

@@ -48,6 +48,7 @@ async fn restore(
     limit: Option<u64>,
 ) -> Result<(), LifecycleError> {
     let new = NewMember {
+        retired: Vec::new(),
         fs: Arc::clone(&fs),
         dir: Arc::new(Mutex::new(DataDir::open(fs, dir, MEMBER).unwrap())),
         own: own(),
@@ -76,7 +77,8 @@ fn restored(fs: Arc<dyn FileSystem>, dir: &Path, saved: &View) -> (usize, bool) 
     let state = offline::last_state(fs, dir, options).unwrap().whole().unwrap();
     let view = state.view();
     assert!(view.versions().eq(saved.versions()));
-    let first_level = founding_header(CLUSTER, &own(), &[RosterEntry::voter("a")], &<_>::default());
+    let first_level =
+        founding_header(CLUSTER, &own(), &[RosterEntry::voter("a")], &state.header().metadata());
     (view.stored_values().count(), state.header().membership == first_level.membership)
 }
 

@@ -1,5 +1,7 @@
 //! Adapters from the storage crate to the log's thread, the driver and the dialler.
 
+mod unarchived;
+
 use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,6 +14,7 @@ use outrigger_storage::identity::DataDir;
 use outrigger_storage::snapshot_store::SnapshotStore;
 use outrigger_storage::{Appended, LogReader, Preparation, WriteError, Writer};
 
+pub use self::unarchived::Unarchived;
 use crate::metrics::Metrics;
 use crate::net::discovery::Remember;
 use crate::runtime::log_thread::{DiskError, DurableLog, ObserveSync, OldEntries, Prepared};
@@ -19,6 +22,9 @@ use crate::runtime::space::Space;
 
 /// Room for a snapshot's header and checksums, beside the state.
 const SNAPSHOT_OVERHEAD_BYTES: u64 = 4 << 20;
+
+/// How often a delayed release is reconsidered.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The data directory, shared by the lifecycle and the dialler's memory.
 pub type SharedDir = Arc<Mutex<DataDir>>;
@@ -35,6 +41,9 @@ pub struct WalLog {
     space: Arc<Space>,
     reserve: Reserve,
     started: Instant,
+    unarchived: Unarchived,
+    /// A release that waits for an archiver, and when it was last tried.
+    delayed: Option<(Index, Instant)>,
 }
 
 impl WalLog {
@@ -54,10 +63,34 @@ impl WalLog {
             space,
             reserve: Reserve::new(segment_bytes, SNAPSHOT_OVERHEAD_BYTES),
             started: Instant::now(),
+            unarchived: Unarchived::default(),
+            delayed: None,
         };
         // Else it would be 0 until a segment is added or released.
         log.tell_size();
         log
+    }
+
+    /// Keeps the entries that an archiver needs.
+    #[must_use]
+    pub fn keeping(self, unarchived: Unarchived) -> Self {
+        Self { unarchived, ..self }
+    }
+
+    /// Releases the entries below `unneeded`, except for those that wait for an archiver.
+    fn release(&mut self, unneeded: Index) -> Result<(), DiskError> {
+        let below = self.unarchived.release_below(unneeded, self.writer.usage().segment_bytes);
+        self.release_now(below)?;
+        self.delayed = (below < unneeded).then(|| (unneeded, Instant::now()));
+        Ok(())
+    }
+
+    fn release_now(&mut self, below: Index) -> Result<(), DiskError> {
+        let released = self.writer.release(below)?;
+        tracing::debug!(segments = released.segments, first = released.first_index.0, "log released");
+        self.tell_size();
+        self.reserve.may_have_room(self.started.elapsed());
+        Ok(())
     }
 
     /// Completes the reserve as far as the disk has room, and reports what is missing.
@@ -65,8 +98,16 @@ impl WalLog {
         if self.space.take_snapshot_failed() {
             self.reserve.was_used();
         }
-        let disk = (&mut self.writer, &self.snapshots);
-        let found = self.reserve.keep(self.started.elapsed(), disk, self.space.snapshot_bytes())?;
+        if let Some((unneeded, _)) = self.delayed.filter(|(_, tried)| tried.elapsed() >= RELEASE_INTERVAL) {
+            self.release(unneeded)?;
+        }
+        let mut found = self.complete_reserve()?;
+        // The archive gets a gap before a write is refused.
+        if let Some((unneeded, _)) = self.delayed.take_if(|_| found.is_full) {
+            self.release_now(unneeded)?;
+            let again = self.complete_reserve()?;
+            found = if again.is_full { Found { is_log_full: again.is_log_full, ..found } } else { again };
+        }
         self.space.disk_measured(found.is_full, found.is_log_full);
         if found.is_snapshot_due {
             self.space.snapshot_is_due();
@@ -81,6 +122,11 @@ impl WalLog {
         }
         self.tell_size();
         Ok(found)
+    }
+
+    fn complete_reserve(&mut self) -> Result<Found, DiskError> {
+        let disk = (&mut self.writer, &self.snapshots);
+        self.reserve.keep(self.started.elapsed(), disk, self.space.snapshot_bytes())
     }
 
     fn tell_size(&self) {
@@ -120,6 +166,7 @@ impl DurableLog for WalLog {
         }
         match self.writer.prepare_spare() {
             Ok(Preparation::More) => Ok(Prepared::More),
+            Ok(Preparation::Done) if self.delayed.is_some() => Ok(Prepared::Later(RELEASE_INTERVAL)),
             Ok(Preparation::Done) => Ok(Prepared::Done),
             // The reserve is allocated, but on a copy-on-write file system even writing zeros may need more room.
             Err(WriteError::NoSpace(_)) => Ok(Prepared::Later(reserve::RETRY)),
@@ -128,10 +175,7 @@ impl DurableLog for WalLog {
     }
 
     fn release_below(&mut self, index: Index) -> Result<(), DiskError> {
-        let released = self.writer.release(index)?;
-        tracing::debug!(segments = released.segments, first = released.first_index.0, "log released");
-        self.tell_size();
-        self.reserve.may_have_room(self.started.elapsed());
+        self.release(index)?;
         self.keep_reserve()?;
         Ok(())
     }

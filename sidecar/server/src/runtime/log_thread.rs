@@ -34,7 +34,7 @@ pub enum Prepared {
     More,
     /// Nothing is left to do before the next append.
     Done,
-    /// The disk is full: try again after this delay, whether something is appended or not.
+    /// The disk is full, or a release is delayed: try again after this delay, whether something is appended or not.
     Later(Duration),
 }
 

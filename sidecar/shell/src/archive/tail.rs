@@ -1,4 +1,4 @@
-//! Reads committed entries from a member's WAL, without keeping it from being released.
+//! Reads committed entries from a member's WAL.
 
 use std::ops::Range;
 

@@ -21,7 +21,8 @@ use crate::handle::lifecycle_commands::SnapshotFile;
 
 /// The longest wait for a new entry, and again for a quorum.
 const WAIT: Duration = Duration::from_secs(1);
-const BATCH_BYTES: usize = 1 << 20;
+/// Three values of 1 MiB fit, and a full segment with one more batch is still uploaded in a single request.
+const BATCH_BYTES: usize = 7 << 19;
 /// It ends up in a condition's message.
 const MAX_PROBLEM_CHARS: usize = 1000;
 
@@ -36,12 +37,13 @@ pub(super) async fn read_log(
 ) -> Result<v1::ReadLogResponse, Status> {
     check_level(context)?;
     let (node, source) = (context.node()?, source(context)?);
-    let v1::ReadLogRequest { cluster_id, after } = *request.get_ref();
+    let v1::ReadLogRequest { cluster_id, after, is_behind } = *request.get_ref();
     context.check_cluster(cluster_id)?;
     let after = after.map(|v1::LogLink { index, term, checksum }| Link { index, term, checksum });
     let index = after.map_or(0, |after| after.index);
     timeout(WAIT, node.applied_beyond(Index(index))).await.ok();
-    let confirmed = matches!(timeout(WAIT, node.read_barrier()).await, Ok(Ok(_)));
+    // Applied entries are committed. A quorum is needed only to know that there are no more.
+    let confirmed = !is_behind && matches!(timeout(WAIT, node.read_barrier()).await, Ok(Ok(_)));
     let applied = source.ask(StateQuery::Position).await.ok_or_else(stopping)?;
     if applied.index.0 > index
         && let Some(suppressed) = AUDITED.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now())
@@ -81,7 +83,7 @@ pub(super) async fn base(context: &AdminContext) -> Result<SnapshotFile, Status>
 pub(super) fn report(context: &AdminContext, report: v1::ArchiveStatus) -> Result<(), Status> {
     context.check_cluster(report.cluster_id)?;
     let problem = report.problem.chars().take(MAX_PROBLEM_CHARS).collect();
-    source(context)?.set_report(v1::ArchiveStatus { problem, ..report });
+    source(context)?.report.set(v1::ArchiveStatus { problem, ..report });
     Ok(())
 }
 

@@ -347,7 +347,7 @@ impl Admin for AdminContext {
         &self,
         _request: Request<v1::ListMetadataRequest>,
     ) -> Result<Response<v1::ListMetadataResponse>, Status> {
-        let keys = self.node()?.status().metadata.keys().cloned().collect();
+        let keys = metadata::keys(&*self.node()?);
         Ok(Response::new(v1::ListMetadataResponse { keys }))
     }
 
@@ -370,7 +370,8 @@ impl Admin for AdminContext {
         if let Some(value) = &value {
             metadata::check(&key, value).map_err(|problem| Status::invalid_argument(problem.to_string()))?;
         }
-        self.ask_node(AdminRequest::SetMetadata { key, value }).await?;
+        let node = self.node()?;
+        metadata::set(&node, &key, value).await.map_err(|refusal| self.refused(&refusal))?;
         Ok(Response::new(v1::SetMetadataResponse {}))
     }
 

@@ -33,7 +33,9 @@ pub(crate) async fn response(
             (response.keys, response.leases) = (published.keys as u64, published.leases as u64);
         }
         response.integrity = Some(super::integrity::status(&node));
-        response.archive = node.archive().and_then(|source| source.report());
+        response.archive = node.archive().and_then(|source| source.report.get());
+        response.ancestry =
+            status.metadata.get(outrigger_proto::ancestry::METADATA_KEY).cloned().unwrap_or_default();
         let changed_result = app_replay::recorded(&status).unwrap_or_default();
         let application = metrics.application().status(&node.app_log().borrow());
         response.application =

@@ -5,7 +5,6 @@ use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::{Extensions, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use outrigger_core::admin::AdminRequest;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -21,10 +20,7 @@ pub(super) struct Wait {
 
 pub(super) async fn list(State(shared): State<Shared>) -> Response {
     match shared.context.node() {
-        Ok(node) => {
-            let status = node.status();
-            Json(json!({ "keys": status.metadata.keys().collect::<Vec<_>>() })).into_response()
-        }
+        Ok(node) => Json(json!({ "keys": metadata::keys(&node) })).into_response(),
         Err(nodeless) => nodeless.into_response(),
     }
 }
@@ -77,19 +73,18 @@ async fn change(shared: &Shared, key: String, value: Option<Bytes>, wait: Wait) 
         Ok(node) => node,
         Err(nodeless) => return nodeless.into_response(),
     };
-    let request = AdminRequest::SetMetadata { key: key.clone(), value };
     if wait.wait == Some(false) {
         // The caller does not wait for the answer, so a refusal is only counted.
-        let context = context.clone();
+        let (context, changed) = (context.clone(), key.clone());
         tokio::spawn(async move {
-            if let Err(refusal) = node.admin(request).await {
+            if let Err(refusal) = metadata::set(&node, &changed, value).await {
                 drop(context.refused(&refusal));
             }
         });
         return (StatusCode::ACCEPTED, Json(json!({ "key": key, "applied": false }))).into_response();
     }
-    match node.admin(request).await {
-        Ok(_) => Json(json!({ "key": key, "applied": true })).into_response(),
+    match metadata::set(&node, &key, value).await {
+        Ok(()) => Json(json!({ "key": key, "applied": true })).into_response(),
         Err(refusal) => context.refused(&refusal),
     }
 }

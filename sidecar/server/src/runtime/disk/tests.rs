@@ -160,3 +160,33 @@ fn the_reserve_shrinks_with_the_state_but_not_while_the_state_is_unknown() {
         assert_eq!(bench.log.snapshots.reserved().unwrap() >> 20, mebibytes);
     }
 }
+
+#[test]
+fn unarchived_segments_stay_until_they_are_stored_or_the_disk_is_full() {
+    let mut bench = Bench::new();
+    bench.log.unarchived.dir = std::env::temp_dir();
+    let report = Arc::clone(&bench.log.unarchived.report);
+    let stored = |index| {
+        report.set(outrigger_proto::v1::ArchiveStatus { stored_index: Some(index), ..<_>::default() })
+    };
+    (0..8).for_each(|_| bench.append(900));
+    let mark =
+        SnapshotMark { kind: outrigger_core::log::SnapshotKind::Taken, index: Index(9), term: Term(1) };
+    let hard_state = outrigger_core::log::HardState { term: Term(1), vote: MemberId(0), commit: Index(9) };
+    let batch =
+        Batch { number: BatchNumber(10), mark: Some(mark), hard_state: Some(hard_state), ..<_>::default() };
+    bench.log.append(&[batch]).unwrap();
+    stored(3);
+    bench.log.release_below(Index(9)).unwrap();
+    assert_eq!(bench.log.writer.usage().segments, 7);
+
+    stored(5);
+    bench.log.delayed.as_mut().unwrap().1 -= RELEASE_INTERVAL;
+    assert_eq!((bench.idle(), bench.log.writer.usage().segments), (Prepared::Later(RELEASE_INTERVAL), 5));
+
+    let used = bench.fs.used_bytes();
+    bench.fs.with_faults(|faults| faults.capacity = Some(used));
+    bench.space.state_measured(0, SEGMENT_BYTES);
+    assert_eq!((bench.idle(), bench.log.writer.usage().segments), (Prepared::Done, 1));
+    assert_eq!(bench.space.shortage(), Shortage::default());
+}

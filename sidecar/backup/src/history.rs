@@ -1,0 +1,226 @@
+//! The files and records of one cluster ID.
+
+use std::ops::RangeInclusive;
+
+use outrigger_proto::ancestry::Ancestry;
+
+use crate::Stored;
+use crate::archive::{Base, Chain, Point};
+use crate::name::{self, Checksum, Mark};
+use crate::record::{Position, Record, Replacement, Seen, relative};
+
+/// A snapshot file that [`name::file`] has named.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backup {
+    /// Its file.
+    pub file: Stored,
+    /// `None` if an older release wrote it, or if its Job was killed before the end.
+    pub position: Option<Position>,
+    /// The Unix time in its name.
+    pub(crate) named: i64,
+}
+
+impl Backup {
+    /// When it was taken, as a Unix time. No file is younger than the store says.
+    #[must_use]
+    pub fn taken(&self) -> i64 {
+        self.named.min(self.file.modified)
+    }
+
+    /// Its position and time.
+    #[must_use]
+    pub fn point(&self) -> Option<Point> {
+        let Position { index, revision } = self.position?;
+        Some(Point { chain: 0, index, revision, millis: self.taken() * 1000 })
+    }
+}
+
+/// Everything that one cluster ID has stored.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    /// Its folder.
+    pub folder: String,
+    /// In no order.
+    pub backups: Vec<Backup>,
+    /// Oldest first.
+    pub chains: Vec<Chain>,
+    pub(crate) records: Vec<Record>,
+    pub(crate) extent: Extent,
+}
+
+/// A summary of the listing, which saves going through all segments for each pair of histories.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Extent {
+    pub(crate) seen: Seen,
+    pub(crate) millis: Option<RangeInclusive<i64>>,
+    pub(crate) revisions: Option<RangeInclusive<i64>>,
+}
+
+pub(crate) fn span(values: impl Iterator<Item = i64> + Clone) -> Option<RangeInclusive<i64>> {
+    Some(values.clone().min()?..=values.max()?)
+}
+
+impl History {
+    pub(crate) fn measure(&mut self) {
+        let points =
+            self.chains.iter().flat_map(Chain::points).chain(self.backups.iter().filter_map(Backup::point));
+        let taken = self.backups.iter().map(|backup| backup.taken() * 1000);
+        self.extent = Extent {
+            seen: Seen {
+                index: points.clone().map(|point| point.index).max().unwrap_or(0),
+                backup_seconds: self.backups.iter().map(|backup| backup.named).max().unwrap_or(0),
+            },
+            millis: span(points.clone().map(|point| point.millis).chain(taken)),
+            revisions: span(points.map(|point| point.revision)),
+        };
+    }
+
+    /// Its cluster ID.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        self.folder.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// The folder of its cluster's name. `None` if someone has copied backups into a folder of another form.
+    pub(crate) fn home(&self) -> Option<&str> {
+        let (home, id) = self.folder.rsplit_once('/')?;
+        (id.len() == 16 && u64::from_str_radix(id, 16).is_ok()).then_some(home)
+    }
+
+    /// `None` if an older release bootstrapped the cluster.
+    #[must_use]
+    pub fn ancestry(&self) -> Option<&Ancestry> {
+        self.records.iter().find_map(|record| record.ancestry.as_ref())
+    }
+
+    /// Whether its data came through this cluster ID.
+    #[must_use]
+    pub fn descends_from(&self, id: &str) -> bool {
+        self.ancestry().is_some_and(|ancestry| ancestry.from.iter().any(|ancestor| ancestor == id))
+    }
+
+    /// Where its data came from, for a person.
+    #[must_use]
+    pub fn origin(&self) -> String {
+        let Some(Ancestry { from, index, revision, .. }) = self.ancestry() else {
+            return "origin not recorded".to_owned();
+        };
+        match from.first() {
+            None => "started empty".to_owned(),
+            Some(_) if *index == 0 => format!("restored from an outside file at revision {revision}"),
+            Some(parent) => format!("restored from {parent} at revision {revision}"),
+        }
+    }
+
+    /// Its folder, origin and end, for a person who must choose.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let last = self.extent.millis.as_ref().map(|millis| crate::archive::time_text(*millis.end()));
+        let last = last.map_or("no data".to_owned(), |last| format!("last written at {last}"));
+        let site = self.sites().next().map(|site| format!(", site {site}")).unwrap_or_default();
+        format!("{} ({}{site}, {last})", self.folder, self.origin())
+    }
+
+    /// Whether it has nothing but records.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.backups.is_empty() && self.chains.is_empty()
+    }
+
+    /// The earliest time that any of its writers has given.
+    pub(crate) fn started_millis(&self) -> Option<i64> {
+        let files = self.extent.millis.as_ref().map(|millis| *millis.start());
+        self.records.iter().map(|record| record.written_millis).chain(files).min()
+    }
+
+    pub(crate) fn replacements(&self) -> impl Iterator<Item = &Replacement> {
+        self.records.iter().flat_map(|record| &record.replaces)
+    }
+
+    pub(crate) const fn has_gone_past(&self, seen: Seen) -> bool {
+        self.extent.seen.index > seen.index || self.extent.seen.backup_seconds > seen.backup_seconds
+    }
+
+    /// Its bases, oldest first.
+    pub fn bases(&self) -> impl Iterator<Item = &Base> {
+        self.chains.iter().flat_map(|chain| &chain.bases)
+    }
+
+    /// One item for each backup and base.
+    pub(crate) fn marks(&self) -> impl Iterator<Item = Option<Mark<'_>>> {
+        let files = self.backups.iter().map(|backup| &backup.file).chain(self.bases().map(|base| &base.file));
+        files.map(|file| Mark::of(&file.key))
+    }
+
+    /// There are several after the CA of its Kubernetes cluster was rotated.
+    pub(crate) fn sites(&self) -> impl Iterator<Item = &str> {
+        let recorded = self.records.iter().filter_map(|record| record.site.as_deref());
+        self.marks().flatten().map(|mark| mark.site).chain(recorded)
+    }
+
+    /// Whether it has a backup or base that is not marked as a possible copy.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.marks().any(|mark| mark.is_none_or(|mark| mark.is_confirmed))
+    }
+
+    /// Whether the names show an encrypted backup or base.
+    #[must_use]
+    pub fn has_encrypted_files(&self) -> bool {
+        self.backups.iter().any(|backup| Checksum::of(&backup.file.key).is_some())
+            || self.bases().any(|base| base.recipients().is_some())
+    }
+
+    /// Whether a rollback of all volumes has discarded the chain's end.
+    #[must_use]
+    pub fn has_discarded(&self, chain: &Chain) -> bool {
+        let end = chain.end();
+        if self.records.is_empty() {
+            let mut ends = self.chains.iter().map(Chain::end);
+            return ends.any(|later| {
+                later.chain > end.chain && later.millis > end.millis && later.index < end.index
+            });
+        }
+        self.records.iter().any(|record| record.discarded_chains.get(&end.chain) >= Some(&end.index))
+    }
+
+    /// The chains that no rollback of the volumes has discarded, oldest first.
+    pub fn valid_chains(&self) -> impl Iterator<Item = &Chain> {
+        self.chains.iter().filter(|chain| !self.has_discarded(chain))
+    }
+
+    pub(crate) fn is_valid(&self, backup: &Backup) -> bool {
+        if self.records.is_empty() {
+            let after_rollback =
+                self.chains.iter().rev().take_while(|chain| !self.has_discarded(chain)).last();
+            let after_rollback = after_rollback.filter(|_| self.valid_chains().count() < self.chains.len());
+            // A chain's number is the time of its start.
+            return after_rollback
+                .is_none_or(|chain| backup.taken() >= chain.end().chain.cast_signed() / 1000);
+        }
+        let mut discarded = self.records.iter().flat_map(|record| &record.discarded_backups);
+        discarded.all(|name| name != relative(&backup.file.key))
+    }
+
+    /// The backups that no rollback of the volumes has discarded.
+    pub(crate) fn valid_backups(&self) -> impl Iterator<Item = &Backup> {
+        self.backups.iter().filter(|backup| self.is_valid(backup))
+    }
+
+    /// The backup with the highest index, unless the one that was taken last has no position.
+    #[must_use]
+    pub fn newest_backup(&self) -> Option<&Backup> {
+        let last = self.valid_backups().max_by_key(|backup| (backup.taken(), &backup.file.key));
+        last.filter(|last| last.position.is_none())
+            .or_else(|| self.valid_backups().max_by_key(|backup| (backup.point(), &backup.file.key)))
+    }
+
+    /// The chain that reaches furthest. Of two that archivers have started at once, one with a base is preferred.
+    #[must_use]
+    pub fn newest_chain(&self) -> Option<&Chain> {
+        self.valid_chains().max_by_key(|chain| (chain.end().index, !chain.bases.is_empty()))
+    }
+
+    pub(crate) fn add_backup(&mut self, file: Stored) {
+        self.backups.extend(name::taken(&file.key).map(|named| Backup { file, position: None, named }));
+    }
+}

@@ -1,0 +1,184 @@
+//! Decides which data a restore returns (ADR 21). Every command that reads a store asks [`plan`].
+//!
+//! Records select the history, and log indexes order its files. What they leave open is refused.
+
+mod end;
+#[cfg(test)]
+mod model;
+mod point;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use self::end::{End, Input, Source};
+use crate::archive::{Chain, Point, Target};
+use crate::catalog::Catalog;
+use crate::history::{Backup, History};
+use crate::record::Basis;
+
+/// The most histories that a message names. A Job's report has room for 4,000 bytes.
+const MAX_NAMED: usize = 8;
+
+/// What a restore reads.
+#[derive(Debug)]
+pub struct Plan<'a> {
+    /// The history that it restores.
+    pub history: &'a History,
+    /// A sentence that names the history, and says why it was chosen.
+    pub reason: String,
+    /// The files.
+    pub step: Step<'a>,
+}
+
+/// How a restore gets its data.
+#[derive(Debug)]
+pub enum Step<'a> {
+    /// The newest backup has no recorded position: read it, call [`Catalog::set_position`], and plan again.
+    Inspect(&'a Backup),
+    /// Restore the end of the history.
+    End(End<'a>),
+    /// Replay this chain up to the target.
+    Replay(&'a Chain, Target),
+}
+
+/// Why there is no plan.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The folder has no history.
+    #[error("it has no backup: check the name, or run `outrigger backup save`")]
+    Empty,
+    /// There is no base.
+    #[error(
+        "there is no archive with a base backup: check the folder, and that continuous backup was on (spec.backup.continuous, or `backup archive` and `backup save --base`)"
+    )]
+    NoBase,
+    /// All bases are later.
+    #[error(
+        "{0} is before the recovery window, which starts with {1}: choose a later point, or an older backup"
+    )]
+    TooEarly(Target, Point),
+    /// Several folders fit.
+    #[error("{problem}: set --latest (restoreFrom.from.latest) to one of {}", candidates.join(", "))]
+    Ambiguous {
+        /// What is ambiguous.
+        problem: String,
+        /// Each folder, with what is known about it.
+        candidates: Vec<String>,
+    },
+    /// A time has no single meaning.
+    #[error(
+        "the archive's times run backwards around {0}, because a clock was wrong: find the revision with `outrigger backup log`, and use --to-revision"
+    )]
+    Clock(Target),
+    /// In the store of an older release, times and indexes give different orders.
+    #[error(
+        "times and log positions disagree on whether {backup} or the archive is newer, so a clock was wrong or the volumes were rolled back: restore that file with --key, or the archive with --to-revision {revision}"
+    )]
+    Unordered {
+        /// The newest backup.
+        backup: String,
+        /// The end of the archive.
+        revision: i64,
+    },
+}
+
+/// Plans a restore of the target, or else of the newest state.
+///
+/// Unless `clusters` is empty, a target is looked for only in those cluster IDs, and before their start in their predecessors.
+///
+/// # Errors
+/// [`Refusal`].
+pub fn plan<'a>(
+    catalog: &'a Catalog,
+    target: Option<Target>,
+    clusters: &[String],
+) -> Result<Plan<'a>, Refusal> {
+    check(catalog)?;
+    let Some(target) = target else {
+        let history = current(catalog)?;
+        let reason = format!("chose {}: {}", history.describe(), why_current(catalog, history));
+        return Ok(Plan { history, reason, step: end::step(catalog, history)? });
+    };
+    let (history, why) = point::history(catalog, target, clusters)?;
+    let reason = format!("chose {}: {why}", history.describe());
+    Ok(Plan { history, reason, step: Step::Replay(point::chain(history, target)?, target) })
+}
+
+/// The history whose end `latest` means.
+///
+/// # Errors
+/// When there is none, or more than one.
+pub fn current(catalog: &Catalog) -> Result<&History, Refusal> {
+    check(catalog)?;
+    match catalog.current().as_slice() {
+        [only] => Ok(only),
+        [] if catalog.histories.is_empty() => Err(Refusal::Empty),
+        [] => Err(ambiguous("its cluster IDs have replaced each other", &catalog.histories)),
+        several => Err(ambiguous(
+            "it has cluster IDs of which none has replaced the others, as after a drill or an empty recreation",
+            several.iter().copied(),
+        )),
+    }
+}
+
+/// The cluster ID or file that a new cluster is about to start from.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin<'a> {
+    /// As in an ancestry.
+    pub id: &'a str,
+    /// When its data was taken, as a Unix time.
+    pub taken: Option<i64>,
+}
+
+/// The current history in a cluster's `own` folder whose writes would be lost if the cluster started from `origin` again.
+///
+/// A person has given up the `discarded` cluster IDs.
+#[must_use]
+pub fn superseding<'a>(own: &'a Catalog, origin: Origin<'_>, discarded: &[String]) -> Option<&'a History> {
+    let follows = |history: &History| {
+        let last = history.extent.millis.as_ref().map(|millis| millis.end() / 1000);
+        // Without an ancestry, any newer history may have come from there.
+        history.descends_from(origin.id) || (history.ancestry().is_none() && last > origin.taken)
+    };
+    let mut others = own
+        .current()
+        .into_iter()
+        .rev()
+        .filter(|current| current.id() != origin.id && discarded.iter().all(|id| id != current.id()));
+    others.find(|current| own.line(current).iter().any(|it| it.id() == origin.id || follows(it)))
+}
+
+fn check(catalog: &Catalog) -> Result<(), Refusal> {
+    let mut homes: Vec<&str> = catalog.histories.iter().filter_map(History::home).collect();
+    homes.sort_unstable();
+    homes.dedup();
+    if homes.len() > 1 {
+        let candidates = homes.into_iter().take(MAX_NAMED).map(str::to_owned).collect();
+        return Err(Refusal::Ambiguous {
+            problem: "it has the backups of several clusters".to_owned(),
+            candidates,
+        });
+    }
+    match &catalog.unreadable {
+        Some((key, problem)) if catalog.histories.len() > 1 => {
+            Err(ambiguous(&format!("the record {key} cannot be read ({problem})"), &catalog.histories))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn ambiguous<'a>(problem: &str, histories: impl IntoIterator<Item = &'a History>) -> Refusal {
+    let mut candidates: Vec<String> = histories.into_iter().map(History::describe).collect();
+    candidates.drain(..candidates.len().saturating_sub(MAX_NAMED));
+    Refusal::Ambiguous { problem: problem.to_owned(), candidates }
+}
+
+fn why_current(catalog: &Catalog, history: &History) -> String {
+    let replaced = catalog.histories.iter().rev().find_map(|old| Some((old.id(), history.replaces(old)?)));
+    match replaced {
+        None => "it is the only cluster ID in the folder".to_owned(),
+        Some((id, Basis::Inferred)) => format!("its files follow those of {id}, and nothing follows it"),
+        Some((id, Basis::Restored | Basis::TakenOver | Basis::Retired)) => {
+            format!("it has replaced {id}, and nothing has replaced it")
+        }
+    }
+}

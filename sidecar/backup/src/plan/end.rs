@@ -1,0 +1,100 @@
+//! The files that have the newest state of a history, and those that `--allow-partial` falls back to.
+
+use std::cmp::Reverse;
+
+use super::{Refusal, Step};
+use crate::archive::{Chain, Point};
+use crate::catalog::Catalog;
+use crate::history::{Backup, History};
+
+/// A backup without a quorum is behind the archive although it is later. Beyond this, the volumes may have been rolled back instead.
+const MAX_STALE_MILLIS: i64 = 3_600_000;
+
+/// The ways to the end of a history.
+#[derive(Debug)]
+pub struct End<'a> {
+    /// The last entry that the store knows of. `None` if the history has only records.
+    pub index: Option<u64>,
+    /// The best first. Those of the history are followed by those that lead to the point that it was restored from.
+    pub sources: Vec<Source<'a>>,
+    /// Why the end is out of reach, if no source has it.
+    pub obstacle: String,
+}
+
+/// One way to restore a state.
+#[derive(Clone, Copy, Debug)]
+pub struct Source<'a> {
+    /// Whose state it is.
+    pub history: &'a History,
+    /// The entry that it reaches if its files are intact.
+    pub index: u64,
+    /// Its files.
+    pub input: Input<'a>,
+}
+
+/// The files of a source.
+#[derive(Clone, Copy, Debug)]
+pub enum Input<'a> {
+    /// One snapshot file.
+    Backup(&'a Backup),
+    /// A base and segments.
+    Archive(&'a Chain),
+}
+
+pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Step<'a>, Refusal> {
+    let (backup, chain) = (history.newest_backup(), history.newest_chain());
+    if let Some(backup) = backup.filter(|backup| backup.position.is_none()) {
+        return Ok(Step::Inspect(backup));
+    }
+    if let Some((backup, end)) = backup.zip(chain.map(Chain::end))
+        && history.records.is_empty()
+        && backup.point().is_some_and(|point| are_unordered(point, end))
+    {
+        return Err(Refusal::Unordered { backup: backup.file.key.clone(), revision: end.revision });
+    }
+    let index =
+        backup.and_then(Backup::point).into_iter().chain(chain.map(Chain::end)).map(|end| end.index).max();
+    let mut sources = sources_of(history, u64::MAX);
+    let obstacle = match chain {
+        Some(chain) if !chain.bases.is_empty() => format!("a segment is missing before {}", chain.end()),
+        Some(chain) if history.bases().next().is_some() => {
+            format!("the archive goes on to {} after a gap, but has no base there", chain.end())
+        }
+        Some(chain) => {
+            format!("the archive in {} goes on to {}, but has no base", history.folder, chain.end())
+        }
+        None => format!("{} has no backup", history.describe()),
+    };
+    let parents = std::iter::successors(parent(catalog, history), |(child, _)| parent(catalog, child));
+    sources.extend(parents.take(catalog.histories.len()).flat_map(|(parent, last)| sources_of(parent, last)));
+    Ok(Step::End(End { index, sources, obstacle }))
+}
+
+/// The history that the child was restored from, and the last entry that it has inherited.
+fn parent<'a>(catalog: &'a Catalog, child: &History) -> Option<(&'a History, u64)> {
+    let ancestry = child.ancestry()?;
+    Some((catalog.history(ancestry.from.first()?)?, ancestry.index))
+}
+
+/// Whether the one with the lower index is clearly the later one. A chain's number is the time of its start.
+const fn are_unordered(backup: Point, archive: Point) -> bool {
+    (archive.index < backup.index && archive.chain.cast_signed() > backup.millis + 1000)
+        || (backup.index < archive.index && backup.millis > archive.millis + MAX_STALE_MILLIS)
+}
+
+/// The sources that end at the entry `last` or before it. Of two that reach as far, a backup is quicker.
+fn sources_of(history: &History, last: u64) -> Vec<Source<'_>> {
+    let mut backups: Vec<&Backup> = history.valid_backups().collect();
+    backups.sort_by_key(|backup| Reverse((backup.taken(), &backup.file.key)));
+    let backups = backups.into_iter().filter_map(|backup| {
+        let index = backup.position?.index;
+        (index <= last).then_some(Source { history, index, input: Input::Backup(backup) })
+    });
+    let archives = history.valid_chains().filter_map(|chain| {
+        let (_, end) = chain.windows().into_iter().rfind(|(start, _)| start.index <= last)?;
+        Some(Source { history, index: end.index.min(last), input: Input::Archive(chain) })
+    });
+    let mut sources: Vec<Source<'_>> = backups.chain(archives).collect();
+    sources.sort_by_key(|source| Reverse(source.index));
+    sources
+}

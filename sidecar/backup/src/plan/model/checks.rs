@@ -1,0 +1,217 @@
+//! Compares plans and retention with what the model knows.
+
+use std::collections::BTreeSet;
+
+use rand::RngExt as _;
+use rand::seq::IteratorRandom as _;
+
+use super::{DAY_MILLIS, KEEP, Kind, World};
+use crate::archive::{Chain, Located, Target};
+use crate::catalog::Catalog;
+use crate::plan::tests::number;
+use crate::plan::{Input, Plan, Refusal, Step, plan};
+use crate::record::Position;
+
+/// How many different outcomes [`World::meet`] is given.
+pub(super) const OUTCOMES: usize = 9;
+
+/// Whether the files that a replay would read lead to the target.
+fn replays(chain: &Chain, target: Target) -> bool {
+    chain.bases_for(target).first().is_some_and(|base| {
+        let route = chain.route(base.point.index, target, &BTreeSet::new());
+        target.is_reached_at(route.last().map_or(base.point, |last| last.end))
+    })
+}
+
+impl World {
+    fn meet(&mut self, outcome: &'static str) {
+        *self.met.entry(outcome).or_default() += 1;
+    }
+
+    /// The chain and index of each entry that follows from a base and an unbroken run of segments.
+    fn replayable(&self, id: usize) -> BTreeSet<(u64, u64)> {
+        let (mut archived, mut reached) = (BTreeSet::new(), BTreeSet::new());
+        for content in self.contents_of(id) {
+            match content.kind {
+                Kind::Segment { after } => {
+                    archived.extend((after + 1..=content.index).map(|at| (content.chain, at)))
+                }
+                Kind::Base => drop(reached.insert((content.chain, content.index))),
+                Kind::Backup { .. } => {}
+            }
+        }
+        for (chain, index) in archived {
+            if reached.contains(&(chain, index - 1)) {
+                reached.insert((chain, index));
+            }
+        }
+        reached
+    }
+
+    /// The indexes of the complete backups, highest first.
+    fn backups(&self, id: usize) -> Vec<u64> {
+        let complete = self.contents_of(id).filter(|it| it.kind == Kind::Backup { is_complete: true });
+        let mut indexes = Vec::from_iter(complete.map(|it| it.index));
+        indexes.sort_unstable_by(|one, other| other.cmp(one));
+        indexes
+    }
+
+    pub(super) fn restorable(&self, id: usize) -> BTreeSet<u64> {
+        self.replayable(id).into_iter().map(|(_, index)| index).chain(self.backups(id)).collect()
+    }
+
+    fn may_be_ambiguous(&self) -> bool {
+        self.clusters.iter().any(|it| it.is_unresolved && it.stored_since.is_some())
+    }
+
+    /// Deletes the files that the retention of a cluster has chosen.
+    pub(super) fn check_deletion(&mut self, writer: usize, keys: &[String]) {
+        let promised = |world: &Self| {
+            let mut points = BTreeSet::new();
+            for (id, cluster) in
+                world.clusters.iter().enumerate().filter(|(id, it)| *id == writer || !it.is_drill)
+            {
+                let replayable = world.replayable(id).into_iter().map(|(_, index)| (id, index));
+                points.extend(
+                    replayable.filter(|(_, at)| cluster.commits[*at as usize] > world.now - DAY_MILLIS),
+                );
+            }
+            (
+                points,
+                Vec::from_iter(world.backups(writer).into_iter().take(KEEP.last)),
+                world.restorable(writer).pop_last(),
+            )
+        };
+        let before = promised(self);
+        for key in keys {
+            self.files.modified.remove(key);
+            let owner = self.contents.remove(key).unwrap().cluster;
+            let is_allowed =
+                owner == writer || (writer == self.production && !self.clusters[owner].is_protected);
+            assert!(is_allowed, "{writer} has deleted {key}; {}", self.trace);
+            self.meet(if owner == writer { "own file deleted" } else { "replaced file deleted" });
+        }
+        assert_eq!(promised(self), before, "{}", self.trace);
+    }
+
+    pub(super) fn check(&mut self) {
+        let mut catalog = self.files.catalog();
+        for history in &catalog.histories {
+            let windows = history.chains.iter().flat_map(Chain::windows);
+            let listed =
+                windows.flat_map(|(from, to)| (from.index..=to.index).map(move |at| (from.chain, at)));
+            assert_eq!(
+                BTreeSet::from_iter(listed),
+                self.replayable(number(history) as usize),
+                "{}",
+                self.trace
+            );
+        }
+        for id in 0..self.clusters.len() {
+            if let Some((chain, index)) = self.replayable(id).into_iter().choose(&mut self.random) {
+                self.check_revision(&catalog, id, index);
+                self.check_time(&catalog, id, chain, index);
+            }
+        }
+        while let Ok(Plan { step: Step::Inspect(backup), .. }) = plan(&catalog, None, &[]) {
+            let key = backup.file.key.clone();
+            catalog.set_position(&key, Position { index: self.contents[&key].index, revision: 0 });
+        }
+        self.check_latest(&catalog);
+    }
+
+    fn check_latest(&mut self, catalog: &Catalog) {
+        let Some(id) = self.clusters.iter().rposition(|it| !it.is_drill && it.stored_since.is_some()) else {
+            return;
+        };
+        let end = match plan(catalog, None, &[]) {
+            Err(Refusal::Ambiguous { .. }) if self.may_be_ambiguous() => {
+                return self.meet("latest ambiguous");
+            }
+            Ok(Plan { history, step: Step::End(end), .. }) if number(history) == id as u64 => end,
+            other => panic!("expected cluster {id}, got {:?}; {}", other.map(|plan| plan.reason), self.trace),
+        };
+        let acknowledged = self.contents_of(id).filter(|it| it.kind != Kind::Backup { is_complete: false });
+        let best =
+            end.sources.first().filter(|best| number(best.history) == id as u64).map(|best| best.index);
+        assert!(end.index >= acknowledged.map(|it| it.index).max(), "the end is too early; {}", self.trace);
+        assert!(end.index <= self.contents_of(id).map(|it| it.index).max(), "{}", self.trace);
+        assert!(best >= self.restorable(id).pop_last(), "a source is ignored; {}", self.trace);
+        for source in &end.sources {
+            let (mut child, mut inherited) = (id, u64::MAX);
+            while child as u64 != number(source.history) {
+                let ancestry = self.clusters[child].writer.ancestry.as_ref().unwrap();
+                (child, inherited) = (usize::from_str_radix(&ancestry.from[0], 16).unwrap(), ancestry.index);
+            }
+            let is_right = match source.input {
+                Input::Backup(backup) => self.contents[&backup.file.key].index == source.index,
+                Input::Archive(chain) => replays(chain, Target::Index(source.index)),
+            };
+            assert!(
+                is_right && source.index <= inherited,
+                "entry {} of {child}; {}",
+                source.index,
+                self.trace
+            );
+        }
+        self.meet(if best.is_some() && best == end.index { "latest restored" } else { "latest incomplete" });
+    }
+
+    fn check_revision(&mut self, catalog: &Catalog, id: usize, index: u64) {
+        let first = self.clusters[id].first_revision;
+        let is_shared = self.clusters.iter().filter(|it| it.first_revision == first).count() > 1;
+        let target = Target::Revision(first + index as i64);
+        match plan(catalog, Some(target), &[]) {
+            Err(Refusal::Ambiguous { .. }) if is_shared => {}
+            Ok(Plan { history, step: Step::Replay(chain, _), .. })
+                if number(history) == id as u64 && replays(chain, target) =>
+            {
+                self.meet("revision restored");
+            }
+            other => panic!("entry {index} of {id}: {:?}; {}", other.map(|plan| plan.reason), self.trace),
+        }
+    }
+
+    /// Asks for the time of an entry, or for a later one.
+    fn check_time(&mut self, catalog: &Catalog, id: usize, chain: u64, index: u64) {
+        let delay = [0, 0, 500, 15_000, 45_000, DAY_MILLIS / 4][self.random.random_range(0..6)];
+        let millis = self.clusters[id].commits[index as usize] + delay;
+        let then = self.clusters.iter().rposition(|it| !it.is_drill && it.commits[0] <= millis).unwrap();
+        if self.has_wrong_clocks || self.clusters[then].stored_since.is_none_or(|since| since > millis) {
+            return;
+        }
+        let has_drills = self.clusters.iter().any(|it| it.is_drill && it.stored_since.is_some());
+        let found = match plan(catalog, Some(Target::Time(millis)), &[]) {
+            Err(Refusal::Ambiguous { .. })
+                if has_drills || self.clusters[then].was_contested || self.may_be_ambiguous() =>
+            {
+                return self.meet("time ambiguous");
+            }
+            Ok(Plan { history, step: Step::Replay(chain, _), .. }) => match chain
+                .locate(millis, &self.files.sightings)
+            {
+                Located::At { index, shortfall: None } if replays(chain, Target::Index(index)) => {
+                    Some((number(history) as usize, index))
+                }
+                Located::At { .. } | Located::TooEarly => None,
+                other @ (Located::Unread(_) | Located::Contradictory) => panic!("{other:?}; {}", self.trace),
+            },
+            Err(Refusal::TooEarly(..) | Refusal::NoBase) => None,
+            other => panic!("{:?}; {}", other.map(|plan| plan.reason), self.trace),
+        };
+        let cluster = &self.clusters[then];
+        let last_at =
+            |millis| (then, cluster.commits.iter().rposition(|at| *at <= millis).unwrap_or(0) as u64);
+        let is_due = id == then
+            && delay == 0
+            && cluster.seen_live.contains(&(chain, index))
+            && self.replayable(id).contains(&(chain, index - 1));
+        let allowed = last_at(millis - if is_due { 0 } else { 10_000 })..=last_at(millis);
+        assert!(
+            found.map_or(!is_due, |found| allowed.contains(&found)),
+            "{found:?}, not {allowed:?}; {}",
+            self.trace
+        );
+        self.meet(if found.is_some() { "time restored" } else { "time refused" });
+    }
+}

@@ -1,0 +1,52 @@
+//! Stores the small objects that say which data the other files have (ADR 21).
+
+use std::io::Write as _;
+use std::path::Path;
+
+use outrigger_backup::catalog::Catalog;
+use outrigger_backup::succession::Writer;
+use outrigger_backup::{Store, StoreError, name};
+use outrigger_proto::ancestry::{Ancestry, cluster_id};
+use outrigger_proto::v1::StatusResponse;
+
+use super::error::RestoreError;
+use super::files::file_error;
+use super::now_millis;
+
+/// What a member's status says about its cluster.
+pub(super) fn writer(status: &StatusResponse, site: Option<&str>) -> Writer {
+    let cluster = cluster_id(status.cluster_id);
+    let ancestry =
+        serde_json::from_slice::<Ancestry>(&status.ancestry).ok().filter(|it| it.cluster == cluster);
+    Writer { cluster, ancestry, site: site.map(str::to_owned), ..Writer::default() }
+}
+
+/// Stores what the writer knows and the catalog of its cluster's name lacks, and adds it to the catalog.
+pub(super) async fn update(
+    store: &Store,
+    catalog: &mut Catalog,
+    writer: &Writer,
+    work_dir: &Path,
+) -> Result<(), RestoreError> {
+    let Some(record) = writer.record(catalog, now_millis()) else { return Ok(()) };
+    let (key, content) = record.file(&name::under(&catalog.folder, &writer.cluster));
+    put(store, &key, &content, work_dir).await?;
+    catalog.add_record(&writer.cluster, record);
+    Ok(())
+}
+
+/// Stores an object whose key determines its content.
+pub(super) async fn put(
+    store: &Store,
+    key: &str,
+    content: &[u8],
+    work_dir: &Path,
+) -> Result<(), RestoreError> {
+    let failed = file_error(work_dir, "written");
+    let mut file = tempfile::NamedTempFile::new_in(work_dir).map_err(failed)?;
+    file.write_all(content).map_err(failed)?;
+    match store.put(key, file.path()).await {
+        Ok(()) | Err(StoreError::Exists(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}

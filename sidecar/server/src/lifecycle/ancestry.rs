@@ -1,0 +1,38 @@
+//! Records in a new cluster's first snapshot where its data came from (ADR 21).
+
+use std::path::Path;
+
+use outrigger_core::snapshot::SavedState;
+use outrigger_core::types::ClusterId;
+use outrigger_proto::ancestry::{Ancestry, METADATA_KEY, cluster_id, file_id};
+
+use crate::etcd_file::{self, FileError, Found};
+
+/// The origin of the `state` that was read from the file at `path`.
+pub(super) fn of_file(path: &Path, found: &Found, state: &SavedState) -> Result<Ancestry, FileError> {
+    let origin = Ancestry { revision: found.revision, ..Ancestry::default() };
+    let Some(parent) = found.cluster.map(cluster_id) else {
+        let sum =
+            etcd_file::sha256(path).map_err(|source| FileError::Io { path: path.to_owned(), source })?;
+        return Ok(Ancestry { from: vec![file_id(&sum.0)], ..origin });
+    };
+    let mut from = vec![parent];
+    if let Some(Ok(earlier)) = state.metadata.get(METADATA_KEY).map(|json| serde_json::from_slice(json)) {
+        let Ancestry { cluster, from: before, .. } = earlier;
+        // If an older release restored the parent, the key describes a more distant ancestor.
+        from.push(cluster);
+        from.extend(before);
+        from.dedup();
+    }
+    Ok(Ancestry { from, index: found.index.unwrap_or(0), ..origin })
+}
+
+/// Adds the ancestry to the state's metadata. `retired` is oldest first.
+pub(super) fn record(state: &mut SavedState, origin: Ancestry, cluster: ClusterId, retired: &[ClusterId]) {
+    let retired = retired.iter().rev().map(|id| cluster_id(id.0)).collect();
+    let ancestry = Ancestry { cluster: cluster_id(cluster.0), retired, ..origin }.truncated();
+    let json = serde_json::json!(ancestry).to_string();
+    if let Err(error) = state.add_metadata(METADATA_KEY.to_owned(), json.into()) {
+        tracing::warn!(%error, "the cluster's ancestry is not recorded, so restores order its backups by time");
+    }
+}

@@ -1,0 +1,203 @@
+//! Several cluster IDs in one folder, and archivers that die, fall behind or lose their credentials.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use anyhow::{Context, Result, ensure};
+use outrigger_backup::archive::time_text;
+use outrigger_proto::v1::admin_client::AdminClient;
+use outrigger_proto::v1::{ListMetadataRequest, SetMetadataRequest};
+use outrigger_tests::archiver::{Backups, KEYS, caught_up, reported};
+use outrigger_tests::binaries;
+use outrigger_tests::cluster::{Cluster, STEP};
+use outrigger_tests::etcd_wire::lazy_channel;
+use outrigger_tests::releases::writes;
+use outrigger_tests::s3_server::{KEY, S3Server, SECRET};
+use serde_json::json;
+
+use crate::archive::{FETCH, put, restores, start};
+
+const READERS: [&str; 3] = [FETCH, "backup extract --prefix=", "backup verify"];
+
+/// A cluster that starts with the file that was fetched last, and backs up to the same folder.
+async fn restored(folder: &Path, name: &str) -> Result<(Cluster, Backups)> {
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, &folder.join(name), 1).await?;
+    cluster.extra_flags =
+        vec!["--found".to_owned(), format!("--restore-from={}", folder.join("out.db").display())];
+    cluster.spawn_all()?;
+    cluster.until(0, "feature level 3", |status| status.level >= 3).await?;
+    let backups = Backups::of(&cluster, folder)?;
+    Ok((cluster, backups))
+}
+
+async fn id(cluster: &Cluster) -> Result<String> {
+    Ok(format!("{:016x}", cluster.leader_status().await?.cluster_id))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn latest_never_returns_what_a_rollback_has_discarded() -> Result<()> {
+    let (folder, first, backups) = start(1).await?;
+    let archiver = backups.archiver()?;
+    backups.base().await?;
+    for key in ["good", "bad", "worse"] {
+        put(&first, key).await?;
+    }
+    caught_up(&first).await?;
+    drop((archiver, first));
+    restores(&backups, "--to-revision=2", 1).await?;
+
+    let (second, backups) = restored(folder.path(), "second").await?;
+    let (_archiver, newer) = (backups.archiver()?, id(&second).await?);
+    reported(&second, |report| report.needs_base).await?;
+    for command in READERS {
+        backups.refuses(command, &newer).await?;
+    }
+    restores(&backups, "--allow-partial", 1).await?;
+
+    put(&second, "new").await?;
+    File::open(folder.path().join("store").join(backups.base().await?))?.set_modified(UNIX_EPOCH)?;
+    let fetched = backups.json(FETCH).await?;
+    ensure!(fetched["keys"] == 2 && fetched["choice"].to_string().contains("it has replaced"), "{fetched}");
+    restores(&backups, &format!("--to-revision=4 --cluster-ids={newer}"), 3).await?;
+    ensure!(backups.json("snapshot status out.db").await?["metadata"] == 0);
+
+    let member = format!("--member={} --member-id=1", second.member(0)?.peer());
+    let again =
+        format!("backup stage --latest=shop/orders --to-revision=2 --own-folder=shop/orders {member}");
+    backups.refuses(&again, "has newer data").await?;
+    let refusal =
+        backups.run(&format!("{again} --discard-cluster-ids={newer} --connect-retry=0s")).await.unwrap_err();
+    ensure!(!refusal.to_string().contains("has newer data"), "only the running member may refuse: {refusal}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drill_and_an_empty_recreation_are_ambiguous_until_a_person_decides() -> Result<()> {
+    let (folder, production, backups) = start(1).await?;
+    put(&production, "a").await?;
+    backups.run("backup save --label=a").await?;
+    restores(&backups, "", 1).await?;
+    let (drill, of_drill) = restored(folder.path(), "drill").await?;
+    of_drill.run("backup save --label=a").await?;
+    put(&production, "b").await?;
+    let drill = id(&drill).await?;
+    ensure!(backups.json("backup save --label=b").await?["warnings"].to_string().contains(&drill));
+    for command in READERS {
+        backups.refuses(command, "is ambiguous").await?;
+    }
+    fs::remove_dir_all(folder.path().join("store/shop/orders").join(drill))?;
+    restores(&backups, "", 2).await?;
+
+    let (_volumes, empty, _) = start(1).await?;
+    let of_empty = Backups::of(&empty, folder.path())?;
+    of_empty.run("backup save --label=a").await?;
+    backups.refuses(FETCH, "started empty").await?;
+    ensure!(of_empty.json("backup save --label=b --take-over").await?["warnings"] == json!([]));
+    restores(&backups, "", 0).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_time_restores_and_a_dead_archiver_fails_the_verification() -> Result<()> {
+    let (_folder, cluster, backups) = start(1).await?;
+    let mut archiver = backups.archiver()?;
+    backups.base().await?;
+    put(&cluster, "a").await?;
+    caught_up(&cluster).await?;
+    let idle = time_text(reported(&cluster, |_| true).await?.window_end_millis + 1);
+    backups.base().await?;
+    restores(&backups, &format!("--to-time={idle}"), 1).await?;
+    archiver.kill()?;
+    put(&cluster, "b").await?;
+    backups.base().await?;
+    let refuses = |command| backups.refuses(command, "check that the archiver runs");
+    tokio::try_join!(refuses("backup verify"), refuses("backup log"))?;
+    restores(&backups, "", 2).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_key_needs_a_base_and_plaintext_after_it_is_a_warning() -> Result<()> {
+    let (_folder, cluster, plaintext) = start(1).await?;
+    let mut backups = plaintext.clone();
+    for (key, _) in KEYS {
+        backups.variables.insert("OUTRIGGER_ENCRYPT_TO", key.to_owned());
+        let mut archiver = backups.archiver()?;
+        reported(&cluster, |report| report.needs_base && report.window_start_millis == 0).await?;
+        backups.base().await?;
+        put(&cluster, key).await?;
+        caught_up(&cluster).await?;
+        archiver.terminate(STEP).await?;
+    }
+    restores(&backups, "--identity=key1", 2).await?;
+    backups.refuses(&format!("{FETCH} --identity=key0"), "another key").await?;
+    restores(&backups, "--identity=key0 --allow-partial", 1).await?;
+
+    let archiver = plaintext.archiver()?;
+    put(&cluster, "readable").await?;
+    let index = cluster.leader_status().await?.applied_index;
+    reported(&cluster, |report| report.stored_index >= Some(index)).await?;
+    let saved = backups.json("backup save --base --label=a").await?.to_string();
+    for text in [archiver.log(), saved, backups.run("backup verify").await?] {
+        ensure!(text.contains("stored in plaintext"), "{text}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_keep_the_wal_until_the_archiver_has_working_credentials() -> Result<()> {
+    let (folder, cluster, mut backups) = start(1).await?;
+    let s3 = S3Server::start(&cluster.range, folder.path()).await?;
+    s3.bucket("backups")?;
+    backups.variables.remove("OUTRIGGER_FOLDER");
+    backups.variables.extend([
+        ("AWS_ACCESS_KEY_ID", KEY.to_owned()),
+        ("OUTRIGGER_CREDENTIALS_DIR", folder.path().display().to_string()),
+        ("OUTRIGGER_S3_ENDPOINT", s3.url.clone()),
+        ("OUTRIGGER_S3_REGION", "eu-1".to_owned()),
+        ("OUTRIGGER_S3_BUCKET", "s3://backups/prod".to_owned()),
+        ("OUTRIGGER_S3_CA_FILE", s3.authority.display().to_string()),
+    ]);
+    let set_secret = |secret| fs::write(folder.path().join("AWS_SECRET_ACCESS_KEY"), secret);
+    set_secret(SECRET)?;
+    let mut killed = backups.archiver()?;
+    backups.base().await?;
+    killed.kill()?;
+
+    set_secret("revoked")?;
+    let archiver = backups.archiver()?;
+    reported(&cluster, |report| report.problem.contains("SignatureDoesNotMatch")).await?;
+    put(&cluster, "a").await?;
+    writes::pad_log(cluster.member(0)?.address, 40 << 20).await?;
+    writes::force_snapshot(&cluster).await?;
+    put(&cluster, "b").await?;
+    set_secret(SECRET)?;
+    caught_up(&cluster).await.with_context(|| archiver.log())?;
+    let fetched =
+        backups.json("backup fetch --latest=s3://backups/prod/shop/orders --to-revision=2 out.db").await?;
+    ensure!(fetched["keys"] == 1, "{fetched}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_names_a_key_that_is_too_large_and_goes_on() -> Result<()> {
+    let (folder, _cluster, backups) = start(1).await?;
+    let lines =
+        [json!({"key": "large", "value": "x".repeat(3 << 19)}), json!({"key": "small", "value": "kept"})];
+    fs::write(folder.path().join("keys"), lines.map(|line| line.to_string()).join("\n"))?;
+    backups.refuses("import keys", "skipped \"large\": the request is too large").await?;
+    backups.refuses("import keys", "skipped \"small\": it exists").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_ancestry_is_not_listed_and_takes_none_of_the_256_metadata_keys() -> Result<()> {
+    let (_folder, cluster, _) = start(1).await?;
+    let mut admin = AdminClient::new(lazy_channel(cluster.member(0)?.peer())?);
+    ensure!(admin.list_metadata(ListMetadataRequest {}).await?.get_ref().keys.is_empty());
+    ensure!(!cluster.leader_status().await?.ancestry.is_empty());
+    for number in 1..=257 {
+        let set =
+            admin.set_metadata(SetMetadataRequest { key: number.to_string(), value: Some("1".into()) }).await;
+        ensure!(set.is_ok() == (number <= 256), "key {number}: {set:?}");
+    }
+    Ok(())
+}
