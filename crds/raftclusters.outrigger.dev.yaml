@@ -517,6 +517,14 @@ spec:
                         maxLength: 55
                         nullable: true
                         type: string
+                      discardClusterIDs:
+                        description: Cluster IDs whose data is given up. A restore stalls if the cluster's own backup folder has another ID with newer data from the same source.
+                        items:
+                          maxLength: 16
+                          pattern: ^[0-9a-f]{16}$
+                          type: string
+                        maxItems: 16
+                        type: array
                       from:
                         description: Any snapshot file of etcd, wherever it is stored.
                         nullable: true
@@ -1852,6 +1860,23 @@ spec:
                     format: int64
                     nullable: true
                     type: integer
+                  dryRun:
+                    description: The current `kubectl outrigger recover --dry-run`.
+                    nullable: true
+                    properties:
+                      message:
+                        description: What a recovery would restore, or why it would be refused.
+                        type: string
+                      passed:
+                        description: Whether the source can be restored. Absent while the Job runs.
+                        nullable: true
+                        type: boolean
+                      request:
+                        description: The value of the annotation `outrigger.dev/recover-dry-run` that this responds to.
+                        type: string
+                    required:
+                    - request
+                    type: object
                   failure:
                     description: Why that backup failed.
                     nullable: true
@@ -1897,6 +1922,11 @@ spec:
                         format: date-time
                         nullable: true
                         type: string
+                      durationSeconds:
+                        description: How long the last one took. One that takes twice as long, and over an hour, is replaced when the next is due.
+                        format: int64
+                        nullable: true
+                        type: integer
                       job:
                         description: The Job in progress.
                         nullable: true
@@ -1914,6 +1944,11 @@ spec:
                         description: Whether it passed.
                         nullable: true
                         type: boolean
+                      startedAt:
+                        description: When that Job was started.
+                        format: date-time
+                        nullable: true
+                        type: string
                     type: object
                   warning:
                     description: Its warnings, for example about files of another cluster with this name.
@@ -2404,6 +2439,10 @@ spec:
                     description: The file and its contents.
                     nullable: true
                     properties:
+                      choice:
+                        description: Which cluster ID `latest` has selected, and why.
+                        nullable: true
+                        type: string
                       excludedKeys:
                         description: How many of its keys `spec.onRestore` excluded.
                         format: int64
@@ -2438,6 +2477,10 @@ spec:
                 description: The snapshot that is being restored, until the bootstrap completes.
                 nullable: true
                 properties:
+                  choice:
+                    description: Which cluster ID `latest` has selected, and why.
+                    nullable: true
+                    type: string
                   excludedKeys:
                     description: How many of its keys `spec.onRestore` excluded.
                     format: int64

@@ -124,12 +124,20 @@ def test_authentication_is_disabled_explicitly() -> None:
         ({"mode": "LatestOrEmpty"}, {"s3": S3 | {"prefix": "a/b/"}}, {"latest": "a/b/shop/store", "startEmptyIfNone": True}),
         ({"mode": "Latest"}, {"persistentVolumeClaim": {"claimName": "c", "path": "p"}}, {"latest": "p/shop/store"}),
         ({"mode": "Latest", "folder": "old/db"}, {"s3": S3}, {"latest": "old/db"}),
+        ({"mode": "Latest", "toRevision": 1798747500000001}, {"s3": S3}, {"latest": "shop/store", "toRevision": 1798747500000001}),
+        ({"mode": "Latest", "toTime": "2026-12-31T20:05:00Z"}, {"s3": S3}, {"latest": "shop/store", "toTime": "2026-12-31T20:05:00Z"}),
+        ({"mode": "Latest", "allowPartial": True}, {"s3": S3}, {"latest": "shop/store", "allowPartial": True}),
     ],
 )
 def test_a_restore_reads_where_backups_are_written(restore: Object, to: Object, expected: Object) -> None:
     account = {"serviceAccountName": "backups"}
     found = spec({"restore": restore, "backup": {"to": to} | account})
     assert found["bootstrap"] == {"restoreFrom": {"from": to | account | expected}}
+
+
+def test_newer_data_is_given_up_by_its_cluster_id() -> None:
+    found = spec({"restore": {"mode": "Latest", "discardClusterIDs": ["0123456789012345"]}, "backup": {"to": {"s3": S3}}})
+    assert found["bootstrap"]["restoreFrom"]["discardClusterIDs"] == ["0123456789012345"]
 
 
 def test_metrics_get_the_labels_of_the_operators_pod_monitor() -> None:
@@ -186,6 +194,7 @@ def test_the_values_in_the_guides_are_accepted() -> None:
         ("backup: {schedule: '@daily'}", "backup.to"),
         ("restore: {mode: Latest}", "backup.to"),
         ("restore: {folder: a/b}", "restore.folder"),
+        ("restore: {toRevision: 7}", "restore.toRevision"),
         (f"fullnameOverride: {'a' * 41}", "at most 40"),
         ("extraSpec: {tls: {}}", "extraSpec.tls"),
         ("extraSpec: {onRestor: {}}", "onRestor"),

@@ -36,7 +36,12 @@ backup: {{ toJson . }}
 {{- if eq .Values.restore.mode "Upload" }}
 bootstrap: {restoreFrom: {upload: true}}
 {{- else if hasPrefix "Latest" .Values.restore.mode }}
-bootstrap: {restoreFrom: {from: {{ include "outrigger-cluster.latestBackup" . }}}}
+bootstrap:
+  restoreFrom:
+    from: {{ include "outrigger-cluster.latestBackup" . }}
+    {{- with .Values.restore.discardClusterIDs }}
+    discardClusterIDs: {{ toJson . }}
+    {{- end }}
 {{- end }}
 {{- with include "outrigger-cluster.podTemplate" . | fromJson }}
 template: {{ toJson . }}
@@ -50,6 +55,15 @@ template: {{ toJson . }}
 {{- $from := merge (dict "latest" (.Values.restore.folder | default $folder)) $to (pick .Values.backup "serviceAccountName") }}
 {{- if eq .Values.restore.mode "LatestOrEmpty" }}
   {{- $_ := set $from "startEmptyIfNone" true }}
+{{- end }}
+{{- with .Values.restore.toTime }}
+  {{- $_ := set $from "toTime" . }}
+{{- end }}
+{{- with .Values.restore.toRevision }}
+  {{- $_ := set $from "toRevision" (int64 .) }}
+{{- end }}
+{{- if .Values.restore.allowPartial }}
+  {{- $_ := set $from "allowPartial" true }}
 {{- end }}
 {{- toJson $from }}
 {{- end }}

@@ -37,8 +37,15 @@
   {{- if not .Values.backup }}
     {{- fail (printf "restore.mode %s needs the location of the backups: set backup.to" .Values.restore.mode) }}
   {{- end }}
-{{- else if .Values.restore.folder }}
-  {{- fail (printf "restore.folder has no effect with restore.mode %s: set the mode to Latest, or remove the folder" .Values.restore.mode) }}
+  {{- if and .Values.restore.toTime .Values.restore.toRevision }}
+    {{- fail "restore.toTime and restore.toRevision exclude each other: remove one" }}
+  {{- end }}
+{{- else }}
+  {{- range list "folder" "toTime" "toRevision" "allowPartial" "discardClusterIDs" }}
+    {{- if get $.Values.restore . }}
+      {{- fail (printf "restore.%s has no effect with restore.mode %s: set the mode to Latest, or remove the value" . $.Values.restore.mode) }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 
 {{- /* The rules above, the endpoint and the notes depend on these three. */}}

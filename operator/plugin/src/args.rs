@@ -215,6 +215,9 @@ pub(super) struct Backup {
     /// Back up one member's data without a quorum; it may lack the latest writes.
     #[arg(long)]
     pub(super) stale: bool,
+    /// Also store a base for the archive of spec.backup.continuous.
+    #[arg(long, conflicts_with = "stale")]
+    pub(super) base: bool,
 }
 
 /// `kubectl outrigger recover`.
@@ -247,6 +250,9 @@ pub(super) struct Recover {
     /// Do not ask for confirmation.
     #[arg(short, long)]
     pub(super) yes: bool,
+    /// Show what would be restored and lost, and stop nothing. A Job verifies the backup or the point.
+    #[arg(long, conflicts_with = "cancel")]
+    pub(super) dry_run: bool,
     /// Stop the recovery in progress, or undo one whose status was lost, and start the old cluster again.
     #[arg(long, conflicts_with_all = ["from_backup", "point", "lost", "exclude_leased_keys", "exclude_prefix", "keep_all_keys"])]
     pub(super) cancel: bool,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::backup::archive::BASE_LABEL;
 use outrigger_resources::crd::backup::{BackupPhase, BackupQuorum, RaftBackup, RaftBackupSpec};
 use outrigger_resources::output;
 
@@ -23,7 +24,12 @@ pub(super) async fn backup(reader: &ClusterReader<'_>, how: &Backup) -> Result<(
     }
     let name = how.backup.clone().unwrap_or_else(|| usual_name(&how.name, Timestamp::now()));
     let quorum = if how.stale { BackupQuorum::NotRequired } else { BackupQuorum::Required };
-    let wanted = RaftBackup::new(&name, RaftBackupSpec { cluster: how.name.clone(), quorum });
+    let mut wanted = RaftBackup::new(&name, RaftBackupSpec { cluster: how.name.clone(), quorum });
+    if how.base {
+        let archive = cluster.status.and_then(|status| status.backup?.archive?.cluster_id);
+        let id = archive.ok_or_else(|| PluginError::NoArchive { name: how.name.clone() })?;
+        wanted.labels_mut().insert(BASE_LABEL.to_owned(), id);
+    }
     let api: Api<RaftBackup> = Api::namespaced(reader.client.clone(), reader.namespace);
     let what = || format!("creating RaftBackup {}/{name}", reader.namespace);
     api.create(&PostParams::default(), &wanted).await.map_err(api_error(what))?;

@@ -59,6 +59,14 @@ pub enum PluginError {
         /// The cluster.
         name: String,
     },
+    /// A base is wanted without continuous backup.
+    #[error(
+        "RaftCluster {name} has no archive to take a base for: set its spec.backup.continuous, or omit --base"
+    )]
+    NoArchive {
+        /// The cluster.
+        name: String,
+    },
     /// A backup has no file.
     #[error("the backup {name} failed: {said}")]
     BackupFailed {
@@ -96,7 +104,7 @@ pub enum PluginError {
         "RaftCluster {name} is not waiting for an upload: {}",
         if *exists {
             "it has its data already, or is being bootstrapped, and existing data is never overwritten; upload into a RaftCluster of another name, or \
-             delete this one and its sidecars' PVCs first (docs/operating/backup-restore.md)"
+             delete this one and its sidecars' PVCs first (docs/operating/disaster-recovery.md)"
         } else {
             "its spec has no bootstrap.restoreFrom.upload: true"
         }

@@ -3,6 +3,7 @@
 //! The request is one annotation. The operator takes every step and stores the progress in `status.recovery`, so this command can be
 //! interrupted and repeated at any time.
 
+mod dry_run;
 mod follow;
 mod request;
 mod source;
@@ -52,7 +53,9 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     if how.to_end || !point.is_end() {
         how.from_backup = Some(point.to_string());
     }
-    if let Some(attempt) = earlier_run(&cluster, &how)? {
+    if !how.dry_run
+        && let Some(attempt) = earlier_run(&cluster, &how)?
+    {
         say("Following the recovery that was requested earlier.");
         return follow::follow(reader, attempt, false).await;
     }
@@ -73,13 +76,16 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     }
     let terminating = terminating(&quorum::claims(reader).await?, &request.lost);
     if !terminating.is_empty() {
-        if how.yes {
+        if how.yes && !how.dry_run {
             return Err(Refusal::Terminating(terminating).into());
         }
         say(&format!(
             "These PVCs are terminating, so their data is DELETED when the pods stop: {}.",
             terminating.join(", ")
         ));
+    }
+    if how.dry_run {
+        return dry_run::run(reader, request.source().filter(|_| !request.cancel)).await;
     }
     if !how.yes {
         confirm(reader.name).await?;

@@ -13,9 +13,9 @@ use super::{Refusal, annotate, say};
 use crate::cluster_reader::ClusterReader;
 use crate::errors::PluginError;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the operator has to accept a request, and the members to become ready afterwards.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 /// `Stalled` may still describe the previous attempt for a moment.
 const STALLED_FOR: Duration = Duration::from_secs(5);
 
@@ -45,6 +45,9 @@ pub(super) async fn follow(
             not_stalled_at = Instant::now();
             continue;
         };
+        if stage.is_none() && stored.stage == RecoveryStage::Stopping && !stored.message.is_empty() {
+            say(&format!("Verified: {}.", stored.message));
+        }
         if stage.replace(stored.stage) != Some(stored.stage) {
             stage_since = Instant::now();
         }

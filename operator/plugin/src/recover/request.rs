@@ -68,9 +68,20 @@ pub(super) async fn annotate(
     cluster: &RaftCluster,
     request: Option<&RecoveryRequest>,
 ) -> Result<bool, PluginError> {
+    set_annotation(reader, cluster, RECOVER_ANNOTATION, request.map(|request| json!(request).to_string()))
+        .await
+}
+
+/// As [`annotate`], for any annotation.
+pub(super) async fn set_annotation(
+    reader: &ClusterReader<'_>,
+    cluster: &RaftCluster,
+    name: &str,
+    value: Option<String>,
+) -> Result<bool, PluginError> {
     let api: Api<RaftCluster> = Api::namespaced(reader.client.clone(), reader.namespace);
-    let value = request.map(|request| json!(request).to_string());
-    let patch = json!({"metadata": {"resourceVersion": cluster.resource_version(), "annotations": {RECOVER_ANNOTATION: value}}});
+    let patch =
+        json!({"metadata": {"resourceVersion": cluster.resource_version(), "annotations": {name: value}}});
     // Flux removes fields that are owned by kubectl's field managers.
     let how = PatchParams { field_manager: Some("outrigger-recover".to_owned()), ..PatchParams::default() };
     match api.patch(reader.name, &how, &Patch::Merge(&patch)).await {

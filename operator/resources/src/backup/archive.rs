@@ -103,6 +103,25 @@ pub fn verdict(summary: &ArchiveSummary, report: &Archive, base: Option<&RaftBac
     Verdict::yes(Reason::Archiving, format!("every commit since {from} is archived"))
 }
 
+/// What `BackedUp` says during hibernation, from the archiver's last report.
+#[must_use]
+pub fn hibernated_verdict(summary: &ArchiveSummary) -> Verdict {
+    match (&summary.unarchived_since, &summary.from) {
+        (Some(Time(since)), _) => Verdict::no(
+            Reason::ArchiveBehind,
+            format!("commits since {since} may be only on the PVCs: end the hibernation to archive them"),
+        ),
+        (None, None) => Verdict::no(
+            Reason::NoBaseBackup,
+            "the archive has no base backup: end the hibernation to take one",
+        ),
+        (None, Some(from)) => Verdict::yes(
+            Reason::Archiving,
+            format!("the archiver kept up from {from} until the cluster was hibernated"),
+        ),
+    }
+}
+
 /// The newest base backup of a cluster ID.
 #[must_use]
 pub fn newest_base<'a>(backups: &'a [RaftBackup], cluster: &str) -> Option<&'a RaftBackup> {
@@ -172,6 +191,16 @@ mod tests {
         for recovered in [report(100, 0), report(499, 3)] {
             assert_eq!(summarize(&down, Some(&recovered), at(500)).unarchived_since, None);
         }
+    }
+
+    #[test]
+    fn hibernation_does_not_hide_unarchived_commits() {
+        let summaries =
+            [healthy(), summarize(&healthy(), Some(&report(100, 60)), at(160)), ArchiveSummary::default()];
+        assert_eq!(
+            summaries.map(|summary| hibernated_verdict(&summary).reason),
+            [Reason::Archiving, Reason::ArchiveBehind, Reason::NoBaseBackup]
+        );
     }
 
     #[test]

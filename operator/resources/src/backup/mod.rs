@@ -14,5 +14,5 @@ pub use self::exclusions::{ExclusionArgs, ExclusionConflict, stale_lock_risk};
 pub use self::measure::measure;
 pub use self::report::{Report, Saved};
 pub use self::review::{Review, review};
-pub use self::slot::{Admission, SCHEDULED_LABEL, admission, base_name, is_scheduled, slot};
+pub use self::slot::{Admission, SCHEDULED_LABEL, admission, base_name, first_backup, is_scheduled, slot};
 pub use self::source::{File, Source, Stored, UPLOADED, home, own_folder, source, staged_for};

@@ -45,12 +45,26 @@ pub struct Saved {
     /// The member that it was read from.
     #[serde(default)]
     pub member: Option<String>,
+    /// Which cluster ID a restore has selected, and why.
+    #[serde(default)]
+    pub choice: Option<String>,
     /// What went wrong besides, such as an old file that could not be deleted.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// Whether the Job knew `keep.pruneReplacedClusters` and had it set.
     #[serde(default)]
     pub prunes_replaced_clusters: bool,
+}
+
+impl Saved {
+    /// What a restore of it returns, as a sentence.
+    #[must_use]
+    pub fn restore_text(&self) -> String {
+        let Self { key, keys, revision, .. } = self;
+        let taken = self.taken.as_ref().map(|taken| format!(", as of {taken}")).unwrap_or_default();
+        let choice = self.choice.as_ref().map(|choice| format!("; it {choice}")).unwrap_or_default();
+        format!("the restore has {keys} keys at revision {revision}{taken}, from {key}{choice}")
+    }
 }
 
 impl Report {

@@ -9,12 +9,16 @@ use k8s_openapi::jiff::tz::TimeZone;
 use kube::ResourceExt as _;
 
 use crate::cluster::ids::ClusterName;
+use crate::crd::RaftClusterStatus;
 use crate::crd::backup::{BackupSummary, RaftBackup};
+use crate::crd::recovery::RecoveryStage;
 
 /// On a RaftBackup that the schedule has made; the value is the cluster's name.
 pub const SCHEDULED_LABEL: &str = "outrigger.dev/scheduled-for";
 /// The time in the name of a scheduled RaftBackup, in UTC.
 const SLOT_FORMAT: &str = "%Y%m%d-%H%M";
+/// How long after the time in its name a base or a first backup may be created.
+const MAX_DELAY_SECONDS: i64 = 3600;
 
 /// Whether a RaftBackup without a Job may get one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +48,7 @@ pub fn slot(backup: &RaftBackup) -> Option<Timestamp> {
 /// Decides whether a backup may run; `summary` is `status.backup` of its cluster.
 #[must_use]
 pub fn admission(backup: &RaftBackup, summary: Option<&BackupSummary>) -> Admission {
-    if is_recreated_base(backup) == Some(true) {
+    if is_recreated(backup) == Some(true) {
         return Admission::Past;
     }
     let Some(slot) = slot(backup) else { return Admission::Run };
@@ -64,12 +68,28 @@ pub fn base_name(cluster: &ClusterName, now: Timestamp) -> String {
     format!("{cluster}-base-{:x}", now.as_second())
 }
 
+/// The name of the backup that a cluster needs right after a restore or recovery, if it has none yet.
+///
+/// Until the store has a file of the new cluster ID, `latest` selects the data that it has replaced.
+#[must_use]
+pub fn first_backup(cluster: &ClusterName, status: &RaftClusterStatus, now: Timestamp) -> Option<String> {
+    let recovery = status.recovery.as_ref().filter(|recovery| recovery.stage == RecoveryStage::Complete);
+    let at = recovery
+        .map(|recovery| &recovery.last_transition_time)
+        .or(status.restored.as_ref().map(|it| &it.at))?
+        .0;
+    let (id, newest) = (status.cluster_id.as_ref()?, status.backup.as_ref().and_then(|it| it.key.as_ref()));
+    let is_due =
+        now.as_second() - at.as_second() < MAX_DELAY_SECONDS && newest.is_none_or(|key| !key.contains(id));
+    is_due.then(|| format!("{cluster}-init-{:x}", at.as_second()))
+}
+
 /// Whether it was created later than its name says, by more than the clocks can differ.
-fn is_recreated_base(backup: &RaftBackup) -> Option<bool> {
+fn is_recreated(backup: &RaftBackup) -> Option<bool> {
     let name = backup.metadata.name.as_deref().filter(|_| is_scheduled(backup))?;
-    let named =
-        u32::from_str_radix(name.strip_prefix(&backup.spec.cluster)?.strip_prefix("-base-")?, 16).ok()?;
-    Some(backup.creation_timestamp()?.0.as_second() - i64::from(named) > 3600)
+    let rest = name.strip_prefix(&backup.spec.cluster)?;
+    let named = u32::from_str_radix(rest.strip_prefix("-base-").or(rest.strip_prefix("-init-"))?, 16).ok()?;
+    Some(backup.creation_timestamp()?.0.as_second() - i64::from(named) > MAX_DELAY_SECONDS)
 }
 
 pub(super) fn name_for(cluster: &ClusterName, slot: Timestamp) -> String {
@@ -81,6 +101,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_restored_cluster_gets_one_first_backup() {
+        let due = |key: &str, now| {
+            let restored = json!({"sha256": "", "at": "1970-01-01T00:04:15Z"});
+            let status = json!({"clusterID": "b2", "restored": restored, "backup": {"key": key}});
+            first_backup(
+                &ClusterName("a".to_owned()),
+                &serde_json::from_value(status).unwrap(),
+                Timestamp::from_second(now).unwrap(),
+            )
+        };
+        assert_eq!(due("n/a/a1/scheduled/x.db", 300).as_deref(), Some("a-init-ff"));
+        assert_eq!([due("n/a/b2/scheduled/x.db", 300), due("n/a/a1/scheduled/x.db", 9000)], [None, None]);
+    }
 
     #[test]
     fn only_the_object_that_the_schedule_created_last_runs() {

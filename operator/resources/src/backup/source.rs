@@ -138,7 +138,7 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
 
 /// The folder of a cluster's own backups, if they go to the store of `stored` with the same credentials.
 ///
-/// Files in it show that `latest` is wrong when that finds none.
+/// Files in it can show that the source is wrong or outdated.
 #[must_use]
 pub fn own_folder(cluster: &RaftCluster, stored: &Stored) -> Option<String> {
     let backup = cluster.spec.backup.as_ref()?;

@@ -78,6 +78,13 @@ pub struct VerificationSummary {
     /// The Job in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
+    /// When that Job was started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub started_at: Option<Time>,
+    /// How long the last one took. One that takes twice as long, and over an hour, is replaced when the next is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_seconds: Option<i64>,
     /// When the last one ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]

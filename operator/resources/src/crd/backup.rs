@@ -248,6 +248,9 @@ pub struct BackupSummary {
     /// The last run of `spec.backup.verifySchedule`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verification: Option<VerificationSummary>,
+    /// The current `kubectl outrigger recover --dry-run`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dry_run: Option<super::recovery::DryRunStatus>,
 }
 
 fn default_last() -> i32 {

@@ -58,6 +58,10 @@ pub struct RestoreSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub identity_secret: Option<String>,
+    /// Cluster IDs whose data is given up. A restore stalls if the cluster's own backup folder has another ID with newer data from the same source.
+    #[serde(default, rename = "discardClusterIDs", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(max = 16), regex(pattern = "^[0-9a-f]{16}$")))]
+    pub discard_cluster_ids: Vec<String>,
 }
 
 /// A snapshot file, wherever it is stored.
@@ -163,11 +167,15 @@ pub struct SnapshotStatus {
     /// How many of its keys `spec.onRestore` excluded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub excluded_keys: Option<i64>,
+    /// Which cluster ID `latest` has selected, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub choice: Option<String>,
 }
 
 impl fmt::Display for RestoredStatus {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(SnapshotStatus { file, taken_at, keys, revision, excluded_keys }) = &self.snapshot else {
+        let Some(SnapshotStatus { file, taken_at, keys, revision, excluded_keys, choice }) = &self.snapshot
+        else {
             return write!(out, "the snapshot with SHA-256 {}", self.sha256);
         };
         let taken = taken_at.as_ref().map_or_else(|| "an unknown time".to_owned(), |time| time.0.to_string());
@@ -176,6 +184,7 @@ impl fmt::Display for RestoredStatus {
             out,
             "{file}, taken at {taken}: {keys} keys{excluded} at revision {revision}, SHA-256 {}",
             self.sha256
-        )
+        )?;
+        choice.iter().try_for_each(|choice| write!(out, "; it {choice}"))
     }
 }

@@ -11,6 +11,23 @@ use super::restore::OnRestore;
 /// The annotation on a RaftCluster that holds a [`RecoveryRequest`] as JSON.
 pub const RECOVER_ANNOTATION: &str = "outrigger.dev/recover";
 
+/// The annotation that requests a dry run: any unique word, a space, and a value of [`RecoveryStatus::backup`].
+pub const DRY_RUN_ANNOTATION: &str = "outrigger.dev/recover-dry-run";
+
+/// The result of `kubectl outrigger recover --dry-run`.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct DryRunStatus {
+    /// The value of the annotation `outrigger.dev/recover-dry-run` that this responds to.
+    pub request: String,
+    /// Whether the source can be restored. Absent while the Job runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passed: Option<bool>,
+    /// What a recovery would restore, or why it would be refused.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
+}
+
 /// What a person has confirmed in `kubectl outrigger recover`.
 ///
 /// It names the object, the cluster and the attempt, so a copy in Git or in a backup of the namespace has no effect.

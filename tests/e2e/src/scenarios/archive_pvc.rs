@@ -28,6 +28,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 
     let process = archiver(kubectl).await?;
     process.signal("STOP").await?;
+    reason(&orders, "ArchiverUnavailable").await?;
     let mut client = Client::lazy(orders.service().await?)?;
     // These entries change nothing, but make the member release its WAL.
     let padding = DeleteRangeRequest { key: vec![1; 1 << 20].into(), ..<_>::default() };

@@ -73,7 +73,7 @@ async fn recreated(kubectl: &Kubectl) -> Result<()> {
 }
 
 async fn saved_secrets(kubectl: &Kubectl) -> Result<()> {
-    let page = tokio::fs::read_to_string("docs/operating/disaster-recovery.md").await?;
+    let page = tokio::fs::read_to_string("docs/operating/backup-restore.md").await?;
     let directory = tempfile::tempdir()?;
     let follow = async |marker: &str| {
         let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));

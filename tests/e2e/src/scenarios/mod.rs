@@ -12,6 +12,7 @@ mod credentials;
 mod damage;
 mod election;
 mod from_release;
+mod histories;
 mod in_place;
 mod leader_service;
 mod learners;
@@ -256,6 +257,13 @@ pub(crate) const ALL: &[Scenario] = &[
         150,
         Alone("writes 300 MiB, which delays the fsyncs of other clusters"),
         "an archive on a PVC reports a gap, takes a new base, and survives hibernation"
+    ),
+    scenario!(
+        histories,
+        "histories",
+        480,
+        Shared,
+        "after rollbacks, lost namespaces, a move and new keys, a restore has the newest data or stalls"
     ),
     scenario!(
         recreate,

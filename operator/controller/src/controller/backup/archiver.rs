@@ -11,8 +11,8 @@ use outrigger_resources::cluster::build::{JOB_LABEL, authority_name, job};
 use outrigger_resources::crd::backup::BackupSpec;
 use outrigger_tls::{Cluster, Identity, Who, Window};
 
-use super::job_start;
 use super::subject::Subject;
+use super::{job_start, placement};
 use crate::controller::objects::apply::{Applier, MANAGER, Obstacle, Written};
 use crate::controller::objects::certificates;
 use crate::controller::objects::errors::{Doing as _, PassError};
@@ -31,9 +31,11 @@ pub(super) async fn apply(
 ) -> Result<Option<String>, PassError> {
     let Subject { client, settings, live, wanted, report } = subject;
     let (uid, name, namespace) = (live.uid().unwrap_or_default(), name(&wanted.name), &wanted.namespace);
+    let mut archiver = deployment(live, wanted, backup, settings, placement::site(client, live).await?);
+    placement::unpin(client, namespace, &backup.to, &mut archiver).await?;
     // Like the backup Jobs, it follows the spec during a pause.
     let mut applier = Applier::new(client, wanted, &uid, written, true);
-    applier.one::<Deployment>(&deployment(live, wanted, backup, settings)).await?;
+    applier.one::<Deployment>(&archiver).await?;
     let refusal = match applier.finish().obstacles.pop() {
         Some(Obstacle::NameConflict(object)) => {
             return Ok(Some(format!("{object} has another owner: rename it")));

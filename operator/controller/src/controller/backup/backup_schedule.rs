@@ -5,7 +5,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::core::ObjectMeta;
 use kube::{Api, ResourceExt as _};
-use outrigger_resources::backup::{SCHEDULED_LABEL, archive, base_name, review};
+use outrigger_resources::backup::{SCHEDULED_LABEL, archive, base_name, first_backup, review};
 use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::archive::ArchiveSummary;
@@ -15,7 +15,7 @@ use outrigger_resources::crd::{Phase, RaftClusterStatus};
 use outrigger_text::error_chain;
 
 use super::subject::Subject;
-use super::{archiver, verify_schedule};
+use super::{archiver, dry_run, verify_schedule};
 use crate::controller::objects::apply::{MANAGER, Written};
 use crate::controller::objects::errors::{Doing as _, PassError};
 
@@ -60,8 +60,16 @@ async fn follow_all(
     let Some(cluster) = status.cluster_id.clone() else { return Ok(()) };
     let spec = BackupSpec { suspend: spec.suspend || subject.wanted.hibernated, ..spec.clone() };
     let scheduled = try_to_follow(subject, &spec, status, findings).await;
+    let first = match &scheduled {
+        Ok(backups) if !is_continuous && !spec.suspend => start_first(subject, status, backups, now).await,
+        Ok(_) | Err(_) => Ok(()),
+    };
     let summary = status.backup.get_or_insert_default();
-    if archives {
+    let dry_run = dry_run::follow(subject, &mut summary.dry_run).await;
+    // The report ends with the members, which says nothing about the archiver.
+    if subject.wanted.hibernated && subject.report.is_none() {
+        findings.merge(BACKED_UP, summary.archive.as_ref().map(archive::hibernated_verdict));
+    } else if archives {
         let previous = summary.archive.take().filter(|archive| archive.cluster_id.as_ref() == Some(&cluster));
         let previous = previous.unwrap_or(ArchiveSummary { cluster_id: Some(cluster), ..<_>::default() });
         let archive = summary.archive.insert(archive::summarize(&previous, subject.report, now.0));
@@ -75,9 +83,40 @@ async fn follow_all(
     let failed = summary.verification.as_ref().filter(|last| last.passed == Some(false));
     findings.merge(
         BACKED_UP,
-        failed.map(|last| Verdict::no(Reason::VerificationFailed, last.message.clone().unwrap_or_default())),
+        failed.map(|last| {
+            Verdict::no(
+                Reason::VerificationFailed,
+                format!(
+                    "{}; no backup is deleted until a verification passes",
+                    last.message.as_deref().unwrap_or_default()
+                ),
+            )
+        }),
     );
-    scheduled.and(verified)
+    scheduled.and(first).and(dry_run).and(verified)
+}
+
+/// Backs up a cluster that was just restored. With continuous backup, the first base does that.
+async fn start_first(
+    subject: Subject<'_>,
+    status: &RaftClusterStatus,
+    backups: &[RaftBackup],
+    now: &Time,
+) -> Result<(), PassError> {
+    let name = first_backup(&subject.wanted.name, status, now.0);
+    match name.filter(|name| backups.iter().all(|backup| backup.name_any() != *name)) {
+        Some(name) => create(subject, &scheduled(subject.wanted, &name)).await,
+        None => Ok(()),
+    }
+}
+
+async fn create(Subject { client, wanted, .. }: Subject<'_>, backup: &RaftBackup) -> Result<(), PassError> {
+    let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+    let api: Api<RaftBackup> = Api::namespaced(client.clone(), &wanted.namespace);
+    api.create(&how, backup)
+        .await
+        .map(drop)
+        .doing(|| format!("creating RaftBackup {}/{}", wanted.namespace, backup.name_any()))
 }
 
 /// Runs the archiver, and starts the base backup that it asks for. `backups` is `None` if they could not be reconciled.
@@ -92,12 +131,9 @@ async fn follow_archive(
     let cluster = summary.cluster_id.clone().unwrap_or_default();
     let base = archive::newest_base(backups.unwrap_or_default(), &cluster);
     if backups.is_some() && subject.report.is_some_and(|report| archive::is_base_due(report, base, now)) {
-        let (namespace, name) = (&subject.wanted.namespace, base_name(&subject.wanted.name, now));
-        let mut backup = scheduled(subject.wanted, &name);
+        let mut backup = scheduled(subject.wanted, &base_name(&subject.wanted.name, now));
         backup.labels_mut().insert(archive::BASE_LABEL.to_owned(), cluster);
-        let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-        let api: Api<RaftBackup> = Api::namespaced(subject.client.clone(), namespace);
-        api.create(&how, &backup).await.doing(|| format!("creating RaftBackup {namespace}/{name}"))?;
+        create(subject, &backup).await?;
     }
     Ok(match (subject.report, problem) {
         (Some(report), None) => archive::verdict(summary, report, base),

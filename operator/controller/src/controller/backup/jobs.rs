@@ -17,7 +17,7 @@ use outrigger_resources::cluster::build::{JOB_LABEL, authority_name};
 use outrigger_resources::cluster::ids::ClusterName;
 use outrigger_tls::{Cluster, Identity, Who};
 
-use super::job_start;
+use super::{job_start, placement};
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::certificates;
 use crate::controller::objects::errors::{Doing as _, PassError};
@@ -130,8 +130,10 @@ pub(crate) async fn create(
     let (name, namespace) = (blueprint.name, &blueprint.wanted.namespace);
     let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
     let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+    let mut wanted = job(blueprint);
+    placement::unpin(client, namespace, blueprint.store, &mut wanted).await?;
     // A part of the user's template is in it, whose mistakes are told like the API server's refusals.
-    let wanted: Job = match serde_json::from_value(job(blueprint)) {
+    let wanted: Job = match serde_json::from_value(wanted) {
         Ok(wanted) => wanted,
         Err(problem) => return Ok(Some(format!("spec.template does not fit a Job: {problem}"))),
     };

@@ -2,8 +2,10 @@
 
 mod archiver;
 pub(crate) mod backup_schedule;
+mod dry_run;
 pub(crate) mod job_start;
 pub(crate) mod jobs;
+pub(crate) mod placement;
 mod restore_name;
 pub(crate) mod restores;
 mod subject;

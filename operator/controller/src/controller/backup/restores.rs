@@ -141,15 +141,17 @@ fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
             upload: false,
             revision_bump: None,
             identity_secret: None,
+            discard_cluster_ids: Vec::new(),
         },
     }
 }
 
-/// The cluster ID that a requested or running recovery replaces.
+/// The cluster ID that a running or requested recovery replaces, or that one would replace.
 fn replaced(live: &RaftCluster) -> Option<String> {
     recovery::active(live)
         .map(|active| active.cluster_id.clone())
         .or_else(|| Some(recovery::pending(live)?.cluster_id))
+        .or_else(|| live.status.as_ref()?.cluster_id.clone())
 }
 
 /// The variable that keeps a recovery out of the archives of drills, and of unrelated clusters that had this name.
@@ -279,11 +281,12 @@ pub(crate) async fn permitted_snapshot(
         keys,
         revision: staged.revision,
         excluded_keys: None,
+        choice: None,
     };
     if let JobState::Ended { report: Report::Saved(saved), .. } = job
         && saved.sha256 == staged.sha256.to_string()
     {
-        snapshot.file = saved.key;
+        (snapshot.file, snapshot.choice) = (saved.key, saved.choice);
         snapshot.taken_at = saved.taken.and_then(|taken| taken.parse().ok()).map(Time);
     }
     Ok(Some(snapshot))
@@ -345,10 +348,13 @@ fn arguments(wanted: &Wanted, name: &str, stored: &Stored, member: MemberId, add
 }
 
 fn options(live: &RaftCluster, stored: &Stored) -> Vec<(&'static str, String)> {
-    if !stored.is_optional {
+    if recovery::active(live).is_some() {
         return Vec::from_iter(lineage(live, stored));
     }
-    let mut options = vec![("OUTRIGGER_ALLOW_NONE", "true".to_owned())];
+    let mut options = Vec::from_iter(stored.is_optional.then(|| ("OUTRIGGER_ALLOW_NONE", "true".to_owned())));
+    let discarded =
+        live.spec.bootstrap.as_ref().map(|bootstrap| bootstrap.restore_from.discard_cluster_ids.join(","));
+    options.extend(discarded.filter(|ids| !ids.is_empty()).map(|ids| ("OUTRIGGER_DISCARD_CLUSTER_IDS", ids)));
     options.extend(own_folder(live, stored).map(|folder| ("OUTRIGGER_OWN_FOLDER", folder)));
     options
 }

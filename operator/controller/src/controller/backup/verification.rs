@@ -101,12 +101,34 @@ pub(crate) async fn start(
     if restores::job_state(client, live, &name).await? != JobState::Missing {
         return delete(client, live, backup).await.map(|()| None);
     }
+    create(client, settings, live, &name, &stored).await
+}
+
+/// What the Job of the pending request has restored, if it has reported that.
+pub(crate) async fn result(
+    client: &Client,
+    live: &RaftCluster,
+    backup: &str,
+) -> Result<Option<String>, PassError> {
+    let job = restores::job_state(client, live, &job_name(live, backup)).await?;
+    let JobState::Ended { report: Report::Saved(saved), .. } = job else { return Ok(None) };
+    Ok(Some(saved.restore_text()))
+}
+
+/// Creates a Job that restores the source into its own work directory.
+pub(super) async fn create(
+    client: &Client,
+    settings: &Settings,
+    live: &RaftCluster,
+    name: &str,
+    stored: &Stored,
+) -> Result<Option<String>, PassError> {
     let (wanted, _) = validate::read(live);
     let mut arguments = vec!["backup".to_owned(), "fetch".to_owned()];
     arguments.extend(stored.flags());
     arguments.push(format!("{WORK_PATH}/verified.db"));
     let blueprint = JobBlueprint {
-        name: &name,
+        name,
         owner: &live.controller_owner_ref(&()).unwrap_or_default(),
         wanted: &wanted,
         spec: &live.spec,
@@ -115,7 +137,7 @@ pub(crate) async fn start(
         store: &stored.at,
         account: stored.account.as_deref(),
         arguments: &arguments,
-        options: &options(live, &stored, wanted.quota_bytes),
+        options: &options(live, stored, wanted.quota_bytes),
         is_read_only: true,
         identity: None,
     };
@@ -150,7 +172,7 @@ pub(super) fn connect_retry(live: &RaftCluster) -> Option<(&'static str, String)
 }
 
 /// One Job for each request, so that no result counts for another request.
-fn job_name(live: &RaftCluster, backup: &str) -> String {
+pub(super) fn job_name(live: &RaftCluster, backup: &str) -> String {
     let request = format!("{} {} {backup}", live.uid().unwrap_or_default(), recovery::next_attempt(live));
     let digest = digest::digest(&digest::SHA256, request.as_bytes());
     let short: String = digest.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();

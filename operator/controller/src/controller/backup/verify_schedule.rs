@@ -14,6 +14,9 @@ use super::subject::Subject;
 use super::{restores, verification};
 use crate::controller::objects::errors::PassError;
 
+/// A verification that has run for less than this is never taken for hung.
+const MIN_HUNG_SECONDS: i64 = 3600;
+
 /// The next `status.backup.verification`.
 pub(super) async fn follow(
     subject: Subject<'_>,
@@ -46,8 +49,16 @@ pub(super) async fn follow(
         summary.job = Some(format!("{}-verify-{}", subject.wanted.name, due.as_second()));
     }
     let Some(name) = &summary.job else { return Ok(Some(summary)) };
+    let seconds = now.0.as_second() - summary.started_at.get_or_insert_with(|| now.clone()).0.as_second();
+    let is_hung = is_overdue(seconds, summary.duration_seconds) && schedule.due(since, now.0).is_some();
     let result = match restores::job_state(subject.client, subject.live, name).await? {
         JobState::Missing => start(subject, spec, backups, name).await?.map(Err),
+        JobState::Pending { why: None, .. } | JobState::Running if is_hung => {
+            jobs::delete(subject.client, (&subject.wanted.namespace, name)).await?;
+            Some(Err(format!(
+                "the Job {name} was stopped after {seconds} s, and the next one gets twice as long"
+            )))
+        }
         JobState::Pending { generation, .. } if generation != subject.live.metadata.generation => {
             jobs::delete(subject.client, (&subject.wanted.namespace, name)).await.map(|()| None)?
         }
@@ -63,9 +74,14 @@ pub(super) async fn follow(
     };
     if let Some(result) = result {
         (summary.job, summary.completed_at, summary.passed) = (None, Some(now.clone()), Some(result.is_ok()));
+        (summary.started_at, summary.duration_seconds) = (None, Some(seconds));
         summary.message = Some(result.unwrap_or_else(|error| error));
     }
     Ok(Some(summary))
+}
+
+fn is_overdue(seconds: i64, last_seconds: Option<i64>) -> bool {
+    seconds > MIN_HUNG_SECONDS.max(last_seconds.unwrap_or(0).saturating_mul(2))
 }
 
 /// Returns why the Job is refused, if it is.
@@ -102,4 +118,15 @@ async fn start(
         identity: None,
     };
     jobs::create(client, blueprint, Who::RestoreJob).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_gets_an_hour_or_twice_the_time_of_the_last_one() {
+        let runs = [(3600, None), (3601, Some(10)), (7200, Some(3601)), (7300, Some(3601))];
+        assert_eq!(runs.map(|(seconds, last)| is_overdue(seconds, last)), [false, true, false, true]);
+    }
 }

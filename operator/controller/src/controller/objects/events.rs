@@ -42,6 +42,11 @@ impl Note {
     }
 }
 
+/// The Event that says which data a recovery from a backup is about to restore.
+pub(crate) fn recovery_verified(result: &str) -> Note {
+    Note::normal("RecoveryVerified", result)
+}
+
 /// The Events for what changed between two statuses.
 pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
     let mut notes = Vec::new();

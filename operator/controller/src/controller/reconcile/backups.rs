@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
@@ -28,11 +27,11 @@ use outrigger_resources::crd::backup::{
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_text::error_chain;
 use outrigger_tls::Who;
-use ring::digest;
 
 use super::pass::Tools;
 use super::requeue::LONGEST_BACKOFF;
 use crate::controller::backup::jobs::{self, JobState};
+use crate::controller::backup::placement::{SITE_VARIABLE, site};
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::events::Note;
@@ -42,9 +41,6 @@ use crate::controller::objects::watched::{Seen, api};
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 /// The wait for a write that is already under way.
 const SOON: Duration = Duration::from_secs(1);
-/// Kubernetes publishes its CA certificate in every namespace under this name.
-const ROOT_CA: &str = "kube-root-ca.crt";
-const SITE_VARIABLE: &str = "OUTRIGGER_SITE";
 /// Velero puts this label on every object that it restores.
 const VELERO_RESTORE_LABEL: &str = "velero.io/restore-name";
 const RESTORED_BY_VELERO: &str = "not run, because Velero restored this object; the file of the original is unaffected: \
@@ -207,20 +203,6 @@ fn prunes_replaced(cluster: &RaftCluster) -> bool {
     cluster.spec.backup.as_ref().is_some_and(|backup| backup.keep.prune_replaced_clusters)
 }
 
-/// A fingerprint of this Kubernetes cluster, from its CA certificate; `None` if it publishes none, or if `spec.jobs.env` names the site.
-async fn site(tools: &Tools, cluster: &RaftCluster) -> Result<Option<String>, PassError> {
-    if cluster.spec.jobs.iter().flat_map(|jobs| &jobs.env).any(|variable| variable.name == SITE_VARIABLE) {
-        return Ok(None);
-    }
-    let namespace = cluster.namespace().unwrap_or_default();
-    let api: Api<ConfigMap> = Api::namespaced(tools.client.clone(), &namespace);
-    let root = api.get_opt(ROOT_CA).await.doing(|| format!("reading ConfigMap {namespace}/{ROOT_CA}"))?;
-    Ok(root.and_then(|root| root.data?.remove("ca.crt")).map(|certificate| {
-        let digest = digest::digest(&digest::SHA256, certificate.as_bytes());
-        digest.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect()
-    }))
-}
-
 /// Whether a backup without a Job can begin.
 async fn next(tools: &Tools, live: &RaftBackup) -> Result<Next, PassError> {
     // It would store today's data under the name of an old backup. If Velero restores the status, that replaces this failure.
@@ -276,17 +258,10 @@ async fn begin(
     if live.spec.quorum == BackupQuorum::NotRequired {
         arguments.push("--stale".to_owned());
     }
-    if is_scheduled(live) {
-        arguments.push("--scheduled".to_owned());
-        arguments.push(format!("--keep-last={}", spec.keep.last));
-        arguments.push(format!("--keep-days={}", spec.keep.days));
-    }
-    if let Some(continuous) = spec.continuous.as_ref().filter(|_| live.labels().contains_key(BASE_LABEL)) {
-        arguments.extend(["--base".to_owned(), format!("--window-days={}", continuous.window_days)]);
-    }
+    arguments.extend(retention_flags(live, cluster, spec));
     arguments.extend(encryption_flags(spec));
     let mut options = options(live, cluster, spec);
-    options.extend(site(tools, cluster).await?.map(|site| (SITE_VARIABLE, site)));
+    options.extend(site(&tools.client, cluster).await?.map(|site| (SITE_VARIABLE, site)));
     let owner = live.controller_owner_ref(&()).unwrap_or_default();
     let blueprint = JobBlueprint {
         name: &backup_job_name(&live.name_any()),
@@ -303,6 +278,23 @@ async fn begin(
         identity: None,
     };
     jobs::create(&tools.client, blueprint, Who::BackupJob).await
+}
+
+/// The kind of the backup, and what its Job deletes. While verification fails, the old files may be the only ones that restore.
+fn retention_flags(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec) -> Vec<String> {
+    let verified =
+        cluster.status.as_ref().and_then(|status| status.backup.as_ref()?.verification.as_ref()?.passed);
+    let (mut kind, mut retention) = (Vec::new(), Vec::new());
+    if is_scheduled(live) {
+        kind.push("--scheduled".to_owned());
+        retention
+            .extend([format!("--keep-last={}", spec.keep.last), format!("--keep-days={}", spec.keep.days)]);
+    }
+    if let Some(continuous) = spec.continuous.as_ref().filter(|_| live.labels().contains_key(BASE_LABEL)) {
+        kind.push("--base".to_owned());
+        retention.push(format!("--window-days={}", continuous.window_days));
+    }
+    if verified == Some(false) { kind } else { [kind, retention].concat() }
 }
 
 fn options(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec) -> Vec<(&'static str, String)> {

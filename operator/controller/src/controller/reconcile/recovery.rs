@@ -81,12 +81,19 @@ impl Executor<'_> {
 }
 
 /// Writes the record; returns why it cannot be stored, if it cannot.
-async fn store(tools: &Tools, live: RaftCluster, record: Record) -> Result<Option<String>, PassError> {
+async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<Option<String>, PassError> {
     let (client, before) = (&tools.client, live.status.clone().unwrap_or_default());
     let is_request = i64::from(record.attempt) == i64::from(recovery::next_attempt(&live));
     let starts = is_request && record.stage == Stage::Stopping;
     let verified = record.backup.clone().filter(|_| is_request);
     let excludes = record.exclude.as_ref().is_some_and(|exclude| !exclude.is_empty());
+    let mut notes = Vec::new();
+    if let Some(backup) = verified.as_ref().filter(|_| starts)
+        && let Some(result) = verification::result(client, &live, backup).await?
+    {
+        notes.push(events::recovery_verified(&result));
+        record.message = result;
+    }
     let mut next = before.clone();
     if let Some(founding) = record.register() {
         next.founding = register::to_status(&founding);
@@ -97,9 +104,9 @@ async fn store(tools: &Tools, live: RaftCluster, record: Record) -> Result<Optio
         let problem = "the RaftCluster CRD has no status.recovery.onRestore, so the recovery would exclude no keys: update the CRD";
         return Ok(Some(problem.to_owned()));
     }
-    let risk = events::risks(&live.spec, &before, &next);
+    notes.extend(events::risks(&live.spec, &before, &next));
     status::write(client, live.clone(), next).await?;
-    tools.teller.tell(&live, Vec::from_iter(risk)).await;
+    tools.teller.tell(&live, notes).await;
     if let Some(backup) = verified {
         verification::delete(client, &live, &backup).await?;
     }

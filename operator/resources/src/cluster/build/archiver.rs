@@ -22,7 +22,13 @@ pub fn name(cluster: &ClusterName) -> String {
 
 /// Builds the Deployment.
 #[must_use]
-pub fn deployment(cluster: &RaftCluster, wanted: &Wanted, backup: &BackupSpec, settings: &Settings) -> Value {
+pub fn deployment(
+    cluster: &RaftCluster,
+    wanted: &Wanted,
+    backup: &BackupSpec,
+    settings: &Settings,
+    site: Option<String>,
+) -> Value {
     let (name, owner) = (name(&wanted.name), cluster.controller_owner_ref(&()).unwrap_or_default());
     let pods: Vec<String> = (0..wanted.replicas).map(|pod| wanted.name.pod(Ordinal(pod))).collect();
     let mut arguments = vec![
@@ -36,6 +42,9 @@ pub fn deployment(cluster: &RaftCluster, wanted: &Wanted, backup: &BackupSpec, s
     let mut options: Vec<_> = store.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
     options.push(("OUTRIGGER_CLUSTER", format!("{}/{}", wanted.namespace, wanted.name)));
     options.push(("OUTRIGGER_WORK_DIR", WORK_PATH.to_owned()));
+    options.extend(site.map(|site| ("OUTRIGGER_SITE", site)));
+    let secret = backup.to.settings().credentials_secret;
+    options.extend(secret.map(|_| ("OUTRIGGER_CREDENTIALS_DIR", job_store::CREDENTIALS_PATH.to_owned())));
     let blueprint = JobBlueprint {
         name: &name,
         owner: &owner,
@@ -65,11 +74,14 @@ pub fn deployment(cluster: &RaftCluster, wanted: &Wanted, backup: &BackupSpec, s
     let mut annotations = job_metadata::annotations(&cluster.spec);
     // Its emptyDir would keep the node from being scaled down.
     annotations.insert("cluster-autoscaler.kubernetes.io/safe-to-evict".to_owned(), "true".to_owned());
+    // The old pod would tie its successor to its node, which the new spec may exclude.
+    let surge = i32::from(backup.to.persistent_volume_claim.is_none());
     json!({
         "metadata": {"name": name, "namespace": wanted.namespace, "labels": own, "ownerReferences": [owner]},
         "spec": {
             "replicas": 1,
             "revisionHistoryLimit": 0,
+            "strategy": {"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}},
             "selector": {"matchLabels": {ARCHIVER_LABEL: wanted.name.0}},
             "template": {"metadata": {"labels": of_pod, "annotations": annotations}, "spec": pod},
         },
@@ -96,7 +108,14 @@ mod tests {
             network_policies: true,
             default_access: AccessScope::Pod,
         };
-        deployment(&cluster, &validate::read(&cluster).0, cluster.spec.backup.as_ref().unwrap(), &settings)["spec"]["template"].clone()
+        deployment(
+            &cluster,
+            &validate::read(&cluster).0,
+            cluster.spec.backup.as_ref().unwrap(),
+            &settings,
+            None,
+        )["spec"]["template"]
+            .clone()
     }
 
     #[test]

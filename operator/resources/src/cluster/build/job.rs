@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use serde_json::{Value, json};
 
-use super::job_store::{self, CA_PATH, STORE_PATH};
+use super::job_store::{self, CA_PATH, CREDENTIALS_PATH, STORE_PATH};
 use super::pod::{USER, sidecar_security};
 use super::{PEER_PORT, Settings, job_metadata, labels, zone};
 use crate::cluster::ids::ClusterName;
@@ -152,6 +152,10 @@ fn volumes(blueprint: JobBlueprint<'_>) -> (Vec<Value>, Vec<Value>) {
         let claim = json!({"claimName": claim.claim_name, "readOnly": is_read_only});
         volumes.push(json!({"name": "store", "persistentVolumeClaim": claim}));
         mounts.push(json!({"name": "store", "mountPath": STORE_PATH, "readOnly": is_read_only}));
+    }
+    if let Some(secret) = job_store::credential_files(store).filter(|_| blueprint.verb() == "archive") {
+        volumes.push(json!({"name": "store-credentials", "secret": secret}));
+        mounts.push(json!({"name": "store-credentials", "mountPath": CREDENTIALS_PATH, "readOnly": true}));
     }
     if let Some(secret) = blueprint.identity() {
         let items = json!([{"key": "identity", "path": "identity"}]);

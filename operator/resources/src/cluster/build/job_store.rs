@@ -6,6 +6,7 @@ use super::labels::ARCHIVE_CLAIM_LABEL;
 use crate::crd::backup::BackupTarget;
 
 pub(super) const CA_PATH: &str = "/etc/outrigger/store-ca";
+pub(super) const CREDENTIALS_PATH: &str = "/etc/outrigger/store-credentials";
 pub(super) const STORE_PATH: &str = "/var/lib/outrigger/store";
 
 pub(super) fn arguments(store: &BackupTarget) -> Vec<String> {
@@ -50,16 +51,28 @@ pub(super) fn variables(store: &BackupTarget) -> Vec<(String, String)> {
 /// The keys of the user's Secret: the operator never reads them.
 pub(super) fn credentials(store: &BackupTarget) -> Vec<Value> {
     let Some(secret) = store.settings().credentials_secret else { return Vec::new() };
-    let names: &[&str] = match (&store.azure, &store.gcs) {
-        (Some(_), _) => &["AZURE_STORAGE_ACCOUNT_KEY"],
-        (_, Some(_)) => &["GOOGLE_SERVICE_ACCOUNT_KEY"],
-        (None, None) => &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
-    };
     let variable = |name: &&str| {
         let key = json!({"name": secret, "key": name, "optional": *name == "AWS_SESSION_TOKEN"});
         json!({"name": name, "valueFrom": {"secretKeyRef": key}})
     };
-    names.iter().map(variable).collect()
+    credential_names(store).iter().map(variable).collect()
+}
+
+/// The same keys as a volume's source. Unlike variables, its files follow the Secret.
+pub(super) fn credential_files(store: &BackupTarget) -> Option<Value> {
+    let items: Vec<Value> =
+        credential_names(store).iter().map(|name| json!({"key": name, "path": name})).collect();
+    Some(
+        json!({"secretName": store.settings().credentials_secret?, "items": items, "optional": true, "defaultMode": 0o440}),
+    )
+}
+
+const fn credential_names(store: &BackupTarget) -> &'static [&'static str] {
+    match (&store.azure, &store.gcs) {
+        (Some(_), _) => &["AZURE_STORAGE_ACCOUNT_KEY"],
+        (_, Some(_)) => &["GOOGLE_SERVICE_ACCOUNT_KEY"],
+        (None, None) => &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
+    }
 }
 
 /// The label of an archiver that writes to this store, if it is a PVC. A label's value is shorter than a PVC's name may be.

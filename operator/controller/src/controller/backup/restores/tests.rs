@@ -77,7 +77,7 @@ async fn a_restore_mounts_its_pvc_read_only_and_accepts_an_empty_store_only_on_r
     let allowed = json!([
         {"name": "OUTRIGGER_ALLOW_NONE", "value": "true"}, {"name": "OUTRIGGER_OWN_FOLDER", "value": "shop/orders"},
     ]);
-    for (is_optional, environment) in [(false, json!([])), (true, allowed)] {
+    for (is_optional, environment) in [(false, json!([allowed[1]])), (true, allowed)] {
         let api = FakeApi::default();
         let job = api.get(&create_job(&api, &cluster(is_optional)).await).unwrap();
         let pod = &job["spec"]["template"]["spec"];

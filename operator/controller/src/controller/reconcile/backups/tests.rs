@@ -221,3 +221,20 @@ async fn an_image_that_ignores_the_pruning_of_replaced_clusters_causes_a_warning
         assert_eq!(status.message.as_deref(), (!is_supported).then_some(OLD_IMAGE));
     }
 }
+
+#[test]
+fn nothing_is_deleted_while_verification_fails() {
+    let labels = json!({"outrigger.dev/scheduled-for": "a", BASE_LABEL: "1"});
+    let backup =
+        serde_json::from_value(json!({"metadata": {"labels": labels}, "spec": {"cluster": "a"}})).unwrap();
+    let flags = |passed: Option<bool>| {
+        let spec =
+            json!({"backup": {"to": {"persistentVolumeClaim": {"claimName": "files"}}, "continuous": {}}});
+        let cluster =
+            json!({"metadata": {}, "spec": spec, "status": {"backup": {"verification": {"passed": passed}}}});
+        let cluster: RaftCluster = serde_json::from_value(cluster).unwrap();
+        retention_flags(&backup, &cluster, cluster.spec.backup.as_ref().unwrap())
+    };
+    assert_eq!(flags(Some(false)), ["--scheduled", "--base"]);
+    assert_eq!([flags(None).len(), flags(Some(true)).len()], [5, 5]);
+}
