@@ -51,6 +51,11 @@ pub enum Refusal {
         "there is no archive with a base backup: check the folder, and that continuous backup was on (spec.backup.continuous, or `backup archive` and `backup save --base`)"
     )]
     NoBase,
+    /// The history in this folder has the target, but no base.
+    #[error(
+        "there is no archive with a base backup in {0}, the cluster ID of that point: restore one of its backups with --key, and turn on continuous backup (spec.backup.continuous, or `backup archive` and `backup save --base`)"
+    )]
+    Unarchived(String),
     /// All bases are later.
     #[error(
         "{0} is before the recovery window, which starts with {1}: choose a later point, or an older backup"

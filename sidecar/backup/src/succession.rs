@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use outrigger_proto::ancestry::Ancestry;
 
+use crate::archive::Point;
 use crate::catalog::Catalog;
 use crate::history::History;
 use crate::record::{Basis, FORMAT, Record, Replacement, relative};
@@ -76,6 +77,19 @@ impl Catalog {
     #[must_use]
     pub fn is_current(&self, history: &History) -> bool {
         self.histories.iter().all(|new| new.replaces(history).is_none())
+    }
+
+    /// Whether the point is the end of the history's archive, and a recorded successor started with other data.
+    #[must_use]
+    pub fn has_rolled_back(&self, history: &History, point: Point) -> bool {
+        let successors = self.histories.iter().filter(|new| new.replaces(history).is_some());
+        let lacks = |origin: &Ancestry| match origin.from.iter().position(|id| id == history.id()) {
+            Some(0) => origin.index < point.index,
+            Some(_) => false,
+            None => true,
+        };
+        history.newest_chain().is_some_and(|chain| chain.end().index <= point.index)
+            && successors.filter_map(History::ancestry).any(lacks)
     }
 
     /// A history, followed by all that it replaces, also through others.
@@ -168,9 +182,14 @@ impl Writer {
     fn succeeds(&self, ancestry: &Ancestry, catalog: &Catalog, other: &History) -> bool {
         let is_related =
             |old: &&History| ancestry.from.iter().any(|id| id == old.id() || old.descends_from(id));
-        let is_here = other.sites().next().is_none()
-            || self.shares_site(other)
-            || (self.site.is_none() && !self.is_archiver);
+        // A missing site matches any other only in the files of an older release, and before the first backup.
+        let is_legacy = other.ancestry().is_none();
+        let is_here = match (&self.site, other.sites().next()) {
+            (None, None) => true,
+            (Some(_), Some(_)) => self.shares_site(other),
+            (Some(_), None) => is_legacy || other.marks().next().is_none(),
+            (None, Some(_)) => is_legacy && !self.is_archiver,
+        };
         is_here && catalog.line(other).iter().any(is_related)
     }
 

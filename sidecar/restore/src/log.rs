@@ -98,13 +98,20 @@ async fn read(
         }
     }
     if let Some(chain) = newest.newest_chain() {
-        let archived = chain.segments.iter().map(|segment| segment.end).max().unwrap_or_default();
-        files
-            .reporter
-            .note(&format!("the archive ends with {archived}; a commit takes up to 10 s to appear"));
+        let archived = chain.segments.iter().map(|segment| segment.end).max();
+        if let Some(archived) = archived {
+            files
+                .reporter
+                .note(&format!("the archive ends with {archived}; a commit takes up to 10 s to appear"));
+        }
+        let archived = archived.unwrap_or_default();
         let unlisted =
             if chain.bases.is_empty() { chain.points().min().unwrap_or_default() } else { archived };
         problems.extend(chain.problem().filter(|_| overlaps(args, unlisted, chain.end())));
+    } else {
+        files
+            .reporter
+            .warn(&format!("the changes of {} are not listed, because it has no archive", newest.describe()));
     }
     if problems.is_empty() {
         Ok(())

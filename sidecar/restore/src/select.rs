@@ -82,18 +82,20 @@ pub(super) async fn select(
                 let (key, position) = (backup.file.key.clone(), selector.inspect(history, backup).await?);
                 catalog.set_position(&key, position);
             }
-            Step::End(end) => break (selector.end(history, end).await?, reason),
+            Step::End(end) => {
+                let named = wanted.point.cluster_ids;
+                if !named.is_empty() && named.iter().all(|id| id != history.id()) {
+                    files.reporter.warn(
+                        "--cluster-ids has no effect without --to-time or --to-revision: for the end of one cluster ID, set --latest to its folder",
+                    );
+                }
+                break (selector.end(history, end).await?, reason);
+            }
             Step::Replay(chain, target) => {
                 let mut reached = selector.replay(chain, target).await?;
-                // Revisions jump at a restore, so a mistyped one selects the history that the restore discarded.
-                if let Some(why) = &mut reached.shortfall
-                    && let Some(later) =
-                        catalog.current().pop().filter(|later| later.folder != history.folder)
-                {
-                    let (earlier, later) = (&history.folder, later.describe());
-                    *why = format!(
-                        "{target} selects {earlier}, an earlier cluster ID than {later}. For the earlier one, {why}"
-                    );
+                if let Some(why) = reached.shortfall.take() {
+                    let miss = Miss { history, target, reached: reached.state.point(), why };
+                    reached.shortfall = Some(miss.explain(catalog, wanted.point.cluster_ids)?);
                 }
                 break (reached, reason);
             }
@@ -111,15 +113,51 @@ pub(super) async fn select(
     Ok(Selected { state, choice: format!("{choice}, but {problem}"), is_partial: true })
 }
 
+/// A replay that has ended before its target.
+struct Miss<'a> {
+    history: &'a History,
+    target: Target,
+    reached: Point,
+    why: String,
+}
+
+impl Miss<'_> {
+    /// Fails if the target may be in a successor that never had the reached state, so that `--allow-partial` cannot undo a rollback.
+    fn explain(self, catalog: &Catalog, cluster_ids: &[String]) -> Result<String, RestoreError> {
+        let Self { history, target, reached, mut why } = self;
+        let has_target = |it: &&Backup| it.position.is_some_and(|at| target == Target::Revision(at.revision));
+        if let Some(backup) = history.backups.iter().find(has_target) {
+            why = format!("{why}; the backup {} has that revision (--key)", backup.file.key);
+        }
+        let Some(later) = catalog.current().pop().filter(|later| later.folder != history.folder) else {
+            return Ok(why);
+        };
+        // Revisions jump at a restore, so a mistyped one selects the history that the restore discarded.
+        let (earlier, described) = (&history.folder, later.describe());
+        let why = format!(
+            "{target} selects {earlier}, an earlier cluster ID than {described}. For the earlier one, {why}"
+        );
+        if catalog.has_rolled_back(history, reached) && cluster_ids.iter().all(|id| id != history.id()) {
+            return Err(RestoreError::Incomplete(format!(
+                "{why}. The last reachable point is {reached}, which a restore has rolled back: to stop there, set --latest \
+                 (restoreFrom.from.latest) to {earlier}, and set --allow-partial (restoreFrom.from.allowPartial)"
+            )));
+        }
+        Ok(why)
+    }
+}
+
 pub(super) fn refused(folder: &str, refusal: &Refusal) -> RestoreError {
     match refusal {
         Refusal::Empty => StoreError::Missing(format!("{folder}/…")).into(),
         Refusal::Ambiguous { .. } => {
             RestoreError::Usage(format!("{folder:?} is ambiguous, because {refusal}"))
         }
-        Refusal::NoBase | Refusal::TooEarly(..) | Refusal::Clock(_) | Refusal::Unordered { .. } => {
-            unusable(folder, refusal)
-        }
+        Refusal::NoBase
+        | Refusal::Unarchived(_)
+        | Refusal::TooEarly(..)
+        | Refusal::Clock(_)
+        | Refusal::Unordered { .. } => unusable(folder, refusal),
     }
 }
 

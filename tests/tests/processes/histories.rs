@@ -54,6 +54,9 @@ async fn latest_never_returns_what_a_rollback_has_discarded() -> Result<()> {
         backups.refuses(command, &newer).await?;
     }
     restores(&backups, "--allow-partial", 1).await?;
+    backups
+        .refuses(&format!("{FETCH} --to-revision=99 --allow-partial"), "a restore has rolled back")
+        .await?;
 
     put(&second, "new").await?;
     File::open(folder.path().join("store").join(backups.base().await?))?.set_modified(UNIX_EPOCH)?;
@@ -132,10 +135,10 @@ async fn a_new_key_needs_a_base_and_plaintext_after_it_is_a_warning() -> Result<
     backups.refuses(&format!("{FETCH} --identity=key0"), "another key").await?;
     restores(&backups, "--identity=key0 --allow-partial", 1).await?;
 
+    let encrypted = reported(&cluster, |_| true).await?.stored_index;
     let archiver = plaintext.archiver()?;
     put(&cluster, "readable").await?;
-    let index = cluster.leader_status().await?.applied_index;
-    reported(&cluster, |report| report.stored_index >= Some(index)).await?;
+    reported(&cluster, |report| report.stored_index > encrypted).await?;
     let saved = backups.json("backup save --base --label=a").await?.to_string();
     for text in [archiver.log(), saved, backups.run("backup verify").await?] {
         ensure!(text.contains("stored in plaintext"), "{text}");

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{Chain, Target};
 use crate::archive_name::{Segment, time_text};
 
-/// A restore to a time may lack the commits of at most this long before it.
+/// A shorter pause of the archiver, as in an election, is no outage.
 const MAX_UNSEEN_MILLIS: i64 = 10_000;
 /// Clocks that differ by less than this agree.
 const MAX_SKEW_MILLIS: i64 = 1_000;
@@ -166,7 +166,7 @@ impl Search<'_> {
         let idle =
             self.chain.bases.iter().filter(|base| base.point.index == index && base.point.millis < seen);
         let known = idle.map(|base| base.point.millis).fold(absent, i64::max);
-        Ok((self.millis - known > MAX_UNSEEN_MILLIS).then(|| {
+        Ok((seen - known > MAX_UNSEEN_MILLIS && self.millis - known > MAX_SKEW_MILLIS).then(|| {
             format!(
                 "the archiver was not following the cluster from {} to {}, so only a revision can select a commit in between",
                 time_text(known),

@@ -74,13 +74,13 @@ fn the_earliest_sighting_dates_an_entry() {
         (seen(1, 4, 100, 190), [seen(1, 2, 119, 120), seen(2, 3, 139, 140), seen(3, 4, 159, 160)]);
     let times = [99, 100, 110, 120, 150, 190, 191];
     assert_eq!(located(&[&[paused], &live[..]].concat(), &[(1, 100)], &times), "TooEarly 1 1 2 3 4 4?");
-    assert_eq!(located(&[paused], &[(1, 100)], &times), "TooEarly 1 1 1? 1? 4 4?");
+    assert_eq!(located(&[paused], &[(1, 100)], &times), "TooEarly 1 1? 1? 1? 4 4?");
 }
 
 #[test]
 fn a_later_base_proves_an_idle_time_and_dates_an_outage() {
     assert_eq!(located(&[seen(1, 2, 119, 120)], &[(1, 100), (2, 500)], &[300, 500, 501]), "2 2 2?");
-    assert_eq!(located(&[seen(1, 9, 100, 900)], &[(1, 100), (5, 500)], &[499, 500, 510, 511]), "1? 5 5 5?");
+    assert_eq!(located(&[seen(1, 9, 100, 900)], &[(1, 100), (5, 500)], &[499, 500, 501, 502]), "1? 5 5 5?");
 }
 
 #[test]

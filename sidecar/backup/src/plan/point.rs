@@ -68,6 +68,9 @@ fn scope<'a>(catalog: &'a Catalog, target: Target, clusters: &[String]) -> Vec<&
 
 /// The chain that has the target, or else comes nearest to it.
 pub(super) fn chain(history: &History, target: Target) -> Result<&Chain, Refusal> {
+    if history.bases().next().is_none() {
+        return Err(Refusal::Unarchived(history.folder.clone()));
+    }
     let wanted = value(target);
     if matches!(target, Target::Time(_)) {
         let has_seen = |chain: &&Chain| {
@@ -108,7 +111,11 @@ fn extent(history: &History, target: Target) -> Option<RangeInclusive<i64>> {
     let archived = history.chains.iter().flat_map(Chain::points).map(|point| coordinate(point, target));
     span(archived).or_else(|| match target {
         Target::Time(_) => history.extent.millis.clone(),
-        Target::Revision(_) | Target::Index(_) => None,
+        Target::Revision(_) => history.extent.revisions.clone().map(|stored| {
+            let started_empty = history.ancestry().is_some_and(|ancestry| ancestry.from.is_empty());
+            if started_empty { 1..=*stored.end() } else { stored }
+        }),
+        Target::Index(_) => None,
     })
 }
 

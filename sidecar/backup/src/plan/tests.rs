@@ -271,3 +271,33 @@ fn an_archiver_without_a_site_leaves_the_decision_to_the_first_backup() {
     files.record(&writer(2, &[1]), 0);
     assert_eq!(files.chosen(None, &[]), Some(2));
 }
+
+#[test]
+fn a_cluster_without_a_site_and_one_with_a_site_do_not_replace_each_other() {
+    for (first, second, expected) in [(None, None, Some(2)), (None, Some("b"), None), (Some("a"), None, None)]
+    {
+        let mut files = Files::default();
+        for (cluster, from, site) in [(1, &[][..], first), (2, &[1], second)] {
+            files.record(&Writer { site: site.map(str::to_owned), ..writer(cluster, from) }, 0);
+            files.backup(
+                cluster,
+                cluster as i64,
+                Some(5),
+                site.map(|site| Mark { site, is_confirmed: true }),
+            );
+        }
+        assert_eq!(files.chosen(None, &[]), expected, "{first:?} {second:?}");
+    }
+}
+
+#[test]
+fn a_revision_of_a_cluster_without_an_archive_selects_no_other_cluster() {
+    for (from, revision) in [(&[][..], 30), (&[1], 200)] {
+        let mut files = Files::default();
+        files.record(&writer(1, &[]), 0);
+        files.archive(1, 2, 9);
+        files.record(&writer(2, from), 20_000);
+        files.backup(2, 20, Some(20), None);
+        assert_eq!(files.chosen(Some(Target::Revision(revision)), &[]), None, "{from:?}");
+    }
+}

@@ -134,12 +134,18 @@ pub(crate) struct ImportArgs {
 
 /// Accepts RFC 3339, also without seconds, with a space before the zone, and with a zone such as `+0100`, `+01` or `UTC`.
 pub(super) fn unix_millis(text: &str) -> Result<i64, String> {
-    let text = text.trim().to_uppercase();
+    let mut text = text.trim().to_uppercase();
+    // As in the names of backups.
+    if text.is_ascii() && text.len() == "20261129T120000Z".len() && text.find('T') == Some(8) {
+        for (at, separator) in [(13, ':'), (11, ':'), (6, '-'), (4, '-')] {
+            text.insert(at, separator);
+        }
+    }
     let (date, rest) = text.split_once(['T', ' ']).unwrap_or_default();
     let (clock, zone) = rest.split_at(rest.find(['Z', 'U', '+', '-', ' ']).unwrap_or(rest.len()));
     let seconds = if clock.len() == "12:00".len() { ":00" } else { "" };
     let zone = match zone.trim().split_at_checked("+01".len()) {
-        Some(("UTC", "")) => "Z".to_owned(),
+        Some(("UTC", "") | ("+00", "00 UTC")) => "Z".to_owned(),
         Some((hours, "")) => format!("{hours}:00"),
         Some((hours, minutes)) => format!("{hours}:{}", minutes.trim_start_matches(':')),
         None => zone.trim().to_owned(),
@@ -173,6 +179,8 @@ mod tests {
             "2026-12-31 21:05+01",
             "2026-12-31 14:35:00,000 -05:30",
             "2026-12-31 20:05:00 UTC",
+            "2026-12-31 20:05:00.000 +0000 UTC",
+            "20261231T200500Z",
         ] {
             assert_eq!(unix_millis(text), Ok(1_798_747_500_000), "{text}");
         }

@@ -196,7 +196,7 @@ impl World {
                 Located::At { .. } | Located::TooEarly => None,
                 other @ (Located::Unread(_) | Located::Contradictory) => panic!("{other:?}; {}", self.trace),
             },
-            Err(Refusal::TooEarly(..) | Refusal::NoBase) => None,
+            Err(Refusal::TooEarly(..) | Refusal::NoBase | Refusal::Unarchived(_)) => None,
             other => panic!("{:?}; {}", other.map(|plan| plan.reason), self.trace),
         };
         let cluster = &self.clusters[then];
