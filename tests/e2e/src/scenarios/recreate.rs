@@ -15,7 +15,7 @@ const POD: &str = "db-0";
 /// A schedule that does not run during the scenario.
 const RARELY: &str = "@yearly";
 
-pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
+pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "files"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
@@ -42,10 +42,12 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     event(kubectl, "Restored", ": 1 keys").await?;
     seen("after the loss of its PVC, the same manifest restores the latest backup");
 
+    let restored = db.status().await?.cluster_id.context("it has no cluster ID")?;
+    world.plugin(kubectl, &["backup", NAME, "--wait"]).await?;
     delete_with_data(&db).await?;
     Subject::create(kubectl, NAME, &spec(None)).await?;
     blocked_backup(&db).await?;
-    event(kubectl, "BackupWarning", &first.cluster_id.context("it had no cluster id")?).await?;
+    event(kubectl, "BackupWarning", &restored).await?;
     db.patch(&json!({"bootstrap": bootstrap(kubectl)})).await?;
     db.ready().await?;
     seen("a new, empty cluster warns about the earlier backups, and accepts the optional restore later");
