@@ -135,10 +135,9 @@ async fn a_new_key_needs_a_base_and_plaintext_after_it_is_a_warning() -> Result<
     backups.refuses(&format!("{FETCH} --identity=key0"), "another key").await?;
     restores(&backups, "--identity=key0 --allow-partial", 1).await?;
 
-    let encrypted = reported(&cluster, |_| true).await?.stored_index;
     let archiver = plaintext.archiver()?;
     put(&cluster, "readable").await?;
-    reported(&cluster, |report| report.stored_index > encrypted).await?;
+    cluster.seen("the plaintext segment", async || restores(&backups, "--identity=key1", 3).await).await?;
     let saved = backups.json("backup save --base --label=a").await?.to_string();
     for text in [archiver.log(), saved, backups.run("backup verify").await?] {
         ensure!(text.contains("stored in plaintext"), "{text}");
