@@ -1,8 +1,5 @@
 //! Azure Blob Storage and Google Cloud Storage. Only the configured source of credentials is used, without a fallback.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
 use http::Uri;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -12,9 +9,9 @@ use crate::connection::Connector;
 use crate::credentials::read_token;
 use crate::dial::Dialer;
 use crate::role::{Role, Service};
-use crate::s3::{check_name, tls};
+use crate::s3::check_name;
 use crate::trouble::{Trouble, is_transient};
-use crate::{ConnectRetry, Proxies, StoreError, url};
+use crate::{StoreConfig, StoreError, url};
 
 const AZURE_KEY: &str = "AZURE_STORAGE_ACCOUNT_KEY";
 const AZURE_TOKEN: &str = "AZURE_FEDERATED_TOKEN_FILE";
@@ -43,20 +40,8 @@ pub enum Provider {
 pub struct Cloud {
     /// The provider.
     pub provider: Provider,
-    /// The name of the container or bucket.
-    pub bucket: String,
-    /// The server's URL; the provider's public one if absent.
-    pub endpoint: Option<String>,
-    /// CA certificates to trust in addition to the public ones, in PEM.
-    pub authorities: Option<PathBuf>,
-    /// Whether `http://` is allowed.
-    pub allow_plaintext: bool,
-    /// After how long without traffic an attempt ends.
-    pub patience: Duration,
-    /// How long a failed connection is retried.
-    pub connect_retry: ConnectRetry,
-    /// The proxies for the store and for Microsoft Entra ID.
-    pub proxies: Proxies,
+    /// The settings of any object store.
+    pub config: StoreConfig,
 }
 
 type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -64,7 +49,7 @@ type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 impl Cloud {
     pub(crate) fn open(&self, variable: Variables<'_>) -> Result<Bucket, StoreError> {
         let given = |name: &str| Some(variable(name)?.trim().to_owned()).filter(|value| !value.is_empty());
-        check_name(self.bucket_setting(), &self.bucket)?;
+        check_name(self.bucket_setting(), &self.config.bucket)?;
         let store = match &self.provider {
             Provider::Azure { account } => self.azure(account, &given)?,
             Provider::Gcs { workload_identity } => self.gcs(*workload_identity, &given)?,
@@ -77,7 +62,7 @@ impl Cloud {
         let connector = self.connector(&self.parse(self.endpoint_setting(), &self.url())?)?;
         let builder = MicrosoftAzureBuilder::new()
             .with_account(account)
-            .with_container_name(&self.bucket)
+            .with_container_name(&self.config.bucket)
             .with_endpoint(self.url())
             .with_retry(retries())
             .with_http_connector(connector);
@@ -113,7 +98,7 @@ impl Cloud {
     fn gcs(&self, workload_identity: bool, given: Variables<'_>) -> Result<Box<dyn Objects>, StoreError> {
         let connector = self.connector(&self.parse(self.endpoint_setting(), &self.url())?)?;
         let builder = GoogleCloudStorageBuilder::new()
-            .with_bucket_name(&self.bucket)
+            .with_bucket_name(&self.config.bucket)
             .with_base_url(&self.url())
             .with_retry(retries())
             .with_http_connector(connector.clone());
@@ -146,7 +131,7 @@ impl Cloud {
     }
 
     fn url(&self) -> String {
-        match (&self.endpoint, &self.provider) {
+        match (&self.config.endpoint, &self.provider) {
             (Some(endpoint), _) => endpoint.trim_end_matches('/').to_owned(),
             (None, Provider::Azure { account }) => format!("https://{account}.blob.core.windows.net"),
             (None, Provider::Gcs { .. }) => "https://storage.googleapis.com".to_owned(),
@@ -158,7 +143,7 @@ impl Cloud {
         // `object_store` panics on a URL that its stricter parser rejects.
         let problem = if parsed.query().is_some() || ::url::Url::parse(text).is_err() {
             "is invalid: expected https://HOST[:PORT][/PATH]"
-        } else if !url::is_tls(&parsed) && !self.allow_plaintext {
+        } else if !url::is_tls(&parsed) && !self.config.allow_plaintext {
             "has no TLS: use https://, or set --store-allow-plaintext (allowPlaintext)"
         } else {
             return Ok(parsed);
@@ -167,9 +152,7 @@ impl Cloud {
     }
 
     fn connector(&self, to: &Uri) -> Result<Connector, StoreError> {
-        let (tls, proxy) = (tls(self.authorities.as_deref())?, self.proxies.for_url(to)?);
-        let dialer = Dialer { tls, proxy, retry: self.connect_retry, patience: self.patience };
-        Ok(Connector { dialer, uploads: None, only: None })
+        Ok(Connector { dialer: self.config.dialer(to)?, uploads: None, only: None })
     }
 
     const fn bucket_setting(&self) -> &'static str {
@@ -213,7 +196,7 @@ impl Explain for Cloud {
         };
         let problem = trouble.map_or_else(|| "unexpected response".to_owned(), ToString::to_string);
         StoreError::Cloud {
-            store: format!("{:?} at {}", self.bucket, self.url()),
+            store: format!("{:?} at {}", self.config.bucket, self.url()),
             problem,
             fix,
             is_temporary,

@@ -97,7 +97,7 @@ impl Credentials {
             Self::WebIdentity { token_file, role, service } => {
                 read_token(WEB_TOKEN, &token_file)?;
                 let sts = url::parse(STS_URL, &service.unwrap_or_else(|| url::aws("sts", &settings.region)))?;
-                if !url::is_tls(&sts) && !settings.allow_plaintext {
+                if !url::is_tls(&sts) && !settings.config.allow_plaintext {
                     let fix = "use https://, or set --s3-allow-plaintext (s3.allowPlaintext)";
                     return Err(StoreError::Settings(format!("{STS_URL} has no TLS: {fix}")));
                 }
@@ -105,7 +105,7 @@ impl Credentials {
                     .with_config(AmazonS3ConfigKey::WebIdentityTokenFile, token_file)
                     .with_config(AmazonS3ConfigKey::RoleArn, role)
                     .with_config(AmazonS3ConfigKey::StsEndpoint, sts.to_string());
-                let dialer = Dialer { proxy: settings.proxies.for_url(&sts)?, ..dialer };
+                let dialer = Dialer { proxy: settings.config.proxies.for_url(&sts)?, ..dialer };
                 Role::provider(Service::Sts, &sts, builder, dialer)
             }
             Self::PodIdentity { token_file, agent } => {

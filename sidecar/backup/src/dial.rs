@@ -182,7 +182,7 @@ mod tests {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let to = format!("http://{}", socket.local_addr().unwrap()).parse().unwrap();
-        let (tls, patience) = (crate::s3::tls(None).unwrap(), Duration::from_secs(60));
+        let (tls, patience) = (crate::config::tls(None).unwrap(), Duration::from_secs(60));
         let dialer = Dialer { tls, proxy: None, retry: ConnectRetry::within(patience), patience };
         let mut dial = std::pin::pin!(dialer.dial(&to));
         assert!(tokio::time::timeout(Duration::from_millis(200), &mut dial).await.is_err(), "it gave up");

@@ -8,6 +8,7 @@ mod archive_name;
 mod bucket;
 pub mod catalog;
 mod cloud;
+mod config;
 mod connection;
 mod credentials;
 mod dial;
@@ -37,6 +38,7 @@ use std::sync::Arc;
 
 use bucket::Bucket;
 pub use cloud::{Cloud, Provider};
+pub use config::StoreConfig;
 pub use credentials::Credentials;
 pub use error::StoreError;
 use folder::Folder;

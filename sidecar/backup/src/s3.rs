@@ -1,6 +1,5 @@
 //! A bucket of S3.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,49 +7,33 @@ use ::url::Url;
 
 use http::Uri;
 use object_store::aws::AmazonS3Builder;
-use rustls::crypto::ring;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
 
 use crate::bucket::{Bucket, Explain, retries};
 use crate::connection::Connector;
 use crate::dial::Dialer;
 use crate::trouble::{Trouble, is_transient};
 use crate::upload_headers::UploadHeaders;
-use crate::{ConnectRetry, Credentials, Proxies, StoreError, url};
+use crate::{Credentials, StoreConfig, StoreError, url};
 
 /// Where a bucket is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct S3 {
-    /// The server's URL; AWS's own if absent.
-    pub endpoint: Option<String>,
+    /// The settings of any object store.
+    pub config: StoreConfig,
     /// The region.
     pub region: String,
-    /// The bucket's name.
-    pub bucket: String,
     /// Whether the bucket is in the URL's path, and not in its host name.
     pub is_path_style: bool,
-    /// Authorities that are trusted besides the usual ones, in PEM.
-    pub authorities: Option<PathBuf>,
-    /// Whether it may be asked without TLS.
-    pub allow_plaintext: bool,
-    /// After how long without a byte an attempt ends.
-    pub patience: Duration,
-    /// How long a failed connection is retried.
-    pub connect_retry: ConnectRetry,
-    /// The proxies for the store and for STS.
-    pub proxies: Proxies,
 }
 
 impl Bucket {
     pub(crate) fn new(settings: &S3, credentials: Credentials) -> Result<Self, StoreError> {
-        let S3 { region, bucket, patience, .. } = settings;
+        let S3 { region, config: config @ StoreConfig { bucket, patience, .. }, .. } = settings;
         check_name("--s3-region (s3.region)", region)?;
         check_name("--s3-bucket (s3.bucket)", bucket)?;
-        let endpoint = settings.endpoint.clone().unwrap_or_else(|| url::aws("s3", region));
+        let endpoint = config.endpoint.clone().unwrap_or_else(|| url::aws("s3", region));
         let endpoint = endpoint.trim_end_matches('/').to_owned();
-        let host = host_of(&endpoint, settings.allow_plaintext)?;
+        let host = host_of(&endpoint, config.allow_plaintext)?;
         // An IP address cannot have the bucket in front of it.
         let is_path_style = !has_host_name(&endpoint)? || settings.is_path_style;
         // With the bucket in the host name, `object_store` wants it in the endpoint.
@@ -63,11 +46,9 @@ impl Bucket {
             // Some stores have no deletion of many at once.
             .with_disable_bulk_delete(true)
             .with_retry(retries());
-        let tls = tls(settings.authorities.as_deref())?;
-        let direct = Dialer { tls, proxy: None, retry: settings.connect_retry, patience: *patience };
-        let credentials = credentials.provider(settings, builder.clone(), direct.clone())?;
-        let proxy = settings.proxies.for_url(&url::parse("the URL of the bucket", &asked)?)?;
-        let dialer = Dialer { proxy, ..direct };
+        let dialer = config.dialer(&url::parse("the URL of the bucket", &asked)?)?;
+        let credentials =
+            credentials.provider(settings, builder.clone(), Dialer { proxy: None, ..dialer.clone() })?;
         let client = |is_conditional| {
             let uploads = UploadHeaders {
                 credentials: Arc::clone(&credentials),
@@ -205,43 +186,13 @@ fn with_bucket(endpoint: &str, host: &str, bucket: &str) -> Result<String, Store
     )))
 }
 
-pub(crate) fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>, StoreError> {
-    let mut roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-    if let Some(path) = authorities {
-        let refused = |problem: String| StoreError::Authorities { path: path.to_owned(), problem };
-        let pem = std::fs::read(path).map_err(|error| refused(error.to_string()))?;
-        let mut added = 0;
-        for authority in CertificateDer::pem_slice_iter(&pem) {
-            let authority = authority.map_err(|error| refused(error.to_string()))?;
-            roots.add(authority).map_err(|error| refused(error.to_string()))?;
-            added += 1;
-        }
-        if added == 0 {
-            return Err(refused("no certificate is in it".to_owned()));
-        }
-    }
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| StoreError::Settings(error.to_string()))?;
-    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn bucket(endpoint: &str, is_path_style: bool) -> Result<Bucket, StoreError> {
-        let settings = S3 {
-            endpoint: Some(endpoint.to_owned()),
-            region: "eu-1".to_owned(),
-            bucket: "b".to_owned(),
-            is_path_style,
-            authorities: None,
-            allow_plaintext: false,
-            patience: Duration::from_secs(1),
-            connect_retry: ConnectRetry::within(Duration::ZERO),
-            proxies: Proxies::default(),
-        };
+        let config = StoreConfig { allow_plaintext: false, ..crate::tests::config(endpoint.to_owned()) };
+        let settings = S3 { config, region: "eu-1".to_owned(), is_path_style };
         let key = Credentials::Key { id: "id".to_owned(), secret: "secret".to_owned(), token: None };
         Bucket::new(&settings, key)
     }

@@ -8,7 +8,7 @@ use super::file;
 use super::server::{Reply, Server};
 use crate::connection::Connector;
 use crate::dial::Dialer;
-use crate::{Cloud, ConnectRetry, Provider, Proxies, Store, StoreError};
+use crate::{Cloud, ConnectRetry, Provider, Store, StoreError};
 
 const GCS: Provider = Provider::Gcs { workload_identity: false };
 const GOOGLE_KEY: (&str, &str) = (
@@ -21,16 +21,7 @@ fn azure() -> Provider {
 }
 
 fn open(provider: Provider, server: &Server, variables: &[(&str, &str)]) -> Result<Store, StoreError> {
-    let settings = Cloud {
-        provider,
-        bucket: "b".to_owned(),
-        endpoint: Some(server.url()),
-        authorities: None,
-        allow_plaintext: true,
-        patience: Duration::from_secs(60),
-        connect_retry: ConnectRetry::within(Duration::ZERO),
-        proxies: Proxies::default(),
-    };
+    let settings = Cloud { provider, config: super::config(server.url()) };
     Store::cloud(&settings, |name| {
         variables.iter().find(|(set, _)| *set == name).map(|(_, value)| (*value).to_owned())
     })
@@ -93,7 +84,7 @@ async fn gcs_overwrites_nothing_and_takes_large_files_in_parts() {
 async fn a_credential_client_dials_no_fallback_host() {
     let fallback = Server::start(|_| Reply::Ok(Vec::new())).await;
     let dialer = Dialer {
-        tls: crate::s3::tls(None).unwrap(),
+        tls: crate::config::tls(None).unwrap(),
         proxy: None,
         retry: ConnectRetry::within(Duration::ZERO),
         patience: Duration::from_secs(60),

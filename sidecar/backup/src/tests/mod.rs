@@ -10,14 +10,20 @@ use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use crate::{ConnectRetry, Credentials, Proxies, S3, Store, StoreError};
+use crate::{ConnectRetry, Credentials, Proxies, S3, Store, StoreConfig, StoreError};
 
 fn settings(endpoint: String) -> S3 {
-    S3 {
+    s3(config(endpoint))
+}
+
+fn s3(config: StoreConfig) -> S3 {
+    S3 { config, region: "eu-1".to_owned(), is_path_style: true }
+}
+
+pub(crate) fn config(endpoint: String) -> StoreConfig {
+    StoreConfig {
         endpoint: Some(endpoint),
-        region: "eu-1".to_owned(),
         bucket: "b".to_owned(),
-        is_path_style: true,
         authorities: None,
         allow_plaintext: true,
         patience: Duration::from_secs(60),

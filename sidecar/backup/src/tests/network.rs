@@ -11,8 +11,8 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use super::server::{Reply, Server};
-use super::{file, get, key, settings};
-use crate::{Proxies, S3, Store};
+use super::{config, file, get, key, settings};
+use crate::{Proxies, S3, Store, StoreConfig};
 
 /// `me:pw`
 const BASIC: &str = "Basic bWU6cHc=";
@@ -49,7 +49,10 @@ async fn an_ip_address_gets_the_bucket_in_the_path() {
 fn a_bucket_that_cannot_be_part_of_a_host_name_is_rejected() {
     for bucket in ["a/b", "a:b", "a@b", "100%", "[a]"] {
         let endpoint = "https://localhost".to_owned();
-        let settings = S3 { is_path_style: false, bucket: bucket.to_owned(), ..settings(endpoint) };
+        let settings = S3 {
+            is_path_style: false,
+            ..super::s3(StoreConfig { bucket: bucket.to_owned(), ..config(endpoint) })
+        };
         let error = Store::bucket(&settings, key()).unwrap_err().to_string();
         assert!(error.contains(bucket) && error.contains("--s3-path-style"), "{error}");
     }
@@ -60,11 +63,11 @@ async fn https_goes_through_a_tunnel_and_only_the_proxy_sees_its_password() {
     let (direct, (tls, ca)) = (Server::start(|_| Reply::Close).await, tls());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let proxy = Server::on(listener, Some(tls), |_| Reply::Ok(b"proxied".to_vec()));
-    let settings = S3 {
+    let settings = super::s3(StoreConfig {
         authorities: Some(ca.path().to_owned()),
         proxies: Proxies { https: Some(format!("http://me:pw@{}", proxy.address)), ..Proxies::default() },
-        ..settings(format!("https://{}", direct.address))
-    };
+        ..config(format!("https://{}", direct.address))
+    });
     assert_eq!(get(&settings, key()).await.unwrap(), b"proxied");
     let requests = proxy.requests();
     let seen = requests.iter().map(|seen| (&*seen.method, &*seen.target, seen.header("proxy-authorization")));
@@ -81,7 +84,10 @@ async fn plain_http_is_forwarded_unless_no_proxy_names_the_store() {
     for (no_proxy, expected) in [("", "proxied"), ("127.0.0.0/8", "direct")] {
         let http = Some(format!("me:pw@{}", proxy.address));
         let proxies = Proxies { http, no_proxy: no_proxy.to_owned(), ..Proxies::default() };
-        assert_eq!(get(&S3 { proxies, ..settings(direct.url()) }, key()).await.unwrap(), expected.as_bytes());
+        assert_eq!(
+            get(&super::s3(StoreConfig { proxies, ..config(direct.url()) }), key()).await.unwrap(),
+            expected.as_bytes()
+        );
     }
     let request = &proxy.requests()[0];
     assert_eq!(request.target, format!("{}/b/a.db", direct.url()));
@@ -94,7 +100,7 @@ async fn a_proxy_that_refuses_the_tunnel_is_named() {
     let direct = Server::start(|_| Reply::Close).await;
     let proxy = Server::start(|_| Reply::Error(407, "")).await;
     let proxies = Proxies { https: Some(proxy.url()), ..Proxies::default() };
-    let settings = S3 { proxies, ..settings(format!("https://{}", direct.address)) };
+    let settings = super::s3(StoreConfig { proxies, ..config(format!("https://{}", direct.address)) });
     let error = get(&settings, key()).await.unwrap_err().to_string();
     assert!(
         error.contains(&format!("proxy {}", proxy.address)) && error.contains("authorization"),

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::server::{Reply, Server};
-use super::{file, get, key, settings};
-use crate::{Credentials, Proxies, S3, Store};
+use super::{config, file, get, key, settings};
+use crate::{Credentials, Proxies, S3, Store, StoreConfig};
 
 const STS: &str = "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>temporary</AccessKeyId>\
     <SecretAccessKey>secret</SecretAccessKey><SessionToken>session</SessionToken><Expiration>2999-01-01T00:00:00Z</Expiration>\
@@ -46,7 +46,9 @@ async fn pod_identity_gets_credentials_from_the_agent_without_the_proxy() {
     let (s3, token) = (Server::start(|_| Reply::Ok(Vec::new())).await, file(b"jwt"));
     let agent = Server::start(|_| Reply::Ok(AGENT.into())).await;
     let proxies = Proxies { http: Some(s3.url()), ..Proxies::default() };
-    get(&S3 { proxies, ..settings(s3.url()) }, pod_identity(&agent, token.path())).await.unwrap();
+    get(&super::s3(StoreConfig { proxies, ..config(s3.url()) }), pod_identity(&agent, token.path()))
+        .await
+        .unwrap();
     assert_signed_by_role(&s3);
     assert_eq!(agent.requests()[0].header("authorization"), "jwt");
 }
@@ -85,12 +87,17 @@ async fn unusable_settings_are_named_before_any_request() {
         secret: "s".into(),
         token: Some(token.into()),
     };
-    let tls_only = S3 { allow_plaintext: false, ..settings(format!("https://{}", server.address)) };
+    let tls_only =
+        super::s3(StoreConfig { allow_plaintext: false, ..config(format!("https://{}", server.address)) });
     for (settings, credentials, words) in [
         (good.clone(), with("i\nd", "t"), "AWS_ACCESS_KEY_ID contains a line break"),
         (good.clone(), with("id", "t\nt"), "AWS_SESSION_TOKEN contains a line break"),
         (S3 { region: "eu-1\n".to_owned(), ..good.clone() }, key(), "--s3-region"),
-        (S3 { bucket: "my bucket".to_owned(), ..good.clone() }, key(), "--s3-bucket"),
+        (
+            super::s3(StoreConfig { bucket: "my bucket".to_owned(), ..good.config.clone() }),
+            key(),
+            "--s3-bucket",
+        ),
         (good.clone(), web_identity(&server, &missing), "cannot read AWS_WEB_IDENTITY_TOKEN_FILE"),
         (tls_only, web_identity(&server, token.path()), "AWS_ENDPOINT_URL_STS has no TLS"),
         (good.clone(), pod_identity(&server, token.path()), "contains a line break"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use outrigger_backup::encryption::{Identities, Recipients};
 use outrigger_backup::name::Home;
-use outrigger_backup::{Cloud, ConnectRetry, Credentials, Provider, Proxies, S3, Store};
+use outrigger_backup::{Cloud, ConnectRetry, Credentials, Provider, Proxies, S3, Store, StoreConfig};
 use outrigger_restore::{Files, OpenStore, RestoreError};
 use outrigger_settings::parse;
 use outrigger_text::{error_chain, read_text};
@@ -38,35 +38,29 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
         file.or_else(|| std::env::var(name).ok())
     };
     let (bucket, prefix) = location(args)?;
-    if args.azure_container.is_some() || args.gcs_bucket.is_some() {
-        let (provider, endpoint) = match args.azure_account.clone().filter(|_| args.azure_container.is_some())
-        {
-            Some(account) => (Provider::Azure { account }, &args.azure_endpoint),
-            None => (Provider::Gcs { workload_identity: args.gcs_workload_identity }, &args.gcs_endpoint),
-        };
-        let settings = Cloud {
-            provider,
-            bucket: bucket.to_owned(),
-            endpoint: endpoint.clone(),
-            authorities: args.s3_ca_file.clone(),
-            allow_plaintext: args.s3_allow_plaintext,
-            patience: duration("--store-timeout", &args.s3_timeout)?,
-            connect_retry,
-            proxies: Proxies::from_env(variable),
-        };
-        return Ok((Store::cloud(&settings, variable)?, prefix));
-    }
-    let settings = S3 {
-        endpoint: args.s3_endpoint.clone(),
-        region: args.s3_region.clone(),
+    let (provider, endpoint) = match args.azure_account.clone().filter(|_| args.azure_container.is_some()) {
+        Some(account) => (Some(Provider::Azure { account }), &args.azure_endpoint),
+        None if args.gcs_bucket.is_some() => {
+            (Some(Provider::Gcs { workload_identity: args.gcs_workload_identity }), &args.gcs_endpoint)
+        }
+        None => (None, &args.s3_endpoint),
+    };
+    let config = StoreConfig {
         bucket: bucket.to_owned(),
-        is_path_style: args.s3_path_style,
+        endpoint: endpoint.clone(),
         authorities: args.s3_ca_file.clone(),
         allow_plaintext: args.s3_allow_plaintext,
-        patience: duration("--s3-timeout", &args.s3_timeout)?,
+        patience: duration(
+            if provider.is_some() { "--store-timeout" } else { "--s3-timeout" },
+            &args.s3_timeout,
+        )?,
         connect_retry,
         proxies: Proxies::from_env(variable),
     };
+    if let Some(provider) = provider {
+        return Ok((Store::cloud(&Cloud { provider, config }, variable)?, prefix));
+    }
+    let settings = S3 { config, region: args.s3_region.clone(), is_path_style: args.s3_path_style };
     let credentials = Credentials::from_env(variable).ok_or_else(|| {
         let fix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (s3.credentialsSecret), or give the service account a role with IRSA or EKS Pod Identity";
         CliError::Usage(format!("there are no credentials for the bucket: {fix}"))
