@@ -153,6 +153,10 @@ spec:
                 - Failed
                 nullable: true
                 type: string
+              restoreProblem:
+                description: Why a restore of `latest` would not have returned this backup when it was taken.
+                nullable: true
+                type: string
               revision:
                 description: The revision up to which the file has all keys.
                 format: int64

@@ -1840,6 +1840,10 @@ spec:
                         description: The last archived commit before the newest gap.
                         nullable: true
                         type: string
+                      restoreProblem:
+                        description: Why a restore of `latest` would not return the end of this archive.
+                        nullable: true
+                        type: string
                       revision:
                         description: The revision at that time.
                         format: int64
@@ -1906,6 +1910,10 @@ spec:
                     type: string
                   name:
                     description: The newest RaftBackup that is complete.
+                    nullable: true
+                    type: string
+                  restoreProblem:
+                    description: Why a restore of `latest` would not have returned this backup when it was taken.
                     nullable: true
                     type: string
                   revision:

@@ -32,7 +32,8 @@ pub struct Catalog {
 pub(crate) struct Listing {
     histories: BTreeMap<String, History>,
     chains: BTreeMap<(String, u64), Chain>,
-    positions: BTreeMap<(String, String), Position>,
+    /// Each position with its key, by its folder and its subject.
+    positions: BTreeMap<String, BTreeMap<String, (Position, String)>>,
     /// The records that are still to be read.
     pub(crate) record_keys: Vec<String>,
     catalog: Catalog,
@@ -48,7 +49,10 @@ impl Listing {
         } else if let Some(base) = Base::parse(&file) {
             self.chain(folder, base.point).bases.push(base);
         } else if let Some((position, subject)) = Position::parse(&file.key) {
-            self.positions.insert((folder, subject.to_owned()), position);
+            self.positions
+                .entry(folder)
+                .or_default()
+                .insert(subject.to_owned(), (position, file.key.clone()));
         } else if Record::is_key(&file.key) {
             self.record_keys.push(file.key);
         } else if name::taken(&file.key).is_some() {
@@ -71,17 +75,21 @@ impl Listing {
     }
 
     pub(crate) fn finish(self, folder: &str) -> Catalog {
-        let Self { mut histories, chains, positions, mut catalog, .. } = self;
+        let Self { mut histories, chains, mut positions, mut catalog, .. } = self;
         for ((folder, _), mut chain) in chains {
             chain.bases.sort_by_key(|base| base.point);
             chain.segments.sort_by_key(|segment| (segment.after, segment.end));
             histories.entry(folder).or_default().chains.push(chain);
         }
         for (folder, mut history) in histories {
+            let mut positions = positions.remove(&folder).unwrap_or_default();
             for backup in &mut history.backups {
-                backup.position =
-                    positions.get(&(folder.clone(), Position::subject(&backup.file.key))).copied();
+                backup.position = positions.remove(&Position::subject(&backup.file.key)).map(|(at, _)| at);
             }
+            for discarded in history.records.iter().flat_map(|record| &record.discarded_backups) {
+                positions.remove(&Position::subject(&name::under(&folder, discarded)));
+            }
+            history.missing = positions.into_values().max();
             history.measure();
             catalog.histories.push(History { folder, ..history });
         }

@@ -45,6 +45,8 @@ pub struct History {
     /// Oldest first.
     pub chains: Vec<Chain>,
     pub(crate) records: Vec<Record>,
+    /// The highest position whose backup is missing, and the key that records it.
+    pub(crate) missing: Option<(Position, String)>,
     pub(crate) extent: Extent,
 }
 

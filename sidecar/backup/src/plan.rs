@@ -125,6 +125,22 @@ pub fn current(catalog: &Catalog) -> Result<&History, Refusal> {
     }
 }
 
+/// Why a restore of `latest` would not return all that this cluster ID has stored, judging by the listing.
+#[must_use]
+pub fn predict(catalog: &Catalog, cluster: &str) -> Option<String> {
+    let (folder, planned) = (&catalog.folder, plan(catalog, None, &[]));
+    let why = match planned {
+        Ok(Plan { history, .. }) if history.id() != cluster => format!("it selects {}", history.describe()),
+        Ok(Plan { history, step: Step::End(end), .. }) => {
+            let best = end.sources.first().filter(|best| best.history.folder == history.folder);
+            best.is_none_or(|best| Some(best.index) < end.index).then_some(end.obstacle)?
+        }
+        Ok(_) => return None,
+        Err(refusal) => refusal.to_string(),
+    };
+    Some(format!("a restore of the latest data in {folder} would not return this cluster's, because {why}"))
+}
+
 /// The cluster ID or file that a new cluster is about to start from.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin<'a> {

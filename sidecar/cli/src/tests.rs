@@ -216,3 +216,22 @@ async fn nobody_at_the_endpoint_is_told_with_the_flag_that_names_another() {
     let error = command(&["--timeout".to_owned(), "soon".to_owned()], &["get", "a"]).await.unwrap_err();
     assert_eq!(error.exit_code(), 2);
 }
+
+#[test]
+fn backup_accepts_every_option_of_the_job_contract() {
+    use outrigger_settings::job::{Flag, Variable, Verb};
+    let mut command = Cli::command();
+    command.build();
+    let options = |verb: &Verb| {
+        command.find_subcommand("backup").unwrap().find_subcommand(verb.name()).unwrap().get_arguments()
+    };
+    for Flag { name, verbs } in Flag::ALL {
+        assert!(verbs.iter().all(|verb| options(verb).any(|it| it.get_long() == Some(name))), "--{name}");
+    }
+    for Variable { name, verbs } in Variable::ALL {
+        assert!(
+            verbs.iter().all(|verb| options(verb).any(|it| it.get_env() == Some(name.as_ref()))),
+            "{name}"
+        );
+    }
+}

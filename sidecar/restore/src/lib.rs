@@ -38,15 +38,15 @@ pub use connection::{Connection, Connector, Content};
 pub use draft::Draft;
 pub use error::{MemberError, MemberErrorKind, RestoreError};
 pub use extract::{Extracted, Summary, extract};
-pub use fetch::{Fetched, fetch};
+pub use fetch::fetch;
 pub use files::Files;
 pub use log::{ChangeLog, Row};
 pub use options::{ArchiveOptions, LogFilter, OpenStore, RestorePoint, SaveOptions, Source, StageOptions};
 pub use reporter::Reporter;
 pub use restore::Wanted;
-pub use save::{Saved, save};
-pub use stage::{Done, Outcome, stage};
-pub use verify::{Verified, verify};
+pub use save::save;
+pub use stage::stage;
+pub use verify::verify;
 
 /// An operation or a request that runs when it is awaited.
 pub type Pending<'a, T> = LocalBoxFuture<'a, Result<T, RestoreError>>;

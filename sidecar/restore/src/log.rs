@@ -85,7 +85,9 @@ async fn read(
         let selected = selected_entries(args, chain);
         for (base, end) in spans(chain) {
             let last = end.index.min(*selected.end());
-            if last <= base.point.index || last < *selected.start() {
+            // Unlike a segment's, the revision of the next base is exact.
+            let is_earlier = end != chain.end() && Some(end.revision) < args.from_revision;
+            if is_earlier || last <= base.point.index || last < *selected.start() {
                 continue;
             }
             match Replayed::start(files, base).await {

@@ -9,14 +9,15 @@ use outrigger_backup::archive::Point;
 use outrigger_backup::encryption::MAGIC;
 use outrigger_core::snapshot::SavedState;
 use outrigger_etcd_file::{self as etcd_file, Found, Origin};
+use outrigger_settings::job::Saved;
 use ring::digest::Digest;
 
 use super::draft::Draft;
 use super::error::RestoreError;
 use super::files::{Files, file_error, sha256, unusable};
-use super::hex;
 use super::options::RestorePoint;
 use super::replay::Replayed;
+use super::{hex, rfc3339};
 
 /// What the file must satisfy, and where it goes once it does.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +43,21 @@ pub(super) struct Restored {
 }
 
 impl Restored {
+    pub(super) fn report(self) -> Saved {
+        let Self { key, found: Found { keys, revision, bytes, taken, .. }, sha256, choice } = self;
+        let taken = taken.map(|seconds| rfc3339(seconds.cast_signed()));
+        Saved {
+            key,
+            revision,
+            keys: keys as u64,
+            bytes,
+            sha256: hex(&sha256),
+            taken,
+            choice,
+            ..Saved::default()
+        }
+    }
+
     /// Another program's file counts as newer than any archive.
     pub(super) fn point(&self) -> Point {
         let Found { index, revision, taken, .. } = self.found;

@@ -5,11 +5,12 @@ use std::path::Path;
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::history::History;
 use outrigger_backup::name::{self, Checksum, Mark};
+use outrigger_backup::plan::predict;
 use outrigger_backup::record::Position;
 use outrigger_backup::succession::Writer;
 use outrigger_etcd_file::{self as etcd_file, Found};
+use outrigger_settings::job::Saved;
 use outrigger_text::error_chain;
-use serde::Serialize;
 
 use super::base::Archive;
 use super::connection::{Connector, Content};
@@ -19,28 +20,6 @@ use super::members::{self, Candidate};
 use super::options::SaveOptions;
 use super::prune::prune;
 use super::{Pending, hex, now_millis, record, rfc3339, work_file};
-
-/// A backup that is in the store.
-#[derive(Debug, Serialize)]
-pub struct Saved {
-    /// Its key in the store.
-    pub key: String,
-    /// Its revision.
-    pub revision: i64,
-    /// The number of keys in it.
-    pub keys: usize,
-    /// Its size before encryption.
-    pub bytes: u64,
-    sha256: String,
-    taken: String,
-    /// The member that provided it.
-    pub member: String,
-    /// Problems that did not fail the backup.
-    pub warnings: Vec<String>,
-    /// Tells the operator that this version has not ignored `--prune-replaced-clusters`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    prunes_replaced_clusters: bool,
-}
 
 /// Stores a snapshot of a running cluster, and prunes older files.
 pub fn save<'a>(connector: &'a dyn Connector, args: &'a SaveOptions<'a>) -> Pending<'a, Saved> {
@@ -96,10 +75,22 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
     };
     let mut warnings = Vec::from_iter(writer.warning(&catalog, args.restored).into_iter().chain(plaintext));
     warnings.extend(prune(args, &writer, Some(&key)).await);
-    let Found { revision, keys, bytes, .. } = found;
-    let (sha256, taken, member) = (hex(&sha256), rfc3339(taken), member.status.name);
-    let prunes_replaced_clusters = args.prune_replaced_clusters;
-    Ok(Saved { key, revision, keys, bytes, sha256, taken, member, warnings, prunes_replaced_clusters })
+    // The backup is complete even if this listing fails.
+    let listed = Catalog::read(store, home.path()).await.ok();
+    let restore_problem = listed.and_then(|catalog| predict(&catalog, &writer.cluster));
+    Ok(Saved {
+        key,
+        revision: found.revision,
+        keys: found.keys as u64,
+        bytes: found.bytes,
+        sha256: hex(&sha256),
+        taken: Some(rfc3339(taken)),
+        member: Some(member.status.name),
+        restore_problem,
+        warnings: Some(warnings),
+        prunes_replaced_clusters: args.prune_replaced_clusters,
+        ..Saved::default()
+    })
 }
 
 /// Takes a snapshot of the best member that gives one, and decodes it.

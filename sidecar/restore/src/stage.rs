@@ -8,14 +8,14 @@ use outrigger_backup::plan::{Origin, superseding};
 use outrigger_backup::{ConnectRetry, Store, name};
 use outrigger_proto::ancestry::{cluster_id, file_id};
 use outrigger_proto::v1::{StageRequest, Staged};
-use serde::Serialize;
+use outrigger_settings::job::Saved;
 
 use super::connection::Connector;
 use super::error::RestoreError;
 use super::files::Files;
 use super::options::{Source, StageOptions};
 use super::restore::{Restored, Wanted};
-use super::{Pending, hex, rfc3339, work_file};
+use super::{Pending, work_file};
 
 /// For the whole file, and for the member to decode it.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(1_800);
@@ -25,44 +25,12 @@ const MAX_SOURCE_BYTES: usize = 1_024;
 /// A name that no backup has.
 const PROBE: &str = "no-such-backup";
 
-/// What [`stage()`] has done.
-#[derive(Debug, Serialize)]
-#[serde(untagged)]
-pub enum Outcome {
-    /// The member has the file.
-    Staged(Done),
-    /// With `--allow-none`: this folder is empty.
-    NoBackup {
-        /// The folder.
-        #[serde(rename = "none")]
-        folder: String,
-    },
-}
-
-/// A file that a member has.
-#[derive(Debug, Serialize)]
-pub struct Done {
-    /// The backup's key, or a description of the point.
-    pub key: String,
-    /// Its revision.
-    pub revision: i64,
-    /// The number of keys in it.
-    pub keys: u64,
-    /// Its size.
-    pub bytes: u64,
-    sha256: String,
-    source: String,
-    taken: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    choice: Option<String>,
-}
-
-/// Uploads a backup, or a point of the archive, to a member with an empty disk.
+/// Uploads a backup, or a point of the archive, to a member with an empty disk. Returns `None` if `allow_none` accepts an empty folder.
 pub fn stage<'a>(
     connector: &'a dyn Connector,
     files: &'a Files,
     args: StageOptions<'a>,
-) -> Pending<'a, Outcome> {
+) -> Pending<'a, Option<Saved>> {
     Box::pin(work(connector, files, args))
 }
 
@@ -70,7 +38,7 @@ async fn work(
     connector: &dyn Connector,
     files: &Files,
     args: StageOptions<'_>,
-) -> Result<Outcome, RestoreError> {
+) -> Result<Option<Saved>, RestoreError> {
     let file = work_file(args.work_dir, "staged.db")?;
     let wanted =
         Wanted { point: args.point, sha256: args.sha256, quota_bytes: args.quota_bytes, to: &file.0 };
@@ -82,30 +50,27 @@ async fn work(
             if args.allow_none && args.point.target.is_none() && catalog.is_empty() {
                 let meant = [Some(name::under(args.prefix, folder)), args.own_folder.map(str::to_owned)];
                 confirm_none(&files.store, folder, meant.iter().flatten()).await?;
-                return Ok(Outcome::NoBackup { folder: folder.to_owned() });
+                return Ok(None);
             }
             wanted.latest(files, catalog).await?
         }
     };
     ensure_nothing_newer(files, &args, &restored).await?;
-    let Restored { key, found, sha256, choice } = restored;
-    let digest = hex(&sha256);
-    let mut source = args.source.unwrap_or(&key).to_owned();
+    let mut source = args.source.unwrap_or(&restored.key).to_owned();
     while source.len() > MAX_SOURCE_BYTES {
         source.pop();
     }
     let first = StageRequest {
         member_id: args.member_id,
-        total_bytes: found.bytes,
-        sha256: Bytes::copy_from_slice(sha256.as_ref()),
+        total_bytes: restored.found.bytes,
+        sha256: Bytes::copy_from_slice(restored.sha256.as_ref()),
         source,
         chunk: Bytes::new(),
     };
     let sent = ConnectRetry::within(args.connect_retry)
         .run(|| send(connector, args.member, first.clone(), &file.0), RestoreError::is_temporary);
     let Staged { source, bytes, keys, revision, .. } = sent.await?;
-    let taken = found.taken.and_then(|seconds| i64::try_from(seconds).ok()).map(rfc3339);
-    Ok(Outcome::Staged(Done { key, revision, keys, bytes, sha256: digest, source, taken, choice }))
+    Ok(Some(Saved { revision, keys, bytes, source: Some(source), ..restored.report() }))
 }
 
 /// Fails if the source was restored before, and the cluster has stored newer data since. The source may be a leftover in a manifest.

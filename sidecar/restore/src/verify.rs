@@ -8,11 +8,11 @@ use outrigger_backup::catalog::Catalog;
 use outrigger_backup::encryption::KeyError;
 use outrigger_backup::history::History;
 use outrigger_backup::name::Checksum;
-use outrigger_backup::plan::{Refusal, current, plan};
+use outrigger_backup::plan::{Refusal, current, plan, predict};
 use outrigger_backup::record::Position;
 use outrigger_core::mvcc::KeySpace;
 use outrigger_core::state_machine::StateMachine as _;
-use serde::Serialize;
+use outrigger_settings::job::Verified;
 use tokio::time::{Instant, sleep};
 
 use super::Pending;
@@ -26,14 +26,6 @@ use super::select::refused;
 /// A running archiver uploads a commit within 10 s.
 const ARCHIVER_WAIT: Duration = Duration::from_secs(15);
 const LIST_INTERVAL: Duration = Duration::from_secs(2);
-
-/// A successful verification.
-#[derive(Debug, Serialize)]
-pub struct Verified {
-    /// What was verified, as a sentence.
-    pub verified: String,
-    checksums_only: bool,
-}
 
 /// Restores the newest backup in a folder and replays its archives, in a scratch directory.
 pub fn verify<'a>(files: &'a Files, folder: &'a str) -> Pending<'a, Verified> {
@@ -77,6 +69,9 @@ async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
             }
             replayed => replayed?,
         }
+    }
+    if let Some(problem) = predict(&catalog, history.id()) {
+        return Err(RestoreError::Incomplete(problem));
     }
     let mut verified = if checksums_only {
         format!(

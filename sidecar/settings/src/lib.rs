@@ -1,6 +1,7 @@
-//! What the sidecar and the operator must agree on: flags, ports, ranges, memory formulas and the syntax of durations.
+//! What the sidecar and the operator must agree on: flags, ports, ranges, backup Jobs, memory formulas and the syntax of durations.
 
 pub mod flags;
+pub mod job;
 pub mod memory;
 pub mod parse;
 

@@ -203,3 +203,47 @@ async fn the_ancestry_is_not_listed_and_takes_none_of_the_256_metadata_keys() ->
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_archiver_reports_a_lost_segment_and_another_cluster_in_its_folder() -> Result<()> {
+    let (folder, cluster, backups) = start(1).await?;
+    let mut archiver = backups.archiver()?;
+    backups.base().await?;
+    for key in ["lost", "kept"] {
+        put(&cluster, key).await?;
+        caught_up(&cluster).await?;
+    }
+    fs::remove_file(backups.files("log")?.iter().nth_back(1).context("no segment")?)?;
+    // A restart saves the wait for its next listing.
+    archiver.kill()?;
+    let _archiver = backups.archiver()?;
+    reported(&cluster, |report| report.needs_base && report.window_start_millis == 0).await?;
+
+    let (_volumes, empty, _) = start(1).await?;
+    Backups::of(&empty, folder.path())?.run("backup save --label=a").await?;
+    let saved = backups.json("backup save --base --label=a").await?;
+    let report = reported(&cluster, |report| !report.needs_base).await?;
+    for problem in [saved["restore_problem"].to_string(), report.restore_problem] {
+        ensure!(problem.contains(&id(&empty).await?), "{problem}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_of_a_range_reads_only_from_its_base_to_its_end() -> Result<()> {
+    let (_folder, cluster, backups) = start(1).await?;
+    let _archiver = backups.archiver()?;
+    for keys in [&["early"][..], &["wanted", "next", "late"]] {
+        backups.base().await?;
+        for key in keys {
+            put(&cluster, key).await?;
+            caught_up(&cluster).await?;
+        }
+    }
+    let (bases, segments) = (backups.files("base")?, backups.files("log")?);
+    for file in segments.iter().rev().skip(3).chain(segments.last()).chain(bases.first()) {
+        fs::write(file, "unreadable")?;
+    }
+    ensure!(backups.run("backup log --from-revision=3 --to-revision=3").await?.contains("wanted"));
+    backups.refuses("backup log", "incomplete").await
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::fixture::*;
 use super::tests::{act, wait};
 use super::*;
-use crate::facts::{Integrity, RaftRole};
+use crate::facts::{Archive, Integrity, RaftRole};
 use crate::ids::{ConfigurationIndex, Index, Ordinal};
 
 fn running() -> Facts {
@@ -81,4 +81,15 @@ fn nothing_is_done_while_it_is_hibernated_and_all_pods_come_back() {
 fn a_cluster_that_does_not_exist_yet_is_founded_first() {
     let facts = Facts { hibernated: true, ..facts(3, Founding::None, empty) };
     assert!(matches!(act(&facts), Step::WriteFounding { .. }));
+}
+
+#[test]
+fn the_pods_run_on_while_a_working_archiver_catches_up() {
+    for (lag, problem, waits) in [(5, "", false), (16, "", true), (16, "no bucket", false)] {
+        let mut facts = running();
+        let archive =
+            Archive { lag: Duration::from_secs(lag), problem: problem.to_owned(), ..Archive::default() };
+        edit_all(&mut facts, |report| report.archive = Some(archive.clone()));
+        assert_eq!(plan(&facts) == Decision::Wait(Wait::ArchiverCatchingUp), waits, "{archive:?}");
+    }
 }

@@ -4,7 +4,7 @@ use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
 use super::{failing, found, learners, recover, repair, scale, scale_down, storage_class, update};
-use crate::facts::{Facts, FaultKind, MemberPhase, Peer, Report};
+use crate::facts::{Archive, Facts, FaultKind, MemberPhase, Peer, Report};
 use crate::ids::{ClusterId, Ordinal, quorum};
 
 /// Brings an existing cluster to its spec, one step a pass.
@@ -61,7 +61,11 @@ fn after_scaling(live: &Live<'_>) -> Decision {
 
 /// Stops all pods, once every member has everything: whichever of the volumes comes back then, a quorum of them is complete.
 fn hibernate(live: &Live<'_>) -> Option<Decision> {
-    (live.facts.hibernated && live.unwell().is_empty()).then(|| stop_all(live))
+    // An archiver with an error may never finish. `BackedUp` then says which commits are only on the PVCs.
+    let mut archivers = live.facts.members_of(live.cluster).filter_map(|(_, report)| report.archive.as_ref());
+    let is_catching_up = archivers.any(|it| it.lag > Archive::MAX_LAG && it.problem.is_empty());
+    (live.facts.hibernated && live.unwell().is_empty())
+        .then(|| if is_catching_up { Decision::Wait(Wait::ArchiverCatchingUp) } else { stop_all(live) })
 }
 
 fn stop_all(live: &Live<'_>) -> Decision {

@@ -316,6 +316,9 @@ pub enum Wait {
     /// `spec.hibernated`, and no pods are wanted.
     #[error("spec.hibernated is true: no pods run; the volumes stay, and the members come back with them")]
     Hibernated,
+    /// Hibernation waits for an archiver that works, but is behind.
+    #[error("the pods stop once the archiver has caught up; to stop them now, remove spec.backup.continuous")]
+    ArchiverCatchingUp,
     /// Outdated pods are restarted when fewer other clusters restart theirs.
     #[error(
         "the rolling update is queued: the limit of concurrent rollouts is reached (the operator's --rolls-at-once)"
@@ -450,6 +453,7 @@ impl Wait {
             Self::QuorumSilent { answering, needed, silent, .. } => answering + silent.len() < *needed,
             Self::Paused
             | Self::Hibernated
+            | Self::ArchiverCatchingUp
             | Self::PodsSilent { .. }
             | Self::Staging { .. }
             | Self::Recovering { .. }

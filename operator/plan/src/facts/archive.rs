@@ -1,4 +1,4 @@
-//! An archiver's progress. No decision of the plan depends on it.
+//! An archiver's progress.
 
 use std::time::Duration;
 
@@ -19,4 +19,11 @@ pub struct Archive {
     pub gap_after: i64,
     /// The current error, if any.
     pub problem: String,
+    /// Why a restore of the latest data would not return this cluster's, if it would not.
+    pub restore_problem: String,
+}
+
+impl Archive {
+    /// The lag from which the archive counts as behind. A member also keeps a report for this long.
+    pub const MAX_LAG: Duration = Duration::from_secs(15);
 }

@@ -14,8 +14,6 @@ use crate::crd::conditions::{Reason, Verdict};
 /// On a RaftBackup that also stores a base of the archive; the value is the cluster ID.
 pub const BASE_LABEL: &str = "outrigger.dev/base-of";
 
-/// The lag from which the archive counts as behind. A member also keeps a report for this long.
-const MAX_LAG: Duration = Duration::from_secs(15);
 /// Keeps a busy cluster's status from being written with every segment.
 const REFRESH_MILLIS: i64 = 30_000;
 /// The archiver sees a new base within a minute.
@@ -45,7 +43,7 @@ pub fn summarize(previous: &ArchiveSummary, report: Option<&Archive>, now: Times
     };
     let mut next = previous.clone();
     let Some(report) = report else {
-        next.unarchived_since = next.unarchived_since.or(since(MAX_LAG));
+        next.unarchived_since = next.unarchived_since.or(since(Archive::MAX_LAG));
         return next;
     };
     let advanced = report.window_end - millis(previous.to.as_ref()).unwrap_or(0);
@@ -54,12 +52,16 @@ pub fn summarize(previous: &ArchiveSummary, report: Option<&Archive>, now: Times
         Some(earlier) if advanced <= 0 && !report.lag.is_zero() && !report.needs_base => {
             Some(earlier.clone())
         }
-        _ if report.lag <= MAX_LAG => None,
+        _ if report.lag <= Archive::MAX_LAG => None,
         Some(earlier) if advanced <= 0 => Some(earlier.clone()),
         Some(_) | None => since(report.lag),
     };
     next.last_gap_after = text(report.gap_after).or(next.last_gap_after);
     let is_known = report.window_start > 0 || report.needs_base || report.gap_after > 0;
+    if is_known {
+        next.restore_problem =
+            Some(report.restore_problem.clone()).filter(|it| !it.is_empty() && report.window_start > 0);
+    }
     let is_routine = !report.lag.is_zero()
         && previous.unarchived_since.is_none()
         && next.unarchived_since.is_none()
@@ -100,22 +102,26 @@ pub fn verdict(summary: &ArchiveSummary, report: &Archive, base: Option<&RaftBac
             format!("the archive {gap}waits for a base backup: see kubectl get rbk -o wide"),
         );
     };
+    if let Some(problem) = &summary.restore_problem {
+        return Verdict::no(Reason::NotRestorable, problem);
+    }
     Verdict::yes(Reason::Archiving, format!("every commit since {from} is archived"))
 }
 
 /// What `BackedUp` says during hibernation, from the archiver's last report.
 #[must_use]
 pub fn hibernated_verdict(summary: &ArchiveSummary) -> Verdict {
-    match (&summary.unarchived_since, &summary.from) {
-        (Some(Time(since)), _) => Verdict::no(
+    match (&summary.unarchived_since, &summary.from, &summary.restore_problem) {
+        (Some(Time(since)), ..) => Verdict::no(
             Reason::ArchiveBehind,
             format!("commits since {since} may be only on the PVCs: end the hibernation to archive them"),
         ),
-        (None, None) => Verdict::no(
+        (None, None, _) => Verdict::no(
             Reason::NoBaseBackup,
             "the archive has no base backup: end the hibernation to take one",
         ),
-        (None, Some(from)) => Verdict::yes(
+        (None, Some(_), Some(problem)) => Verdict::no(Reason::NotRestorable, problem),
+        (None, Some(from), None) => Verdict::yes(
             Reason::Archiving,
             format!("the archiver kept up from {from} until the cluster was hibernated"),
         ),
@@ -201,6 +207,15 @@ mod tests {
             summaries.map(|summary| hibernated_verdict(&summary).reason),
             [Reason::Archiving, Reason::ArchiveBehind, Reason::NoBaseBackup]
         );
+    }
+
+    #[test]
+    fn a_restore_that_would_be_refused_is_reported_also_during_hibernation() {
+        let ambiguous = Archive { restore_problem: "a drill".to_owned(), ..report(100, 3) };
+        let summary = summarize(&healthy(), Some(&ambiguous), at(103));
+        let verdicts = [verdict(&summary, &ambiguous, None), hibernated_verdict(&summary)];
+        assert_eq!(verdicts.map(|it| it.reason), [Reason::NotRestorable; 2]);
+        assert_eq!(summarize(&summary, Some(&report(100, 3)), at(103)), healthy());
     }
 
     #[test]

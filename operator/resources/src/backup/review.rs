@@ -71,6 +71,9 @@ pub fn review(
     } else if schedule.missed_two(waited_since, now) {
         let said = "two scheduled times have passed without a complete backup: check the RaftBackups (kubectl get rbk)";
         Verdict::no(Reason::BackupOverdue, said)
+    } else if let Some(problem) = summary.restore_problem.as_ref().filter(|_| spec.continuous.is_none()) {
+        // With continuous backup, the archiver's check is more recent.
+        Verdict::no(Reason::NotRestorable, format!("{problem}; the next backup checks this again"))
     } else if let (Some(backup), Some(revision)) = (&summary.name, summary.revision) {
         let warning =
             summary.warning.as_ref().map(|warning| format!("; warning: {warning}")).unwrap_or_default();
@@ -120,6 +123,7 @@ fn newest(
                 summary.last_success.clone_from(&status.completed_at);
                 summary.name = Some(backup.name_any());
                 summary.key.clone_from(&status.key);
+                summary.restore_problem.clone_from(&status.restore_problem);
                 summary.warning.clone_from(&status.message);
                 (summary.revision, summary.bytes) = (status.revision, status.bytes);
             }
@@ -203,6 +207,15 @@ mod tests {
 
     fn reason(review: &Review) -> &str {
         review.verdict.as_ref().unwrap().reason.as_str()
+    }
+
+    #[test]
+    fn a_backup_that_latest_would_not_restore_does_not_count_until_the_next_one() {
+        let mut ambiguous = complete("a", "2026-11-29T10:10:00Z");
+        ambiguous.status.as_mut().unwrap().restore_problem = Some("a drill".to_owned());
+        let first = look(&[ambiguous], &BackupSummary::default(), "2026-11-29T10:30:00Z");
+        let next = look(&[complete("b", "2026-11-29T10:40:00Z")], &first.summary, "2026-11-29T10:50:00Z");
+        assert_eq!([reason(&first), reason(&next)], ["NotRestorable", "BackupComplete"]);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The snapshot that a new cluster begins with, as its spec names it.
 
+use outrigger_settings::job::{Command, Flag, Verb};
+
 use crate::crd::RaftCluster;
 use crate::crd::archive::RestorePoint;
 use crate::crd::backup::{BackupPhase, BackupTarget, RaftBackup};
@@ -46,14 +48,18 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// The sidecar's flags that select it.
+    /// A command with the flags that select it.
     #[must_use]
-    pub fn flags(&self) -> Vec<String> {
-        let file = match &self.file {
-            File::Key(key) => format!("--key={key}"),
-            File::Latest(prefix) => format!("--latest={prefix}"),
-        };
-        [file].into_iter().chain(self.point.flags()).collect()
+    pub fn command(&self, verb: Verb) -> Command {
+        let mut command = Command::new(verb);
+        match &self.file {
+            File::Key(key) => command.flag(Flag::KEY, key),
+            File::Latest(prefix) => command.flag(Flag::LATEST, prefix),
+        }
+        command.flags(Flag::TO_TIME, &self.point.time);
+        command.flags(Flag::TO_REVISION, self.point.revision);
+        command.switch(Flag::ALLOW_PARTIAL, self.point.allow_partial);
+        command
     }
 }
 

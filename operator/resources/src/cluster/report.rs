@@ -127,6 +127,7 @@ fn archive(status: &v1::ArchiveStatus) -> Archive {
         needs_base: status.needs_base,
         gap_after: status.gap_after_millis,
         problem: outrigger_text::printable(&status.problem),
+        restore_problem: outrigger_text::printable(&status.restore_problem),
     }
 }
 

@@ -65,6 +65,9 @@ pub struct ArchiveSummary {
     /// The last archived commit before the newest gap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_gap_after: Option<String>,
+    /// Why a restore of `latest` would not return the end of this archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_problem: Option<String>,
 }
 
 /// The last scheduled verification.
@@ -126,13 +129,6 @@ impl RestorePoint {
     #[must_use]
     pub const fn is_end(&self) -> bool {
         self.time.is_none() && self.revision.is_none()
-    }
-
-    /// The sidecar's flags. An older image rejects them, instead of restoring another point.
-    pub fn flags(&self) -> impl Iterator<Item = String> {
-        let time = self.time.as_ref().map(|time| format!("--to-time={time}"));
-        let revision = self.revision.map(|revision| format!("--to-revision={revision}"));
-        [time, revision, self.allow_partial.then(|| "--allow-partial".to_owned())].into_iter().flatten()
     }
 }
 

@@ -142,6 +142,9 @@ pub struct RaftBackupStatus {
     /// What it waits for, or why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+    /// Why a restore of `latest` would not have returned this backup when it was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_problem: Option<String>,
     /// The ID of the cluster that was backed up.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
@@ -235,6 +238,9 @@ pub struct BackupSummary {
     /// Its warnings, for example about files of another cluster with this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// Why a restore of `latest` would not have returned this backup when it was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_problem: Option<String>,
     /// When a backup last failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]

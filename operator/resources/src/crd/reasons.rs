@@ -75,6 +75,7 @@ pub enum Reason {
     NoReadyPod,
     NodeLost,
     NotConnected,
+    NotRestorable,
     OutOfMemory,
     PodOnly,
     PodsStarting,

@@ -85,6 +85,14 @@ impl Chain {
         windows
     }
 
+    /// The entry after which the segments lead to the entry `last` without a hole.
+    #[must_use]
+    pub fn unbroken_after(&self, last: u64) -> u64 {
+        let earlier =
+            |start: u64, it: &Segment| if it.end.index >= start { start.min(it.after) } else { start };
+        self.segments.iter().rev().fold(last, earlier)
+    }
+
     /// The bases from which a replay can approach a revision or an index, the nearest first. [`Self::locate`] turns a time into an index.
     #[must_use]
     pub fn bases_for(&self, target: Target) -> Vec<&Base> {

@@ -52,10 +52,10 @@ pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Ste
     {
         return Err(Refusal::Unordered { backup: backup.file.key.clone(), revision: end.revision });
     }
-    let index =
+    let mut index =
         backup.and_then(Backup::point).into_iter().chain(chain.map(Chain::end)).map(|end| end.index).max();
     let mut sources = sources_of(history, u64::MAX);
-    let obstacle = match chain {
+    let mut obstacle = match chain {
         Some(chain) if !chain.bases.is_empty() => format!("a segment is missing before {}", chain.end()),
         Some(chain) if history.bases().next().is_some() => {
             format!("the archive goes on to {} after a gap, but has no base there", chain.end())
@@ -65,6 +65,14 @@ pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Ste
         }
         None => format!("{} has no backup", history.describe()),
     };
+    if let Some((missing, key)) = history.missing.as_ref().filter(|(missing, _)| Some(missing.index) > index)
+    {
+        index = Some(missing.index);
+        obstacle = format!(
+            "the newest backup, at revision {}, is missing: put it back, or delete {key}",
+            missing.revision
+        );
+    }
     let parents = std::iter::successors(parent(catalog, history), |(child, _)| parent(catalog, child));
     sources.extend(parents.take(catalog.histories.len()).flat_map(|(parent, last)| sources_of(parent, last)));
     Ok(Step::End(End { index, sources, obstacle }))

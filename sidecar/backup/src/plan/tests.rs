@@ -301,3 +301,20 @@ fn a_revision_of_a_cluster_without_an_archive_selects_no_other_cluster() {
         assert_eq!(files.chosen(Some(Target::Revision(revision)), &[]), None, "{from:?}");
     }
 }
+
+#[test]
+fn a_deleted_newest_backup_is_missed_unless_a_rollback_of_the_volumes_discarded_it() {
+    for is_discarded in [false, true] {
+        let mut files = Files::default();
+        let [oldest, _, same, newest] =
+            [(1, 3), (2, 5), (3, 5), (4, 9)].map(|(taken, index)| files.backup(1, taken, Some(index), None));
+        files.record(&Writer { confirmed_index: is_discarded.then_some(6), ..writer(1, &[]) }, 0);
+        files.modified.retain(|key, _| ![&oldest, &same, &newest].contains(&key));
+        assert_eq!(end(&files.catalog()), (Some(if is_discarded { 5 } else { 9 }), vec![(1, 5)]));
+        let problem = predict(&files.catalog(), &cluster_id(1));
+        assert_eq!(
+            problem.map(|it| it.contains("at revision 90, is missing")),
+            (!is_discarded).then_some(true)
+        );
+    }
+}

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
 
+use outrigger_settings::job;
 use outrigger_text::error_chain;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -57,7 +58,7 @@ fn fitting(mut done: Value) -> String {
 /// Why nothing was done. A letter may take six bytes in JSON, so the end of a long text is left out until all fits.
 fn failure(mut error: String, is_temporary: bool) -> String {
     loop {
-        let text = json!({ "error": error, "temporary": is_temporary }).to_string();
+        let text = json!(job::Report::Failed { error: error.clone(), temporary: is_temporary }).to_string();
         if text.len() <= MAX_BYTES || error.pop().is_none() {
             return text;
         }

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use outrigger_restore::{Done, Fetched, Outcome, Source, StageOptions, Wanted};
+use outrigger_restore::{Source, StageOptions, Wanted};
+use outrigger_settings::job::{self, Saved};
+use serde::Serialize;
 
 use super::report::Report;
 use super::store::{self, JOB_CONNECT_RETRY};
@@ -11,6 +13,13 @@ use crate::args::backup::{FetchArgs, StageArgs, VerifyArgs};
 use crate::connect::{self, Endpoints};
 use crate::error::CliError;
 use crate::output::{Format, Output};
+
+#[derive(Serialize)]
+struct Fetched<'a> {
+    file: &'a Path,
+    #[serde(flatten)]
+    saved: Saved,
+}
 
 pub(super) async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
     let report = Report::open(&args.report)?;
@@ -31,14 +40,14 @@ pub(super) async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), C
                 "name the folder of the archive with --latest PREFIX/NAMESPACE/CLUSTER".to_owned(),
             )
         })?;
-        let fetched = outrigger_restore::fetch(&files, from, wanted).await?;
-        Ok::<_, CliError>(fetched)
+        let saved = outrigger_restore::fetch(&files, from, wanted).await?;
+        Ok::<_, CliError>(Fetched { file: &args.file, saved })
     };
     let fetched = report.finish(work.await)?;
     match output.format() {
         Format::Json => output.json(&fetched)?,
         Format::Table => {
-            let Fetched { file, keys, revision, bytes, .. } = fetched;
+            let Fetched { file, saved: Saved { keys, revision, bytes, .. } } = fetched;
             output.line(&format!(
                 "{keys} keys at revision {revision}: {bytes} bytes saved at {}",
                 file.display()
@@ -58,9 +67,9 @@ pub(super) async fn stage(
         let member = connect::address("--member", &args.member)?;
         let (store, prefix) = store::open(&args.store)?;
         let files = store::files(store, &args.identity, &args.work_dir)?;
-        let latest = Source::Latest(store::path(&args.store, args.latest.as_deref())?.unwrap_or_default());
+        let folder = store::path(&args.store, args.latest.as_deref())?.unwrap_or_default();
         let options = StageOptions {
-            from: store::path(&args.store, args.key.as_deref())?.map_or(latest, Source::Key),
+            from: store::path(&args.store, args.key.as_deref())?.map_or(Source::Latest(folder), Source::Key),
             point: args.point.restore_point(),
             sha256: args.sha256.as_deref(),
             quota_bytes: args.quota_bytes,
@@ -74,22 +83,21 @@ pub(super) async fn stage(
             work_dir: &args.work_dir,
             connect_retry: store::connect_retry(&args.store, JOB_CONNECT_RETRY)?,
         };
-        let done = outrigger_restore::stage(endpoints, &files, options).await?;
-        Ok::<_, CliError>(done)
+        Ok::<_, CliError>(match outrigger_restore::stage(endpoints, &files, options).await? {
+            Some(saved) => job::Report::Saved(Box::new(saved)),
+            None => job::Report::NoBackup { folder: folder.to_owned() },
+        })
     };
     let done = report.finish(work.await)?;
-    match (output.format(), &done) {
-        (Format::Json, _) => output.json(&done)?,
-        (Format::Table, Outcome::NoBackup { folder }) => {
-            output.line(&format!("there is no backup in {folder}: nothing was staged"))?;
-        }
-        (Format::Table, Outcome::Staged(Done { key, revision, keys, bytes, .. })) => {
-            let said = format!(
-                "{keys} keys at revision {revision}, {bytes} bytes of {key}: staged at {}",
-                args.member
-            );
-            output.line(&said)?;
-        }
+    if output.format() == Format::Json {
+        output.json(&done)?;
+    } else if let job::Report::NoBackup { folder } = done {
+        output.line(&format!("there is no backup in {folder}: nothing was staged"))?;
+    } else if let job::Report::Saved(saved) = done {
+        let (Saved { key, revision, keys, bytes, .. }, member) = (*saved, &args.member);
+        output.line(&format!(
+            "{keys} keys at revision {revision}, {bytes} bytes of {key}: staged at {member}"
+        ))?;
     }
     Ok(())
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use outrigger_backup::name::Home;
 use outrigger_backup::retention::Keep;
-use outrigger_restore::{ArchiveOptions, Reporter as _, SaveOptions, Saved};
+use outrigger_restore::{ArchiveOptions, Reporter as _, SaveOptions};
+use outrigger_settings::job::Saved;
 use outrigger_sidecar::config::LogFormat;
 use outrigger_sidecar::process::stop_signal::told_to_stop;
 
@@ -32,10 +33,16 @@ pub(super) async fn save(
         Format::Json => output.json(&saved)?,
         Format::Table => {
             let Saved { key, revision, keys, bytes, member, .. } = &saved;
+            let member = member.as_deref().unwrap_or_default();
             output.line(&format!(
                 "{keys} keys at revision {revision}, of {member}: {bytes} bytes saved at {key}"
             ))?;
-            saved.warnings.iter().for_each(|warning| Terminal.warn(warning));
+            saved
+                .warnings
+                .iter()
+                .flatten()
+                .chain(&saved.restore_problem)
+                .for_each(|warning| Terminal.warn(warning));
         }
     }
     Ok(())

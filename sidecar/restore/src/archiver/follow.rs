@@ -104,7 +104,13 @@ impl Archiver<'_> {
             "archiving"
         );
         self.progress.borrow_mut().resume(bases, &end);
-        self.warn_of_plaintext();
+        // Another archiver may have uploaded more since the catalog was read.
+        let listed =
+            catalog.history(&writer.cluster).and_then(|own| own.chains.last()?.segments.iter().max());
+        if let Some(listed) = listed {
+            self.progress.borrow_mut().audit(cluster_id, &catalog, listed.end);
+        }
+        self.warn_of_findings();
         Ok(())
     }
 

@@ -7,6 +7,7 @@ mod encoder;
 mod follow;
 mod progress;
 mod spool;
+mod watch;
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -24,7 +25,6 @@ use tokio::time::{Instant, sleep, timeout};
 use self::encoder::Encoder;
 use self::progress::{Part, Progress};
 use self::spool::Spool;
-use super::base::Archive;
 use super::connection::Connector;
 use super::error::RestoreError;
 use super::files::file_error;
@@ -38,7 +38,6 @@ const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver";
 const TICK: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-const LIST_INTERVAL: Duration = Duration::from_secs(60);
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// How long the last uploads may take: less than a pod's default grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -167,53 +166,6 @@ impl Archiver<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Checks the store every minute, and more often just after a base became due.
-    async fn watch_store(&self) {
-        let (mut listed, mut due_since) = (Instant::now(), None);
-        loop {
-            sleep(RETRY).await;
-            let status = self.progress.borrow().status(now_millis());
-            if status.needs_base && due_since.is_none() {
-                tracing::info!(
-                    target: LOG_TARGET,
-                    "a base is due: without the operator, run `outrigger backup save --base`"
-                );
-            }
-            due_since = status.needs_base.then(|| due_since.unwrap_or_else(Instant::now));
-            let interval = due_since.map_or(LIST_INTERVAL, |since| (since.elapsed() / 10).min(LIST_INTERVAL));
-            if status.cluster_id != 0 && listed.elapsed() >= interval {
-                let stored = self.check_store(status.cluster_id).await;
-                self.set_problem(Part::Listing, stored.err().map(|error| error_chain(&error)));
-                listed = Instant::now();
-            }
-        }
-    }
-
-    /// Lists the bases, and checks that the last upload is still there: the bucket or the mount may have been replaced.
-    async fn check_store(&self, cluster: u64) -> Result<(), RestoreError> {
-        let (store, stored) = (self.reopen()?, self.progress.borrow().stored());
-        let archive = Archive { store: &store, folder: self.home.cluster_folder(cluster) };
-        let bases = archive.bases().await?;
-        self.progress.borrow_mut().set_bases(cluster, bases);
-        self.warn_of_plaintext();
-        if let Some(stored) = stored
-            && !archive.reaches(stored).await?
-        {
-            tracing::warn!(target: LOG_TARGET, %stored, "the store has lost an uploaded segment");
-            self.progress.borrow_mut().forget_store();
-        }
-        Ok(())
-    }
-
-    fn warn_of_plaintext(&self) {
-        if self.progress.borrow().has_dropped_encryption() {
-            tracing::warn!(
-                target: LOG_TARGET,
-                "the log is stored in plaintext, but the archive has encrypted bases: set --encrypt-to (spec.backup.encryption)"
-            );
-        }
     }
 
     /// The operator reads the report in the members' status, so the archiver needs no port.

@@ -3,10 +3,10 @@
 //! The request has its own annotation, which the plan never sees. So no version of the operator can take it for a recovery.
 
 use kube::ResourceExt as _;
-use outrigger_resources::backup::Report;
 use outrigger_resources::crd::recovery::{DRY_RUN_ANNOTATION, DryRunStatus};
+use outrigger_settings::job::Report;
 
-use super::jobs::{self, JobState};
+use super::jobs::JobState;
 use super::subject::Subject;
 use super::{restores, verification};
 use crate::controller::objects::errors::PassError;
@@ -15,11 +15,7 @@ use crate::controller::objects::errors::PassError;
 pub(super) async fn follow(subject: Subject<'_>, status: &mut Option<DryRunStatus>) -> Result<(), PassError> {
     let request = subject.live.annotations().get(DRY_RUN_ANNOTATION);
     if let Some(old) = status.take_if(|old| Some(&old.request) != request) {
-        jobs::delete(
-            subject.client,
-            (&subject.wanted.namespace, &verification::job_name(subject.live, &old.request)),
-        )
-        .await?;
+        verification::driver(subject.client, subject.live, &old.request).delete().await?;
     }
     let Some(request) = request else { return Ok(()) };
     let status =
@@ -41,16 +37,19 @@ async fn run(subject: Subject<'_>, request: &str) -> Result<Option<Result<String
             "{DRY_RUN_ANNOTATION} is {request:?}: use `kubectl outrigger recover --dry-run`"
         ))));
     };
-    let name = verification::job_name(live, request);
-    Ok(match restores::job_state(client, live, &name).await? {
+    let driver = verification::driver(client, live, request);
+    Ok(match driver.state().await? {
         JobState::Missing => match restores::find_backup(client, live, backup).await? {
-            Ok(stored) => verification::create(client, settings, live, &name, &stored).await?.map(Err),
+            Ok(stored) => verification::create(&driver, settings, live, &stored).await?.map(Err),
             Err(problem) => Some(Err(problem)),
         },
+        JobState::Outdated => driver.delete().await.map(|()| None)?,
         JobState::Running => None,
-        JobState::Pending { why, .. } => why.map(Err),
-        JobState::Foreign => Some(Err(format!("the Job {name} has another owner"))),
-        JobState::Lost => Some(Ok("the source can be restored, but the Job has left no report".to_owned())),
+        JobState::Pending { why } => why.map(Err),
+        JobState::Foreign => Some(Err(format!("the Job {} has another owner", driver.name))),
+        JobState::Lost { .. } => {
+            Some(Ok("the source can be restored, but the Job has left no report".to_owned()))
+        }
         JobState::Ended { report: Report::Saved(saved), .. } => Some(Ok(saved.restore_text())),
         JobState::Ended { report, .. } => Some(Err(report.problem().unwrap_or_default().to_owned())),
     })

@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
-use kube::{Api, Client, Resource as _, ResourceExt as _};
-use outrigger_resources::backup::{Report, Source, Stored, home, own_folder, source, staged_for};
+use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::backup::{Source, Stored, home, own_folder, source, staged_for};
 use outrigger_resources::cluster::build::Settings;
-use outrigger_resources::cluster::build::job::{JobBlueprint, addresses};
+use outrigger_resources::cluster::build::job::addresses;
 use outrigger_resources::cluster::facts::{Facts, Pod, Restore, Staging};
 use outrigger_resources::cluster::founding::Founding;
 use outrigger_resources::cluster::ids::{MemberId, Ordinal};
@@ -22,9 +21,9 @@ use outrigger_resources::crd::backup::{BackupTarget, RaftBackup};
 use outrigger_resources::crd::bootstrap::{BootstrapSpec, RestoreSource, SnapshotLocation, SnapshotStatus};
 use outrigger_resources::crd::recovery::file_key;
 use outrigger_resources::crd::restore::OnRestore;
-use outrigger_tls::Who;
+use outrigger_settings::job::{Command, Flag, Report, Variable, Verb};
 
-use super::jobs::{self, JobState};
+use super::jobs::{Driver, JobState, Task};
 use super::restore_name;
 use crate::controller::objects::errors::{Doing as _, PassError};
 
@@ -41,9 +40,6 @@ struct Progress {
     has_file: bool,
     /// Whether the founder may already create the cluster.
     is_permitted: bool,
-    /// The current generation of the RaftCluster.
-    generation: Option<i64>,
-    now: Timestamp,
 }
 
 /// Which snapshot a cluster that does not exist yet begins with, and how far that is on its way to the founder. Changes nothing.
@@ -84,15 +80,13 @@ pub(crate) async fn wanted(
     if let Some(founder) = founder {
         restore.staging = match &found.stored {
             Some(_) => {
-                let (name, job) = find_job(client, live, wanted, &found, founder.member).await?;
+                let (driver, job) = find_job(client, live, wanted, &found, founder.member).await?;
                 let progress = Progress {
                     founder: founder.member,
                     has_file: founder.staged.as_ref().is_some_and(|staged| restore.wants(staged)),
                     is_permitted: matches!(founding, Founding::Permitted(_)),
-                    generation: live.metadata.generation,
-                    now: Timestamp::now(),
                 };
-                staging(job, &name, progress)
+                staging(job, &driver.name, progress)
             }
             None => Staging::ByHand,
         };
@@ -154,11 +148,11 @@ fn replaced(live: &RaftCluster) -> Option<String> {
         .or_else(|| live.status.as_ref()?.cluster_id.clone())
 }
 
-/// The variable that keeps a recovery out of the archives of drills, and of unrelated clusters that had this name.
-pub(super) fn lineage(live: &RaftCluster, stored: &Stored) -> Option<(&'static str, String)> {
+/// The cluster IDs that keep a recovery out of the archives of drills, and of unrelated clusters that had this name.
+pub(super) fn lineage(live: &RaftCluster, stored: &Stored) -> Option<String> {
     let mut ids = vec![replaced(live).filter(|_| !stored.point.is_end())?];
     ids.extend(recovery::stored(live).iter().flat_map(|stored| stored.retired_clusters.clone()));
-    Some(("OUTRIGGER_CLUSTER_IDS", ids.join(",")))
+    Some(ids.join(","))
 }
 
 /// The file that a recovery from `backup` starts with, or why there is none.
@@ -191,62 +185,47 @@ async fn find(
     Ok(source(of, backup.as_ref()))
 }
 
-pub(super) async fn job_state(
-    client: &Client,
-    live: &RaftCluster,
-    name: &str,
-) -> Result<JobState, PassError> {
-    let owner = live.controller_owner_ref(&()).unwrap_or_default();
-    jobs::state(client, (&live.namespace().unwrap_or_default(), name), &owner, Who::RestoreJob).await
-}
-
-/// The name and state of the Job that brings `source` to `founder`. A Job that an earlier release created is adopted.
-async fn find_job(
-    client: &Client,
+/// The Job that brings `source` to `founder`, and its state. A Job that an earlier release created is adopted.
+async fn find_job<'a>(
+    client: &'a Client,
     live: &RaftCluster,
     wanted: &Wanted,
     source: &Source,
     founder: MemberId,
-) -> Result<(String, JobState), PassError> {
-    let name = restore_name::current(&wanted.name, source, founder);
-    let job = job_state(client, live, &name).await?;
+) -> Result<(Driver<'a>, JobState), PassError> {
+    let driver = Driver::of_cluster(client, live, restore_name::current(&wanted.name, source, founder));
+    let job = driver.state().await?;
     if job == JobState::Missing {
-        for earlier in restore_name::earlier(&wanted.name, source, founder) {
-            let job = job_state(client, live, &earlier).await?;
+        for name in restore_name::earlier(&wanted.name, source, founder) {
+            let earlier = Driver::of_cluster(client, live, name);
+            let job = earlier.state().await?;
             if !matches!(job, JobState::Missing | JobState::Foreign) {
                 return Ok((earlier, job));
             }
         }
     }
-    Ok((name, job))
+    Ok((driver, job))
 }
 
 /// Translates the state of the Job `name` for the plan. `Idle` makes the plan recreate the Job if the founder lacks the file.
 fn staging(job: JobState, name: &str, progress: Progress) -> Staging {
-    let Progress { founder, has_file, is_permitted, generation: current, now } = progress;
+    let Progress { founder, has_file, is_permitted } = progress;
     match job {
-        JobState::Missing | JobState::Lost => Staging::Idle,
+        JobState::Missing | JobState::Outdated | JobState::Lost { .. } => Staging::Idle,
         JobState::Foreign => {
             Staging::Failed(format!("the Job {name} has another owner: rename or delete it"))
         }
-        JobState::Pending { generation, .. } if generation != current => Staging::Idle,
-        JobState::Pending { why: Some(why), .. } => Staging::Failed(why),
-        JobState::Pending { why: None, .. } | JobState::Running => Staging::Running(founder),
-        JobState::Ended { at, report, generation } => {
-            let age = at.map_or(i64::MAX, |at| now.as_second().saturating_sub(at.0.as_second()));
-            let age = Duration::from_secs(u64::try_from(age).unwrap_or(0));
-            let is_recent = age < TRIED_AGAIN_AFTER;
-            match report {
-                Report::Failed { error } if is_recent && generation == current => Staging::Failed(error),
-                Report::NoBackup { .. } if is_recent || is_permitted => Staging::NoBackup,
-                // The member was asked before the Job ended.
-                Report::Saved(_) if !has_file && age < SEEN_AFTER => Staging::Running(founder),
-                Report::Failed { .. }
-                | Report::NoBackup { .. }
-                | Report::Verified { .. }
-                | Report::Saved(_) => Staging::Idle,
+        JobState::Pending { why: Some(why) } => Staging::Failed(why),
+        JobState::Pending { why: None } | JobState::Running => Staging::Running(founder),
+        JobState::Ended { report, age, is_current } => match report {
+            Report::Failed { error, .. } if age < TRIED_AGAIN_AFTER && is_current => Staging::Failed(error),
+            Report::NoBackup { .. } if age < TRIED_AGAIN_AFTER || is_permitted => Staging::NoBackup,
+            // The member was asked before the Job ended.
+            Report::Saved(_) if !has_file && age < SEEN_AFTER => Staging::Running(founder),
+            Report::Failed { .. } | Report::NoBackup { .. } | Report::Verified(_) | Report::Saved(_) => {
+                Staging::Idle
             }
-        }
+        },
     }
 }
 
@@ -301,62 +280,30 @@ pub(crate) async fn stage(
     let Some(bootstrap) = bootstrap(live) else { return Ok(None) };
     let Ok(found) = find(client, &wanted.namespace, &bootstrap).await? else { return Ok(None) };
     let Some(stored) = &found.stored else { return Ok(None) };
-    let owner = live.controller_owner_ref(&()).unwrap_or_default();
-    let (name, job) = find_job(client, live, wanted, &found, member).await?;
-    let place = (wanted.namespace.as_str(), name.as_str());
+    let (driver, job) = find_job(client, live, wanted, &found, member).await?;
     if job != JobState::Missing {
         // Its name is free in the next pass.
-        jobs::delete(client, place).await?;
-        return Ok(None);
+        return driver.delete().await.map(|()| None);
     }
-    let arguments = arguments(
-        wanted,
-        &staged_for(live, &found.name),
-        stored,
-        member,
-        &addresses(wanted, settings, &[wanted.name.pod(pod)]),
-    );
-    let blueprint = JobBlueprint {
-        name: &name,
-        owner: &owner,
-        wanted,
-        spec: &live.spec,
-        generation: live.metadata.generation,
-        settings,
-        store: &stored.at,
-        account: stored.account.as_deref(),
-        arguments: &arguments,
-        options: &options(live, stored),
-        is_read_only: true,
-        identity: stored.identity.as_deref(),
-    };
-    jobs::create(client, blueprint, Who::RestoreJob).await
+    let mut command = stored.command(Verb::Stage);
+    command.flag(Flag::MEMBER, addresses(wanted, settings, &[wanted.name.pod(pod)]));
+    command.flag(Flag::MEMBER_ID, member);
+    command.flag(Flag::SOURCE, staged_for(live, &found.name));
+    command.flag(Flag::QUOTA_BYTES, wanted.quota_bytes);
+    command.flags(Flag::SHA256, &stored.sha256);
+    add_variables(live, stored, &mut command);
+    driver.create(settings, live, wanted, Task::at_source(command, stored)).await
 }
 
-fn arguments(wanted: &Wanted, name: &str, stored: &Stored, member: MemberId, address: &str) -> Vec<String> {
-    let mut arguments = vec![
-        "backup".to_owned(),
-        "stage".to_owned(),
-        format!("--member={address}"),
-        format!("--member-id={member}"),
-        format!("--source={name}"),
-        format!("--quota-bytes={}", wanted.quota_bytes),
-    ];
-    arguments.splice(2..2, stored.flags());
-    arguments.extend(stored.sha256.as_ref().map(|sha256| format!("--sha256={sha256}")));
-    arguments
-}
-
-fn options(live: &RaftCluster, stored: &Stored) -> Vec<(&'static str, String)> {
+fn add_variables(live: &RaftCluster, stored: &Stored, command: &mut Command) {
     if recovery::active(live).is_some() {
-        return Vec::from_iter(lineage(live, stored));
+        return command.variable(Variable::CLUSTER_IDS, lineage(live, stored));
     }
-    let mut options = Vec::from_iter(stored.is_optional.then(|| ("OUTRIGGER_ALLOW_NONE", "true".to_owned())));
     let discarded =
         live.spec.bootstrap.as_ref().map(|bootstrap| bootstrap.restore_from.discard_cluster_ids.join(","));
-    options.extend(discarded.filter(|ids| !ids.is_empty()).map(|ids| ("OUTRIGGER_DISCARD_CLUSTER_IDS", ids)));
-    options.extend(own_folder(live, stored).map(|folder| ("OUTRIGGER_OWN_FOLDER", folder)));
-    options
+    command.variable(Variable::ALLOW_NONE, stored.is_optional.then_some(true));
+    command.variable(Variable::DISCARD_CLUSTER_IDS, discarded.filter(|ids| !ids.is_empty()));
+    command.variable(Variable::OWN_FOLDER, own_folder(live, stored));
 }
 
 #[cfg(test)]

@@ -1,17 +1,15 @@
 //! Runs `outrigger backup verify` in a Job at the times of `spec.backup.verifySchedule`, one at a time.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::Resource as _;
-use outrigger_resources::backup::{Report, home};
-use outrigger_resources::cluster::build::job::JobBlueprint;
+use outrigger_resources::backup::home;
 use outrigger_resources::cluster::schedule::Schedule;
 use outrigger_resources::crd::archive::VerificationSummary;
 use outrigger_resources::crd::backup::{BackupSpec, BackupSummary};
-use outrigger_tls::Who;
+use outrigger_settings::job::{Command, Flag, Report, Verb};
 
-use super::jobs::{self, JobState};
+use super::jobs::{Driver, JobState, Task};
 use super::subject::Subject;
-use super::{restores, verification};
+use super::verification;
 use crate::controller::objects::errors::PassError;
 
 /// A verification that has run for less than this is never taken for hung.
@@ -51,25 +49,24 @@ pub(super) async fn follow(
     let Some(name) = &summary.job else { return Ok(Some(summary)) };
     let seconds = now.0.as_second() - summary.started_at.get_or_insert_with(|| now.clone()).0.as_second();
     let is_hung = is_overdue(seconds, summary.duration_seconds) && schedule.due(since, now.0).is_some();
-    let result = match restores::job_state(subject.client, subject.live, name).await? {
-        JobState::Missing => start(subject, spec, backups, name).await?.map(Err),
-        JobState::Pending { why: None, .. } | JobState::Running if is_hung => {
-            jobs::delete(subject.client, (&subject.wanted.namespace, name)).await?;
+    let driver = Driver::of_cluster(subject.client, subject.live, name.clone());
+    let result = match driver.state().await? {
+        JobState::Missing => start(subject, spec, backups, &driver).await?.map(Err),
+        JobState::Pending { why: None } | JobState::Running if is_hung => {
+            driver.delete().await?;
             Some(Err(format!(
                 "the Job {name} was stopped after {seconds} s, and the next one gets twice as long"
             )))
         }
-        JobState::Pending { generation, .. } if generation != subject.live.metadata.generation => {
-            jobs::delete(subject.client, (&subject.wanted.namespace, name)).await.map(|()| None)?
-        }
-        JobState::Pending { why: Some(why), .. } => {
+        JobState::Outdated => driver.delete().await.map(|()| None)?,
+        JobState::Pending { why: Some(why) } => {
             (summary.passed, summary.message) = (Some(false), Some(why));
             None
         }
-        JobState::Pending { why: None, .. } | JobState::Running => None,
+        JobState::Pending { why: None } | JobState::Running => None,
         JobState::Foreign => Some(Err(format!("the Job {name} has another owner"))),
-        JobState::Lost => Some(Ok("the Job succeeded, but its report was deleted".to_owned())),
-        JobState::Ended { report: Report::Verified { verified }, .. } => Some(Ok(verified)),
+        JobState::Lost { .. } => Some(Ok("the Job succeeded, but its report was deleted".to_owned())),
+        JobState::Ended { report: Report::Verified(done), .. } => Some(Ok(done.verified)),
         JobState::Ended { report, .. } => Some(Err(report.problem().unwrap_or_default().to_owned())),
     };
     if let Some(result) = result {
@@ -89,9 +86,9 @@ async fn start(
     subject: Subject<'_>,
     spec: &BackupSpec,
     backups: &BackupSummary,
-    name: &str,
+    driver: &Driver<'_>,
 ) -> Result<Option<String>, PassError> {
-    let Subject { client, settings, live, wanted, .. } = subject;
+    let Subject { settings, live, wanted, .. } = subject;
     // The folder of the last backup's cluster ID, so that a drill's files are not verified instead.
     let home = home(live, &spec.to);
     let folder = backups
@@ -99,25 +96,10 @@ async fn start(
         .as_deref()
         .and_then(|key| key.rsplitn(3, '/').last())
         .filter(|folder| folder.starts_with(&home));
-    let blueprint = JobBlueprint {
-        name,
-        owner: &live.controller_owner_ref(&()).unwrap_or_default(),
-        wanted,
-        spec: &live.spec,
-        generation: live.metadata.generation,
-        settings,
-        store: &spec.to,
-        account: spec.service_account_name.as_deref(),
-        arguments: &[
-            "backup".to_owned(),
-            "verify".to_owned(),
-            format!("--latest={}", folder.unwrap_or(&home)),
-        ],
-        options: &Vec::from_iter(verification::connect_retry(live)),
-        is_read_only: true,
-        identity: None,
-    };
-    jobs::create(client, blueprint, Who::RestoreJob).await
+    let mut command = Command::new(Verb::Verify);
+    command.flag(Flag::LATEST, folder.unwrap_or(&home));
+    verification::retry_connections(live, &mut command);
+    driver.create(settings, live, wanted, Task::in_store(command, spec)).await
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::watcher;
-use kube::{Api, Resource as _, ResourceExt as _};
+use kube::{Api, ResourceExt as _};
 use outrigger_resources::backup::archive::BASE_LABEL;
-use outrigger_resources::backup::{Admission, Report, admission, is_scheduled, slot};
+use outrigger_resources::backup::{Admission, admission, is_scheduled, slot};
 use outrigger_resources::cluster::build::JOB_LABEL;
-use outrigger_resources::cluster::build::job::{JobBlueprint, addresses, backup_job_name, encryption_flags};
+use outrigger_resources::cluster::build::job::{addresses, recipients};
 use outrigger_resources::cluster::schedule::Schedule;
 use outrigger_resources::cluster::validate;
 use outrigger_resources::crd::RaftCluster;
@@ -25,13 +25,13 @@ use outrigger_resources::crd::backup::{
     BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus, TAKE_OVER_ANNOTATION,
 };
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
+use outrigger_settings::job::{Command, Flag, Report, Variable, Verb, Verified};
 use outrigger_text::error_chain;
-use outrigger_tls::Who;
 
 use super::pass::Tools;
 use super::requeue::LONGEST_BACKOFF;
-use crate::controller::backup::jobs::{self, JobState};
-use crate::controller::backup::placement::{SITE_VARIABLE, site};
+use crate::controller::backup::jobs::{Driver, JobState, Task};
+use crate::controller::backup::placement::site;
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::events::Note;
@@ -109,15 +109,10 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
     if status.phase.is_some_and(BackupPhase::is_final) {
         return Ok(Action::await_change());
     }
-    let owner = live.controller_owner_ref(&()).unwrap_or_default();
-    let job = backup_job_name(name);
-    let next = match jobs::state(&tools.client, (namespace, &job), &owner, Who::BackupJob).await? {
-        JobState::Pending { why, generation: made_from } => {
-            if cluster_of(tools, &live).await?.is_some_and(|cluster| made_from != cluster.metadata.generation)
-            {
-                jobs::delete(&tools.client, (namespace, &job)).await?;
-                return Ok(Action::requeue(SOON));
-            }
+    let cluster = cluster_of(tools, &live).await?;
+    let job = Driver::of_backup(&tools.client, &live, cluster.as_ref());
+    let next = match job.state().await? {
+        JobState::Pending { why } => {
             let pending = RaftBackupStatus { phase: Some(BackupPhase::Pending), message: why, ..status };
             write(tools, live, pending).await?;
             return Ok(Action::requeue(LOOK_AGAIN));
@@ -127,28 +122,27 @@ async fn tend(tools: &Tools, namespace: &str, name: &str) -> Result<Action, Pass
             write(tools, live, running).await?;
             return Ok(Action::requeue(LOOK_AGAIN));
         }
-        // Nobody knows the file's name any more: another one is made.
-        JobState::Lost => {
-            jobs::delete(&tools.client, (namespace, &job)).await?;
+        // Without a report the file's name is unknown, so another backup is taken.
+        JobState::Lost { .. } | JobState::Outdated => {
+            job.delete().await?;
             return Ok(Action::requeue(SOON));
         }
-        JobState::Ended { mut report, generation: made_from, .. } => {
+        JobState::Ended { mut report, is_current, .. } => {
             if let Report::Saved(saved) = &mut report
                 && is_scheduled(&live)
                 && !saved.prunes_replaced_clusters
-                && cluster_of(tools, &live).await?.is_some_and(|cluster| {
-                    prunes_replaced(&cluster) && cluster.metadata.generation == made_from
-                })
+                && is_current
+                && cluster.as_ref().is_some_and(prunes_replaced)
             {
-                saved.warnings.push(OLD_IMAGE.to_owned());
+                saved.warnings.get_or_insert_default().push(OLD_IMAGE.to_owned());
             }
             end(tools, live, report).await?;
             return Ok(Action::await_change());
         }
         JobState::Foreign => {
-            Next::Fail(format!("the Job {job} has another owner: create a RaftBackup of another name"))
+            Next::Fail(format!("the Job {} has another owner: create a RaftBackup of another name", job.name))
         }
-        JobState::Missing => next(tools, &live).await?,
+        JobState::Missing => next(tools, &live, cluster),
     };
     carry_out(tools, live, next).await
 }
@@ -168,7 +162,7 @@ async fn carry_out(tools: &Tools, live: RaftBackup, next: Next) -> Result<Action
             Ok(Action::requeue(again))
         }
         Next::Fail(error) => {
-            end(tools, live, Report::Failed { error }).await?;
+            end(tools, live, Report::failed(error)).await?;
             Ok(Action::await_change())
         }
         Next::Begin(cluster, spec) => {
@@ -184,7 +178,7 @@ async fn carry_out(tools: &Tools, live: RaftBackup, next: Next) -> Result<Action
             // Written first, so that of two operators one is refused.
             let live = write(tools, live, started).await?;
             if let Some(refused) = begin(tools, &live, &cluster, &spec).await? {
-                end(tools, live, Report::Failed { error: refused }).await?;
+                end(tools, live, Report::failed(refused)).await?;
                 return Ok(Action::await_change());
             }
             Ok(Action::requeue(LOOK_AGAIN))
@@ -204,37 +198,37 @@ fn prunes_replaced(cluster: &RaftCluster) -> bool {
 }
 
 /// Whether a backup without a Job can begin.
-async fn next(tools: &Tools, live: &RaftBackup) -> Result<Next, PassError> {
+fn next(tools: &Tools, live: &RaftBackup, cluster: Option<RaftCluster>) -> Next {
     // It would store today's data under the name of an old backup. If Velero restores the status, that replaces this failure.
     if live.labels().contains_key(VELERO_RESTORE_LABEL) {
-        return Ok(Next::Fail(RESTORED_BY_VELERO.to_owned()));
+        return Next::Fail(RESTORED_BY_VELERO.to_owned());
     }
     let namespace = live.namespace().unwrap_or_default();
     let name = &live.spec.cluster;
-    let Some(cluster) = cluster_of(tools, live).await? else {
-        return Ok(Next::Fail(format!("there is no RaftCluster {name} in the namespace {namespace}")));
+    let Some(cluster) = cluster else {
+        return Next::Fail(format!("there is no RaftCluster {name} in the namespace {namespace}"));
     };
     let status = cluster.status.as_ref();
     if !tools.owners.is_ours(status.and_then(|status| status.operator.as_deref())) {
-        return Ok(Next::Leave);
+        return Next::Leave;
     }
     let Some(spec) = cluster.spec.backup.clone() else {
         let said = "has no backup destination: set its spec.backup.to, and create another RaftBackup";
-        return Ok(Next::Fail(format!("the RaftCluster {name} {said}")));
+        return Next::Fail(format!("the RaftCluster {name} {said}"));
     };
     if cluster.spec.hibernated {
-        return Ok(Next::Fail(format!("the RaftCluster {name} is hibernated: none of its members runs")));
+        return Next::Fail(format!("the RaftCluster {name} is hibernated: none of its members runs"));
     }
     if status.is_none_or(|status| status.cluster_id.is_none()) {
-        return Ok(Next::Wait(format!("waiting for {name} to be bootstrapped")));
+        return Next::Wait(format!("waiting for {name} to be bootstrapped"));
     }
-    Ok(match admission(live, status.and_then(|status| status.backup.as_ref())) {
+    match admission(live, status.and_then(|status| status.backup.as_ref())) {
         Admission::Run => Next::Begin(Box::new(cluster), Box::new(spec)),
         Admission::Wait => Next::Wait(format!("waiting for the scheduled time of {name}")),
         Admission::Past => Next::Fail(
             "not run, because its scheduled time has passed; if this object was recreated, the file of the original is unaffected".to_owned(),
         ),
-    })
+    }
 }
 
 /// Creates the Job; returns why it is refused, if it is.
@@ -248,77 +242,49 @@ async fn begin(
     let members = cluster.status.iter().flat_map(|status| &status.members).map(|member| member.name.clone());
     // Only voters are asked: learners have another DNS domain.
     let pods: Vec<String> = members.filter(|pod| wanted.name.ordinal_of(pod).is_some()).collect();
-    let mut arguments = vec![
-        "backup".to_owned(),
-        "save".to_owned(),
-        format!("--members={}", addresses(&wanted, &tools.settings, &pods)),
-        format!("--name={}/{}", wanted.namespace, wanted.name),
-        format!("--label={}", live.name_any()),
-    ];
-    if live.spec.quorum == BackupQuorum::NotRequired {
-        arguments.push("--stale".to_owned());
-    }
-    arguments.extend(retention_flags(live, cluster, spec));
-    arguments.extend(encryption_flags(spec));
-    let mut options = options(live, cluster, spec);
-    options.extend(site(&tools.client, cluster).await?.map(|site| (SITE_VARIABLE, site)));
-    let owner = live.controller_owner_ref(&()).unwrap_or_default();
-    let blueprint = JobBlueprint {
-        name: &backup_job_name(&live.name_any()),
-        owner: &owner,
-        wanted: &wanted,
-        spec: &cluster.spec,
-        generation: cluster.metadata.generation,
-        settings: &tools.settings,
-        store: &spec.to,
-        account: spec.service_account_name.as_deref(),
-        arguments: &arguments,
-        options: &options,
-        is_read_only: false,
-        identity: None,
-    };
-    jobs::create(&tools.client, blueprint, Who::BackupJob).await
+    let mut command = Command::new(Verb::Save);
+    command.flag(Flag::MEMBERS, addresses(&wanted, &tools.settings, &pods));
+    command.flag(Flag::NAME, format!("{}/{}", wanted.namespace, wanted.name));
+    command.flag(Flag::LABEL, live.name_any());
+    command.switch(Flag::STALE, live.spec.quorum == BackupQuorum::NotRequired);
+    add_retention(live, cluster, spec, &mut command);
+    command.flags(Flag::ENCRYPT_TO, recipients(spec));
+    add_variables(live, cluster, spec, &mut command);
+    command.variable(Variable::SITE, site(&tools.client, cluster).await?);
+    let job = Driver::of_backup(&tools.client, live, Some(cluster));
+    job.create(&tools.settings, cluster, &wanted, Task::in_store(command, spec)).await
 }
 
 /// The kind of the backup, and what its Job deletes. While verification fails, the old files may be the only ones that restore.
-fn retention_flags(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec) -> Vec<String> {
+fn add_retention(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec, command: &mut Command) {
     let verified =
         cluster.status.as_ref().and_then(|status| status.backup.as_ref()?.verification.as_ref()?.passed);
-    let (mut kind, mut retention) = (Vec::new(), Vec::new());
-    if is_scheduled(live) {
-        kind.push("--scheduled".to_owned());
-        retention
-            .extend([format!("--keep-last={}", spec.keep.last), format!("--keep-days={}", spec.keep.days)]);
+    let continuous = spec.continuous.as_ref().filter(|_| live.labels().contains_key(BASE_LABEL));
+    command.switch(Flag::SCHEDULED, is_scheduled(live));
+    command.switch(Flag::BASE, continuous.is_some());
+    if verified != Some(false) {
+        command.flags(Flag::KEEP_LAST, is_scheduled(live).then_some(spec.keep.last));
+        command.flags(Flag::KEEP_DAYS, is_scheduled(live).then_some(spec.keep.days));
+        command.flags(Flag::WINDOW_DAYS, continuous.map(|continuous| continuous.window_days));
     }
-    if let Some(continuous) = spec.continuous.as_ref().filter(|_| live.labels().contains_key(BASE_LABEL)) {
-        kind.push("--base".to_owned());
-        retention.push(format!("--window-days={}", continuous.window_days));
-    }
-    if verified == Some(false) { kind } else { [kind, retention].concat() }
 }
 
-fn options(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec) -> Vec<(&'static str, String)> {
-    let mut options = Vec::new();
+fn add_variables(live: &RaftBackup, cluster: &RaftCluster, spec: &BackupSpec, command: &mut Command) {
     // `keep.last` promises that many times of the schedule, however many files were written for them.
     if let Some(Ok(schedule)) = Schedule::of(spec).filter(|_| is_scheduled(live)) {
         let count = usize::try_from(spec.keep.last).unwrap_or(1);
         let since = schedule.oldest_of_last(count, slot(live).unwrap_or_else(Timestamp::now));
-        options.push(("OUTRIGGER_KEEP_SINCE", since.to_string()));
+        command.variable(Variable::KEEP_SINCE, Some(since));
     }
     let status = cluster.status.as_ref();
     let recovery = status.and_then(|status| status.recovery.as_ref());
     let is_recovered = recovery.is_some_and(|recovery| !recovery.retired_clusters.is_empty());
-    if is_recovered || status.is_some_and(|status| status.restored.is_some()) {
-        options.push(("OUTRIGGER_RESTORED", "true".to_owned()));
-    }
+    let is_restored = is_recovered || status.is_some_and(|status| status.restored.is_some());
     let cluster_id = status.and_then(|status| status.cluster_id.as_ref());
-    if cluster_id.is_some() && cluster.annotations().get(TAKE_OVER_ANNOTATION) == cluster_id {
-        options.push(("OUTRIGGER_TAKE_OVER", "true".to_owned()));
-    }
-    if prunes_replaced(cluster) {
-        options.push(("OUTRIGGER_PRUNE_REPLACED_CLUSTERS", "true".to_owned()));
-    }
-    options
+    let takes_over = cluster_id.is_some() && cluster.annotations().get(TAKE_OVER_ANNOTATION) == cluster_id;
+    command.variable(Variable::RESTORED, is_restored.then_some(true));
+    command.variable(Variable::TAKE_OVER, takes_over.then_some(true));
+    command.variable(Variable::PRUNE_REPLACED_CLUSTERS, prunes_replaced(cluster).then_some(true));
 }
 
 /// Writes a backup's end, and tells of it.
@@ -331,16 +297,17 @@ async fn end(tools: &Tools, live: RaftBackup, report: Report) -> Result<(), Pass
             let said =
                 format!("{} keys up to revision {} are stored as {}", saved.keys, saved.revision, saved.key);
             status.phase = Some(BackupPhase::Complete);
-            status.message = (!saved.warnings.is_empty()).then(|| saved.warnings.join("; "));
+            status.message = saved.warnings.filter(|all| !all.is_empty()).map(|all| all.join("; "));
+            status.restore_problem = saved.restore_problem;
             (status.key, status.sha256, status.member) = (Some(saved.key), Some(saved.sha256), saved.member);
             (status.revision, status.keys, status.bytes) =
-                (Some(saved.revision), Some(saved.keys), Some(saved.bytes));
+                (Some(saved.revision), saved.keys.try_into().ok(), saved.bytes.try_into().ok());
             (true, Note::normal("BackupComplete", said))
         }
         // Only other Jobs send the other two reports.
-        Report::Failed { error }
+        Report::Failed { error, .. }
         | Report::NoBackup { folder: error }
-        | Report::Verified { verified: error } => {
+        | Report::Verified(Verified { verified: error, .. }) => {
             // What it waited for is most likely why.
             let error = status
                 .message

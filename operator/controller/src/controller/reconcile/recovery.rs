@@ -31,7 +31,7 @@ pub(crate) async fn observe(
     found.retired = observed.claims.values().filter_map(recovery::retired_on).collect();
     let backup = found.request.as_ref().and_then(|request| request.backup.as_deref());
     if let Some(backup) = backup.filter(|_| !found.is_active() && found.verification == Verification::Idle) {
-        found.verification = verification::state(client, live, backup, now).await?;
+        found.verification = verification::state(client, live, backup).await?;
     }
     Ok(found)
 }
@@ -108,7 +108,7 @@ async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<O
     status::write(client, live.clone(), next).await?;
     tools.teller.tell(&live, notes).await;
     if let Some(backup) = verified {
-        verification::delete(client, &live, &backup).await?;
+        verification::driver(client, &live, &backup).delete().await?;
     }
     Ok(None)
 }

@@ -1,9 +1,10 @@
 //! The Deployment that archives a cluster's log. Its pod is a backup Job's, with the same credentials and `spec.jobs`.
 
 use kube::Resource as _;
+use outrigger_settings::job::{Command, Flag, Variable, Verb};
 use serde_json::{Value, json};
 
-use super::job::{self, JobBlueprint, WORK_PATH, addresses, encryption_flags};
+use super::job::{self, JobBlueprint, WORK_PATH, addresses, recipients};
 pub use super::labels::ARCHIVER_LABEL;
 use super::{Settings, job_metadata, job_store, labels};
 use crate::cluster::ids::{ClusterName, Ordinal};
@@ -31,20 +32,16 @@ pub fn deployment(
 ) -> Value {
     let (name, owner) = (name(&wanted.name), cluster.controller_owner_ref(&()).unwrap_or_default());
     let pods: Vec<String> = (0..wanted.replicas).map(|pod| wanted.name.pod(Ordinal(pod))).collect();
-    let mut arguments = vec![
-        "backup".to_owned(),
-        "archive".to_owned(),
-        format!("--members={}", addresses(wanted, settings, &pods)),
-    ];
-    arguments.extend(encryption_flags(backup));
+    let mut command = Command::new(Verb::Archive);
+    command.flag(Flag::MEMBERS, addresses(wanted, settings, &pods));
+    command.flags(Flag::ENCRYPT_TO, recipients(backup));
     // With these, `kubectl exec … outrigger backup log` needs no flags.
-    let store = job_store::variables(&backup.to);
-    let mut options: Vec<_> = store.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
-    options.push(("OUTRIGGER_CLUSTER", format!("{}/{}", wanted.namespace, wanted.name)));
-    options.push(("OUTRIGGER_WORK_DIR", WORK_PATH.to_owned()));
-    options.extend(site.map(|site| ("OUTRIGGER_SITE", site)));
+    command.variables = job_store::variables(&backup.to);
+    command.variable(Variable::CLUSTER, Some(format!("{}/{}", wanted.namespace, wanted.name)));
+    command.variable(Variable::WORK_DIR, Some(WORK_PATH));
+    command.variable(Variable::SITE, site);
     let secret = backup.to.settings().credentials_secret;
-    options.extend(secret.map(|_| ("OUTRIGGER_CREDENTIALS_DIR", job_store::CREDENTIALS_PATH.to_owned())));
+    command.variable(Variable::CREDENTIALS_DIR, secret.map(|_| job_store::CREDENTIALS_PATH));
     let blueprint = JobBlueprint {
         name: &name,
         owner: &owner,
@@ -54,9 +51,7 @@ pub fn deployment(
         settings,
         store: &backup.to,
         account: backup.service_account_name.as_deref(),
-        arguments: &arguments,
-        options: &options,
-        is_read_only: false,
+        command: &command,
         identity: None,
     };
     let mut pod = job::pod(blueprint);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use outrigger_settings::job::{Command, Flag, Variable, Verb};
 use serde_json::{Value, json};
 
 use super::job_store::{self, CA_PATH, CREDENTIALS_PATH, STORE_PATH};
@@ -28,6 +29,8 @@ pub const TLS_VOLUME: &str = "tls";
 const TLS_PATH: &str = "/etc/outrigger/job-tls";
 /// Where the Job has room for a file.
 pub const WORK_PATH: &str = "/var/lib/outrigger/work";
+/// The container's termination message.
+pub const REPORT_PATH: &str = "/dev/termination-log";
 /// How long a Job may take, with all its tries, in seconds, and longer for a large quota.
 const DEADLINE_SECONDS: u64 = 3600;
 /// How much of a file a slow store takes and gives back in a second.
@@ -56,12 +59,8 @@ pub struct JobBlueprint<'a> {
     pub store: &'a BackupTarget,
     /// The account that the store is reached by.
     pub account: Option<&'a str>,
-    /// What it does: the sidecar's arguments, without those for the store and the certificate.
-    pub arguments: &'a [String],
-    /// Newer options, as environment variables: an older sidecar image ignores those, but rejects unknown flags.
-    pub options: &'a [(&'a str, String)],
-    /// Whether a PVC is mounted read-only, which also keeps the kubelet from applying `fsGroup` to its files.
-    pub is_read_only: bool,
+    /// What it does, without the flags for the store and the certificate.
+    pub command: &'a Command,
     /// The Secret with the private keys, instead of `spec.backup.encryption.identitySecret`. A pod that writes gets neither.
     pub identity: Option<&'a str>,
 }
@@ -69,18 +68,14 @@ pub struct JobBlueprint<'a> {
 impl JobBlueprint<'_> {
     /// Whether the Job only verifies a file. A person waits for its result, so it is not retried.
     fn is_fetch(&self) -> bool {
-        self.verb() == "fetch"
-    }
-
-    fn verb(&self) -> &str {
-        self.arguments.get(1).map_or("", String::as_str)
+        self.command.verb == Verb::Fetch
     }
 
     /// A verification replays the whole window, which takes less time than the cluster took to write it.
     fn deadline_seconds(&self) -> u64 {
         let continuous = self.spec.backup.as_ref().and_then(|backup| backup.continuous.as_ref());
         let replayed_days = continuous
-            .filter(|_| self.verb() == "verify")
+            .filter(|_| self.command.verb == Verb::Verify)
             .map_or(0, |archive| archive.window_days.unsigned_abs());
         DEADLINE_SECONDS
             + self.wanted.quota_bytes / SLOW_BYTES_A_SECOND
@@ -89,16 +84,15 @@ impl JobBlueprint<'_> {
 
     fn identity(&self) -> Option<&str> {
         let default = || self.spec.backup.as_ref()?.encryption.as_ref()?.identity_secret.as_deref();
-        self.identity.or_else(default).filter(|_| self.is_read_only)
+        self.identity.or_else(default).filter(|_| self.command.verb.is_read_only())
     }
 
     /// Whether the quota bounds its files. It does not bound a replay, nor a file beside its ciphertext.
     fn has_one_file(&self) -> bool {
-        let needs_more =
-            |argument: &String| argument.starts_with("--latest") || argument.starts_with("--encrypt-to");
-        !matches!(self.verb(), "archive" | "verify")
+        !matches!(self.command.verb, Verb::Archive | Verb::Verify)
             && self.identity().is_none()
-            && !self.arguments.iter().any(needs_more)
+            && !self.command.has(Flag::LATEST)
+            && !self.command.has(Flag::ENCRYPT_TO)
     }
 
     pub(super) fn labels(&self) -> BTreeMap<String, String> {
@@ -135,9 +129,11 @@ pub fn job(blueprint: JobBlueprint<'_>) -> Value {
 
 /// The volumes, and their mounts.
 fn volumes(blueprint: JobBlueprint<'_>) -> (Vec<Value>, Vec<Value>) {
-    let JobBlueprint { name, wanted, store, is_read_only, .. } = blueprint;
+    let JobBlueprint { name, wanted, store, command, .. } = blueprint;
+    // This also keeps the kubelet from applying `fsGroup` to the files of a PVC.
+    let is_read_only = command.verb.is_read_only();
     let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
-    if blueprint.verb() != "verify" {
+    if command.verb != Verb::Verify {
         volumes.push(json!({"name": TLS_VOLUME, "secret": {"secretName": name, "defaultMode": 0o440}}));
         mounts.push(json!({"name": TLS_VOLUME, "mountPath": TLS_PATH, "readOnly": true}));
     }
@@ -153,7 +149,7 @@ fn volumes(blueprint: JobBlueprint<'_>) -> (Vec<Value>, Vec<Value>) {
         volumes.push(json!({"name": "store", "persistentVolumeClaim": claim}));
         mounts.push(json!({"name": "store", "mountPath": STORE_PATH, "readOnly": is_read_only}));
     }
-    if let Some(secret) = job_store::credential_files(store).filter(|_| blueprint.verb() == "archive") {
+    if let Some(secret) = job_store::credential_files(store).filter(|_| command.verb == Verb::Archive) {
         volumes.push(json!({"name": "store-credentials", "secret": secret}));
         mounts.push(json!({"name": "store-credentials", "mountPath": CREDENTIALS_PATH, "readOnly": true}));
     }
@@ -192,12 +188,13 @@ pub(super) fn pod(blueprint: JobBlueprint<'_>) -> Value {
     let JobBlueprint { wanted, spec, settings, store, .. } = blueprint;
     let (volumes, mounts) = volumes(blueprint);
     let image = spec.sidecar.image.as_deref().unwrap_or(&settings.sidecar_image);
-    let mut arguments = blueprint.arguments.to_vec();
-    arguments.extend(job_store::arguments(store));
+    let mut command = blueprint.command.clone();
+    job_store::add_flags(store, &mut command);
     // Older images reject these flags in `backup fetch`.
     if !blueprint.is_fetch() {
-        arguments.extend([format!("--tls-dir={TLS_PATH}"), format!("--work-dir={WORK_PATH}")]);
-        arguments.extend((blueprint.verb() != "archive").then(|| "--report=/dev/termination-log".to_owned()));
+        command.flag(Flag::TLS_DIR, TLS_PATH);
+        command.flag(Flag::WORK_DIR, WORK_PATH);
+        command.flags(Flag::REPORT, (command.verb != Verb::Archive).then_some(REPORT_PATH));
     }
     let mut pod = json!({
         "restartPolicy": "Never",
@@ -205,7 +202,7 @@ pub(super) fn pod(blueprint: JobBlueprint<'_>) -> Value {
         "containers": [{
             "name": WORKER,
             "image": image,
-            "args": arguments,
+            "args": command.line(),
             "env": environment(blueprint),
             // Whatever ends it before it can report is in its log.
             "terminationMessagePolicy": "FallbackToLogsOnError",
@@ -264,9 +261,11 @@ fn environment(blueprint: JobBlueprint<'_>) -> Vec<Value> {
     variables.extend(
         blueprint
             .identity()
-            .map(|_| json!({"name": "OUTRIGGER_IDENTITY", "value": format!("{IDENTITY_PATH}/identity")})),
+            .map(|_| json!({"name": Variable::IDENTITY.name, "value": format!("{IDENTITY_PATH}/identity")})),
     );
-    variables.extend(blueprint.options.iter().map(|(name, value)| json!({"name": name, "value": value})));
+    variables.extend(
+        blueprint.command.variables.iter().map(|(name, value)| json!({"name": name, "value": value})),
+    );
     variables
 }
 
@@ -311,12 +310,9 @@ pub fn addresses(wanted: &Wanted, settings: &Settings, pods: &[String]) -> Strin
     addresses.join(",")
 }
 
-/// The flags that encrypt. They are not variables, which an older image would ignore, and so write plaintext.
-pub fn encryption_flags(spec: &BackupSpec) -> impl Iterator<Item = String> {
-    spec.encryption
-        .iter()
-        .flat_map(|encryption| &encryption.recipients)
-        .map(|key| format!("--encrypt-to={key}"))
+/// The public keys that backups are encrypted to.
+pub fn recipients(spec: &BackupSpec) -> impl Iterator<Item = &String> {
+    spec.encryption.iter().flat_map(|encryption| &encryption.recipients)
 }
 
 /// The Job that makes a backup, and its Secret.

@@ -1,5 +1,6 @@
 //! How a Job or the archiver reaches the backup store.
 
+use outrigger_settings::job::{Command, Flag, Verb};
 use serde_json::{Value, json};
 
 use super::labels::ARCHIVE_CLAIM_LABEL;
@@ -9,34 +10,32 @@ pub(super) const CA_PATH: &str = "/etc/outrigger/store-ca";
 pub(super) const CREDENTIALS_PATH: &str = "/etc/outrigger/store-credentials";
 pub(super) const STORE_PATH: &str = "/var/lib/outrigger/store";
 
-pub(super) fn arguments(store: &BackupTarget) -> Vec<String> {
-    let (common, mut arguments) = (store.settings(), Vec::new());
+pub(super) fn add_flags(store: &BackupTarget, command: &mut Command) {
+    let common = store.settings();
     if store.persistent_volume_claim.is_some() {
-        arguments.push(format!("--folder={STORE_PATH}"));
-        arguments.extend(common.prefix.map(|path| format!("--folder-path={path}")));
-        return arguments;
+        command.flag(Flag::FOLDER, STORE_PATH);
+        return command.flags(Flag::FOLDER_PATH, common.prefix);
     }
     if let Some(s3) = &store.s3 {
-        arguments.push(format!("--s3-endpoint={}", s3.endpoint));
-        arguments.push(format!("--s3-region={}", s3.region));
-        arguments.push(format!("--s3-bucket={}", s3.bucket));
-        arguments.extend(s3.path_style.then(|| "--s3-path-style".to_owned()));
+        command.flag(Flag::S3_ENDPOINT, &s3.endpoint);
+        command.flag(Flag::S3_REGION, &s3.region);
+        command.flag(Flag::S3_BUCKET, &s3.bucket);
+        command.switch(Flag::S3_PATH_STYLE, s3.path_style);
     }
     if let Some(azure) = &store.azure {
-        arguments.push(format!("--azure-account={}", azure.account));
-        arguments.push(format!("--azure-container={}", azure.container));
-        arguments.extend(azure.endpoint.as_ref().map(|url| format!("--azure-endpoint={url}")));
+        command.flag(Flag::AZURE_ACCOUNT, &azure.account);
+        command.flag(Flag::AZURE_CONTAINER, &azure.container);
+        command.flags(Flag::AZURE_ENDPOINT, &azure.endpoint);
     }
     if let Some(gcs) = &store.gcs {
-        arguments.push(format!("--gcs-bucket={}", gcs.bucket));
-        arguments.extend(gcs.endpoint.as_ref().map(|url| format!("--gcs-endpoint={url}")));
-        arguments.extend(gcs.credentials_secret.is_none().then(|| "--gcs-workload-identity".to_owned()));
+        command.flag(Flag::GCS_BUCKET, &gcs.bucket);
+        command.flags(Flag::GCS_ENDPOINT, &gcs.endpoint);
+        command.switch(Flag::GCS_WORKLOAD_IDENTITY, gcs.credentials_secret.is_none());
     }
     // Despite their names, these apply to every object store.
-    arguments.extend(common.prefix.map(|prefix| format!("--s3-prefix={prefix}")));
-    arguments.extend(common.ca_config_map.map(|_| format!("--s3-ca-file={CA_PATH}/ca.crt")));
-    arguments.extend(common.allow_plaintext.then(|| "--s3-allow-plaintext".to_owned()));
-    arguments
+    command.flags(Flag::S3_PREFIX, common.prefix);
+    command.flags(Flag::S3_CA_FILE, common.ca_config_map.map(|_| format!("{CA_PATH}/ca.crt")));
+    command.switch(Flag::S3_ALLOW_PLAINTEXT, common.allow_plaintext);
 }
 
 /// The same settings as environment variables.
@@ -45,7 +44,9 @@ pub(super) fn variables(store: &BackupTarget) -> Vec<(String, String)> {
         let (flag, value) = argument.split_once('=').unwrap_or((argument, "true"));
         (flag.replacen("--", "outrigger-", 1).replace('-', "_").to_uppercase(), value.to_owned())
     };
-    arguments(store).iter().map(variable).collect()
+    let mut command = Command::new(Verb::Archive);
+    add_flags(store, &mut command);
+    command.arguments.iter().map(variable).collect()
 }
 
 /// The keys of the user's Secret: the operator never reads them.

@@ -55,6 +55,7 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
         (Founding::Latched(_), Decision::Wait(wait)) => match wait {
             Wait::ConfigurationChanging
             | Wait::ConfigurationNotDurable { .. }
+            | Wait::ArchiverCatchingUp
             | Wait::Recovering { .. }
             | Wait::Joining { .. }
             | Wait::Leaving { .. }

@@ -9,7 +9,7 @@ use super::{DAY_MILLIS, KEEP, Kind, World};
 use crate::archive::{Chain, Located, Target};
 use crate::catalog::Catalog;
 use crate::plan::tests::number;
-use crate::plan::{Input, Plan, Refusal, Step, plan};
+use crate::plan::{Input, Plan, Refusal, Step, plan, predict};
 use crate::record::Position;
 
 /// How many different outcomes [`World::meet`] is given.
@@ -84,7 +84,8 @@ impl World {
         };
         let before = promised(self);
         for key in keys {
-            self.files.modified.remove(key);
+            let subject = Position::subject(key);
+            self.files.modified.retain(|other, _| other != key && !other.contains(&subject));
             let owner = self.contents.remove(key).unwrap().cluster;
             let is_allowed =
                 owner == writer || (writer == self.production && !self.clusters[owner].is_protected);
@@ -124,8 +125,11 @@ impl World {
         let Some(id) = self.clusters.iter().rposition(|it| !it.is_drill && it.stored_since.is_some()) else {
             return;
         };
+        let is_backed_up = |id: usize| predict(catalog, &self.clusters[id].writer.cluster).is_none();
+        assert!(id == 0 || !is_backed_up(id - 1), "BackedUp for another cluster; {}", self.trace);
+        let is_backed_up = is_backed_up(id);
         let end = match plan(catalog, None, &[]) {
-            Err(Refusal::Ambiguous { .. }) if self.may_be_ambiguous() => {
+            Err(Refusal::Ambiguous { .. }) if self.may_be_ambiguous() && !is_backed_up => {
                 return self.meet("latest ambiguous");
             }
             Ok(Plan { history, step: Step::End(end), .. }) if number(history) == id as u64 => end,
@@ -154,7 +158,8 @@ impl World {
                 self.trace
             );
         }
-        self.meet(if best.is_some() && best == end.index { "latest restored" } else { "latest incomplete" });
+        assert_eq!(is_backed_up, best.is_some() && best == end.index, "{}", self.trace);
+        self.meet(if is_backed_up { "latest restored" } else { "latest incomplete" });
     }
 
     fn check_revision(&mut self, catalog: &Catalog, id: usize, index: u64) {

@@ -82,8 +82,9 @@ pub(super) async fn base(context: &AdminContext) -> Result<SnapshotFile, Status>
 
 pub(super) fn report(context: &AdminContext, report: v1::ArchiveStatus) -> Result<(), Status> {
     context.check_cluster(report.cluster_id)?;
-    let problem = report.problem.chars().take(MAX_PROBLEM_CHARS).collect();
-    source(context)?.report.set(v1::ArchiveStatus { problem, ..report });
+    let [problem, restore_problem] =
+        [&report.problem, &report.restore_problem].map(|text| text.chars().take(MAX_PROBLEM_CHARS).collect());
+    source(context)?.report.set(v1::ArchiveStatus { problem, restore_problem, ..report });
     Ok(())
 }
 

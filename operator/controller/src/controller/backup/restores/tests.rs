@@ -1,3 +1,4 @@
+use k8s_openapi::jiff::Timestamp;
 use outrigger_kube::FakeApi;
 use outrigger_resources::cluster::facts::Staged;
 use outrigger_resources::cluster::founding::Permit;
@@ -44,16 +45,14 @@ async fn create_job(api: &FakeApi, live: &RaftCluster) -> String {
 
 #[test]
 fn only_a_recent_empty_listing_starts_an_empty_cluster() {
-    let (now, founder) = (Timestamp::from_second(10_000).unwrap(), fixture::member(0));
-    let progress = Progress { founder, has_file: false, is_permitted: false, generation: Some(2), now };
-    let ended = |message: Option<&str>, age: i64, generation: i64| JobState::Ended {
-        at: Some(Time(Timestamp::from_second(10_000 - age).unwrap())),
+    let founder = fixture::member(0);
+    let progress = Progress { founder, has_file: false, is_permitted: false };
+    let ended = |message: Option<&str>, age: u64, generation: i64| JobState::Ended {
         report: Report::read(message),
-        generation: Some(generation),
+        age: Duration::from_secs(age),
+        is_current: generation == 2,
     };
     let saved = Some(r#"{"key": "a.db", "revision": 7, "keys": 2, "bytes": 9, "sha256": "00"}"#);
-    let blocked =
-        |generation| JobState::Pending { why: Some("no PVC".to_owned()), generation: Some(generation) };
     let rows = [
         (ended(Some(NONE), 1, 2), progress, Staging::NoBackup),
         (ended(Some(NONE), 301, 2), progress, Staging::Idle),
@@ -62,9 +61,13 @@ fn only_a_recent_empty_listing_starts_an_empty_cluster() {
         (ended(Some(DENIED), 1, 1), progress, Staging::Idle),
         (ended(saved, 1, 2), progress, Staging::Running(founder)),
         (ended(saved, 1, 2), Progress { has_file: true, ..progress }, Staging::Idle),
-        (blocked(2), progress, Staging::Failed("no PVC".to_owned())),
-        (blocked(1), progress, Staging::Idle),
-        (JobState::Lost, progress, Staging::Idle),
+        (
+            JobState::Pending { why: Some("no PVC".to_owned()) },
+            progress,
+            Staging::Failed("no PVC".to_owned()),
+        ),
+        (JobState::Outdated, progress, Staging::Idle),
+        (JobState::Lost { age: Duration::ZERO }, progress, Staging::Idle),
     ];
     for (job, progress, expected) in rows {
         assert_eq!(staging(job.clone(), "job", progress), expected, "{job:?} {progress:?}");

@@ -15,6 +15,7 @@ const NAME: &str = "orders-20261129-1100";
 const CLUSTER: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftclusters/orders";
 const BACKUP: &str = "/apis/outrigger.dev/v1alpha1/namespaces/shop/raftbackups/orders-20261129-1100";
 const JOB: &str = "/apis/batch/v1/namespaces/shop/jobs/orders-20261129-1100-save";
+const SITE_VARIABLE: &str = "OUTRIGGER_SITE";
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 const EVENTS: &str = "/api/v1/namespaces/shop/events";
 
@@ -233,7 +234,9 @@ fn nothing_is_deleted_while_verification_fails() {
         let cluster =
             json!({"metadata": {}, "spec": spec, "status": {"backup": {"verification": {"passed": passed}}}});
         let cluster: RaftCluster = serde_json::from_value(cluster).unwrap();
-        retention_flags(&backup, &cluster, cluster.spec.backup.as_ref().unwrap())
+        let mut command = Command::new(Verb::Save);
+        add_retention(&backup, &cluster, cluster.spec.backup.as_ref().unwrap(), &mut command);
+        command.arguments
     };
     assert_eq!(flags(Some(false)), ["--scheduled", "--base"]);
     assert_eq!([flags(None).len(), flags(Some(true)).len()], [5, 5]);

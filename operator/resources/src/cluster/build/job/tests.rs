@@ -6,10 +6,10 @@ use crate::cluster::validate::validate;
 use crate::crd::RaftCluster;
 
 fn made(spec: Value, user_ids: bool) -> Value {
-    running("save", spec, user_ids)
+    running(Verb::Save, spec, user_ids)
 }
 
-fn running(verb: &str, spec: Value, user_ids: bool) -> Value {
+fn running(verb: Verb, spec: Value, user_ids: bool) -> Value {
     let cluster = RaftCluster::new("orders", serde_json::from_value(spec).unwrap());
     let wanted = validate(&cluster).unwrap();
     let settings = Settings {
@@ -31,9 +31,7 @@ fn running(verb: &str, spec: Value, user_ids: bool) -> Value {
         settings: &settings,
         store,
         account: cluster.spec.backup.as_ref().unwrap().service_account_name.as_deref(),
-        arguments: &["backup".to_owned(), verb.to_owned()],
-        options: &[],
-        is_read_only: false,
+        command: &Command::new(verb),
     })
 }
 
@@ -136,8 +134,11 @@ fn spec_jobs_replaces_the_defaults() {
 
 #[test]
 fn a_verification_is_not_retried_and_has_only_the_flags_of_released_images() {
-    let job =
-        running("fetch", json!({"backup": {"to": {"persistentVolumeClaim": {"claimName": "files"}}}}), true);
+    let job = running(
+        Verb::Fetch,
+        json!({"backup": {"to": {"persistentVolumeClaim": {"claimName": "files"}}}}),
+        true,
+    );
     let arguments = strings(&job["spec"]["template"]["spec"]["containers"][0]["args"]);
     assert_eq!(arguments, ["backup", "fetch", "--folder=/var/lib/outrigger/store"]);
     assert_eq!(job["spec"]["backoffLimit"], 0);
@@ -150,8 +151,8 @@ fn a_verification_has_time_to_replay_the_whole_window() {
         let job = running(verb, json!({"backup": {"to": to, "continuous": continuous}}), true);
         job["spec"]["activeDeadlineSeconds"].as_u64().unwrap()
     };
-    let usual = deadline("save", Value::Null);
-    assert_eq!(deadline("verify", Value::Null), usual);
-    assert_eq!(deadline("save", json!({})), usual);
-    assert_eq!(deadline("verify", json!({"windowDays": 2})), usual + 172_800);
+    let usual = deadline(Verb::Save, Value::Null);
+    assert_eq!(deadline(Verb::Verify, Value::Null), usual);
+    assert_eq!(deadline(Verb::Save, json!({})), usual);
+    assert_eq!(deadline(Verb::Verify, json!({"windowDays": 2})), usual + 172_800);
 }

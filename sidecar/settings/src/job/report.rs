@@ -1,13 +1,13 @@
-//! What a Job of ours says at its end: the message of its container, one JSON object.
+//! A Job's result: one JSON object in its container's termination message. The fields that an older image lacks are optional.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// The end of a Job.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Report {
-    /// The file is stored, and was read back.
-    Saved(Saved),
+    /// A file was stored or restored.
+    Saved(Box<Saved>),
     /// A restore with `startEmptyIfNone` found no backup.
     NoBackup {
         /// The folder that is empty.
@@ -15,45 +15,60 @@ pub enum Report {
         folder: String,
     },
     /// A verification has passed.
-    Verified {
-        /// What it covered.
-        verified: String,
-    },
+    Verified(Verified),
     /// It failed.
     Failed {
         /// Why, with what to do.
         error: String,
+        /// Whether another attempt may succeed.
+        #[serde(default)]
+        temporary: bool,
     },
 }
 
-/// A stored file.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+/// A snapshot file that was stored or restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    /// Its name where it is stored.
+    /// Its key in the store, or a description of the restored point.
     pub key: String,
     /// The newest revision in it.
     pub revision: i64,
-    /// Keys in it.
-    pub keys: i64,
-    /// Its length.
-    pub bytes: i64,
+    /// The number of keys in it.
+    pub keys: u64,
+    /// Its size before encryption.
+    pub bytes: u64,
     /// Its SHA-256, in hexadecimal digits.
     pub sha256: String,
     /// When it was taken, in RFC 3339.
-    #[serde(default)]
     pub taken: Option<String>,
-    /// The member that it was read from.
-    #[serde(default)]
+    /// The member that a backup was read from.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
+    /// The name of a staged file in the member's status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
     /// Which cluster ID a restore has selected, and why.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub choice: Option<String>,
-    /// What went wrong besides, such as an old file that could not be deleted.
-    #[serde(default)]
-    pub warnings: Vec<String>,
+    /// Why a restore of `latest` would not return this backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_problem: Option<String>,
+    /// Problems that did not fail a backup, such as an old file that could not be deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warnings: Option<Vec<String>>,
     /// Whether the Job knew `keep.pruneReplacedClusters` and had it set.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prunes_replaced_clusters: bool,
+}
+
+/// A successful verification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verified {
+    /// What was verified, as a sentence.
+    pub verified: String,
+    /// Whether a private key was missing.
+    #[serde(default)]
+    pub checksums_only: bool,
 }
 
 impl Saved {
@@ -68,12 +83,18 @@ impl Saved {
 }
 
 impl Report {
+    /// A permanent failure.
+    #[must_use]
+    pub fn failed(error: impl Into<String>) -> Self {
+        Self::Failed { error: error.into(), temporary: false }
+    }
+
     /// Why it failed, if it did.
     #[must_use]
     pub fn problem(&self) -> Option<&str> {
         match self {
-            Self::Saved(_) | Self::NoBackup { .. } | Self::Verified { .. } => None,
-            Self::Failed { error } => Some(error),
+            Self::Saved(_) | Self::NoBackup { .. } | Self::Verified(_) => None,
+            Self::Failed { error, .. } => Some(error),
         }
     }
 
@@ -84,13 +105,11 @@ impl Report {
     #[must_use]
     pub fn read(message: Option<&str>) -> Self {
         let last = |message: &str| message.lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned);
-        let lost = || {
-            Self::Failed {
-            error: match message.and_then(last) {
-                Some(line) => format!("its pod exited early with: {line}"),
-                None => "its pod was terminated before it could report: for the cause, run `kubectl describe` on the pod of its Job".to_owned(),
-            },
-        }
+        let lost = || match message.and_then(last) {
+            Some(line) => Self::failed(format!("its pod exited early with: {line}")),
+            None => Self::failed(
+                "its pod was terminated before it could report: for the cause, run `kubectl describe` on the pod of its Job",
+            ),
         };
         message.and_then(|message| serde_json::from_str(message).ok()).unwrap_or_else(lost)
     }
@@ -103,9 +122,9 @@ mod tests {
     #[test]
     fn a_report_is_a_file_or_a_reason_and_silence_is_a_failure() {
         let saved = r#"{"key": "a/b.db", "revision": 7, "keys": 2, "bytes": 65568, "sha256": "00", "taken": "2026-11-29T12:00:00Z"}"#;
-        assert!(matches!(Report::read(Some(saved)), Report::Saved(Saved { keys: 2, .. })));
+        assert!(matches!(Report::read(Some(saved)), Report::Saved(saved) if saved.keys == 2));
         let failed = r#"{"error": "no such bucket", "temporary": false}"#;
-        assert_eq!(Report::read(Some(failed)), Report::Failed { error: "no such bucket".to_owned() });
+        assert_eq!(Report::read(Some(failed)), Report::failed("no such bucket"));
         for (message, said) in [
             (None, "terminated before"),
             (Some(""), "terminated before"),
