@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use outrigger_proto::ancestry::Ancestry;
 use serde::{Deserialize, Serialize};
 
-use crate::name::{cluster_folder, fingerprint};
+use crate::name::{cluster_folder, fingerprint, taken, under};
+use crate::{Store, StoreError};
 
 pub(crate) const FORMAT: u32 = 1;
 
@@ -96,6 +97,20 @@ impl Position {
     pub fn key(self, backup: &str) -> String {
         let (cluster, Self { index, revision }) = (cluster_folder(backup), self);
         format!("{cluster}/positions/{index:020}-{revision}-{}.position", Self::subject(backup))
+    }
+
+    /// The position that the store has recorded for a backup.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn read(store: &Store, backup: &str) -> Result<Option<Self>, StoreError> {
+        if taken(backup).is_none() {
+            return Ok(None);
+        }
+        let (files, wanted) =
+            (store.list(&under(cluster_folder(backup), "positions")).await?, Self::subject(backup));
+        let mut positions = files.iter().filter_map(|file| Self::parse(&file.key));
+        Ok(positions.find(|(_, subject)| *subject == wanted).map(|(position, _)| position))
     }
 
     /// What stands for a backup in such a key. It stays the same when the folder is copied elsewhere.

@@ -10,7 +10,7 @@ use outrigger_proto::ancestry::Ancestry;
 use crate::archive::Point;
 use crate::catalog::Catalog;
 use crate::history::History;
-use crate::record::{Basis, FORMAT, Record, Replacement, relative};
+use crate::record::{Basis, FORMAT, Record, Replacement, Seen, relative};
 
 /// The most histories that a warning names, so that it fits in an Event.
 const MAX_NAMED: usize = 3;
@@ -30,6 +30,17 @@ pub struct Writer {
     pub takes_over: bool,
     /// The last committed entry, if a quorum has confirmed it after the catalog was read.
     pub confirmed_index: Option<u64>,
+    /// For an archiver: what it read from the same members before they changed their cluster ID.
+    pub previous: Option<Previous>,
+}
+
+/// The end of an earlier cluster ID's log.
+#[derive(Clone, Debug)]
+pub struct Previous {
+    /// That cluster ID.
+    pub cluster: String,
+    /// Its last entry.
+    pub index: u64,
 }
 
 impl History {
@@ -175,7 +186,15 @@ impl Writer {
             seen.index = seen.index.max(inherited.map_or(0, |it| it.index));
             Replacement { cluster: id.to_owned(), basis, seen }
         };
-        found.into_iter().map(replacement).collect()
+        found.into_iter().map(replacement).chain(self.late_upload(own)).collect()
+    }
+
+    /// Renews a replacement that a backup recorded before the archiver's last upload. That upload does not show that the old cluster is alive.
+    fn late_upload(&self, own: &History) -> Option<Replacement> {
+        let Previous { cluster, index } = self.previous.as_ref()?;
+        let known = own.replacements().filter(|it| it.cluster == *cluster).max_by_key(|it| it.seen.index)?;
+        (known.seen.index < *index)
+            .then(|| Replacement { seen: Seen { index: *index, ..known.seen }, ..known.clone() })
     }
 
     /// Whether the other history has data of the same origin, and ran at the writer's site.

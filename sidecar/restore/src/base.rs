@@ -86,7 +86,7 @@ impl Archive<'_> {
         };
         let retry = ConnectRetry::within(args.connect_retry);
         let end = retry.run(newest, |error| matches!(error, RestoreError::Incomplete(_))).await?.end;
-        let file = work_file(args.work_dir, &format!("{:016x}.base", rand::random::<u64>()))?;
+        let file = work_file(args.work_dir, "base")?;
         member.receive(connector, Content::Base, true, &file.0).await?;
         let summary = base::summary(&mut File::open(&file.0).map_err(file_error(&file.0, "read"))?);
         let base::Summary { index, revision, .. } =

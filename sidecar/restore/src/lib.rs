@@ -77,13 +77,13 @@ impl Drop for WorkFile {
     }
 }
 
-/// A file in the work directory, of this name.
+/// A file in the work directory. Its name is random, because other commands may share the directory.
 ///
 /// # Errors
 /// When there is no such directory.
-fn work_file(directory: &Path, name: &str) -> Result<WorkFile, RestoreError> {
+fn work_file(directory: &Path, extension: &str) -> Result<WorkFile, RestoreError> {
     if directory.is_dir() {
-        return Ok(WorkFile(directory.join(name)));
+        return Ok(WorkFile(directory.join(format!("outrigger-{:016x}.{extension}", rand::random::<u64>()))));
     }
     Err(RestoreError::Usage(format!(
         "--work-dir {directory:?} is not a directory: name one with enough space for the snapshot"

@@ -1,16 +1,18 @@
-//! Stores the small objects that say which data the other files have (ADR 21).
+//! Stores and checks the small objects that say which data the other files have (ADR 21).
 
 use std::io::Write as _;
 use std::path::Path;
 
 use outrigger_backup::catalog::Catalog;
+use outrigger_backup::record::Position;
 use outrigger_backup::succession::Writer;
 use outrigger_backup::{Store, StoreError, name};
+use outrigger_etcd_file::Found;
 use outrigger_proto::ancestry::{Ancestry, cluster_id};
 use outrigger_proto::v1::StatusResponse;
 
 use super::error::RestoreError;
-use super::files::file_error;
+use super::files::{file_error, unusable};
 use super::now_millis;
 
 /// What a member's status says about its cluster.
@@ -49,4 +51,21 @@ pub(super) async fn put(
         Ok(()) | Err(StoreError::Exists(_)) => Ok(()),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Fails if the store has recorded another position or cluster ID for this backup than its file has.
+pub(super) async fn check_backup(store: &Store, key: &str, found: &Found) -> Result<(), RestoreError> {
+    let recorded = match Position::read(store, key).await {
+        Ok(Some(recorded)) => recorded,
+        Err(error) if error.is_temporary() => return Err(error.into()),
+        // Restoring a named file needs no permission to list.
+        Ok(None) | Err(_) => return Ok(()),
+    };
+    let folder = name::cluster_folder(key).rsplit('/').next().filter(|id| id.len() == 16);
+    let cluster = folder.and_then(|id| u64::from_str_radix(id, 16).ok());
+    let position = Position { index: found.index.unwrap_or(0), revision: found.revision };
+    if position == recorded && cluster.is_none_or(|id| found.cluster == Some(id)) {
+        return Ok(());
+    }
+    Err(unusable(key, "it is not the file that was stored under this key; to restore it anyway, rename it"))
 }

@@ -17,7 +17,7 @@ use super::error::RestoreError;
 use super::files::{Files, file_error, sha256, unusable};
 use super::options::RestorePoint;
 use super::replay::Replayed;
-use super::{hex, rfc3339};
+use super::{hex, record, rfc3339};
 
 /// What the file must satisfy, and where it goes once it does.
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +114,7 @@ impl Wanted<'_> {
         }
         let found = etcd_file::read_within(draft.path(), self.quota_bytes.unwrap_or(u64::MAX));
         let found = found.map_err(|problem| problem.of(key))?;
+        record::check_backup(&files.store, key, &found).await?;
         Ok(Downloaded { draft, restored: Restored { key: key.to_owned(), found, sha256: sum, choice: None } })
     }
 

@@ -36,7 +36,7 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
     };
     name::file(0, args.label, attempt)?;
     name::file(0, args.label, &marked(false, Checksum::default()))?;
-    let file = work_file(args.work_dir, &format!("{attempt}.db"))?;
+    let file = work_file(args.work_dir, "db")?;
     // This comes first, so that the snapshot is later than every listed file. Also, a store that refuses an upload may not say why.
     let mut catalog = Catalog::read(store, home.path()).await?;
     let taken = now_millis() / 1000;

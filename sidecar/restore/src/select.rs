@@ -233,12 +233,6 @@ impl Selector<'_> {
             Input::Archive(chain) => self.replay(chain, Target::Index(source.index)).await,
             Input::Backup(backup) => {
                 let downloaded = self.download(backup).await?;
-                if downloaded.restored.point().index != source.index {
-                    return Err(unusable(
-                        &backup.file.key,
-                        "it is not the file that was stored under this key",
-                    ));
-                }
                 Ok(Reached { state: State::Backup(Box::new(downloaded)), shortfall: None })
             }
         }

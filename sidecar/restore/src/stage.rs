@@ -39,7 +39,7 @@ async fn work(
     files: &Files,
     args: StageOptions<'_>,
 ) -> Result<Option<Saved>, RestoreError> {
-    let file = work_file(args.work_dir, "staged.db")?;
+    let file = work_file(args.work_dir, "db")?;
     let wanted =
         Wanted { point: args.point, sha256: args.sha256, quota_bytes: args.quota_bytes, to: &file.0 };
     let restored = match args.from {

@@ -124,8 +124,8 @@ async fn replay(files: &Files, chain: &Chain) -> Result<(), RestoreError> {
         let replayed = started.advance(files, chain, Target::Index(target), None).await?;
         if let Some(why) = &replayed.shortfall {
             return Err(RestoreError::Incomplete(format!(
-                "{why}. The last reachable point is {}",
-                replayed.point
+                "{why}. The last reachable point is {}: put the file back, or take a new base and delete the bases up to {}",
+                replayed.point, base.file.key
             )));
         }
         expected = (replayed.point.index == end.index).then(|| hash(&replayed));

@@ -247,3 +247,26 @@ async fn the_log_of_a_range_reads_only_from_its_base_to_its_end() -> Result<()> 
     ensure!(backups.run("backup log --from-revision=3 --to-revision=3").await?.contains("wanted"));
     backups.refuses("backup log", "incomplete").await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_backups_succeed_and_another_file_under_a_backups_key_is_refused() -> Result<()> {
+    let (folder, cluster, backups) = start(1).await?;
+    let (_volumes, other, _) = start(1).await?;
+    let of_other = Backups::of(&other, folder.path())?;
+    put(&other, "a").await?;
+    let (older, foreign) = tokio::try_join!(
+        backups.json("backup save --label=a"),
+        of_other.json("backup save --label=a --name=shop/other")
+    )?;
+    put(&cluster, "a").await?;
+    let saved = [older, foreign, backups.json("backup save --label=b").await?];
+    let ([older, foreign, key], store) =
+        (saved.each_ref().map(|it| it["key"].as_str().unwrap()), folder.path().join("store"));
+    for wrong in [older, foreign] {
+        fs::copy(store.join(wrong), store.join(key))?;
+        for command in READERS.into_iter().chain([format!("backup fetch --key={key} out.db").as_str()]) {
+            backups.refuses(command, "is not the file that was stored").await?;
+        }
+    }
+    Ok(())
+}

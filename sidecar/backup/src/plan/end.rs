@@ -56,7 +56,10 @@ pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Ste
         backup.and_then(Backup::point).into_iter().chain(chain.map(Chain::end)).map(|end| end.index).max();
     let mut sources = sources_of(history, u64::MAX);
     let mut obstacle = match chain {
-        Some(chain) if !chain.bases.is_empty() => format!("a segment is missing before {}", chain.end()),
+        Some(chain) if !chain.bases.is_empty() => {
+            let (_, reached) = chain.windows().pop().unwrap_or_default();
+            format!("a segment is missing before {}: the one after log entry {}", chain.end(), reached.index)
+        }
         Some(chain) if history.bases().next().is_some() => {
             format!("the archive goes on to {} after a gap, but has no base there", chain.end())
         }

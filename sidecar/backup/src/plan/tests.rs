@@ -10,7 +10,7 @@ use crate::archive::{Base, Segment, Sighting, Sightings};
 use crate::catalog::Listing;
 use crate::name::{self, Checksum, Mark};
 use crate::record::Position;
-use crate::succession::Writer;
+use crate::succession::{Previous, Writer};
 
 const HOME: &str = "shop/db";
 
@@ -317,4 +317,20 @@ fn a_deleted_newest_backup_is_missed_unless_a_rollback_of_the_volumes_discarded_
             (!is_discarded).then_some(true)
         );
     }
+}
+
+#[test]
+fn the_archivers_last_upload_does_not_revive_a_replaced_cluster() {
+    let mut files = Files::default();
+    files.archive(1, 2, 9);
+    files.record(&writer(2, &[1]), 20_000);
+    files.segment(1, 1, 9, 10);
+    assert_eq!(files.chosen(None, &[]), None);
+    let archiver =
+        Writer { previous: Some(Previous { cluster: cluster_id(1), index: 10 }), ..writer(2, &[1]) };
+    assert_eq!(archiver.record(&files.record(&archiver, 20_000), 0), None);
+    assert_eq!(files.chosen(None, &[]), Some(2));
+    files.segment(1, 1, 10, 11);
+    files.record(&archiver, 20_000);
+    assert_eq!(files.chosen(None, &[]), None, "another archiver has seen it alive");
 }

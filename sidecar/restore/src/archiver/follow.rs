@@ -91,8 +91,13 @@ impl Archiver<'_> {
         // The next read reports any error.
         let confirmed_index =
             end.await.ok().filter(|end| end.confirmed).and_then(|end| Some(end.last?.index));
-        let writer =
-            Writer { is_archiver: true, confirmed_index, ..record::writer(&member.status, self.site) };
+        let previous = self.progress.borrow().previous.clone();
+        let writer = Writer {
+            is_archiver: true,
+            confirmed_index,
+            previous,
+            ..record::writer(&member.status, self.site)
+        };
         record::update(&store, &mut catalog, &writer, self.work_dir).await?;
         let archive = Archive { store: &store, folder: self.home.cluster_folder(cluster_id) };
         let bases = archive.bases().await?;

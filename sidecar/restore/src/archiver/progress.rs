@@ -6,6 +6,7 @@ use outrigger_backup::archive::{self, Base, Point};
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::name::Checksum;
 use outrigger_backup::plan::predict;
+use outrigger_backup::succession::Previous;
 use outrigger_proto::ancestry::cluster_id;
 use outrigger_proto::v1::{ArchiveStatus, LogLink, ReadLogResponse};
 use outrigger_shell::archive::{Batch, Link};
@@ -76,6 +77,7 @@ pub(super) struct Progress<F> {
     /// The fingerprint of the keys that segments are encrypted to.
     recipients: Option<String>,
     current: Current,
+    pub(super) previous: Option<Previous>,
     /// The batches of the open segment. The first one of a chain has none.
     open: Option<Vec<Added>>,
     sealed: VecDeque<Sealed<F>>,
@@ -89,6 +91,7 @@ impl<F> Progress<F> {
             started,
             recipients,
             current: Current::default(),
+            previous: None,
             open: None,
             sealed: VecDeque::new(),
             sealed_bytes: 0,
@@ -102,6 +105,10 @@ impl<F> Progress<F> {
 
     /// No segment may be open.
     pub(super) fn switch_to(&mut self, cluster: u64) {
+        if let Some(head) = self.current.head.filter(|_| cluster != self.current.cluster) {
+            self.previous =
+                Some(Previous { cluster: cluster_id(self.current.cluster), index: head.end.index });
+        }
         self.current = Current { cluster, ..Current::default() };
     }
 
@@ -244,6 +251,11 @@ impl<F> Progress<F> {
         self.recipients.is_none() && self.current.bases.iter().any(|base| base.recipients().is_some())
     }
 
+    /// The finding of the last audit, unless the archive is still waiting for its first base.
+    pub(super) fn restore_problem(&self) -> Option<&str> {
+        self.current.restore_problem.as_deref().filter(|_| !self.current.bases.is_empty())
+    }
+
     pub(super) fn set_bases(&mut self, cluster: u64, bases: Vec<Base>) {
         let current = &mut self.current;
         if cluster != current.cluster {
@@ -309,7 +321,7 @@ impl<F> Progress<F> {
                 && chain == Some(stored.chain)
                 && own().next_back().is_none_or(|base| is_outdated(base) || has_other_keys(base)),
             gap_after_millis: *gap_after,
-            restore_problem: self.current.restore_problem.clone().unwrap_or_default(),
+            restore_problem: self.restore_problem().unwrap_or_default().to_owned(),
             stored_index: Some(stored.index),
             problem: self.problems.values().next().cloned().unwrap_or_default(),
         }

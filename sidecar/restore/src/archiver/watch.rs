@@ -56,6 +56,7 @@ impl Archiver<'_> {
         let (store, stored) = (self.reopen()?, self.progress.borrow().stored());
         let archive = Archive { store: &store, folder: self.home.cluster_folder(cluster) };
         let bases = archive.bases().await?;
+        let mut is_audited = false;
         if let Some(stored) = stored {
             if !archive.reaches(stored).await? {
                 tracing::warn!(target: LOG_TARGET, %stored, "the store has lost an uploaded segment");
@@ -67,10 +68,13 @@ impl Archiver<'_> {
                 let pages = chains.map(|chain| chain.segments.len()).sum::<usize>().div_ceil(PAGE_FILES);
                 let pause = LIST_INTERVAL * u32::try_from(pages).unwrap_or(1);
                 *audit = Audit { bases: bases.clone(), next: Instant::now() + pause };
-                self.warn_of_findings();
+                is_audited = true;
             }
         }
         self.progress.borrow_mut().set_bases(cluster, bases);
+        if is_audited {
+            self.warn_of_findings();
+        }
         Ok(())
     }
 
@@ -82,10 +86,8 @@ impl Archiver<'_> {
                 "the log is stored in plaintext, but the archive has encrypted bases: set --encrypt-to (spec.backup.encryption)"
             );
         }
-        let status = progress.status(now_millis());
-        // Without a window, the request for a base says all.
-        if !status.restore_problem.is_empty() && status.window_start_millis != 0 {
-            tracing::warn!(target: LOG_TARGET, "{}", status.restore_problem);
+        if let Some(problem) = progress.restore_problem() {
+            tracing::warn!(target: LOG_TARGET, "{problem}");
         }
     }
 }
