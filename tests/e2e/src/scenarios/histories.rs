@@ -130,7 +130,7 @@ async fn stalls(orders: &Subject, text: &str) -> Result<()> {
     has_condition(orders, "Stalled", true, text).await
 }
 
-async fn has_condition(orders: &Subject, kind: &str, holds: bool, text: &str) -> Result<()> {
+pub(super) async fn has_condition(orders: &Subject, kind: &str, holds: bool, text: &str) -> Result<()> {
     let status = orders.until(text, |status| {
         let found = condition(status, kind);
         ensure!(found.as_ref().is_some_and(|found| found.0 == holds && found.1.contains(text)), "{found:?}");

@@ -4,6 +4,7 @@ use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 
+use super::histories::has_condition;
 use super::recover::{contents, etcdctl};
 use crate::kubectl::{Kubectl, tell};
 use crate::subject::{CHANGE, Subject, manifest};
@@ -100,7 +101,7 @@ async fn recreate_after_a_rollback(world: &World, db: &Subject) -> Result<()> {
 }
 
 async fn upload(world: &World, kubectl: &Kubectl) -> Result<()> {
-    let read = "/busybox base64 $(/busybox find /data/backups -name '*.db')";
+    let read = "/busybox base64 $(/busybox find /data/backups -name '*-b1-*.db')";
     let encoded = kubectl.run(&["exec", "store", "--", "/busybox", "sh", "-c", read]).await?;
     let file = std::env::temp_dir().join(format!("outrigger-e2e-upload-{}", std::process::id()));
     let file = file.display().to_string();
@@ -134,11 +135,16 @@ async fn drill(world: &World, db: &Subject) -> Result<()> {
     let (_, warning) = backup(world, kubectl, "b3").await?;
     ensure!(warning.contains("unconfirmed") && warning.contains(&production), "{warning}");
     db.was_told("BackupWarning").await?;
+    db.patch(&json!({"backup": {"schedule": "@yearly"}})).await?;
+    has_condition(db, "BackedUp", false, "none has replaced the others").await?;
 
     recreate(kubectl, &spec(kubectl, &home, elsewhere)).await?;
     let stalled = db.told("Stalled").await?;
     ensure!(stalled.contains(&production) && stalled.contains(&copy), "{stalled}");
     db.patch(&json!({"bootstrap": {"restoreFrom": {"from": {"latest": production}}}})).await?;
+    has_condition(db, "Stalled", true, "has newer data").await?;
+    db.patch(&json!({"bootstrap": {"restoreFrom": {"discardClusterIDs": [copy.rsplit('/').next()]}}}))
+        .await?;
     let id = db.ready().await?.cluster_id.context("no cluster ID")?;
     ensure!(keys(kubectl, POD).await? == "cfg production");
     seen("a drill's backup warns, and a restore of latest stops until a folder is chosen");

@@ -1,16 +1,18 @@
 //! `make soak`: random edits and faults on examples/postgres, while a client writes rows.
 //!
 //! After each round the cluster must become healthy, every pod must have every acknowledged row, commits must have resumed in time,
-//! and the phase must have told the truth.
+//! the phase must have told the truth, and the keys must be those of the restored point.
 
 mod actions;
+mod markers;
+mod namespace;
 mod plan;
 mod text;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use self::actions::{Choices, Runner, STORAGE_CLASSES};
@@ -20,7 +22,7 @@ use super::postgres::database::{FAILOVER, Postgres, RESTART, SCENARIO};
 use super::postgres::rows::{longest_pause, now};
 use super::storage_class::create_class;
 use crate::kubectl::Kubectl;
-use crate::{Outcome, World, seen};
+use crate::{Outcome, World, seen, store};
 
 /// The options of the scenario `soak`.
 #[derive(clap::Args, Clone, Debug)]
@@ -54,17 +56,21 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         }
     };
     seen(&format!("running {origin}"));
-    let mut pg = Postgres::deploy(world, kubectl, duration + SCENARIO).await?;
+    let outside = &kubectl.sibling("outside");
+    outside.reset_namespace().await?;
+    let mut pg = Postgres::deploy_apart(world, kubectl, outside, duration + SCENARIO).await?;
     let mut started = Script::default();
     let result = async {
-        let choices = prepare(world, &pg).await?;
+        let choices = prepare(world, &pg, outside).await?;
         let began = Instant::now();
         for round in rounds.take_while(|_| began.elapsed() < duration) {
             seen(&format!("{:>4} s: {round}", began.elapsed().as_secs()));
             started.0.push(round.clone());
             Runner { world, pg: &pg, choices: &choices }.run(&round).await?;
             check(&mut pg, &round).await?;
+            choices.lock().await.markers.check_and_mark(&pg.cluster).await?;
         }
+        outside.run(&["delete", "namespace", outside.namespace(), "--wait=false"]).await?;
         kubectl.run(&[["delete", "storageclass"].as_slice(), &STORAGE_CLASSES].concat()).await.map(drop)
     }
     .await;
@@ -72,16 +78,22 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     pg.finish(result).await.with_context(replay)
 }
 
-/// Creates the StorageClasses, and a first backup to roll back to.
-async fn prepare(world: &World, pg: &Postgres) -> Result<Mutex<Choices>> {
+/// Creates the StorageClasses and the store, and a first backup and time to roll back to.
+async fn prepare(world: &World, pg: &Postgres, outside: &Kubectl) -> Result<Mutex<Choices>> {
     let kubectl = pg.kubectl();
     let default = kubectl.run(&["get", "pvc/pgdata-pg-0", "-o", "jsonpath={.spec.storageClassName}"]).await?;
     let default = kubectl.get(&["storageclass", &default]).await?;
     for name in STORAGE_CLASSES {
         create_class(kubectl, name, default.get("provisioner").unwrap_or(&Value::Null)).await?;
     }
-    pg.enable_backups().await?;
-    let choices = Mutex::default();
+    store::start(outside).await?;
+    store::share(outside, kubectl).await?;
+    pg.cluster
+        .patch(&json!({"backup": {"to": store::target(outside, "store-keys"), "continuous": {}}}))
+        .await?;
+    let mut choices = Choices::default();
+    choices.markers.check_and_mark(&pg.cluster).await?;
+    let choices = Mutex::new(choices);
     Runner { world, pg, choices: &choices }.back_up().await?;
     Ok(choices)
 }

@@ -60,6 +60,8 @@ pub(crate) struct Postgres {
     pub(crate) topology: Topology,
     /// As of the last [`Self::check`].
     pub(crate) commits: Vec<Commit>,
+    /// The namespace of the writer.
+    clients: Kubectl,
     checked_at: Duration,
     phases: Phases,
     notes: Vec<String>,
@@ -68,6 +70,16 @@ pub(crate) struct Postgres {
 impl Postgres {
     /// Follows the guide under the `restricted` Pod Security Standard, and starts a writer that runs for `lifetime`.
     pub(crate) async fn deploy(world: &World, kubectl: &Kubectl, lifetime: Duration) -> Result<Self> {
+        Self::deploy_apart(world, kubectl, kubectl, lifetime).await
+    }
+
+    /// As [`Self::deploy`], with the writer in the namespace `clients`.
+    pub(crate) async fn deploy_apart(
+        world: &World,
+        kubectl: &Kubectl,
+        clients: &Kubectl,
+        lifetime: Duration,
+    ) -> Result<Self> {
         // Only the test cluster has an audit log, links that can be cut, and processes on this machine.
         world.audit_log()?;
         let restricted = "pod-security.kubernetes.io/enforce=restricted";
@@ -80,14 +92,15 @@ impl Postgres {
         let primary_node = &pods.pod(&topology.primary)?.node;
         let other_node = pods.0.values().map(|pod| &pod.node).find(|node| *node != primary_node);
         let writer_node = other_node.context("all pods are on one node")?.clone();
-        rows::start_writer(kubectl, &writer_node, lifetime).await?;
-        let checked_at = rows::commit_after(kubectl, now()).await?.at;
+        rows::start_writer(clients, kubectl, &writer_node, lifetime).await?;
+        let checked_at = rows::commit_after(clients, now()).await?.at;
         seen(&format!("the guide's commands work, and {} is the primary", topology.primary));
         Ok(Self {
             cluster,
             writer_node,
             topology,
             commits: Vec::new(),
+            clients: clients.clone(),
             checked_at,
             phases,
             notes: Vec::new(),
@@ -103,8 +116,8 @@ impl Postgres {
     pub(crate) async fn check(&mut self, what: &str) -> Result<Duration> {
         self.healthy().await?;
         self.topology = replicating(&self.cluster).await?;
-        let checked_at = rows::commit_after(self.kubectl(), now()).await?.at;
-        self.commits = rows::commits(self.kubectl()).await?;
+        let checked_at = rows::commit_after(&self.clients, now()).await?.at;
+        self.commits = rows::commits(&self.clients).await?;
         for pod in self.topology.pods() {
             self.has_every_row(pod).await?;
         }

@@ -25,7 +25,13 @@ pub(crate) fn now() -> Duration {
 }
 
 /// Starts the writer on a node. It ends by itself after `lifetime`, in case a failed scenario leaves it behind.
-pub(super) async fn start_writer(kubectl: &Kubectl, node: &str, lifetime: Duration) -> Result<()> {
+pub(super) async fn start_writer(
+    kubectl: &Kubectl,
+    database: &Kubectl,
+    node: &str,
+    lifetime: Duration,
+) -> Result<()> {
+    database.copy("secret/pg-passwords", kubectl, "writer").await?;
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer"}, "spec": {
         "nodeName": node,
         "restartPolicy": "Never",
@@ -33,9 +39,9 @@ pub(super) async fn start_writer(kubectl: &Kubectl, node: &str, lifetime: Durati
         "securityContext": {"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [{
             "name": "writer", "image": "patroni:17", "imagePullPolicy": "Never",
-            "command": ["python3", "-c", include_str!("writer.py"), lifetime.as_secs().to_string()],
+            "command": ["python3", "-c", include_str!("writer.py"), lifetime.as_secs().to_string(), database.namespace()],
             "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
-            "envFrom": [{"secretRef": {"name": "pg-passwords"}}],
+            "envFrom": [{"secretRef": {"name": "writer"}}],
         }],
     }});
     kubectl.apply(&pod.to_string()).await?;

@@ -7,7 +7,7 @@ import time
 
 import psycopg2
 
-SERVER = "host=pg-primary user=postgres target_session_attrs=read-write connect_timeout=3 tcp_user_timeout=5000"
+SERVER = f"host=pg-primary.{sys.argv[2]} user=postgres target_session_attrs=read-write connect_timeout=3 tcp_user_timeout=5000"
 # Without keepalives, a client that waits for a commit never notices that the server's node is gone.
 KEEPALIVES = "keepalives_idle=2 keepalives_interval=1"
 PAUSE_SECONDS = 0.05

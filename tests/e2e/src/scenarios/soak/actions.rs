@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
+use super::markers::{Markers, Point};
+use super::namespace;
 use super::plan::{Action, Role, Round, Step};
 use crate::containers::Containers;
 use crate::scenarios::in_place::OTHER_IMAGE;
@@ -28,8 +30,9 @@ pub(super) struct Choices {
     has_other_image: bool,
     has_tls: bool,
     has_first_class: bool,
-    /// The newest complete RaftBackup.
-    backup: String,
+    /// The newest complete RaftBackup, or its file after the loss of the namespace.
+    backup: Point,
+    pub(super) markers: Markers,
 }
 
 /// One round in progress.
@@ -87,7 +90,15 @@ impl Runner<'_> {
                 self.edit(|_| json!({"hibernated": false})).await
             }
             Action::Backup => self.back_up().await,
-            Action::Rollback => self.roll_back().await,
+            Action::Rollback => {
+                let backup = self.choices.lock().await.backup.clone();
+                self.roll_back("--from-backup", backup).await
+            }
+            Action::RollbackToTime { rounds } => {
+                let time = self.choices.lock().await.markers.time(rounds)?;
+                self.roll_back("--to-time", time).await
+            }
+            Action::LoseNamespace => self.lose_namespace().await,
             Action::Recreate => self.recreate().await,
             Action::KillPod { role } => {
                 let pod = self.pod(role, targets)?;
@@ -117,14 +128,24 @@ impl Runner<'_> {
             self.plugin(&["backup", "pg", "--name", &name, "--wait"]).await.map(|()| name)
         })
         .await?;
-        self.choices.lock().await.backup = name;
+        let mut choices = self.choices.lock().await;
+        choices.backup = Point { source: name, keys: choices.markers.keys.clone() };
         Ok(())
     }
 
-    async fn roll_back(&self) -> Result<()> {
-        let backup = self.choices.lock().await.backup.clone();
-        let recover = ["recover", "pg", "--from-backup", &backup, "--yes"];
-        wait::until_ok("a rollback", RETRY, async || self.plugin(&recover).await).await
+    async fn roll_back(&self, flag: &str, point: Point) -> Result<()> {
+        let recover = ["recover", "pg", flag, &point.source, "--yes"];
+        wait::until_ok("a rollback", RETRY, async || self.plugin(&recover).await).await?;
+        self.choices.lock().await.markers.keys = point.keys;
+        Ok(())
+    }
+
+    async fn lose_namespace(&self) -> Result<()> {
+        let (kubectl, backup) = (self.pg.kubectl(), &mut self.choices.lock().await.backup.source);
+        if !backup.contains('/') {
+            *backup = kubectl.run(&["get", "raftbackup", backup, "-o", "jsonpath={.status.key}"]).await?;
+        }
+        namespace::lose(kubectl).await
     }
 
     /// Runs `kubectl outrigger` once, and pauses after a failure, as a person would before trying again.
@@ -139,11 +160,8 @@ impl Runner<'_> {
 
     async fn recreate(&self) -> Result<()> {
         let (kubectl, _no_edits) = (self.pg.kubectl(), self.choices.lock().await);
-        let old = kubectl.get(&["raftcluster/pg"]).await?;
+        let manifest = namespace::manifest(kubectl, "raftcluster/pg").await?;
         kubectl.run(&["delete", "raftcluster/pg"]).await?;
-        let manifest = json!({
-            "apiVersion": old.get("apiVersion"), "kind": "RaftCluster", "metadata": {"name": "pg"}, "spec": old.get("spec"),
-        });
         kubectl.apply(&manifest.to_string()).await
     }
 

@@ -38,6 +38,12 @@ pub(crate) enum Action {
     Backup,
     /// Recovers from the newest backup.
     Rollback,
+    /// Recovers to the time before this round, or before an earlier one.
+    RollbackToTime {
+        rounds: usize,
+    },
+    /// Deletes the namespace, and restores `latest` into a new one.
+    LoseNamespace,
     /// Deletes the RaftCluster and applies its spec again.
     Recreate,
     KillPod {
@@ -70,6 +76,8 @@ enum Class {
     WholeCluster,
     /// One a round: Patroni with one synchronous standby survives the loss of one pod.
     Fault,
+    /// With nothing: during a scale-down, the manifest may lack the pods with the newest rows.
+    Alone,
 }
 
 /// An action, and when it starts.
@@ -102,7 +110,12 @@ impl Action {
             | Self::Template
             | Self::Tls
             | Self::StorageClass => Class::Free,
-            Self::Hibernate { .. } | Self::Backup | Self::Rollback | Self::Recreate => Class::WholeCluster,
+            Self::Hibernate { .. }
+            | Self::Backup
+            | Self::Rollback
+            | Self::RollbackToTime { .. }
+            | Self::Recreate => Class::WholeCluster,
+            Self::LoseNamespace => Class::Alone,
             Self::KillPod { .. }
             | Self::KillSidecar { .. }
             | Self::FreezeSidecar { .. }
@@ -119,6 +132,7 @@ impl Round {
     pub(crate) fn may_stop_the_database(&self) -> bool {
         self.0.iter().any(|step| match step.action.class() {
             Class::Free => false,
+            Class::Alone => true,
             Class::WholeCluster => step.action != Action::Backup,
             Class::Fault => self.0.len() > 1,
         })
@@ -144,6 +158,8 @@ impl Generator {
             Action::Hibernate { seconds: self.seconds() / 2 },
             Action::Backup,
             Action::Rollback,
+            Action::RollbackToTime { rounds: self.random.random_range(0..4) },
+            Action::LoseNamespace,
             Action::Recreate,
             Action::KillPod { role: self.role() },
             Action::KillSidecar { role: self.role() },
@@ -183,8 +199,12 @@ impl Iterator for Generator {
         }
         let (mut steps, mut after_seconds) = (Vec::<Step>::new(), 0);
         for _ in 0..self.random.random_range(1..=4) {
-            let is_taken =
-                |class| class != Class::Free && steps.iter().any(|step| step.action.class() == class);
+            let is_taken = |class| {
+                let mut others = steps.iter().map(|step| step.action.class());
+                others.any(|other| {
+                    [class, other].contains(&Class::Alone) || (class == other && class != Class::Free)
+                })
+            };
             let Some(index) = self.deck.iter().position(|action| !is_taken(action.class())) else { break };
             steps.push(Step { after_seconds, action: self.deck.remove(index) });
             after_seconds += self.random.random_range(1..=15);
@@ -213,10 +233,10 @@ mod tests {
     #[test]
     fn every_kind_of_step_occurs_in_the_first_deck() {
         let kinds = "scale learners image bad-image template tls storage-class hibernate backup rollback recreate \
-                     kill-pod kill-sidecar freeze-sidecar cut-node kill-operator lag-standby";
+                     rollback-to-time lose-namespace kill-pod kill-sidecar freeze-sidecar cut-node kill-operator lag-standby";
         let expected: HashSet<_> = kinds.split(' ').map(str::to_owned).collect();
         for seed in 0..50 {
-            let steps = rounds(seed).into_iter().flat_map(|round| round.0).take(18);
+            let steps = rounds(seed).into_iter().flat_map(|round| round.0).take(20);
             let found = steps.map(|step| step.to_string().split(':').nth(1).unwrap().to_owned());
             assert_eq!(found.collect::<HashSet<_>>(), expected, "seed {seed}");
         }
@@ -236,6 +256,7 @@ mod tests {
     fn a_round_has_at_most_one_fault_and_one_operation_on_the_whole_cluster() {
         for Round(steps) in (0..50).flat_map(rounds) {
             let count = |class| steps.iter().filter(|step| step.action.class() == class).count();
+            assert!(count(Class::Alone) == 0 || steps.len() == 1, "{steps:?}");
             assert!(
                 !steps.is_empty() && count(Class::Fault) <= 1 && count(Class::WholeCluster) <= 1,
                 "{steps:?}"
