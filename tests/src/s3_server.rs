@@ -27,7 +27,8 @@ pub struct S3Server {
     /// The authority that signed its certificate.
     pub authority: PathBuf,
     buckets: PathBuf,
-    _process: Process,
+    /// A test may pause it.
+    pub process: Process,
 }
 
 impl S3Server {
@@ -54,7 +55,7 @@ impl S3Server {
             .await
             .with_context(|| process.log_tail(20))?;
         let (url, authority) = (format!("https://{address}"), certificates.join("ca.crt"));
-        Ok(Self { url, authority, buckets, _process: process })
+        Ok(Self { url, authority, buckets, process })
     }
 
     /// Makes a bucket, and returns its folder on this machine.

@@ -1,5 +1,7 @@
 //! Backups, the archive and retention on Azurite and fake-gcs-server. Every endpoint is explicit, and on loopback.
 
+mod model;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 
