@@ -94,7 +94,9 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn run(&self) -> Result<Located, Segment> {
-        let (windows, seen) = (self.chain.windows(), self.last_seen()?);
+        let ends = self.chain.segments.iter().map(|segment| segment.end);
+        let sealed = ends.filter(|end| end.millis <= self.millis).map(|end| end.index).max();
+        let (windows, seen) = (self.chain.windows(), self.last_seen(sealed)?);
         let is_exact = match seen {
             Some(seen) => {
                 windows.iter().any(|(from, to)| (from.index..=to.index).contains(&seen))
@@ -104,7 +106,9 @@ impl Search<'_> {
         };
         let bases = || self.chain.bases.iter().map(|base| base.point);
         let by_base = bases().filter(|base| !is_exact && base.millis <= self.millis).map(|base| base.index);
-        let index = by_base.max().max(seen).filter(|index| bases().any(|base| base.index <= *index));
+        // A base may lead past a missing segment, to further entries that were seen by then.
+        let index =
+            self.last_seen(by_base.max().max(seen))?.filter(|index| bases().any(|base| base.index <= *index));
         let Some(index) = index else { return Ok(Located::TooEarly) };
         if self.is_later(index)? {
             return Ok(Located::Contradictory);
@@ -112,10 +116,8 @@ impl Search<'_> {
         Ok(Located::At { index, shortfall: self.shortfall(index)? })
     }
 
-    /// The last entry that any archiver had seen at the time.
-    fn last_seen(&self) -> Result<Option<u64>, Segment> {
-        let ends = self.chain.segments.iter().map(|segment| segment.end);
-        let mut seen = ends.filter(|end| end.millis <= self.millis).map(|end| end.index).max();
+    /// The last entry that any archiver had seen at the time, from the entry `seen` up to the next missing segment.
+    fn last_seen(&self, mut seen: Option<u64>) -> Result<Option<u64>, Segment> {
         let first = self.chain.segments.first().map_or(0, |first| first.after);
         loop {
             let next = self.sightings_of(seen.unwrap_or(first) + 1)?;

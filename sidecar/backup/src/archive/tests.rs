@@ -101,3 +101,13 @@ fn a_restart_while_catching_up_does_not_hide_the_outage() {
     let log = [Sighting { is_behind: true, ..seen(1, 5, 100, 900) }, seen(5, 9, 900, 905)];
     assert_eq!(located(&log, &[(1, 100)], &[902, 905]), "5? 9");
 }
+
+#[test]
+fn a_time_in_the_first_segment_after_a_missing_one_has_that_segments_earlier_commits() {
+    let mut files = Files::default();
+    files.segment(1, 1, 1, 1);
+    files.base(1, 1, 4);
+    files.segment_at(1, 4, point(1, 7), vec![seen(4, 5, 5, 5), seen(5, 6, 6, 6), seen(6, 7, 7, 7)]);
+    let located = files.catalog().histories[0].chains[0].locate(6_000, &files.sightings);
+    assert_eq!(located, Located::At { index: 6, shortfall: None });
+}

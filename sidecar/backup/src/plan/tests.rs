@@ -1,5 +1,7 @@
 //! A store in memory, and the plans for stores that the model does not produce: those of older releases, and damaged ones.
 
+mod edges;
+
 use std::collections::BTreeMap;
 
 use outrigger_proto::ancestry::{Ancestry, cluster_id};
