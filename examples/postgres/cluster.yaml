@@ -46,6 +46,7 @@ data:
     import os
     import signal
     import socket
+    import subprocess
     import sys
     import time
     import urllib.request
@@ -53,6 +54,8 @@ data:
 
     SYNC, LEADER = "/service/pg/sync", "/service/pg/leader"
     UNDECIDED = '{"leader":"undecided"}'
+    LACKS_WAL = SYNC + "-lacks-wal/"  # followed by a pod's name, with its IP address; onRestore excludes it too
+    DATA = "/var/lib/postgresql/data"
     VOTERS = "pg-peers"  # the headless Service, which also lists unready pods
 
 
@@ -75,6 +78,18 @@ data:
         return any(kv["value"] == encode(UNDECIDED) for kv in found.get("kvs", []))
 
 
+    def lacks_wal() -> bool:
+        """Whether the WAL ends before the database is consistent, as it can just after pg_rewind. Such a pod cannot start without a primary."""
+        output = subprocess.run(["pg_controldata", DATA], env={**os.environ, "LC_ALL": "C"}, capture_output=True, text=True).stdout
+        control = {name: value.strip() for name, _, value in (line.partition(":") for line in output.splitlines())}
+        end = control.get("Minimum recovery ending location", "0/0")
+        if end == "0/0":
+            return False
+        high, low = (int(half, 16) for half in end.split("/"))
+        start = "{:X}/{:X}".format(*divmod(((high << 32) + low - 1) & -int(control["Bytes per WAL segment"]), 1 << 32))
+        return subprocess.call(["pg_waldump", "-q", "-p", DATA, "-t", control["Min recovery ending loc's timeline"], "-s", start, "-e", end]) != 0
+
+
     def block_promotion() -> bool:
         """Fills a missing sync key with a name that no pod has. Returns whether the primary is still to be chosen."""
         while True:
@@ -86,10 +101,26 @@ data:
                 time.sleep(1)
 
 
+    def wait_for_primary() -> None:
+        """Tells the others not to wait for this pod. Patroni would not point it to a primary that appears while PostgreSQL is starting."""
+        while True:
+            try:
+                if http("http://127.0.0.1:2379/v3/kv/range", {"key": encode(LEADER)}).get("kvs"):
+                    return
+                http("http://127.0.0.1:2379/v3/kv/put", {"key": encode(LACKS_WAL + os.environ["PATRONI_NAME"]), "value": encode(os.environ["POD_IP"])})
+                print("waiting for a primary: this pod lacks WAL", flush=True)
+            except Exception as error:
+                print(f"waiting for the sidecar: {error!r}", flush=True)
+            time.sleep(3)
+
+
     def wal_positions() -> list[tuple[int, int, str]]:
         """The timeline, WAL position and name of each voter that has a database. Raises unless they all respond."""
         positions = []
+        lacking = http("http://127.0.0.1:2379/v3/kv/range", {"key": encode(LACKS_WAL), "range_end": encode(LACKS_WAL + "~")}).get("kvs", [])
         for address in socket.gethostbyname_ex(VOTERS)[2]:
+            if any(kv["value"] == encode(address) for kv in lacking):
+                continue
             pod = http(f"http://{address}:8008/patroni")
             if pod["role"] != "uninitialized":
                 if pod["state"] != "running":
@@ -117,9 +148,12 @@ data:
 
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 has no default handler
-    if os.path.exists("/var/lib/postgresql/data/PG_VERSION") and block_promotion() and os.fork() == 0:
+    is_restored = os.path.exists(f"{DATA}/PG_VERSION") and block_promotion()
+    if is_restored and os.fork() == 0:
         choose_primary()
     else:
+        if is_restored and lacks_wal():
+            wait_for_primary()
         is_learner = os.environ["PATRONI_NAME"].startswith("pg-learners-")
         os.execvp("patroni", ["patroni", "/etc/patroni" if is_learner else "/etc/patroni/patroni.yaml"])
 ---
