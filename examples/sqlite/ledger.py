@@ -20,11 +20,12 @@ import outrigger
 
 MAX_BALANCE = 10**15
 MAX_BODY_BYTES = 1024
-SCHEMA = """
+ACCOUNTS = "CREATE TABLE IF NOT EXISTS accounts (name TEXT PRIMARY KEY, balance INTEGER NOT NULL, updated_millis INTEGER NOT NULL)"
+SCHEMA = f"""
     PRAGMA journal_mode = WAL;
     -- A power failure may undo the last transactions. Each one includes its position, so the member sends those commands again.
     PRAGMA synchronous = NORMAL;
-    CREATE TABLE IF NOT EXISTS accounts (name TEXT PRIMARY KEY, balance INTEGER NOT NULL, updated_millis INTEGER NOT NULL);
+    {ACCOUNTS};
     CREATE TABLE IF NOT EXISTS outrigger_records (key BLOB PRIMARY KEY, value BLOB NOT NULL);
 """
 
@@ -89,7 +90,14 @@ class Ledger(outrigger.Durable):
         self.db.executemany("INSERT INTO accounts VALUES (?, ?, ?)", map(json.loads, reader))
 
     def reset(self) -> None:
-        self.db.execute("DELETE FROM accounts")
+        """After a restore, the file may have the tables and columns of a later build."""
+        # sqlite3 opens no transaction for a change of the schema.
+        if not self.db.in_transaction:
+            self.db.execute("BEGIN")
+        own = "type IN ('table', 'view') AND name != 'outrigger_records' AND name NOT GLOB 'sqlite_*'"
+        for (drop,) in self.db.execute(f"""SELECT printf('DROP %s IF EXISTS "%w"', type, name) FROM sqlite_master WHERE {own}""").fetchall():
+            self.db.execute(drop)
+        self.db.execute(ACCOUNTS)
 
     def records(self) -> dict[bytes, bytes]:
         return dict(self.db.execute("SELECT key, value FROM outrigger_records"))

@@ -229,3 +229,7 @@ def test_ledger_refuses_bad_input_and_passes_the_test_kit(member: Member, start_
     program = f"import ledger, outrigger.testing; print(outrigger.testing.check(ledger.Ledger, {commands!r}, compare_saves=True)[-1].decode())"
     last = run([os.environ["OUTRIGGER_PYTHON"], "-c", program], LEDGER.parent, {"PYTHONPATH": str(LIBRARY)})
     assert json.loads(last) == {"balances": {"a": 3, "b": 2}}
+
+
+def test_ledger_passes_check_upgrade() -> None:
+    run([os.environ["OUTRIGGER_PYTHON"], "-m", "unittest", "test_upgrade.UpgradeTest"], LEDGER.parent, {"PYTHONPATH": str(LIBRARY)})

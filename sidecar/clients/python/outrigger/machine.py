@@ -78,7 +78,10 @@ class Durable(ABC):
 
     @abstractmethod
     def reset(self) -> None:
-        """Empties the state. It is called when the state belongs to another cluster, as after a restore from a backup."""
+        """Empties the state. It is called when the state belongs to another cluster, as after a restore from a backup.
+
+        A later build may have migrated the files, so drop and recreate the schema instead of deleting rows.
+        """
 
 
 class Methods:

@@ -63,6 +63,7 @@ def check_upgrade(
     *,
     seed: int | None = None,
     compare_saves: bool | None = None,
+    restore_keeps_files: bool = True,
 ) -> list[bytes]:
     """Checks that `new` can replace `old`, and be rolled back until the version rises. Returns the results of `commands` and `new_commands`.
 
@@ -73,6 +74,7 @@ def check_upgrade(
     - "rollback": `new_commands` arrive before the rise, and the old build replays them. The new build must have treated them as the old one does.
     - "rise": starting again after `commands`, the version rises and the new build applies `new_commands`. The rise takes one command number.
     - "replay": the new build replays across the rise from earlier saved states.
+    - "restore": a backup from before the rise is restored, and the old build starts on the new one's files, unless `restore_keeps_files` is False.
 
     Builds with the same `version` have only the first two phases. States are compared by `digest`. Without one, the saves of a build must have the
     same bytes in any order. `compare_saves=True` requires identical saves, and False compares none. `check` describes the processes and `seed`.
@@ -87,7 +89,7 @@ def check_upgrade(
     run = Run(seed, version)
     run.phase = "mixed"
     with run.replicas([before.named("old")] * 2 + [after.named("new")] * 2):
-        return Upgrade(run, compare_saves).play(commands, new_commands)
+        return Upgrade(run, compare_saves, restore_keeps_files).play(commands, new_commands)
 
 
 def _reload_some(run: Run, total: int, compare_saves: bool) -> None:

@@ -219,6 +219,11 @@ class _Server:
         self._replica.version = version
         return self._replica.is_durable and self._replica.number == number
 
+    def reset(self, version: int) -> None:
+        """Empties the machine, as a restored member demands."""
+        self._replica.reset()
+        self._replica.version = version
+
     def load(self, saved: bytes, number: int, version: int) -> None:
         self._replica.load(Spool(on_disk=False, data=saved), number, 1, version)
 

@@ -17,6 +17,8 @@ _ADVICE = {
     "While `context.version` is below it, treat new commands as the old build does, and keep the layout of any files.",
     "rise": "Look for state that the new layout leaves out, and for state that the new build collects before the rise but cannot save in the old layout.",
     "replay": "A replay must not depend on where it starts. Take the version from `context.version` and from the argument of `load`.",
+    "restore": "After a restore from before the rise, the old build starts on the new build's files, so its `reset` must drop and recreate the schema. "
+    "If you will delete the files instead, pass restore_keeps_files=False.",
 }
 _SAVES_NOTE = "Saved bytes were compared. If equal states can save different bytes, define `digest` or pass compare_saves=False."
 
@@ -24,8 +26,8 @@ _SAVES_NOTE = "Saved bytes were compared. If equal states can save different byt
 class Upgrade:
     """`run` has two replicas of the old build, followed by two of the new one."""
 
-    def __init__(self, run: Run, compare_saves: bool | None) -> None:
-        self._run, self._compare_saves = run, compare_saves
+    def __init__(self, run: Run, compare_saves: bool | None, restore_keeps_files: bool = True) -> None:
+        self._run, self._compare_saves, self._restore_keeps_files = run, compare_saves, restore_keeps_files
         self._old_reference, self._old_loader, self._new_reference, self._new_loader = run.processes
         # One for each entry of the log.
         self._results: list[bytes] = []
@@ -58,7 +60,26 @@ class Upgrade:
         self._enter("replay")
         for saved in empty, saved_by_old, saved_by_new, after_rise:
             self._replay(self._old_loader, saved)
-        return self._results[: len(commands)] + self._results[len(commands) + 1 :]
+        results = self._results[: len(commands)] + self._results[len(commands) + 1 :]
+
+        self._enter("restore")
+        self._restore(saved_by_old)
+        return results
+
+    def _restore(self, backup: Saved) -> None:
+        """Starts the old build on migrated files. A backup may have only commands, or a saved state."""
+        run, process = self._run, self._old_loader
+        run.number, run.version, run.processes = 0, backup.version, [self._old_reference, process]
+        del run.log[backup.number :]
+        process.replace(self._old_reference.build, self._restore_keeps_files)
+        process.ask("restart", 0, run.version)
+        process.ask("reset", run.version)
+        for command, _ in run.log:
+            run.number = command.number
+            run.compare("result", {self._old_reference: self._results[run.number - 1], process: process.ask("apply", command.SerializeToString())})
+        for each in run.processes:
+            run.load(each, backup)
+            self._compare_states()
 
     def _enter(self, phase: str) -> None:
         self._run.phase, self._run.advice = phase, _ADVICE[phase]
