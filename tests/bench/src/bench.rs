@@ -305,6 +305,7 @@ async fn tables_apart(
     if wants(Group::Archive) {
         writeln!(progress, "continuous backup")?;
         tables.push(("Archiving", archive::cost(run, sides).await?));
+        tables.push(("Bulk load", archive::bulk_load(run, sides).await?));
         tables.push(("Replay", archive::replay(run, sides).await?));
     }
     if wants(Group::Learners) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use outrigger_tests::archiver::{Backups, KEYS, caught_up};
+use outrigger_tests::archiver::{Backups, KEYS, caught_up, reported};
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::process::Process;
 use rand::SeedableRng as _;
@@ -25,12 +25,16 @@ const ENCRYPTED: usize = 2;
 /// A round must take less than the 5 s after which a segment is sealed, or an archiver would do that in another cluster's turn.
 const TURN: Duration = Duration::from_secs(1);
 const TURNS: u32 = 8;
+const BULK_MIB: u32 = 1024;
 const REPLAYED_PUTS: [u32; 2] = [200_000, 2_000_000];
 
 async fn start(run: &Run, sides: &[Side], folder: &Path) -> Result<(Cluster, Backups, Plan)> {
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger);
     let side = side.context("archiving is measured on outrigger: add it to --systems")?;
-    let cluster = Cluster::start(&side.program, folder, MEMBERS).await?;
+    let mut cluster = Cluster::prepare(&side.program, folder, MEMBERS).await?;
+    cluster.extra_flags.push(format!("--quota-bytes={}", 4_u64 << 30));
+    cluster.spawn_all()?;
+    cluster.found_and_form().await?;
     let leader = *cluster.endpoints().get(cluster.leader().await?).context("no leader")?;
     let backups = Backups::of(&cluster, folder)?;
     Ok((cluster, backups, plan_at(run, leader, Action::Put, CLIENTS)))
@@ -93,9 +97,7 @@ impl Subject {
             table.add(self.place, &label("put", CLIENTS), unit, value);
         }
         if let Some(mut archiver) = self.archiver {
-            let status = procfs::process::Process::new(archiver.pid().cast_signed())?.status()?;
-            let peak = f64::from(u32::try_from(status.vmhwm.unwrap_or(0))?) / 1024.0;
-            table.add(self.place, "archiver", ("peak RSS MiB", Better::Lower), peak);
+            table.add(self.place, "archiver", ("peak RSS MiB", Better::Lower), peak_mib(&archiver)?);
             archiver.terminate(outrigger_tests::cluster::STEP).await?;
             let windows = self.backups.run("backup list --archive").await?;
             let revision = self.cluster.leader_status().await?.revision;
@@ -142,6 +144,41 @@ pub(super) async fn cost(run: &Run, sides: &[Side]) -> Result<Table> {
         loss(&both, plaintext),
         loss(off, control),
     ));
+    Ok(run.table)
+}
+
+fn peak_mib(process: &Process) -> Result<f64> {
+    let status = procfs::process::Process::new(process.pid().cast_signed())?.status()?;
+    Ok(f64::from(u32::try_from(status.vmhwm.unwrap_or(0))?) / 1024.0)
+}
+
+/// Writes 1 GiB of 1 MiB values as fast as three members commit them. It fails if the archive has a gap.
+pub(super) async fn bulk_load(run: &Run, sides: &[Side]) -> Result<Table> {
+    let mut run = run.apart("bulk", ["encrypted", "plaintext"].map(str::to_owned).into());
+    for place in [0, 1].repeat(3) {
+        let folder = run.fresh_folder();
+        let (cluster, mut backups, plan) = start(&run, sides, &folder).await?;
+        backups.variables.extend((place == 0).then(|| ("OUTRIGGER_ENCRYPT_TO", KEYS[0].0.to_owned())));
+        let archiver = backups.archiver()?;
+        backups.base().await?;
+        let started = Instant::now();
+        load::fill(&Plan { clients: 8, value_size_bytes: 1 << 20, ..plan }, BULK_MIB.into()).await?;
+        let loaded = started.elapsed();
+        reported(&cluster, |report| report.revision > i64::from(BULK_MIB)).await?;
+        let behind = started.elapsed().saturating_sub(loaded);
+        let windows = backups.run("backup list --archive").await?;
+        ensure!(windows.contains(&format!(" 1-{} ", BULK_MIB + 1)), "the archive has a gap: {windows}");
+        run.table.add(
+            place,
+            "bulk load",
+            ("MiB/s", Better::Higher),
+            f64::from(BULK_MIB) / loaded.as_secs_f64(),
+        );
+        run.table.add(place, "last put to archived", ("s", Better::Lower), behind.as_secs_f64());
+        run.table.add(place, "archiver", ("peak RSS MiB", Better::Lower), peak_mib(&archiver)?);
+        drop((archiver, cluster));
+        fs::remove_dir_all(&folder)?;
+    }
     Ok(run.table)
 }
 

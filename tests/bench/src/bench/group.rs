@@ -55,7 +55,7 @@ pub enum Group {
     Learners,
     /// Puts with TLS and authentication with the audit log off and on, in a table of its own.
     Audit,
-    /// Puts with and without an archiver, and the replay of an archive, in tables of their own. Runs only if named.
+    /// Puts with and without an archiver, a bulk load, and the replay of an archive, in tables of their own. Runs only if named.
     Archive,
     /// The repair of damaged values and the cost of a scrub, in a table of its own. Runs only if named.
     Repair,
