@@ -46,7 +46,8 @@ def stalled(language: str, member: Member) -> tuple[Driver, Driver]:
     replica, client = Driver("go", member).ready(), Driver(language, member, "client")
     replica.process.child.send_signal(signal.SIGSTOP)
     os.waitpid(replica.process.child.pid, os.WUNTRACED)
-    client.send("propose", command=PADDING)
+    # With `shrinks`, it takes none of the other proposals' slots.
+    client.send("propose", command=PADDING, shrinks=True)
     wait_committed(member, 1)
     assert member.metric(BATCHED) == 0
     return replica, client
@@ -73,7 +74,8 @@ def test_a_full_stream_queues_proposals_and_a_deadline_frees_a_slot(language: st
     fails("unknown", client.propose, "get", timeout=1)
     pending += add(client, 10)
     wait_committed(member, MAX_IN_FLIGHT + 2)
-    fails("timeout", client.propose, "add 1000000", timeout=0.2)
+    for shrinks in False, True:
+        fails("timeout", client.propose, "add 1000000", timeout=0.2, shrinks=shrinks)
     assert member.metric(BATCHED) == MAX_IN_FLIGHT + 1
     replica.process.child.send_signal(signal.SIGCONT)
     assert sums(pending) == list(range(1, len(pending) + 1))

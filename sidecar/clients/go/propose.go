@@ -3,6 +3,7 @@ package outrigger
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -12,7 +13,11 @@ import (
 	"outrigger.dev/client/wire"
 )
 
-const maxCommandBytes = 1 << 20
+const (
+	maxCommandBytes = 1 << 20
+	// maxRunning limits a client's concurrent proposals. Each needs a session, and each new session evicts an idempotency key.
+	maxRunning = 1024
+)
 
 // ProposeOptions changes how one command is proposed.
 type ProposeOptions struct {
@@ -48,6 +53,14 @@ func (c *Client) ProposeWith(ctx context.Context, command []byte, options Propos
 	if len(options.Key) > maxNameBytes {
 		return nil, badKey(options.Key)
 	}
+	slots := c.slots
+	if options.Shrinks {
+		slots = c.shrinkingSlots
+	}
+	if err := acquire(ctx, slots); err != nil {
+		return nil, err
+	}
+	defer func() { <-slots }()
 	hasKey := options.Key != ""
 	wrapped := &wire.SessionCommand{Session: []byte(options.Key), Sequence: 1, Data: command}
 	if !hasKey {
@@ -58,6 +71,10 @@ func (c *Client) ProposeWith(ctx context.Context, command []byte, options Propos
 	for isRetry := false; ; isRetry = true {
 		result, err := c.proposeInSession(ctx, wrapped, options.Shrinks)
 		if err != nil {
+			// Reuse is safe: replicas drop a late command once a higher sequence number is applied.
+			if !hasKey && (wrapped.Sequence > 1 || errors.Is(err, ErrUnknown) || errors.Is(err, ErrResultLost)) {
+				c.idle.put(wrapped.Session, wrapped.Sequence)
+			}
 			return nil, err
 		}
 		if result.Status != wire.SessionResult_EXPIRED {
@@ -81,11 +98,25 @@ func (c *Client) ProposeWith(ctx context.Context, command []byte, options Propos
 	}
 }
 
+func acquire(ctx context.Context, slots chan<- struct{}) error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	default:
+	}
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("nothing was proposed in time: %d earlier proposals of this client were still running: %w", maxRunning, ctx.Err())
+	}
+}
+
 func badKey(key string) error {
 	return fmt.Errorf("%w: a key has 1 to %d bytes, and this one %d", ErrRefused, maxNameBytes, len(key))
 }
 
-// idleSessions are those without a command in flight.
+// idleSessions are those that no call is using.
 type idleSessions struct {
 	mutex sync.Mutex
 	stack []idleSession

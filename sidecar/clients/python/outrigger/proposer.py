@@ -21,6 +21,7 @@ from .sessions import (
     SessionResult,
     command_digest,
 )
+from .slots import Slots
 from .steps import Call, Deadline, Pause, Steps
 
 MAX_COMMAND_BYTES = 1024 * 1024
@@ -43,6 +44,22 @@ class Proposal:
         self.digest = command_digest(command) if check_key and name is not None else 0
 
 
+class _Pool:
+    """The slots and the idle sessions of one process."""
+
+    def __init__(self) -> None:
+        # Proposals that wait for room in the log must not block one that makes room.
+        self.slots, self.shrinking_slots = Slots(), Slots()
+        # Each with the last sequence number that was sent.
+        self.idle: list[tuple[bytes, int]] = []
+
+    def take_session(self) -> tuple[bytes, int]:
+        try:
+            return self.idle.pop()
+        except IndexError:
+            return os.urandom(16), 0
+
+
 class Proposer:
     """`local_begun` gives the number of sessions that have begun according to this process's replica, or None if another process has the replica."""
 
@@ -51,40 +68,48 @@ class Proposer:
         # From the latest response. A value that is too low is safe: the command expires without being applied.
         self._reported_begun = 0
         # By process ID: a forked child that reused a session would have its commands dropped as duplicates.
-        self._idle: dict[int, list[tuple[bytes, int]]] = {}
+        self._pools: dict[int, _Pool] = {}
 
     def propose(self, proposal: Proposal, timeout: float | None) -> Steps[bytes]:
         self._connection.check_not_reentrant("propose")
-        deadline = Deadline(timeout)
-        session, last = (proposal.key, 0) if proposal.key else self._idle_session()
-        has_expired = False
-        while True:
-            local = (yield from self._local_begun(deadline)) if self._local_begun else None
-            begun = self._reported_begun if local is None else local
-            command = SessionCommand(session=session, sequence=last + 1, data=proposal.command, begun=begun, digest=proposal.digest)
-            response, result = yield from self._send(command.SerializeToString(), proposal.shrinks, deadline)
-            if result.status != EXPIRED:
-                break
-            # The command was certainly never applied, so it may start over with a newer `begun`.
-            if local is None and last == 0 and not response.HasField("sessions_begun"):
-                raise Unsupported("nothing was applied: proposing without a replica needs a newer sidecar, and a newer library in the replica's process")
-            if not deadline.allows_retry():
-                raise TimeoutError("nothing was proposed in time: so many others propose that this session is forgotten again and again")
-            if has_expired:
-                yield Pause()
-            has_expired, session, last = True, proposal.key or os.urandom(16), 0
-        if proposal.key is None:
-            self._idle.setdefault(os.getpid(), []).append((session, last + 1))
+        deadline, process = Deadline(timeout), os.getpid()
+        pool = self._pools.get(process) or self._pools.setdefault(process, _Pool())
+        slots = pool.shrinking_slots if proposal.shrinks else pool.slots
+        yield from slots.acquire(deadline)
+        try:
+            result = yield from self._in_session(proposal, pool, deadline)
+        finally:
+            slots.release()
         if result.status != APPLIED:
             raise ResultLost("the command was applied before, and its result is not kept any more")
         return result.data
 
-    def _idle_session(self) -> tuple[bytes, int]:
-        """A session and the number of its last command. One whose last command has no response is not used again."""
+    def _in_session(self, proposal: Proposal, pool: _Pool, deadline: Deadline) -> Steps[Any]:
+        """Returns the SessionResult. The session is reused after a failure too: replicas drop a late command once a higher number is applied."""
+        session, last = (proposal.key, 0) if proposal.key else pool.take_session()
+        has_expired, may_exist = False, True
         try:
-            return self._idle[os.getpid()].pop()
-        except LookupError:
-            return os.urandom(16), 0
+            while True:
+                local = (yield from self._local_begun(deadline)) if self._local_begun else None
+                begun = self._reported_begun if local is None else local
+                command = SessionCommand(session=session, sequence=last + 1, data=proposal.command, begun=begun, digest=proposal.digest)
+                response, result = yield from self._send(command.SerializeToString(), proposal.shrinks, deadline)
+                if result.status != EXPIRED:
+                    return result
+                # The command was certainly never applied, so it may start over with a newer `begun`.
+                if local is None and last == 0 and not response.HasField("sessions_begun"):
+                    raise Unsupported("nothing was applied: proposing without a replica needs a newer sidecar, and a newer library in the replica's process")
+                if not deadline.allows_retry():
+                    raise TimeoutError("nothing was proposed in time: so many others propose that this session is forgotten again and again")
+                if has_expired:
+                    yield Pause()
+                has_expired, session, last = True, proposal.key or os.urandom(16), 0
+        except (TimeoutError, ValueError, Unsupported):
+            may_exist = last > 0
+            raise
+        finally:
+            if proposal.key is None and may_exist:
+                pool.idle.append((session, last + 1))
 
     def _send(self, command: bytes, shrinks: bool, deadline: Deadline) -> Steps[tuple[Any, Any]]:
         """Sends the same bytes until there is a response. Returns it with its SessionResult, which is EXPIRED only if no try was applied."""

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, ConnectError, Status};
 
@@ -19,6 +20,8 @@ use crate::wire::session_result::Status as Outcome;
 use crate::wire::{ProposeRequest, ProposeResponse, SessionCommand, SessionResult};
 
 const MAX_COMMAND_BYTES: usize = 1 << 20;
+/// Concurrent proposals. Each needs a session, and each new session evicts an idempotency key.
+const MAX_RUNNING: usize = 1024;
 
 /// The options of one proposal, such as `Options::new().key(b"order 17").check_key()`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,12 +67,31 @@ impl<'a> Options<'a> {
     }
 }
 
+/// A session in use. It becomes idle however its call ends, because replicas drop a late command once a higher number is applied.
+struct Session<'a> {
+    name: Bytes,
+    sequence: u64,
+    /// `None` for a key, and for a session that certainly does not exist.
+    idle: Option<&'a Mutex<Vec<(Bytes, u64)>>>,
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        if let Some(idle) = self.idle {
+            lock(idle).push((std::mem::take(&mut self.name), self.sequence));
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Proposer {
     pub(crate) member: Member,
     pub(crate) stub: Stub,
     batches: Batches,
-    /// Sessions without a command in flight, with their last sequence numbers.
+    slots: Semaphore,
+    /// Proposals that wait for room in the log must not block one that makes room.
+    shrinking_slots: Semaphore,
+    /// The sessions that no call is using, with their last sequence numbers.
     idle: Mutex<Vec<(Bytes, u64)>>,
     /// The session count that the member last reported. A stale count is safe: the command expires instead of being applied.
     begun: AtomicU64,
@@ -79,7 +101,16 @@ impl Proposer {
     pub(crate) fn new(member: Member) -> Self {
         let channel = member.channel();
         let (stub, batches) = (Stub::new(channel.clone()), Batches::new(channel));
-        Self { member, stub, batches, idle: Mutex::default(), begun: AtomicU64::new(0) }
+        let (slots, shrinking_slots) = (Semaphore::new(MAX_RUNNING), Semaphore::new(MAX_RUNNING));
+        Self {
+            member,
+            stub,
+            batches,
+            slots,
+            shrinking_slots,
+            idle: Mutex::default(),
+            begun: AtomicU64::new(0),
+        }
     }
 
     /// `link` is that of this process's replica, if it has one.
@@ -99,6 +130,7 @@ impl Proposer {
         }
         let digest = if options.check_key && options.key.is_some() { sessions::digest(command) } else { 0 };
         let deadline = Instant::now() + options.timeout.unwrap_or(TIMEOUT).min(MAX_TIMEOUT);
+        let _slot = self.slot(options.shrinks, deadline).await?;
         let data = Bytes::copy_from_slice(command);
         let mut is_first = true;
         loop {
@@ -110,19 +142,22 @@ impl Proposer {
                 Route::Own { begun } => begun,
                 Route::Other => self.begun.load(Ordering::Relaxed),
             };
-            let (session, sequence) = self.session(options.key, is_first);
+            let mut session = self.session(options.key, is_first);
+            let sequence = session.sequence;
             let command =
-                SessionCommand { session: session.clone(), sequence, data: data.clone(), begun, digest };
+                SessionCommand { session: session.name.clone(), sequence, data: data.clone(), begun, digest };
             let request =
                 ProposeRequest { command: command.encode_to_vec().into(), shrinks: options.shrinks };
-            let (response, result) = self.send(request, deadline).await?;
+            let sent = self.send(request, deadline).await;
+            session.idle.take_if(|_| match &sent {
+                Ok((_, result)) => result.status() == Outcome::Expired,
+                Err(error) => sequence == 1 && matches!(error, Error::Timeout(_) | Error::Refused(_)),
+            });
+            let (response, result) = sent?;
             if let Some(begun) = response.sessions_begun {
                 self.begun.store(begun, Ordering::Relaxed);
             }
             if result.status() != Outcome::Expired {
-                if options.key.is_none() {
-                    lock(&self.idle).push((session, sequence));
-                }
                 return match (response.key_reused, result.status()) {
                     (true, _) => Err(Error::key_reused()),
                     (false, Outcome::Applied) => Ok(result.data),
@@ -130,7 +165,7 @@ impl Proposer {
                 };
             }
             // The command was certainly not applied, so it can be proposed again with a current count.
-            if route == Route::Other && response.sessions_begun.is_none() {
+            if sequence == 1 && route == Route::Other && response.sessions_begun.is_none() {
                 return Err(Error::unsupported());
             }
             if !std::mem::take(&mut is_first) && !may_retry(deadline).await {
@@ -141,15 +176,26 @@ impl Proposer {
         }
     }
 
-    /// Returns a session and the sequence number of its next command.
-    fn session(&self, key: Option<&[u8]>, may_reuse: bool) -> (Bytes, u64) {
+    async fn slot(&self, shrinks: bool, deadline: Instant) -> Result<SemaphorePermit<'_>, Error> {
+        let slots = if shrinks { &self.shrinking_slots } else { &self.slots };
+        if let Ok(slot) = slots.try_acquire() {
+            return Ok(slot);
+        }
+        let slot = timeout_at(deadline, slots.acquire()).await.ok().and_then(Result::ok);
+        slot.filter(|_| Instant::now() < deadline).ok_or_else(|| {
+            Error::Timeout(format!("{MAX_RUNNING} earlier proposals of this client were still running"))
+        })
+    }
+
+    /// Returns a session with the sequence number of its next command.
+    fn session(&self, key: Option<&[u8]>, may_reuse: bool) -> Session<'_> {
         if let Some(key) = key {
-            return (Bytes::copy_from_slice(key), 1);
+            return Session { name: Bytes::copy_from_slice(key), sequence: 1, idle: None };
         }
-        match may_reuse.then(|| lock(&self.idle).pop()).flatten() {
-            Some((session, last)) => (session, last + 1),
-            None => (Bytes::copy_from_slice(&rand::random::<u128>().to_le_bytes()), 1),
-        }
+        let idle = may_reuse.then(|| lock(&self.idle).pop()).flatten();
+        let (name, last) =
+            idle.unwrap_or_else(|| (Bytes::copy_from_slice(&rand::random::<u128>().to_le_bytes()), 0));
+        Session { name, sequence: last + 1, idle: Some(&self.idle) }
     }
 
     async fn attempt(&self, request: &ProposeRequest, deadline: Instant) -> Result<ProposeResponse, Status> {
