@@ -64,6 +64,7 @@ async fn azurite() -> Result<()> {
     );
     ensure!(backups.run(&stage).await?.contains("there is no backup"));
     backups.refuses(&format!("{stage} --azure-container=other"), "create it").await?;
+    let _archiver = backups.archiver()?;
     // These files go up in blocks.
     for key in 0..10 {
         cluster.put(0, &key.to_string(), &"v".repeat(1 << 20)).await?;
