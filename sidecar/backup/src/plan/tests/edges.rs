@@ -74,6 +74,7 @@ fn a_time_selects_a_successor_only_after_its_predecessors_last_commit() {
         [6, 8, 9, 10].map(|seconds| files.chosen(Some(Target::Time(seconds * 1000)), clusters).unwrap_or(0))
     };
     assert_eq!(chosen(&[]), [1, 0, 0, 2]);
+    assert_eq!(chosen(&[2]), [1, 0, 0, 2]);
     assert_eq!(chosen(&[1, 2]), [1; 4]);
 }
 
