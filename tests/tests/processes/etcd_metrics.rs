@@ -69,8 +69,13 @@ async fn the_series_of_etcds_mixin_follow_writes_streams_and_failures() -> Resul
     ] {
         reaches(&cluster, member, series, 1).await?;
     }
-    let page = member.page("/metrics").await?;
-    ensure!(page.contains("\netcd_server_proposals_pending 0\n"), "{page}");
+    // The gauge comes from the node's status, which is published after the response.
+    let is_idle = async || {
+        let page = member.page("/metrics").await?;
+        ensure!(page.contains("\netcd_server_proposals_pending 0\n"), "{page}");
+        Ok(page)
+    };
+    let page = cluster.seen("no pending proposal", is_idle).await?;
     let ended = |line: &str| line.starts_with("grpc_server_handled_total") && line.contains(WATCH);
     ensure!(!page.lines().any(ended), "an open stream is not handled yet");
     drop((watch, client));

@@ -69,10 +69,18 @@ async fn a_member_without_writes_or_a_quorum_replaces_its_wal_and_snapshot_and_t
     let folder = tempfile::tempdir()?;
     let mut cluster = start(&folder, 3, &SMALL_WAL_FLAGS).await?;
     VALUES.write(&cluster, 0).await?;
-    cluster.kill(1)?;
     cluster.kill(2)?;
     let data = cluster.member(0)?.data.clone();
-    let before = cluster.until(0, "no leader", |status| status.leader_id == 0).await?;
+    // A kill may interrupt one of the leader's own entries, and a segment with an uncommitted entry is not replaced.
+    let before = loop {
+        cluster.kill(1)?;
+        let alone = cluster.until(0, "no leader", |status| status.leader_id == 0).await?;
+        if alone.commit_index == alone.last_index {
+            break alone;
+        }
+        cluster.spawn(1)?;
+        cluster.until(0, "a commit", |status| status.commit_index > alone.commit_index).await?;
+    };
     let damages: [(&str, Damage); 7] = [
         ("a frame", |data| wal_damage::flip_a_bit_in_the_middle(data).map(drop)),
         ("the last frame", |data| wal_damage::flip_a_bit_in_the_last(data).map(drop)),
