@@ -60,9 +60,10 @@ restore:
   mode: None
   # Where the backups are, if the cluster had another name or namespace. Defaults to [PREFIX/]NAMESPACE/NAME.
   folder: ""
-  # An earlier point of the archive: a time such as "2026-11-29T12:04:00Z", or a revision.
+  # An earlier point of the archive: a time such as "2026-11-29T12:04:00Z", a revision, or just before a command of the state machine.
   toTime: ""
   toRevision: 0
+  beforeCommand: 0
   # If the archive does not reach the point, restore the last reachable one and lose the writes after it.
   allowPartial: false
   # A restore stalls if the release's own folder has newer data than the source. To give that up, list its cluster IDs here.

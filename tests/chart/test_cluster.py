@@ -124,6 +124,7 @@ def test_authentication_is_disabled_explicitly() -> None:
         ({"mode": "LatestOrEmpty"}, {"s3": S3 | {"prefix": "a/b/"}}, {"latest": "a/b/shop/store", "startEmptyIfNone": True}),
         ({"mode": "Latest"}, {"persistentVolumeClaim": {"claimName": "c", "path": "p"}}, {"latest": "p/shop/store"}),
         ({"mode": "Latest", "folder": "old/db"}, {"s3": S3}, {"latest": "old/db"}),
+        ({"mode": "Latest", "beforeCommand": 12345678}, {"s3": S3}, {"latest": "shop/store", "beforeCommand": 12345678}),
         ({"mode": "Latest", "toRevision": 1798747500000001}, {"s3": S3}, {"latest": "shop/store", "toRevision": 1798747500000001}),
         ({"mode": "Latest", "toTime": "2026-12-31T20:05:00Z"}, {"s3": S3}, {"latest": "shop/store", "toTime": "2026-12-31T20:05:00Z"}),
         ({"mode": "Latest", "allowPartial": True}, {"s3": S3}, {"latest": "shop/store", "allowPartial": True}),

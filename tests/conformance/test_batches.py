@@ -41,6 +41,10 @@ def wait_committed(member: Member, count: int) -> None:
     until(f"{count} commands", lambda: member.application()["last_command"] >= count)
 
 
+def wait_received(member: Member, count: int) -> None:
+    until(f"{count} batched proposals", lambda: member.metric(BATCHED) >= count)
+
+
 def stalled(language: str, member: Member) -> tuple[Driver, Driver]:
     """A stopped replica, and a client with one unary call in flight, beside which Python batches too."""
     replica, client = Driver("go", member).ready(), Driver(language, member, "client")
@@ -58,7 +62,7 @@ def test_batched_proposals_get_their_own_results_and_errors(language: str, start
     replica, client = stalled(language, member)
     # Together they exceed the largest message.
     pending = [client.send("propose", command=f"fill {size:04000}", key=str(size), check=True) for size in range(600)]
-    wait_committed(member, 601)
+    wait_received(member, 600)
     reused, repeated = client.send("propose", command="add 1", key="7", check=True), client.send("propose", command="add 1", key="8")
     until("all proposals", lambda: member.metric(BATCHED) == 602)
     replica.process.child.send_signal(signal.SIGCONT)
@@ -70,10 +74,10 @@ def test_batched_proposals_get_their_own_results_and_errors(language: str, start
 def test_a_full_stream_queues_proposals_and_a_deadline_frees_a_slot(language: str, member: Member) -> None:
     replica, client = stalled(language, member)
     pending = add(client, MAX_IN_FLIGHT - 1)
-    wait_committed(member, MAX_IN_FLIGHT)
-    fails("unknown", client.propose, "get", timeout=1)
+    wait_received(member, MAX_IN_FLIGHT - 1)
+    fails("timeout", client.propose, "add 1000000", timeout=4)
     pending += add(client, 10)
-    wait_committed(member, MAX_IN_FLIGHT + 2)
+    wait_received(member, MAX_IN_FLIGHT + 1)
     for shrinks in False, True:
         fails("timeout", client.propose, "add 1000000", timeout=0.2, shrinks=shrinks)
     assert member.metric(BATCHED) == MAX_IN_FLIGHT + 1
@@ -85,9 +89,9 @@ def test_a_full_stream_queues_proposals_and_a_deadline_frees_a_slot(language: st
 def test_proposals_of_a_broken_stream_are_in_doubt_and_applied_once(language: str, member: Member) -> None:
     replica, client = stalled(language, member)
     pending = add(client, 50)
-    wait_committed(member, 51)
+    wait_received(member, 50)
     in_doubt = client.send("propose", command="get", timeout=2)
-    wait_committed(member, 52)
+    wait_received(member, 51)
     member.sidecar.kill()
     fails("unknown", in_doubt.result, PATIENCE_SECONDS)
     member.start()

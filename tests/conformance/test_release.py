@@ -26,6 +26,7 @@ from example import Example, Program
 from load import Stamp, trail_of
 from processes import PATIENCE_SECONDS, ROOT, Process, holds, run, until
 from programs import build_from_trees, declare_versions
+from test_bulk import assert_ordered
 from test_python import deposit, request
 
 pytestmark = pytest.mark.release
@@ -95,6 +96,8 @@ def test_released_and_current_replicas_agree_and_exchange_states(release: str, l
 def test_current_libraries_apply_commands_once_on_the_released_sidecar(release: str, mode: str, start_cluster) -> None:
     replicas = start_replicas(LANGUAGES, start_cluster(3, program=released_sidecar(release)), mode)
     count_through_kills(replicas, replicas)
+    for replica in replicas:
+        assert_ordered(replica, replica.value())
 
 
 @from_extended

@@ -475,7 +475,7 @@ async fn check_refusals(member: &ClusterMember) -> Result<()> {
     let alarm = writes::raise_alarm(member.address, AlarmType::Nospace, 1).await;
     let alarm = alarm.err().map(anyhow::Error::downcast::<Status>).transpose()?;
     let command = counter_app::client(member.app())?
-        .propose(ProposeRequest { command: "x".into(), shrinks: false })
+        .propose(ProposeRequest { command: "x".into(), ..Default::default() })
         .await;
     for (request, status) in [("lease", lease.err()), ("alarm", alarm), ("command", command.err())] {
         let status = status.with_context(|| format!("the {request} was accepted"))?;

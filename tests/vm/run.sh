@@ -45,7 +45,7 @@ memory() {
   # so the timeouts of the members and of the tests suit an emulated CPU.
   local clock="tsc=reliable tsc_early_khz=30000000"
   # The skipped tests have no limit of 128 MiB.
-  local tests="memory --test-threads=1 --skip volume:: --skip a_delete_beyond_the_limit ${FILTER:-}"
+  local tests="memory --test-threads=1 --skip application:: --skip volume:: --skip a_delete_beyond_the_limit ${FILTER:-}"
   format ext4 4G "$work/disk0"
   GUEST_MIB=3072 timeout --foreground --verbose 2h bash tests/vm/boot.sh "$work" "$clock FILESYSTEM=ext4 EMULATED=1 -- $tests" \
     "file=$work/disk0,cache=unsafe" | tee "$work/console"

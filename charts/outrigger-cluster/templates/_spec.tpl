@@ -62,6 +62,9 @@ template: {{ toJson . }}
 {{- with .Values.restore.toRevision }}
   {{- $_ := set $from "toRevision" (int64 .) }}
 {{- end }}
+{{- with .Values.restore.beforeCommand }}
+  {{- $_ := set $from "beforeCommand" (int64 .) }}
+{{- end }}
 {{- if .Values.restore.allowPartial }}
   {{- $_ := set $from "allowPartial" true }}
 {{- end }}

@@ -41,7 +41,7 @@
     {{- fail "restore.toTime and restore.toRevision exclude each other: remove one" }}
   {{- end }}
 {{- else }}
-  {{- range list "folder" "toTime" "toRevision" "allowPartial" "discardClusterIDs" }}
+  {{- range list "folder" "toTime" "toRevision" "beforeCommand" "allowPartial" "discardClusterIDs" }}
     {{- if get $.Values.restore . }}
       {{- fail (printf "restore.%s has no effect with restore.mode %s: set the mode to Latest, or remove the value" . $.Values.restore.mode) }}
     {{- end }}

@@ -583,6 +583,12 @@ spec:
                               message: 'must begin with https://; with allowPlaintext: true, http:// is accepted, and every key is sent unencrypted'
                               reason: FieldValueInvalid
                               rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || (self.allowPlaintext && self.endpoint.startsWith(''http://''))'
+                          beforeCommand:
+                            description: 'With `latest`: replay the archive up to just before this command of the state machine.'
+                            format: int64
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
                           gcs:
                             description: A bucket of Google Cloud Storage.
                             nullable: true
@@ -751,6 +757,9 @@ spec:
                         - message: toTime and toRevision require latest, and exclude each other
                           reason: FieldValueInvalid
                           rule: '!(has(self.toTime) || has(self.toRevision)) || (has(self.latest) && has(self.toTime) != has(self.toRevision))'
+                        - message: beforeCommand requires latest, and excludes toTime, toRevision and allowPartial
+                          reason: FieldValueInvalid
+                          rule: '!has(self.beforeCommand) || (has(self.latest) && !has(self.toTime) && !has(self.toRevision) && !(has(self.allowPartial) && self.allowPartial))'
                         - message: startEmptyIfNone requires latest
                           reason: FieldValueInvalid
                           rule: '!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)'

@@ -12,6 +12,8 @@ pub struct StateMachine {
     pub position: u64,
     /// The last command that the member has.
     pub last_command: u64,
+    /// For how long the replica's next command has been waiting.
+    pub lag_seconds: u64,
     /// The cluster's application version.
     pub version: u32,
     /// The versions that the connected or refused replica supports.

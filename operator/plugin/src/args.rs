@@ -235,6 +235,9 @@ pub(super) struct Recover {
     /// Start from the archive up to and including this revision.
     #[arg(long, value_name = "N", group = "point", value_parser = clap::value_parser!(i64).range(1..))]
     pub(super) to_revision: Option<i64>,
+    /// Start from the archive up to just before this command of the state machine, as `outrigger backup log` numbers it.
+    #[arg(long, value_name = "N", group = "point", conflicts_with = "allow_partial", value_parser = clap::value_parser!(i64).range(1..))]
+    pub(super) before_command: Option<i64>,
     /// Start from the end of the archive, or from the last backup if that is newer.
     #[arg(long, group = "point")]
     pub(super) to_end: bool,

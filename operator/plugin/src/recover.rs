@@ -48,6 +48,7 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     let point = RestorePoint {
         time: how.to_time.map(|time| time.to_string()),
         revision: how.to_revision,
+        before_command: how.before_command,
         allow_partial: how.allow_partial,
     };
     if how.to_end || !point.is_end() {

@@ -125,6 +125,20 @@ pub fn current(catalog: &Catalog) -> Result<&History, Refusal> {
     }
 }
 
+/// The history that a command's number refers to: the first of `clusters`, or else the only one.
+///
+/// # Errors
+/// When there is no such history. Numbers repeat after a restore, so no other one stands in.
+pub fn of_command<'a>(catalog: &'a Catalog, clusters: &[String]) -> Result<&'a History, Refusal> {
+    check(catalog)?;
+    match (clusters.first(), catalog.histories.as_slice()) {
+        (_, []) => Err(Refusal::Empty),
+        (Some(id), all) => all.iter().find(|it| it.id() == id).ok_or_else(|| Refusal::Unarchived(id.clone())),
+        (None, [only]) => Ok(only),
+        (None, all) => Err(ambiguous("command numbers repeat in its cluster IDs", all)),
+    }
+}
+
 /// Why a restore of `latest` would not return all that this cluster ID has stored, judging by the listing.
 #[must_use]
 pub fn predict(catalog: &Catalog, cluster: &str) -> Option<String> {

@@ -128,10 +128,12 @@ fn of_node(status: &StatusJson) -> Vec<(&'static str, String)> {
 }
 
 fn application_lines(application: &ApplicationJson) -> Vec<(&'static str, String)> {
-    let ApplicationJson { state, message, position, last_command, snapshot_command, .. } = application;
+    let ApplicationJson { state, message, position, last_command, snapshot_command, lag_seconds, .. } =
+        application;
+    let lag = if *lag_seconds > 0 { format!(", {lag_seconds} s behind") } else { String::new() };
     let why = if message.is_empty() { String::new() } else { format!(": {message}") };
     let said = format!(
-        "{state}{why}; it has answered {position} of {last_command} commands, saved are {snapshot_command}"
+        "{state}{lag}{why}; it has answered {position} of {last_command} commands, saved are {snapshot_command}"
     );
     let mut lines = vec![("application", said)];
     lines.extend(application.divergence.iter().map(|found| ("diverged", found.message.clone())));

@@ -172,15 +172,21 @@ func (a *Application) publish() {
 }
 
 func (a *Application) applyCommands(stream wire.Consensus_ApplyClient, commands []*wire.Command) error {
-	var answers []*wire.Answer
-	err := a.mustChange(a.client.lifetime, wire.ReportFailureRequest_APPLY, &a.state.applying, func() (err error) {
-		answers, err = a.state.apply(commands)
-		return err
-	})
-	if err != nil {
-		return err
+	for len(commands) > 0 {
+		var answers []*wire.Answer
+		err := a.mustChange(a.client.lifetime, wire.ReportFailureRequest_APPLY, &a.state.applying, func() (err error) {
+			answers, err = a.state.apply(commands)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if err := a.answer(stream, answers); err != nil {
+			return err
+		}
+		commands = commands[len(answers):]
 	}
-	return a.answer(stream, answers)
+	return nil
 }
 
 // loadPiece buffers a piece, and loads the state with the last one. Reads see the old state until then.

@@ -61,11 +61,11 @@ func newBatches(service wire.BatchingClient) *batches {
 }
 
 // propose makes one attempt. Unless isHandled, nothing was sent and the caller must make a unary call.
-func (b *batches) propose(ctx context.Context, command []byte, shrinks bool) (outcome proposalOutcome, isHandled bool) {
-	if len(command) > maxBatchedBytes || ctx.Err() != nil {
+func (b *batches) propose(ctx context.Context, request proposal) (outcome proposalOutcome, isHandled bool) {
+	if len(request.command) > maxBatchedBytes || len(request.following) > 0 || ctx.Err() != nil {
 		return outcome, false
 	}
-	p := &batched{proposal: wire.BatchedProposal{Command: command, Shrinks: shrinks}, done: make(chan struct{})}
+	p := &batched{proposal: wire.BatchedProposal{Command: request.command, Shrinks: request.shrinks, TimeoutMs: request.timeoutMs}, done: make(chan struct{})}
 	if !b.push(p) {
 		return outcome, false
 	}

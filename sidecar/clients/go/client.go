@@ -33,8 +33,8 @@ type Client struct {
 	// begun is a lower bound of the number of sessions that have begun. It is not a maximum: a restore lowers it.
 	begun atomic.Uint64
 	idle  idleSessions
-	// Each has one item for a running proposal. Proposals that wait for room in the log must not block one that makes room.
-	slots, shrinkingSlots chan struct{}
+	// Proposals that wait for room in the log must not block one that makes room.
+	slots, shrinkingSlots slots
 }
 
 // Connect returns a client of the member at this address: 127.0.0.1:2382 in a pod, OUTRIGGER_APP with outrigger-local. It does not wait for the member.
@@ -47,7 +47,6 @@ func Connect(address string) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{address: address, connection: connection, member: newStub(connection)}
-	c.slots, c.shrinkingSlots = make(chan struct{}, maxRunning), make(chan struct{}, maxRunning)
 	c.lifetime, c.stop = context.WithCancel(context.Background())
 	c.admit = func(context.Context) (bool, error) { return false, nil }
 	return c, nil

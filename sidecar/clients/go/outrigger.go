@@ -102,6 +102,12 @@ func (a *Application) ProposeWith(ctx context.Context, command []byte, options P
 	return result, a.explain(err)
 }
 
+// ProposeMany applies the commands in their order; see [Client.ProposeMany].
+func (a *Application) ProposeMany(ctx context.Context, commands [][]byte) ([][]byte, error) {
+	results, err := a.client.ProposeMany(ctx, commands)
+	return results, a.explain(err)
+}
+
 // Watch reports the leader and the members; see [Client.Watch].
 func (a *Application) Watch(ctx context.Context, tell func(*wire.WatchResponse)) {
 	a.client.Watch(ctx, tell)

@@ -13,11 +13,7 @@ import (
 	"outrigger.dev/client/wire"
 )
 
-const (
-	maxCommandBytes = 1 << 20
-	// maxRunning limits a client's concurrent proposals. Each needs a session, and each new session evicts an idempotency key.
-	maxRunning = 1024
-)
+const maxCommandBytes = 1 << 20
 
 // ProposeOptions changes how one command is proposed.
 type ProposeOptions struct {
@@ -53,23 +49,23 @@ func (c *Client) ProposeWith(ctx context.Context, command []byte, options Propos
 	if len(options.Key) > maxNameBytes {
 		return nil, badKey(options.Key)
 	}
-	slots := c.slots
+	slots, by := &c.slots, newApplyBy(ctx)
 	if options.Shrinks {
-		slots = c.shrinkingSlots
+		slots = &c.shrinkingSlots
 	}
-	if err := acquire(ctx, slots); err != nil {
+	if err := slots.acquire(ctx, len(command), by); err != nil {
 		return nil, err
 	}
-	defer func() { <-slots }()
+	defer slots.release(len(command))
 	hasKey := options.Key != ""
-	wrapped := &wire.SessionCommand{Session: []byte(options.Key), Sequence: 1, Data: command}
+	wrapped := &wire.SessionCommand{Session: []byte(options.Key), Sequence: 1, Data: command, IsKey: hasKey}
 	if !hasKey {
 		wrapped.Session, wrapped.Sequence = c.idle.take()
 	} else if options.CheckKey {
 		wrapped.Digest = commandDigest(command)
 	}
 	for isRetry := false; ; isRetry = true {
-		result, err := c.proposeInSession(ctx, wrapped, options.Shrinks)
+		result, err := c.proposeInSession(ctx, wrapped, options.Shrinks, by)
 		if err != nil {
 			// Reuse is safe: replicas drop a late command once a higher sequence number is applied.
 			if !hasKey && (wrapped.Sequence > 1 || errors.Is(err, ErrUnknown) || errors.Is(err, ErrResultLost)) {
@@ -98,18 +94,11 @@ func (c *Client) ProposeWith(ctx context.Context, command []byte, options Propos
 	}
 }
 
-func acquire(ctx context.Context, slots chan<- struct{}) error {
-	select {
-	case slots <- struct{}{}:
-		return nil
-	default:
+func checkLength(bytes int) error {
+	if bytes > maxCommandBytes {
+		return fmt.Errorf("%w: a command has at most 1 MiB with its key, and this one %d bytes", ErrRefused, bytes)
 	}
-	select {
-	case slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("nothing was proposed in time: %d earlier proposals of this client were still running: %w", maxRunning, ctx.Err())
-	}
+	return nil
 }
 
 func badKey(key string) error {
@@ -146,7 +135,7 @@ func (s *idleSessions) put(name []byte, lastSequence uint64) {
 }
 
 // proposeInSession sets the command's Begun and proposes it. A result of EXPIRED means that the command was certainly not applied.
-func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionCommand, shrinks bool) (*wire.SessionResult, error) {
+func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionCommand, shrinks bool, by applyBy) (*wire.SessionResult, error) {
 	hasReplica, err := c.admit(ctx)
 	if err != nil {
 		return nil, err
@@ -156,13 +145,18 @@ func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionComm
 	if err != nil {
 		return nil, err
 	}
-	if len(encoded) > maxCommandBytes {
-		return nil, fmt.Errorf("%w: a command has at most 1 MiB with its key, and this one %d bytes", ErrRefused, len(encoded))
+	if err := checkLength(len(encoded)); err != nil {
+		return nil, err
 	}
-	response, mayBeApplied, err := c.send(ctx, encoded, shrinks)
+	response, mayBeApplied, err := c.send(ctx, proposal{command: encoded, shrinks: shrinks}, by)
 	if err != nil {
 		return nil, err
 	}
+	return c.decode(response, command.Sequence, hasReplica, mayBeApplied)
+}
+
+// decode returns EXPIRED only if no attempt can have been applied.
+func (c *Client) decode(response *wire.ProposeResponse, sequence uint64, hasReplica, mayBeApplied bool) (*wire.SessionResult, error) {
 	if response.SessionsBegun != nil && !hasReplica {
 		c.begun.Store(*response.SessionsBegun)
 	}
@@ -180,7 +174,7 @@ func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionComm
 		if mayBeApplied {
 			return nil, fmt.Errorf("%w: so many others have proposed since that nobody remembers", ErrUnknown)
 		}
-		if command.Sequence == 1 && response.SessionsBegun == nil && !hasReplica {
+		if sequence == 1 && response.SessionsBegun == nil && !hasReplica {
 			return nil, errNoSessionCount
 		}
 	}
@@ -188,9 +182,10 @@ func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionComm
 }
 
 // send repeats the same request until it gets a response. mayBeApplied says that an earlier try may have been applied.
-func (c *Client) send(ctx context.Context, command []byte, shrinks bool) (response *wire.ProposeResponse, mayBeApplied bool, err error) {
+func (c *Client) send(ctx context.Context, request proposal, by applyBy) (response *wire.ProposeResponse, mayBeApplied bool, err error) {
 	for {
-		outcome := c.member.proposeOnce(ctx, command, shrinks)
+		request.timeoutMs = by.timeoutMs()
+		outcome := c.member.proposeOnce(ctx, request)
 		if outcome.response != nil {
 			return outcome.response, mayBeApplied, nil
 		}
@@ -198,9 +193,14 @@ func (c *Client) send(ctx context.Context, command []byte, shrinks bool) (respon
 		code := status.Code(err)
 		isFinal := code == codes.InvalidArgument || code == codes.Unimplemented
 		var ended error
-		if !isFinal {
+		if code == codes.DeadlineExceeded && !outcome.mayBeApplied {
+			ended = context.DeadlineExceeded
+		} else if !isFinal {
 			if ended = c.rest(ctx); ended == nil {
-				continue
+				if mayBeApplied || !by.isOver() {
+					continue
+				}
+				ended = context.DeadlineExceeded
 			}
 		}
 		switch {

@@ -83,6 +83,7 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 	versioned, takesVersion := optional[VersionApplier](s.machine)
 	answers, storage := make([]*wire.Answer, len(commands)), make([]wire.Answer, len(commands))
 	var command wire.SessionCommand
+	size := 0
 	for i, given := range commands {
 		// Data is allocated anew, because the state machine may keep it.
 		command = wire.SessionCommand{Session: command.Session[:0]}
@@ -108,6 +109,11 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 		s.position, s.term, s.version = given.Number, given.Term, given.Version
 		storage[i] = wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused}
 		answers[i] = &storage[i]
+		// The caller sends these results, and then applies the rest.
+		if size += len(result); size >= answersBytes {
+			answers = answers[:i+1]
+			break
+		}
 	}
 	return answers, s.commit(false)
 }

@@ -20,6 +20,14 @@ type stub struct {
 	batches *batches
 }
 
+// proposal has the fields of a ProposeRequest, which cannot be copied.
+type proposal struct {
+	command   []byte
+	following [][]byte
+	shrinks   bool
+	timeoutMs uint32
+}
+
 // proposalOutcome is how one attempt ended. The other fields apply if response is nil.
 type proposalOutcome struct {
 	response     *wire.ProposeResponse
@@ -32,13 +40,14 @@ func newStub(connection *grpc.ClientConn) stub {
 }
 
 // proposeOnce makes a unary call for a proposal that no batch has sent. That serves older members, and reports connection errors exactly.
-func (s stub) proposeOnce(ctx context.Context, command []byte, shrinks bool) proposalOutcome {
-	if outcome, isHandled := s.batches.propose(ctx, command, shrinks); isHandled {
+func (s stub) proposeOnce(ctx context.Context, request proposal) proposalOutcome {
+	if outcome, isHandled := s.batches.propose(ctx, request); isHandled {
 		return outcome
 	}
 	var trailer metadata.MD
 	var sentTo peer.Peer
-	response, err := s.Propose(ctx, &wire.ProposeRequest{Command: command, Shrinks: shrinks}, grpc.Trailer(&trailer), grpc.Peer(&sentTo))
+	message := &wire.ProposeRequest{Command: request.command, Following: request.following, Shrinks: request.shrinks, TimeoutMs: request.timeoutMs}
+	response, err := s.Propose(ctx, message, grpc.MaxCallRecvMsgSize(maxResponseBytes), grpc.Trailer(&trailer), grpc.Peer(&sentTo))
 	// gRPC sets the peer once it has opened a stream. Without one, the request never left this process.
 	return proposalOutcome{response, err, sentTo.Addr != nil && !slices.Contains(trailer.Get("outrigger-outcome"), notProposed)}
 }

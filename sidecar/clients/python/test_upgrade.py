@@ -45,6 +45,8 @@ class New(Old):
         return super().apply(command, context)
 
     def save(self, version: int = 0) -> bytes:
+        if self.mistake == "one layout":
+            return json.dumps({"sold": list(self.sold), "sales": self.sales}).encode()
         if version < 2 and self.mistake != "early layout":
             return super().save()
         return json.dumps({"hall": list(self.sold), "sales": self.sales}).encode()
@@ -102,6 +104,10 @@ class UpgradeTest(unittest.TestCase):
     def test_a_layout_that_the_old_build_loads_as_empty_is_found(self) -> None:
         for build in new("early layout"), partial(New, "early layout"):
             self.assertEqual(self.found(build), ("mixed", 1, b"sell 0"))
+
+    def test_a_save_that_ignores_its_version_is_found_although_the_old_build_loads_it(self) -> None:
+        self.assertRaisesRegex(Divergence, "ignores its version", check_upgrade, Old, new("one layout"), SELL, CANCEL)
+        self.assertEqual(len(check_upgrade(Old, new("one layout"), SELL, CANCEL, compare_saves=False)), 7)
 
     def test_a_command_that_a_rollback_undoes_is_found(self) -> None:
         for build in new("early command"), partial(New, "early command"):

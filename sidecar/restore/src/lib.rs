@@ -7,6 +7,7 @@
 
 mod archiver;
 mod base;
+mod command;
 mod connection;
 mod draft;
 mod error;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use outrigger_backup::archive::{Chain, Point, Target};
 use outrigger_backup::catalog::Catalog;
@@ -30,10 +30,12 @@ pub struct Row<'a> {
     pub user: &'a str,
     /// Such as `put` or `lease-grant`.
     pub action: &'a str,
-    /// The first key, or a user, role or lease.
+    /// The first key, or a user, role or lease, or the numbers of commands.
     pub subject: &'a [u8],
     /// How many keys or commands.
     pub count: usize,
+    /// The number of the first of the application's commands.
+    pub command: Option<u64>,
 }
 
 /// The archives of a folder, at least one of which has a base.
@@ -160,10 +162,17 @@ fn rows(
     if args.prefix.is_none()
         && !args.deletes
         && let Some(op) = command.and_then(|command| command.op.as_ref())
-        && let Some((action, subject)) = describe(op)
+        && let Some((action, subject)) = describe(op, &change.numbers)
     {
         let count = if let KvOp::AppBatch(batch) = op { batch.commands.len() } else { 1 };
-        print(Row { point, user, action, subject: subject.as_bytes(), count })?;
+        print(Row {
+            point,
+            user,
+            action,
+            subject: subject.as_bytes(),
+            count,
+            command: change.numbers.clone().next(),
+        })?;
     }
     let prefix = args.prefix.unwrap_or_default().as_bytes();
     let deletion = if command.is_some() { "delete" } else { "expire" };
@@ -179,6 +188,7 @@ fn rows(
                 action,
                 subject,
                 count: 1 + keys.count(),
+                command: None,
             })?;
         }
     }
@@ -186,13 +196,14 @@ fn rows(
 }
 
 /// The action and subject of an operation, apart from the keys that it writes. Housekeeping has none.
-fn describe(op: &KvOp) -> Option<(&'static str, String)> {
+fn describe(op: &KvOp, numbers: &Range<u64>) -> Option<(&'static str, String)> {
     Some(match op {
         KvOp::LeaseGrant(grant) => ("lease-grant", lease_hex(grant.id)),
         KvOp::LeaseRevoke(revoke) => ("lease-revoke", lease_hex(revoke.id)),
         KvOp::Compact(compact) => ("compact", compact.revision.to_string()),
-        KvOp::AppCommand(_) | KvOp::AppBatch(_) => ("command", String::new()),
-        KvOp::SetAppVersion(_) => ("app-version", String::new()),
+        KvOp::AppCommand(_) => ("command", numbers.start.to_string()),
+        KvOp::AppBatch(_) => ("command", format!("{}-{}", numbers.start, numbers.end - 1)),
+        KvOp::SetAppVersion(_) => ("app-version", numbers.clone().map(|number| number.to_string()).collect()),
         KvOp::Auth(auth) => match auth.op.as_ref()? {
             AuthOp::SetEnabled(true) => ("auth-enable", String::new()),
             AuthOp::SetEnabled(false) => ("auth-disable", String::new()),

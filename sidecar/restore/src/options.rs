@@ -93,10 +93,18 @@ pub enum Source<'a> {
 pub struct RestorePoint<'a> {
     /// `None` for the end.
     pub target: Option<Target>,
+    /// Instead of `target`: the first of the application's commands that is left out.
+    pub before_command: Option<u64>,
     /// Whether the last reachable point will do if the archive does not reach the target.
     pub allow_partial: bool,
     /// The cluster IDs whose archives may have the target; empty for all.
     pub cluster_ids: &'a [String],
+}
+
+impl RestorePoint<'_> {
+    pub(super) const fn is_end(self) -> bool {
+        self.target.is_none() && self.before_command.is_none()
+    }
 }
 
 /// What is staged, and at which member.

@@ -74,9 +74,9 @@ pub(super) struct Downloaded {
 
 impl Wanted<'_> {
     pub(super) async fn file(self, files: &Files, key: &str) -> Result<Restored, RestoreError> {
-        if self.point.target.is_some() {
+        if !self.point.is_end() {
             return Err(RestoreError::Usage(
-                "--to-time and --to-revision replay an archive: use --latest instead of --key".to_owned(),
+                "--to-time, --to-revision and --before-command replay an archive: use --latest instead of --key".to_owned(),
             ));
         }
         self.finish(self.download(files, key).await?)

@@ -8,6 +8,7 @@ use outrigger_backup::plan::{End, Input, Plan, Refusal, Source, Step, plan};
 use outrigger_backup::record::Position;
 use outrigger_text::error_chain;
 
+use super::command;
 use super::error::RestoreError;
 use super::files::{Files, is_unusable, unusable};
 use super::replay::{Replayed, sightings};
@@ -73,6 +74,9 @@ pub(super) async fn select(
     catalog: &mut Catalog,
     wanted: Wanted<'_>,
 ) -> Result<Selected, RestoreError> {
+    if let Some(number) = wanted.point.before_command {
+        return command::before(files, catalog, wanted.point.cluster_ids, number).await;
+    }
     let mut selector = Selector { files, wanted, inspected: None };
     let (Reached { state, shortfall }, choice) = loop {
         let Plan { history, reason, step } = plan(catalog, wanted.point.target, wanted.point.cluster_ids)

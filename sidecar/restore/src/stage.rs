@@ -47,7 +47,7 @@ async fn work(
         Source::Latest(folder) => {
             let catalog = files.catalog(folder).await?;
             // Files with other names may be snapshots too, so they do not count as an empty folder.
-            if args.allow_none && args.point.target.is_none() && catalog.is_empty() {
+            if args.allow_none && args.point.is_end() && catalog.is_empty() {
                 let meant = [Some(name::under(args.prefix, folder)), args.own_folder.map(str::to_owned)];
                 confirm_none(&files.store, folder, meant.iter().flatten()).await?;
                 return Ok(None);
@@ -80,9 +80,7 @@ async fn ensure_nothing_newer(
     source: &Restored,
 ) -> Result<(), RestoreError> {
     let Some(own) = args.own_folder.map(|folder| folder.trim_matches('/')) else { return Ok(()) };
-    if args.point.target.is_none()
-        && matches!(args.from, Source::Latest(folder) if folder.trim_matches('/') == own)
-    {
+    if args.point.is_end() && matches!(args.from, Source::Latest(folder) if folder.trim_matches('/') == own) {
         return Ok(());
     }
     let id = source.found.cluster.map_or_else(|| file_id(source.sha256.as_ref()), cluster_id);

@@ -112,6 +112,7 @@ options! { Flag;
     KEY: "key", &[Fetch, Stage];
     TO_TIME: "to-time", &[Fetch, Stage];
     TO_REVISION: "to-revision", &[Fetch, Stage];
+    BEFORE_COMMAND: "before-command", &[Fetch, Stage];
     ALLOW_PARTIAL: "allow-partial", &[Fetch, Stage];
     MEMBER: "member", &[Stage];
     MEMBER_ID: "member-id", &[Stage];

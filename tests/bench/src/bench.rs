@@ -23,6 +23,7 @@ mod leases;
 mod lifecycle;
 mod listing;
 mod locks;
+mod overload;
 mod repair;
 mod round_trips;
 mod saving;
@@ -294,6 +295,10 @@ async fn tables_apart(
         tables
             .push(("Commands of an application's own state machine", commands::commands(run, sides).await?));
     }
+    if wants(Group::Overload) {
+        writeln!(progress, "more commands than a replica can apply")?;
+        tables.push(("An overloaded state machine", overload::overload(run, sides).await?));
+    }
     if wants(Group::Detection) {
         writeln!(progress, "commands with divergence detection off and on")?;
         tables.push(("Divergence detection", detection::detection(run, sides).await?));
@@ -357,6 +362,7 @@ async fn measure(run: &mut Run, group: Group, side: &Side, place: usize) -> Resu
         Group::Snapshot => snapshot::snapshot(run, side, &start().await?, place).await?,
         Group::Restart
         | Group::Commands
+        | Group::Overload
         | Group::Detection
         | Group::Saving
         | Group::Learners

@@ -344,7 +344,7 @@ impl Caller {
         let (session, sequence, data) = (self.session.clone(), self.sequence, data.clone());
         let command =
             SessionCommand { session, sequence, data, ..SessionCommand::default() }.encode_to_vec().into();
-        let mut request = Request::new(ProposeRequest { command, shrinks: false });
+        let mut request = Request::new(ProposeRequest { command, ..Default::default() });
         request.set_timeout(REQUEST_DEADLINE);
         let answer = self.application.propose(request).await?.into_inner();
         let result = SessionResult::decode(answer.result);

@@ -84,6 +84,14 @@ func (m *Machine) ApplyVersion(c outrigger.ApplyContext, command []byte, version
 	case err == nil && verb == "add":
 		m.value += number
 		return strconv.AppendUint(nil, m.value, 10)
+	case err == nil && verb == "slow":
+		if os.Getenv("DRIVER_ODD") == "" {
+			time.Sleep(time.Duration(number) * time.Millisecond)
+		}
+		m.value++
+		return strconv.AppendUint(nil, m.value, 10)
+	case err == nil && verb == "large":
+		return bytes.Repeat([]byte("x"), int(number))
 	case err == nil && verb == "fill":
 		m.blob = nil
 		m.blob = bytes.Repeat([]byte("x"), int(number))

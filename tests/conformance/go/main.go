@@ -2,6 +2,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -31,6 +32,7 @@ var (
 	proposer interface {
 		ProposeAs(context.Context, string, []byte) ([]byte, error)
 		ProposeWith(context.Context, []byte, outrigger.ProposeOptions) ([]byte, error)
+		ProposeMany(context.Context, [][]byte) ([][]byte, error)
 		Version(context.Context) (uint32, error)
 	}
 	// started is closed once app and proposer are set.
@@ -99,6 +101,16 @@ func serve(r request) (result []byte, err error) {
 			options.Key = *r.Key
 		}
 		return proposer.ProposeWith(ctx, []byte(r.Command), options)
+	case "propose_many":
+		results, err := proposer.ProposeMany(ctx, bytes.Split([]byte(r.Command), []byte(",")))
+		result = []byte(kindOf(err))
+		for _, each := range results {
+			if each == nil {
+				each = []byte("lost")
+			}
+			result = fmt.Appendf(result, ",%s", each)
+		}
+		return result, nil
 	case "read":
 		read := app.Read
 		if r.Local {

@@ -67,6 +67,12 @@ class State:
         if verb == "add":
             self.value += int(argument)
             result = str(self.value)
+        elif verb == "slow":
+            time.sleep(0 if IS_ODD else int(argument) / 1000)
+            self.value += 1
+            result = str(self.value)
+        elif verb == "large":
+            result = "x" * int(argument)
         elif verb == "get":
             result = self.summary()
         elif verb == "context":
@@ -152,6 +158,12 @@ def perform(request: dict[str, Any]) -> str:
     if op == "propose":
         options = {"shrinks": request.get("shrinks", False), "check_key": request.get("check", False)}
         return str(app.propose(request["command"].encode(), request.get("key"), timeout, **options).decode())
+    if op == "propose_many":
+        try:
+            results, kind = app.propose_many(request["command"].encode().split(b","), timeout), "ok"
+        except Exception as error:
+            results, kind = vars(error)["results"], kind_of(error)
+        return ",".join([kind, *("lost" if result is None else result.decode() for result in results)])
     if op == "read":
         read = app.read_local if request.get("local") else app.read
         return str(read(nested_proposal if request.get("nested") else State.summary, timeout))

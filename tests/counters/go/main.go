@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"log"
 	"os"
 	"slices"
@@ -18,6 +19,9 @@ import (
 type counter struct{ bytes uint64 }
 
 func (c *counter) Apply(command []byte) []byte {
+	if string(command) == "slow" {
+		time.Sleep(10 * time.Millisecond)
+	}
 	c.bytes += uint64(len(command))
 	return c.Save()
 }
@@ -35,6 +39,8 @@ type load struct {
 	Clients      int     `json:"clients"`
 	CommandBytes int     `json:"command_bytes"`
 	Seconds      float64 `json:"seconds"`
+	Rate         float64 `json:"rate"`
+	Timeout      float64 `json:"timeout"`
 }
 
 func main() {
@@ -43,8 +49,12 @@ func main() {
 		log.Fatal(err)
 	}
 	var next load
-	for input := json.NewDecoder(os.Stdin); input.Decode(&next) == nil; {
-		if err := json.NewEncoder(os.Stdout).Encode(measure(app, next)); err != nil {
+	for input := json.NewDecoder(os.Stdin); input.Decode(&next) == nil; next = (load{}) {
+		run := measure
+		if next.Rate > 0 {
+			run = offer
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(run(app, next)); err != nil {
 			log.Fatal(err)
 		}
 	}
@@ -72,4 +82,38 @@ func measure(app *outrigger.Application, load load) map[string]any {
 	slices.Sort(all)
 	millis := func(percentile int) float64 { return all[len(all)*percentile/100].Seconds() * 1000 }
 	return map[string]any{"clients": load.Clients, "requests": len(all), "seconds": seconds, "p50_ms": millis(50), "p99_ms": millis(99)}
+}
+
+// offer proposes at a fixed rate, whatever the outcomes are.
+func offer(app *outrigger.Application, load load) map[string]any {
+	begin, outcomes := time.Now(), make([]error, int(load.Rate*load.Seconds))
+	var calls sync.WaitGroup
+	for number := range outcomes {
+		time.Sleep(time.Duration(float64(number)/load.Rate*float64(time.Second)) - time.Since(begin))
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(load.Timeout*float64(time.Second)))
+			defer cancel()
+			_, outcomes[number] = app.Propose(ctx, []byte("slow"))
+		})
+	}
+	ended := time.Now()
+	if err := app.Read(context.Background(), func() {}); err != nil {
+		log.Fatal(err)
+	}
+	read := time.Since(ended)
+	calls.Wait()
+	var succeeded, refused, unknown int
+	for _, err := range outcomes {
+		switch {
+		case err == nil:
+			succeeded++
+		case errors.Is(err, outrigger.ErrUnknown):
+			unknown++
+		case errors.Is(err, context.DeadlineExceeded):
+			refused++
+		default:
+			log.Fatal(err)
+		}
+	}
+	return map[string]any{"succeeded": succeeded, "refused": refused, "unknown": unknown, "read_ms": read.Seconds() * 1000, "seconds": time.Since(begin).Seconds()}
 }

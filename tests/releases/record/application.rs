@@ -38,7 +38,7 @@ pub(crate) async fn skip_and_stamp(cluster: &Cluster, prefix: &str) -> Result<()
         data: "skipped".into(),
         ..Default::default()
     };
-    let request = v1::ProposeRequest { command: command.encode_to_vec().into(), shrinks: false };
+    let request = v1::ProposeRequest { command: command.encode_to_vec().into(), ..Default::default() };
     let mut replica = Replica::connect(leader).await?;
     // The proposal is refused until the replica has loaded its state, and then waits for a result that never comes.
     let proposal = cluster

@@ -2,6 +2,7 @@
 //!
 //! Needs root (`make test-memory`). The tests run one at a time. `make test-vm` runs those with a limit of 128 MiB on cgroup v2.
 
+mod application;
 mod cgroup;
 mod large_restore;
 mod large_values;

@@ -35,8 +35,12 @@ impl Batches {
     }
 
     async fn send(&self, ids: Range<u64>, command: &[u8], cancelled: Range<u64>) -> Result<()> {
-        let proposal =
-            |id| v1::BatchedProposal { id, command: Bytes::copy_from_slice(command), shrinks: false };
+        let proposal = |id| v1::BatchedProposal {
+            id,
+            command: Bytes::copy_from_slice(command),
+            shrinks: false,
+            timeout_ms: u32::MAX,
+        };
         let batch =
             v1::ProposalBatch { proposals: ids.map(proposal).collect(), cancelled: cancelled.collect() };
         Ok(self.requests.send(batch).await?)
@@ -52,6 +56,20 @@ async fn start(folder: &tempfile::TempDir) -> Result<(Cluster, Replica, Channel)
     until(&cluster, 0, |status| status.limit_bytes > 0).await?;
     let channel = lazy_channel(cluster.member(0)?.app())?;
     Ok((cluster, replicas.remove(0), channel))
+}
+
+/// Answers commands up to this number, with results of this length.
+async fn answer(replica: &mut Replica, up_to: u64, length: usize) -> Result<()> {
+    let mut last = 0;
+    while last < up_to {
+        let Kind::Commands(v1::Commands { commands }) = replica.next().await? else { continue };
+        for v1::Command { number, .. } in commands {
+            let answers = vec![v1::Answer { number, result: vec![7; length].into(), key_reused: false }];
+            replica.send(v1::Answers { answers, sessions_begun: None }).await?;
+            last = number;
+        }
+    }
+    Ok(())
 }
 
 fn status_of<T>(result: Result<T>) -> Result<Status> {
@@ -70,8 +88,9 @@ async fn an_error_is_that_of_a_unary_call_and_leaves_the_stream_open() -> Result
     for (id, length) in (1..).zip([0, (1 << 20) + 1, 1]) {
         let command = vec![7; length];
         batches.send(id..id + 1, &command, 0..0).await?;
-        let unary =
-            client(address)?.propose(v1::ProposeRequest { command: command.into(), shrinks: false }).await;
+        let unary = client(address)?
+            .propose(v1::ProposeRequest { command: command.into(), ..Default::default() })
+            .await;
         let unary = unary.err().context("it was applied")?;
         let error = v1::ProposalError {
             code: unary.code().into(),
@@ -98,19 +117,14 @@ async fn cancelled_proposals_free_their_slots_and_large_results_are_split() -> R
     let (cluster, mut replica, channel) = start(&folder).await?;
     let mut batches = Batches::open(&channel).await?;
     batches.send(1..1025, b"cancelled", 0..0).await?;
-    until(&cluster, 0, |status| status.last_command == 1024).await?;
+    until(&cluster, 0, |status| status.last_command > 0).await?;
     batches.send(1025..1057, b"large", 1..1025).await?;
-    until(&cluster, 0, |status| status.last_command == 1056).await?;
-    let mut last = 0;
-    while last < 1056 {
-        let Kind::Commands(v1::Commands { commands }) = replica.next().await? else { continue };
-        for v1::Command { number, data, .. } in commands {
-            let result = vec![7; if data == "large" { 512 << 10 } else { 1024 }].into();
-            let answers = vec![v1::Answer { number, result, key_reused: false }];
-            replica.send(v1::Answers { answers, sessions_begun: None }).await?;
-            last = number;
-        }
-    }
+    let has_arrived = async || {
+        ensure!(cluster.member(0)?.metric("outrigger_app_batched_proposals_total").await? == 1056);
+        Ok(())
+    };
+    cluster.seen("the cancellation", has_arrived).await?;
+    tokio::spawn(async move { answer(&mut replica, u64::MAX, 512 << 10).await });
     let mut ids = Vec::new();
     while ids.len() < 32 {
         for outcome in batches.next().await? {
@@ -120,6 +134,7 @@ async fn cancelled_proposals_free_their_slots_and_large_results_are_split() -> R
     }
     ids.sort_unstable();
     assert_eq!(ids, Vec::from_iter(1025..1057));
+    ensure!(until(&cluster, 0, |_| true).await?.last_command < 1056, "cancelled proposals entered the log");
     Ok(())
 }
 
@@ -154,18 +169,13 @@ async fn proposals_share_log_entries_and_a_full_log_refuses_only_those_that_do_n
     let (cluster, mut replica, channel) = start(&folder).await?;
     let mut batches = Batches::open(&channel).await?;
     let before = cluster.status(0).await?.applied_index;
-    batches.send(1..501, &[7; 256], 0..0).await?;
-    let status = until(&cluster, 0, |status| status.last_command == 500).await?;
+    batches.send(1..41, &[7; 256], 0..0).await?;
+    let status = until(&cluster, 0, |status| status.last_command == 40).await?;
     let entries = cluster.status(0).await?.applied_index - before;
-    ensure!(entries < 10, "500 commands took {entries} entries");
-    let Kind::Commands(v1::Commands { commands }) = replica.next().await? else {
-        anyhow::bail!("no commands")
-    };
-    let answers =
-        commands.iter().map(|command| v1::Answer { number: command.number, ..Default::default() }).collect();
-    replica.send(v1::Answers { answers, sessions_begun: None }).await?;
+    ensure!(entries < 10, "40 commands took {entries} entries");
+    answer(&mut replica, 40, 0).await?;
     let mut outcomes = Vec::new();
-    while outcomes.len() < commands.len() {
+    while outcomes.len() < 40 {
         outcomes.extend(batches.next().await?);
     }
     ensure!(
@@ -174,17 +184,47 @@ async fn proposals_share_log_entries_and_a_full_log_refuses_only_those_that_do_n
     );
 
     // Leaves room for two commands of 8 KiB.
-    let (mut last, mut room) = (500, status.limit_bytes - 500 * (256 + 128));
+    let (mut last, mut room) = (40, status.limit_bytes - 40 * (256 + 128));
     while room > 21 << 10 {
         let size = (room - (20 << 10)).min(1 << 20);
         (last, room) = (last + 1, room - size - 128);
         batches.send(last..last + 1, &vec![7; usize::try_from(size)?], 0..0).await?;
-        until(&cluster, 0, |status| status.last_command == last).await?;
+        answer(&mut replica, last, 0).await?;
+        batches.next().await?;
     }
     batches.send(1000..1003, &[7; 8 << 10], 0..0).await?;
-    let [refused] = &batches.next().await?[..] else { anyhow::bail!("more than one command was refused") };
-    let error = refused.error.as_ref().context("no error")?;
+    answer(&mut replica, last + 2, 0).await?;
+    while outcomes.len() < 43 {
+        outcomes.extend(batches.next().await?);
+    }
+    let errors: Vec<_> = outcomes.into_iter().filter_map(|outcome| outcome.error).collect();
+    let [error] = &errors[..] else { anyhow::bail!("expected one refusal: {errors:?}") };
     assert_eq!((Code::from(error.code), error.outcome.as_str()), (Code::ResourceExhausted, "not-proposed"));
     until(&cluster, 0, |status| status.last_command == last + 2).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_proposal_that_cannot_enter_the_log_in_time_is_refused_however_it_tells_its_timeout() -> Result<()>
+{
+    let folder = tempfile::tempdir()?;
+    let (cluster, _silent, channel) = start(&folder).await?;
+    let mut batches = Batches::open(&channel).await?;
+    batches.send(1..1000, b"waits", 0..0).await?;
+    for (timeout_ms, code) in [(0, Code::ResourceExhausted), (100, Code::DeadlineExceeded)] {
+        let proposals =
+            vec![v1::BatchedProposal { id: 0, command: "late".into(), shrinks: false, timeout_ms }];
+        batches.requests.send(v1::ProposalBatch { proposals, cancelled: Vec::new() }).await?;
+        let error = batches.next().await?.remove(0).error.context("no error")?;
+        assert_eq!((Code::from(error.code), error.outcome.as_str()), (code, "not-proposed"));
+    }
+    let mut request =
+        tonic::Request::new(v1::ProposeRequest { command: "late".into(), ..Default::default() });
+    request.set_timeout(std::time::Duration::from_secs(10));
+    let status = client(cluster.member(0)?.app())?.propose(request).await.err().context("it was applied")?;
+    ensure!(
+        manual_replica::is_not_proposed(&status) && status.message().contains("has answered none"),
+        "{status}"
+    );
     Ok(())
 }

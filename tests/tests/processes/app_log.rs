@@ -154,7 +154,7 @@ async fn times_and_seeds_are_the_same_on_every_member_and_after_a_restart_and_a_
 }
 
 async fn propose(member: SocketAddr, command: &Bytes, shrinks: bool) -> Result<Result<(), Status>> {
-    let request = v1::ProposeRequest { command: command.clone(), shrinks };
+    let request = v1::ProposeRequest { command: command.clone(), shrinks, ..Default::default() };
     Ok(client(member)?.propose(request).await.map(drop))
 }
 

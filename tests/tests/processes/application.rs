@@ -39,7 +39,7 @@ async fn propose(
     while !is_over.load(Ordering::Relaxed) {
         let number = next.fetch_add(1, Ordering::Relaxed);
         let command = number.to_le_bytes().to_vec().into();
-        let mut request = tonic::Request::new(v1::ProposeRequest { command, shrinks: false });
+        let mut request = tonic::Request::new(v1::ProposeRequest { command, ..Default::default() });
         request.set_timeout(Duration::from_secs(5));
         match client.propose(request).await {
             Ok(answer) => {
@@ -145,7 +145,7 @@ async fn an_application_is_told_what_it_does_wrong() -> Result<()> {
     let mut caller = client(member)?;
     let mut propose = async |bytes: usize| {
         let command = vec![0; bytes].into();
-        let refused = caller.propose(v1::ProposeRequest { command, shrinks: false }).await.err();
+        let refused = caller.propose(v1::ProposeRequest { command, ..Default::default() }).await.err();
         refused.context("the command was taken").map(|status| (status.code(), status.message().to_owned()))
     };
     let (code, text) = propose(8).await?;
@@ -227,7 +227,7 @@ async fn a_member_that_has_just_started_knows_which_commands_are_old() -> Result
 /// Proposes once the leader has set the limit of the commands, and none is just being elected.
 pub(super) async fn taken(caller: &ConsensusClient<Channel>, command: Bytes) -> Result<v1::ProposeResponse> {
     let once = async || {
-        caller.clone().propose(v1::ProposeRequest { command: command.clone(), shrinks: false }).await
+        caller.clone().propose(v1::ProposeRequest { command: command.clone(), ..Default::default() }).await
     };
     Ok(wait::until_ok("a command that is taken", STEP, once).await?.into_inner())
 }

@@ -60,7 +60,7 @@ async fn assert_survived(cluster: &Cluster, apply: &mut Apply) -> Result<()> {
             ensure!(matches!(message, Kind::Commands(_)), "{message:?}");
         }
         // Nothing answers the command, so the proposal ends only if it fails.
-        ended = proposer.propose(v1::ProposeRequest { command: "a".into(), shrinks: false }) => {
+        ended = proposer.propose(v1::ProposeRequest { command: "a".into(), ..Default::default() }) => {
             bail!("the proposal ended: {ended:?}");
         }
     }

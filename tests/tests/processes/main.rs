@@ -6,6 +6,7 @@ mod alone;
 mod app_batches;
 mod app_failures;
 mod app_log;
+mod app_restore;
 mod app_skip;
 mod app_snapshot;
 mod application;

@@ -117,7 +117,10 @@ impl Replica {
             let mut attempts = tokio::time::interval(std::time::Duration::from_millis(50));
             loop {
                 attempts.tick().await;
-                match client.propose(v1::ProposeRequest { command: command.clone(), shrinks: false }).await {
+                match client
+                    .propose(v1::ProposeRequest { command: command.clone(), ..Default::default() })
+                    .await
+                {
                     Err(status) if status.code() == Code::Unavailable && is_not_proposed(&status) => {}
                     outcome => return outcome.map(tonic::Response::into_inner),
                 }

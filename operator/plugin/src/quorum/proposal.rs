@@ -186,9 +186,11 @@ pub(crate) fn from_backup(backup: &BackupSummary) -> String {
     let taken =
         backup.last_success.as_ref().map_or_else(String::new, |time| format!(", taken at {}", time.0));
     let name = backup.name.as_deref().unwrap_or_default();
-    if let Some(RestorePoint { time, revision, allow_partial }) = RestorePoint::parse(name) {
+    if let Some(RestorePoint { time, revision, before_command, allow_partial }) = RestorePoint::parse(name) {
         let point = time
             .or(revision.map(|revision| format!("revision {revision}")))
+            .or(before_command
+                .map(|number| format!("just before command {number} of the current cluster ID")))
             .unwrap_or_else(|| "its end".to_owned());
         let state = archive_state(backup.archive.as_ref());
         let or_less = if allow_partial { ", or as far as it reaches" } else { "" };

@@ -58,6 +58,7 @@ impl Stored {
         }
         command.flags(Flag::TO_TIME, &self.point.time);
         command.flags(Flag::TO_REVISION, self.point.revision);
+        command.flags(Flag::BEFORE_COMMAND, self.point.before_command);
         command.switch(Flag::ALLOW_PARTIAL, self.point.allow_partial);
         command
     }
@@ -91,6 +92,7 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
         let point = RestorePoint {
             time: from.to_time.clone(),
             revision: from.to_revision,
+            before_command: from.before_command,
             allow_partial: from.allow_partial,
         };
         let name = match &file {

@@ -200,6 +200,7 @@ fn application(status: v1::ApplicationStatus) -> StateMachine {
         state,
         position: status.position,
         last_command: status.last_command,
+        lag_seconds: status.lag_ms / 1000,
         version: status.version,
         supported: status.supported.map(|range| range.min..=range.max),
         next_version: status

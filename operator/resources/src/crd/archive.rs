@@ -109,6 +109,8 @@ pub struct RestorePoint {
     pub time: Option<String>,
     /// The last revision to include.
     pub revision: Option<i64>,
+    /// The first of the application's commands to leave out.
+    pub before_command: Option<i64>,
     /// Whether the last reachable point will do.
     pub allow_partial: bool,
 }
@@ -121,20 +123,25 @@ impl RestorePoint {
         let point = rest.strip_suffix(",partial").unwrap_or(rest);
         let revision = point.parse().ok().filter(|revision| *revision > 0);
         let time = point.parse::<Timestamp>().ok().map(|time| time.to_string());
-        let parsed = Self { time, revision, allow_partial: point != rest };
+        let before_command = rest
+            .strip_prefix("before-command-")
+            .and_then(|number| number.parse().ok())
+            .filter(|number| *number > 0);
+        let parsed = Self { time, revision, before_command, allow_partial: point != rest };
         (point == "end" || !parsed.is_end()).then_some(parsed)
     }
 
     /// Whether the whole archive is replayed.
     #[must_use]
     pub const fn is_end(&self) -> bool {
-        self.time.is_none() && self.revision.is_none()
+        self.time.is_none() && self.revision.is_none() && self.before_command.is_none()
     }
 }
 
 impl fmt::Display for RestorePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let point = self.time.clone().or(self.revision.map(|revision| revision.to_string()));
+        let point = point.or(self.before_command.map(|number| format!("before-command-{number}")));
         write!(
             f,
             "archive:{}{}",

@@ -77,6 +77,9 @@ pub struct RestoreSource {
     validation = Rule::new("!(has(self.toTime) || has(self.toRevision)) || (has(self.latest) && has(self.toTime) != has(self.toRevision))")
         .message("toTime and toRevision require latest, and exclude each other")
         .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.beforeCommand) || (has(self.latest) && !has(self.toTime) && !has(self.toRevision) && !(has(self.allowPartial) && self.allowPartial))")
+        .message("beforeCommand requires latest, and excludes toTime, toRevision and allowPartial")
+        .reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.startEmptyIfNone) || !self.startEmptyIfNone || has(self.latest)")
         .message("startEmptyIfNone requires latest")
         .reason(Reason::FieldValueInvalid)
@@ -110,6 +113,10 @@ pub struct SnapshotLocation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub to_revision: Option<i64>,
+    /// With `latest`: replay the archive up to just before this command of the state machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub before_command: Option<i64>,
     /// With `latest`: if the archive does not reach the point, restore the last reachable one and lose the writes after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_partial: bool,

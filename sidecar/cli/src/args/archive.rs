@@ -67,10 +67,13 @@ pub(crate) struct PointArgs {
     /// Replay the archive up to and including this revision
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
     pub(crate) to_revision: Option<i64>,
+    /// Replay the archive up to just before this command of the state machine, as `backup log` numbers it
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), conflicts_with_all = ["to_time", "to_revision", "allow_partial"])]
+    pub(crate) before_command: Option<u64>,
     /// If the archive does not reach the point, use the last reachable one and lose the writes after it
     #[arg(long)]
     pub(crate) allow_partial: bool,
-    /// Look for that time or revision only in the archives of these cluster IDs and, before their start, of their predecessors
+    /// Look for that time or revision only in the archives of these cluster IDs and, before their start, of their predecessors; for a command, only in the first
     #[arg(long, value_name = "HEX,…", env = "OUTRIGGER_CLUSTER_IDS", value_delimiter = ',')]
     pub(crate) cluster_ids: Vec<String>,
 }
@@ -79,6 +82,7 @@ impl PointArgs {
     pub(crate) fn restore_point(&self) -> RestorePoint<'_> {
         RestorePoint {
             target: self.to_time.map(Target::Time).or(self.to_revision.map(Target::Revision)),
+            before_command: self.before_command,
             allow_partial: self.allow_partial,
             cluster_ids: &self.cluster_ids,
         }

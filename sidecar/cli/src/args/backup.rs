@@ -134,7 +134,7 @@ pub(crate) struct FetchArgs {
     #[command(flatten)]
     pub(crate) store: StoreArgs,
     /// The backup's key, as `outrigger backup list` shows it
-    #[arg(long, value_name = "KEY", required_unless_present_any = ["latest", "to_time", "to_revision"])]
+    #[arg(long, value_name = "KEY", required_unless_present_any = ["latest", "to_time", "to_revision", "before_command"])]
     pub(crate) key: Option<String>,
     /// The newest state in this folder of the store, as PREFIX/NAMESPACE/CLUSTER: its last backup, or the end of its archive
     #[arg(long, value_name = "PREFIX", conflicts_with = "key")]

@@ -31,7 +31,10 @@ pub(super) async fn log(args: &LogArgs, output: &mut Output) -> Result<(), CliEr
     Ok(())
 }
 
-fn print(&Row { point, user, action, subject, count }: &Row<'_>, output: &mut Output) -> io::Result<()> {
+fn print(
+    &Row { point, user, action, subject, count, command }: &Row<'_>,
+    output: &mut Output,
+) -> io::Result<()> {
     let time = time_text(point.millis);
     match output.format() {
         Format::Json => {
@@ -44,6 +47,7 @@ fn print(&Row { point, user, action, subject, count }: &Row<'_>, output: &mut Ou
             ];
             let mut line = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value)));
             insert_bytes(&mut line, "subject", subject);
+            line.extend(command.map(|number| ("command".to_owned(), json!(number))));
             output.json_line(&line)
         }
         Format::Table => {

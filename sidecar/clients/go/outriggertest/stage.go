@@ -2,6 +2,7 @@ package outriggertest
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -167,18 +168,51 @@ func (s *stage) fingerprint(p *process, at int) (found fingerprint, err error) {
 		if found.digest = string(p.digest()); found.digest != "" {
 			return nil
 		}
-		saved, err := p.save()
-		if err != nil {
-			return err
-		}
-		var state wire.SessionState
-		err = proto.Unmarshal(saved, &state)
-		for _, value := range state.Data {
-			found.counts[value]++
-		}
+		found.counts, err = p.savedCounts()
 		return err
 	})
 	return found, err
+}
+
+func (p *process) savedCounts() (counts [256]uint32, err error) {
+	saved, err := p.save()
+	if err != nil {
+		return counts, err
+	}
+	var state wire.SessionState
+	err = proto.Unmarshal(saved, &state)
+	for _, value := range state.Data {
+		counts[value]++
+	}
+	return counts, err
+}
+
+// checkVersionIsUsed finds a new layout that is saved before the rise, even if the old build loads it by ignoring fields.
+func (s *stage) checkVersionIsUsed(rise int) error {
+	if rise == 0 {
+		return nil
+	}
+	var failed error
+	saved := func(build buildName, commands int) (counts [256]uint32) {
+		p := s.newProcess(build)
+		defer p.close()
+		failed = errors.Join(failed, s.try(p, rise, func() error {
+			err := p.start()
+			for i := 0; i < commands && err == nil; i++ {
+				_, err = p.apply(s.log[i])
+			}
+			if err == nil {
+				counts, err = p.savedCounts()
+			}
+			return err
+		}))
+		return counts
+	}
+	old, early := saved(oldBuild, rise), saved(newBuild, rise)
+	if old != early && old == saved(oldBuild, rise) && early == saved(newBuild, rise+1) && failed == nil {
+		return s.fault(s.newProcess(newBuild), rise-1, errors.New("ignores its version when it saves: it writes the same before and after the rise, and not what the old build writes"))
+	}
+	return failed
 }
 
 // transfer starts one process from the state of another.

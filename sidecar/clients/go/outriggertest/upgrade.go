@@ -106,6 +106,9 @@ func RunUpgrade(upgrade Upgrade) ([][]byte, error) {
 	if results, err = s.run(); err != nil {
 		return nil, err
 	}
+	if err := s.checkVersionIsUsed(rise); err != nil {
+		return nil, err
+	}
 	return slices.Delete(results, rise, rise+1), nil
 }
 

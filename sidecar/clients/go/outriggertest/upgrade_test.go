@@ -68,6 +68,10 @@ func (s *seats) SaveVersion(w io.Writer, version uint32) error {
 	if version == 2 || s.bug == "saves early" {
 		saved = savedSeats{Hall: saved.Sold, Count: s.count}
 	}
+	if s.bug == "one layout" {
+		all := append(saved.Sold, saved.Hall...)
+		saved = savedSeats{all, all, s.count}
+	}
 	return json.NewEncoder(w).Encode(saved)
 }
 
@@ -134,6 +138,7 @@ func TestAnUnsafeUpgradeNamesItsPhaseAndCommand(t *testing.T) {
 		{first, seatsBuild(1, 2, "forgets old layout"), Mixed, "that the old build saved"},
 		{first, seatsBuild(1, 2, "panics"), Mixed, "failed to load the state after command 1: panic: unknown layout"},
 		{seatsBuild(1, 1, "digests a"), seatsBuild(1, 2, "digests b"), Mixed, "different digest"},
+		{first, seatsBuild(1, 2, "one layout"), Mixed, "ignores its version"},
 		{first, seatsBuild(1, 2, "counts early"), Rise, "at the rise, command 3"},
 		{first, seatsBuild(1, 2, "forgets count"), AfterRise, `command 4, "cancel a"`},
 	} {

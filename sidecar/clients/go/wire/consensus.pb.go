@@ -81,7 +81,13 @@ type ProposeRequest struct {
 	// 1 byte to --max-request-bytes, at most 1 MiB.
 	Command []byte `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
 	// The command shrinks the state, so it may use the reserve when retained commands have reached their limit. Needs feature level 2.
-	Shrinks       bool `protobuf:"varint,2,opt,name=shrinks,proto3" json:"shrinks,omitempty"`
+	Shrinks bool `protobuf:"varint,2,opt,name=shrinks,proto3" json:"shrinks,omitempty"`
+	// The time in which the replica must have applied the command. If its backlog does not allow that, the call fails with DEADLINE_EXCEEDED and
+	// `not-proposed`. Keep it below the caller's own timeout. With 0, the member derives it from the gRPC deadline.
+	TimeoutMs uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// Commands to apply directly after `command`, in this order. The member proposes a prefix of at most 31, which may be empty, in one log entry with
+	// `command`. Older members propose none.
+	Following     [][]byte `protobuf:"bytes,4,rep,name=following,proto3" json:"following,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -130,6 +136,20 @@ func (x *ProposeRequest) GetShrinks() bool {
 	return false
 }
 
+func (x *ProposeRequest) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *ProposeRequest) GetFollowing() [][]byte {
+	if x != nil {
+		return x.Following
+	}
+	return nil
+}
+
 type ProposeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The command's place among all: numbers begin at 1 and have no gaps.
@@ -144,6 +164,8 @@ type ProposeResponse struct {
 	KeyReused bool `protobuf:"varint,5,opt,name=key_reused,json=keyReused,proto3" json:"key_reused,omitempty"`
 	// The latest Answers.sessions_begun of this pod's application.
 	SessionsBegun *uint64 `protobuf:"varint,6,opt,name=sessions_begun,json=sessionsBegun,proto3,oneof" json:"sessions_begun,omitempty"`
+	// One for each command of ProposeRequest.following that was proposed. With these, the message may have 17 MiB.
+	Following     []*ProposeResponse `protobuf:"bytes,7,rep,name=following,proto3" json:"following,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -218,6 +240,13 @@ func (x *ProposeResponse) GetSessionsBegun() uint64 {
 		return *x.SessionsBegun
 	}
 	return 0
+}
+
+func (x *ProposeResponse) GetFollowing() []*ProposeResponse {
+	if x != nil {
+		return x.Following
+	}
+	return nil
 }
 
 type ApplyRequest struct {
@@ -1590,8 +1619,10 @@ type BatchedProposal struct {
 	// Unique within the stream. A retry has a new one.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// As in ProposeRequest.
-	Command       []byte `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
-	Shrinks       bool   `protobuf:"varint,3,opt,name=shrinks,proto3" json:"shrinks,omitempty"`
+	Command []byte `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
+	Shrinks bool   `protobuf:"varint,3,opt,name=shrinks,proto3" json:"shrinks,omitempty"`
+	// As in ProposeRequest. With 0, a proposal that cannot enter the log within a second fails with RESOURCE_EXHAUSTED.
+	TimeoutMs     uint32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1645,6 +1676,13 @@ func (x *BatchedProposal) GetShrinks() bool {
 		return x.Shrinks
 	}
 	return false
+}
+
+func (x *BatchedProposal) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
 }
 
 type OutcomeBatch struct {
@@ -2014,10 +2052,13 @@ var File_outrigger_v1_consensus_proto protoreflect.FileDescriptor
 
 const file_outrigger_v1_consensus_proto_rawDesc = "" +
 	"\n" +
-	"\x1coutrigger/v1/consensus.proto\x12\foutrigger.v1\"D\n" +
+	"\x1coutrigger/v1/consensus.proto\x12\foutrigger.v1\"\x81\x01\n" +
 	"\x0eProposeRequest\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\fR\acommand\x12\x18\n" +
-	"\ashrinks\x18\x02 \x01(\bR\ashrinks\"\xdd\x01\n" +
+	"\ashrinks\x18\x02 \x01(\bR\ashrinks\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\x12\x1c\n" +
+	"\tfollowing\x18\x04 \x03(\fR\tfollowing\"\x9a\x02\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
@@ -2025,7 +2066,8 @@ const file_outrigger_v1_consensus_proto_rawDesc = "" +
 	"\x10result_too_large\x18\x04 \x01(\bR\x0eresultTooLarge\x12\x1d\n" +
 	"\n" +
 	"key_reused\x18\x05 \x01(\bR\tkeyReused\x12*\n" +
-	"\x0esessions_begun\x18\x06 \x01(\x04H\x00R\rsessionsBegun\x88\x01\x01B\x11\n" +
+	"\x0esessions_begun\x18\x06 \x01(\x04H\x00R\rsessionsBegun\x88\x01\x01\x12;\n" +
+	"\tfollowing\x18\a \x03(\v2\x1d.outrigger.v1.ProposeResponseR\tfollowingB\x11\n" +
 	"\x0f_sessions_begun\"\xd8\x01\n" +
 	"\fApplyRequest\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x16.outrigger.v1.AppHelloH\x00R\x05hello\x121\n" +
@@ -2124,11 +2166,13 @@ const file_outrigger_v1_consensus_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\rR\aversion\"j\n" +
 	"\rProposalBatch\x12;\n" +
 	"\tproposals\x18\x01 \x03(\v2\x1d.outrigger.v1.BatchedProposalR\tproposals\x12\x1c\n" +
-	"\tcancelled\x18\x02 \x03(\x04R\tcancelled\"U\n" +
+	"\tcancelled\x18\x02 \x03(\x04R\tcancelled\"t\n" +
 	"\x0fBatchedProposal\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\fR\acommand\x12\x18\n" +
-	"\ashrinks\x18\x03 \x01(\bR\ashrinks\"H\n" +
+	"\ashrinks\x18\x03 \x01(\bR\ashrinks\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\"H\n" +
 	"\fOutcomeBatch\x128\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x1c.outrigger.v1.BatchedOutcomeR\boutcomes\"\x8e\x01\n" +
 	"\x0eBatchedOutcome\x12\x0e\n" +
@@ -2212,43 +2256,44 @@ var file_outrigger_v1_consensus_proto_goTypes = []any{
 	(*WatchedMember)(nil),               // 30: outrigger.v1.WatchedMember
 }
 var file_outrigger_v1_consensus_proto_depIdxs = []int32{
-	4,  // 0: outrigger.v1.ApplyRequest.hello:type_name -> outrigger.v1.AppHello
-	5,  // 1: outrigger.v1.ApplyRequest.answers:type_name -> outrigger.v1.Answers
-	7,  // 2: outrigger.v1.ApplyRequest.digest:type_name -> outrigger.v1.StateDigest
-	13, // 3: outrigger.v1.ApplyRequest.pong:type_name -> outrigger.v1.Pong
-	6,  // 4: outrigger.v1.Answers.answers:type_name -> outrigger.v1.Answer
-	9,  // 5: outrigger.v1.ApplyResponse.welcome:type_name -> outrigger.v1.Welcome
-	10, // 6: outrigger.v1.ApplyResponse.commands:type_name -> outrigger.v1.Commands
-	15, // 7: outrigger.v1.ApplyResponse.load_snapshot:type_name -> outrigger.v1.LoadSnapshot
-	16, // 8: outrigger.v1.ApplyResponse.take_snapshot:type_name -> outrigger.v1.TakeSnapshot
-	14, // 9: outrigger.v1.ApplyResponse.take_digest:type_name -> outrigger.v1.TakeDigest
-	12, // 10: outrigger.v1.ApplyResponse.ping:type_name -> outrigger.v1.Ping
-	11, // 11: outrigger.v1.Commands.commands:type_name -> outrigger.v1.Command
-	0,  // 12: outrigger.v1.ReportFailureRequest.operation:type_name -> outrigger.v1.ReportFailureRequest.Operation
-	24, // 13: outrigger.v1.ProposalBatch.proposals:type_name -> outrigger.v1.BatchedProposal
-	26, // 14: outrigger.v1.OutcomeBatch.outcomes:type_name -> outrigger.v1.BatchedOutcome
-	2,  // 15: outrigger.v1.BatchedOutcome.response:type_name -> outrigger.v1.ProposeResponse
-	27, // 16: outrigger.v1.BatchedOutcome.error:type_name -> outrigger.v1.ProposalError
-	30, // 17: outrigger.v1.WatchResponse.members:type_name -> outrigger.v1.WatchedMember
-	1,  // 18: outrigger.v1.Consensus.Propose:input_type -> outrigger.v1.ProposeRequest
-	3,  // 19: outrigger.v1.Consensus.Apply:input_type -> outrigger.v1.ApplyRequest
-	17, // 20: outrigger.v1.Consensus.SaveSnapshot:input_type -> outrigger.v1.SaveSnapshotRequest
-	21, // 21: outrigger.v1.Consensus.ReadIndex:input_type -> outrigger.v1.ReadIndexRequest
-	28, // 22: outrigger.v1.Consensus.Watch:input_type -> outrigger.v1.WatchRequest
-	19, // 23: outrigger.v1.Consensus.ReportFailure:input_type -> outrigger.v1.ReportFailureRequest
-	23, // 24: outrigger.v1.Batching.Propose:input_type -> outrigger.v1.ProposalBatch
-	2,  // 25: outrigger.v1.Consensus.Propose:output_type -> outrigger.v1.ProposeResponse
-	8,  // 26: outrigger.v1.Consensus.Apply:output_type -> outrigger.v1.ApplyResponse
-	18, // 27: outrigger.v1.Consensus.SaveSnapshot:output_type -> outrigger.v1.SaveSnapshotResponse
-	22, // 28: outrigger.v1.Consensus.ReadIndex:output_type -> outrigger.v1.ReadIndexResponse
-	29, // 29: outrigger.v1.Consensus.Watch:output_type -> outrigger.v1.WatchResponse
-	20, // 30: outrigger.v1.Consensus.ReportFailure:output_type -> outrigger.v1.ReportFailureResponse
-	25, // 31: outrigger.v1.Batching.Propose:output_type -> outrigger.v1.OutcomeBatch
-	25, // [25:32] is the sub-list for method output_type
-	18, // [18:25] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	2,  // 0: outrigger.v1.ProposeResponse.following:type_name -> outrigger.v1.ProposeResponse
+	4,  // 1: outrigger.v1.ApplyRequest.hello:type_name -> outrigger.v1.AppHello
+	5,  // 2: outrigger.v1.ApplyRequest.answers:type_name -> outrigger.v1.Answers
+	7,  // 3: outrigger.v1.ApplyRequest.digest:type_name -> outrigger.v1.StateDigest
+	13, // 4: outrigger.v1.ApplyRequest.pong:type_name -> outrigger.v1.Pong
+	6,  // 5: outrigger.v1.Answers.answers:type_name -> outrigger.v1.Answer
+	9,  // 6: outrigger.v1.ApplyResponse.welcome:type_name -> outrigger.v1.Welcome
+	10, // 7: outrigger.v1.ApplyResponse.commands:type_name -> outrigger.v1.Commands
+	15, // 8: outrigger.v1.ApplyResponse.load_snapshot:type_name -> outrigger.v1.LoadSnapshot
+	16, // 9: outrigger.v1.ApplyResponse.take_snapshot:type_name -> outrigger.v1.TakeSnapshot
+	14, // 10: outrigger.v1.ApplyResponse.take_digest:type_name -> outrigger.v1.TakeDigest
+	12, // 11: outrigger.v1.ApplyResponse.ping:type_name -> outrigger.v1.Ping
+	11, // 12: outrigger.v1.Commands.commands:type_name -> outrigger.v1.Command
+	0,  // 13: outrigger.v1.ReportFailureRequest.operation:type_name -> outrigger.v1.ReportFailureRequest.Operation
+	24, // 14: outrigger.v1.ProposalBatch.proposals:type_name -> outrigger.v1.BatchedProposal
+	26, // 15: outrigger.v1.OutcomeBatch.outcomes:type_name -> outrigger.v1.BatchedOutcome
+	2,  // 16: outrigger.v1.BatchedOutcome.response:type_name -> outrigger.v1.ProposeResponse
+	27, // 17: outrigger.v1.BatchedOutcome.error:type_name -> outrigger.v1.ProposalError
+	30, // 18: outrigger.v1.WatchResponse.members:type_name -> outrigger.v1.WatchedMember
+	1,  // 19: outrigger.v1.Consensus.Propose:input_type -> outrigger.v1.ProposeRequest
+	3,  // 20: outrigger.v1.Consensus.Apply:input_type -> outrigger.v1.ApplyRequest
+	17, // 21: outrigger.v1.Consensus.SaveSnapshot:input_type -> outrigger.v1.SaveSnapshotRequest
+	21, // 22: outrigger.v1.Consensus.ReadIndex:input_type -> outrigger.v1.ReadIndexRequest
+	28, // 23: outrigger.v1.Consensus.Watch:input_type -> outrigger.v1.WatchRequest
+	19, // 24: outrigger.v1.Consensus.ReportFailure:input_type -> outrigger.v1.ReportFailureRequest
+	23, // 25: outrigger.v1.Batching.Propose:input_type -> outrigger.v1.ProposalBatch
+	2,  // 26: outrigger.v1.Consensus.Propose:output_type -> outrigger.v1.ProposeResponse
+	8,  // 27: outrigger.v1.Consensus.Apply:output_type -> outrigger.v1.ApplyResponse
+	18, // 28: outrigger.v1.Consensus.SaveSnapshot:output_type -> outrigger.v1.SaveSnapshotResponse
+	22, // 29: outrigger.v1.Consensus.ReadIndex:output_type -> outrigger.v1.ReadIndexResponse
+	29, // 30: outrigger.v1.Consensus.Watch:output_type -> outrigger.v1.WatchResponse
+	20, // 31: outrigger.v1.Consensus.ReportFailure:output_type -> outrigger.v1.ReportFailureResponse
+	25, // 32: outrigger.v1.Batching.Propose:output_type -> outrigger.v1.OutcomeBatch
+	26, // [26:33] is the sub-list for method output_type
+	19, // [19:26] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_outrigger_v1_consensus_proto_init() }

@@ -87,7 +87,9 @@ type SessionCommand struct {
 	// How many sessions had begun, as far as the client knew, when it proposed the command first. Since then the session may have been forgotten.
 	Begun uint64 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"`
 	// Opts in to Answer.key_reused: the first 8 bytes of the SHA-256 of `data`, little-endian, or 1 in place of 0.
-	Digest        uint64 `protobuf:"fixed64,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest uint64 `protobuf:"fixed64,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	// `session` is an idempotency key. Replicas ignore this. Members remember such keys apart from the sessions, if it is encoded as the last field.
+	IsKey         bool `protobuf:"varint,6,opt,name=is_key,json=isKey,proto3" json:"is_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +157,13 @@ func (x *SessionCommand) GetDigest() uint64 {
 		return x.Digest
 	}
 	return 0
+}
+
+func (x *SessionCommand) GetIsKey() bool {
+	if x != nil {
+		return x.IsKey
+	}
+	return false
 }
 
 // SessionResult is in Answer.result.
@@ -375,13 +384,14 @@ var File_outrigger_v1_session_proto protoreflect.FileDescriptor
 
 const file_outrigger_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x1aoutrigger/v1/session.proto\x12\foutrigger.v1\"\x88\x01\n" +
+	"\x1aoutrigger/v1/session.proto\x12\foutrigger.v1\"\x9f\x01\n" +
 	"\x0eSessionCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
 	"\x05begun\x18\x04 \x01(\x04R\x05begun\x12\x16\n" +
-	"\x06digest\x18\x05 \x01(\x06R\x06digest\"\xac\x01\n" +
+	"\x06digest\x18\x05 \x01(\x06R\x06digest\x12\x15\n" +
+	"\x06is_key\x18\x06 \x01(\bR\x05isKey\"\xac\x01\n" +
 	"\rSessionResult\x12:\n" +
 	"\x06status\x18\x01 \x01(\x0e2\".outrigger.v1.SessionResult.StatusR\x06status\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"K\n" +

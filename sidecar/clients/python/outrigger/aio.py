@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
@@ -62,6 +62,9 @@ class Application(BaseApplication, Generic[M]):
     ) -> bytes:
         return await _run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
 
+    async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
+        return await _run(self._proposer.propose_many(commands, timeout))
+
     async def read(self, look: Callable[[M], T], timeout: float | None = 10.0) -> T:
         return (await _run(self._reader.read(look, timeout))).get()
 
@@ -92,6 +95,9 @@ class Client:
         self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = False
     ) -> bytes:
         return await _run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
+
+    async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
+        return await _run(self._proposer.propose_many(commands, timeout))
 
     def watch(self) -> AsyncGenerator[Any, None]:
         return _watch(self._connection)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Generic, TypeVar
 
 from . import steps
@@ -120,6 +120,14 @@ class Application(BaseApplication, Generic[M]):
         when the state has outgrown its limit.
         """
         return steps.run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
+
+    def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
+        """Applies the commands in their order, each at most once, and returns their results. Other callers' commands may come between them.
+
+        It raises what `propose` raises. The exception's `results` has an item for each command that is known to be applied, with None for a lost
+        result. After `OutcomeUnknown`, up to 32 further commands may be applied. After `ResultLost`, all are.
+        """
+        return steps.run(self._proposer.propose_many(commands, timeout))
 
     def read(self, look: Callable[[M], T], timeout: float | None = 10.0) -> T:
         """Returns `look(machine)` once the machine has every command that was acknowledged before this call.

@@ -59,10 +59,10 @@ class Failed(grpc.RpcError):
 class Batched:
     """One attempt. It gives a ProposeResponse, raises `Failed`, or gives None if the caller must make a unary call."""
 
-    __slots__ = ("stream", "command", "shrinks", "seconds", "id", "loop", "waiter", "is_done", "outcome")
+    __slots__ = ("stream", "command", "shrinks", "seconds", "timeout_ms", "id", "loop", "waiter", "is_done", "outcome")
 
-    def __init__(self, stream: Stream, command: bytes, shrinks: bool, seconds: float) -> None:
-        self.stream, self.command, self.shrinks, self.seconds = stream, command, shrinks, seconds
+    def __init__(self, stream: Stream, command: bytes, shrinks: bool, seconds: float, timeout_ms: int = 0) -> None:
+        self.stream, self.command, self.shrinks, self.seconds, self.timeout_ms = stream, command, shrinks, seconds, timeout_ms
         self.id, self.is_done = 0, False
         self.loop: asyncio.AbstractEventLoop | None = None
         # A future of `loop`, or without one, a locked lock.
@@ -195,7 +195,7 @@ class Stream:
             while self._unsent and size < MESSAGE_BYTES and len(self._in_flight) < MAX_IN_FLIGHT:
                 number, attempt = self._unsent.popitem(last=False)
                 self._in_flight[number] = attempt
-                add(id=number, command=attempt.command, shrinks=attempt.shrinks)
+                add(id=number, command=attempt.command, shrinks=attempt.shrinks, timeout_ms=attempt.timeout_ms)
                 size += len(attempt.command)
             cancelled, self._cancelled = self._cancelled, []
         batch.cancelled.extend(cancelled)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from . import steps
@@ -33,6 +33,10 @@ class Client:
     ) -> bytes:
         """Works like `Application.propose`. Raises `Unsupported` if it needs a newer sidecar or replica."""
         return steps.run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
+
+    def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
+        """Works like `Application.propose_many`."""
+        return steps.run(self._proposer.propose_many(commands, timeout))
 
     def version(self, timeout: float | None = 10.0) -> int:
         """Works like `Application.version`."""

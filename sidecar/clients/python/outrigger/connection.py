@@ -16,7 +16,7 @@ from .protocol import Consensus
 
 # A dead member is noticed by pings, as the member notices a dead application.
 OPTIONS = [
-    ("grpc.max_receive_message_length", 4 * 1024 * 1024),
+    ("grpc.max_receive_message_length", 17 * 1024 * 1024),
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     # By default, pings stop after two on a quiet watch.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextvars
 import logging
 import os
-import queue
 import threading
 import time
 import traceback
@@ -21,6 +20,7 @@ from .applier import Applier, Send
 from .connection import Connection, trailer
 from .machine_thread import MachineThread
 from .options import DEFAULTS, Options
+from .outbox import Outbox
 from .snapshot import Spool
 from .steps import PAUSE_SECONDS
 from .watch import following_leadership
@@ -146,10 +146,10 @@ class Feed:
 
     def _receive(self) -> None:
         """Runs one stream until it breaks."""
-        requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        requests = Outbox()
         # This waits for the previous stream's jobs, so the position is final.
         requests.put(self.thread.submit(self.applier.hello).result())
-        stream = self._connection.stub().Apply(iter(requests.get, None))
+        stream = self._connection.stub().Apply(iter(requests))
         loading: Spool | None = None
         streaming = self.applier.replica.methods.streaming
         while_connected = ExitStack()
@@ -168,7 +168,7 @@ class Feed:
                 else:
                     self._dispatch(response, requests.put)
         finally:
-            requests.put(None)
+            requests.close()
             stream.cancel()
             while_connected.close()
             if loading:

@@ -12,6 +12,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from .errors import KeyReused, OutcomeUnknown, ResultLost
 from .protocol import message
 
 MAX_SESSIONS = 16_384
@@ -40,6 +41,21 @@ def parse_command(command: bytes) -> Any:
         return SessionCommand.FromString(command)
     except DecodeError:
         return SessionCommand()
+
+
+def decode_result(response: Any, may_be_applied: bool) -> Any:
+    """The SessionResult in a ProposeResponse. It is EXPIRED only if no attempt can have been applied."""
+    if response.key_reused:
+        raise KeyReused("this key was first used for a different command, so this one was not applied: use a new key")
+    if response.result_too_large:
+        raise ResultLost("the result has more than 512 KiB")
+    try:
+        result = SessionResult.FromString(response.result)
+    except DecodeError as error:
+        raise ResultLost("the command was applied by a replica that does not use the client libraries' result format") from error
+    if result.status == EXPIRED and may_be_applied:
+        raise OutcomeUnknown("the session expired while the command was retried")
+    return result
 
 
 class Known:

@@ -13,6 +13,7 @@ from .batches import Batched
 PAUSE_SECONDS = 0.05
 # The longest single try: gRPC takes a deadline that is too far away for one that is over.
 TRY_SECONDS = 3600
+MAX_TIMEOUT_MS = 2**32 - 1
 
 T = TypeVar("T")
 
@@ -21,6 +22,14 @@ class Deadline:
     def __init__(self, timeout: float | None) -> None:
         self._until = math.inf if timeout is None else time.monotonic() + timeout
         self.is_finite = self._until != math.inf
+
+    def for_applying(self) -> Deadline:
+        """When the replica must have applied a command. The rest of the time is for the response."""
+        seconds = self._until - time.monotonic()
+        return Deadline(seconds - min(seconds / 10, 1))
+
+    def timeout_ms(self) -> int:
+        return int(min(max((self._until - time.monotonic()) * 1000, 1), MAX_TIMEOUT_MS))
 
     def seconds_left(self) -> float:
         return min(max(self._until - time.monotonic(), 0.001), TRY_SECONDS)

@@ -21,6 +21,15 @@ _ADVICE = {
     "If you will delete the files instead, pass restore_keeps_files=False.",
 }
 _SAVES_NOTE = "Saved bytes were compared. If equal states can save different bytes, define `digest` or pass compare_saves=False."
+_IGNORED_VERSION_NOTE = (
+    "The new build's `save` ignores its version: it writes the same before and after the rise, and not what the old build writes. "
+    "Write the old layout at the old version, or pass compare_saves=False."
+)
+
+
+def _contents(data: bytes) -> frozenset[tuple[int, int]]:
+    """The count of each byte, which does not depend on the order of a set or a dict."""
+    return frozenset(Counter(data).items())
 
 
 class Upgrade:
@@ -40,6 +49,7 @@ class Upgrade:
         empty = run.save(self._old_reference)
         self._propose(commands, crosswise)
         saved_by_old, saved_by_new = run.save(self._old_reference), run.save(self._new_reference)
+        saves_before_rise = run.ask_all("save_data")
 
         self._enter("rollback")
         self._propose(new_commands, crosswise)
@@ -54,6 +64,7 @@ class Upgrade:
         self._rewind(saved_by_old)
         self._replace(self._old_loader, new)
         self._results.append(run.raise_version(new.options.version))
+        self._check_version_is_used(saves_before_rise)
         after_rise = run.save(self._old_loader)
         self._propose(new_commands, {self._old_loader: self._old_loader})
 
@@ -65,6 +76,13 @@ class Upgrade:
         self._enter("restore")
         self._restore(saved_by_old)
         return results
+
+    def _check_version_is_used(self, before: dict[ReplicaProcess, bytes]) -> None:
+        """An old build that ignores unknown fields loads an early new layout, so no other check would notice it."""
+        old, again, new = (_contents(before[each]) for each in (self._old_reference, self._old_loader, self._new_reference))
+        if self._compare_saves is not False and old == again != new == _contents(self._new_reference.ask("save_data")):
+            self._run.advice = _IGNORED_VERSION_NOTE
+            self._run.compare("state", {each: before[each] for each in (self._old_reference, self._new_reference)})
 
     def _restore(self, backup: Saved) -> None:
         """Starts the old build on migrated files. A backup may have only commands, or a saved state."""
@@ -137,6 +155,5 @@ class Upgrade:
         # Two builds may save equal states differently, so saved bytes are compared only within a build.
         for reference in self._old_reference, self._new_reference:
             saves = {process: process.ask("save_data") for process in compared if process.build is reference.build}
-            # The count of each byte does not depend on the order of a set or a dict.
-            if self._compare_saves or len({frozenset(Counter(data).items()) for data in set(saves.values())}) > 1:
+            if self._compare_saves or len({_contents(data) for data in set(saves.values())}) > 1:
                 run.compare("state", saves, _SAVES_NOTE)

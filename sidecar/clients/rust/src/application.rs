@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::callback::{self, Callback};
 use crate::connection::{self, Shared};
-use crate::error::Error;
+use crate::error::{BulkError, Error};
 use crate::link::{self, Link, lock};
 use crate::machine::StateMachine;
 use crate::member::{MAX_TIMEOUT, Member, TIMEOUT, may_retry};
@@ -102,6 +102,22 @@ impl<M: StateMachine> Application<M> {
     pub async fn propose_with(&self, command: &[u8], options: Options<'_>) -> Result<Bytes, Error> {
         let result = self.proposer.propose(command, options, Some(&self.shared.link)).await;
         result.map_err(|error| lock(&self.shared.link).explain(error))
+    }
+
+    /// Applies the commands in their order, each at most once, and returns their results. `timeout` is for all of them.
+    ///
+    /// It is not atomic: other callers' commands may come between them, and a failure leaves the first ones applied.
+    ///
+    /// # Errors
+    /// [`BulkError`] says which commands are applied.
+    pub async fn propose_many(
+        &self,
+        commands: &[impl AsRef<[u8]> + Sync],
+        timeout: Duration,
+    ) -> Result<Vec<Bytes>, BulkError> {
+        let commands = commands.iter().map(AsRef::as_ref).collect();
+        let results = self.proposer.propose_many(commands, timeout, Some(&self.shared.link)).await;
+        results.map_err(|error| BulkError { cause: lock(&self.shared.link).explain(error.cause), ..error })
     }
 
     /// Returns the application version in force. It is linearizable: a command that is proposed afterwards is applied at this version

@@ -170,7 +170,7 @@ impl Shared {
 
 impl Queue {
     fn push(&mut self, request: &ProposeRequest) -> Option<(u64, oneshot::Receiver<Outcome>)> {
-        if self.is_paused || request.command.len() > MAX_BATCHED_BYTES {
+        if self.is_paused || request.command.len() > MAX_BATCHED_BYTES || !request.following.is_empty() {
             return None;
         }
         let (caller, outcome) = oneshot::channel();
@@ -184,11 +184,12 @@ impl Queue {
         let (mut proposals, mut bytes) = (Vec::new(), 0);
         while bytes < MESSAGE_BYTES
             && self.in_flight.len() < MAX_IN_FLIGHT
-            && let Some((id, (ProposeRequest { command, shrinks }, caller))) = self.unsent.pop_first()
+            && let Some((id, (ProposeRequest { command, shrinks, timeout_ms, .. }, caller))) =
+                self.unsent.pop_first()
         {
             bytes += command.len();
             self.in_flight.insert(id, caller);
-            proposals.push(BatchedProposal { id, command, shrinks });
+            proposals.push(BatchedProposal { id, command, shrinks, timeout_ms });
         }
         let cancelled = std::mem::take(&mut self.cancelled);
         (!proposals.is_empty() || !cancelled.is_empty()).then_some(ProposalBatch { proposals, cancelled })

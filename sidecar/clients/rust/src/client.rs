@@ -1,9 +1,11 @@
 //! A client without a replica.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::error::Error;
+use crate::error::{BulkError, Error};
 use crate::member::Member;
 use crate::proposer::{Options, Proposer};
 use crate::wire::WatchResponse;
@@ -51,6 +53,19 @@ impl Client {
     /// [`Error`] says whether the command is applied.
     pub async fn propose_with(&self, command: &[u8], options: Options<'_>) -> Result<Bytes, Error> {
         self.0.propose(command, options, None).await
+    }
+
+    /// Like [`Application::propose_many`](crate::Application::propose_many).
+    ///
+    /// # Errors
+    /// [`BulkError`] says which commands are applied.
+    pub async fn propose_many(
+        &self,
+        commands: &[impl AsRef<[u8]> + Sync],
+        timeout: Duration,
+    ) -> Result<Vec<Bytes>, BulkError> {
+        let commands = commands.iter().map(AsRef::as_ref).collect();
+        self.0.propose_many(commands, timeout, None).await
     }
 
     /// Like [`Application::version`](crate::Application::version).

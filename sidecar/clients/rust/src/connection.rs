@@ -125,7 +125,7 @@ struct Stream<'a, M> {
 
 impl<'a, M: StateMachine> Stream<'a, M> {
     async fn open(shared: &'a Arc<Shared<M>>, mut stub: Stub, offers_digest: bool) -> Result<Self, Status> {
-        let (requests, receiver) = mpsc::channel(16);
+        let (requests, receiver) = mpsc::channel(4);
         let hello = Request::Hello(lock(&shared.replica).hello(offers_digest));
         requests.send(ApplyRequest { kind: Some(hello) }).await.map_err(|_| closed())?;
         let responses = stub.apply(ReceiverStream::new(receiver)).await?.into_inner();

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use tonic::{Code, Status};
 
 const ALREADY_CONNECTED: &str = "this member already has a state machine";
@@ -34,6 +35,17 @@ pub enum Error {
     /// The command is applied, but its result was evicted or larger than 512 KiB.
     #[error("the command is applied, and its result is lost")]
     ResultLost,
+}
+
+/// Why [`Application::propose_many`](crate::Application::propose_many) has failed, and how far it got.
+#[derive(Debug, thiserror::Error)]
+#[error("after {} applied commands: {cause}", .results.len())]
+#[non_exhaustive]
+pub struct BulkError {
+    /// One for each command that is known to be applied, from the first on. `None` is a lost result.
+    pub results: Vec<Option<Bytes>>,
+    /// After [`Error::OutcomeUnknown`], up to 32 further commands may be applied. After [`Error::ResultLost`], all are.
+    pub cause: Error,
 }
 
 impl Error {

@@ -33,7 +33,7 @@ mod wire {
 
 pub use application::Application;
 pub use client::Client;
-pub use error::Error;
+pub use error::{BulkError, Error};
 pub use machine::{Context, LoadError, SaveError, StateMachine};
 pub use member::TIMEOUT;
 pub use proposer::Options;

@@ -1,5 +1,7 @@
 //! Proposes a command in a session and retries it, so that it is applied at most once.
 
+mod bulk;
+
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -20,8 +22,40 @@ use crate::wire::session_result::Status as Outcome;
 use crate::wire::{ProposeRequest, ProposeResponse, SessionCommand, SessionResult};
 
 const MAX_COMMAND_BYTES: usize = 1 << 20;
-/// Concurrent proposals. Each needs a session, and each new session evicts an idempotency key.
+/// Concurrent proposals. Each needs a place in the session table.
 const MAX_RUNNING: usize = 1024;
+/// A proposal counts once more for each this many bytes.
+const SLOT_BYTES: usize = 8 << 10;
+/// The results of one request of `propose_many`.
+const MAX_RESPONSE_BYTES: usize = 17 << 20;
+
+/// When a call ends.
+#[derive(Clone, Copy, Debug)]
+struct Deadline {
+    end: Instant,
+    /// When the replica must have applied the command. The rest of the time is for the response.
+    apply_by: Instant,
+}
+
+impl Deadline {
+    fn after(timeout: Duration) -> Self {
+        let end = Instant::now() + timeout.min(MAX_TIMEOUT);
+        Self { end, apply_by: end - (timeout / 10).min(Duration::from_secs(1)) }
+    }
+
+    fn timeout_ms(self) -> u32 {
+        u32::try_from(self.apply_by.saturating_duration_since(Instant::now()).as_millis())
+            .unwrap_or(u32::MAX)
+            .max(1)
+    }
+}
+
+/// The response to a request.
+struct Sent {
+    response: ProposeResponse,
+    /// An earlier attempt may have been applied.
+    is_in_doubt: bool,
+}
 
 /// The options of one proposal, such as `Options::new().key(b"order 17").check_key()`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -100,7 +134,8 @@ pub(crate) struct Proposer {
 impl Proposer {
     pub(crate) fn new(member: Member) -> Self {
         let channel = member.channel();
-        let (stub, batches) = (Stub::new(channel.clone()), Batches::new(channel));
+        let (stub, batches) =
+            (Stub::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES), Batches::new(channel));
         let (slots, shrinking_slots) = (Semaphore::new(MAX_RUNNING), Semaphore::new(MAX_RUNNING));
         Self {
             member,
@@ -129,34 +164,36 @@ impl Proposer {
             )));
         }
         let digest = if options.check_key && options.key.is_some() { sessions::digest(command) } else { 0 };
-        let deadline = Instant::now() + options.timeout.unwrap_or(TIMEOUT).min(MAX_TIMEOUT);
-        let _slot = self.slot(options.shrinks, deadline).await?;
+        let deadline = Deadline::after(options.timeout.unwrap_or(TIMEOUT));
+        let _slot = self.slot(command.len(), options.shrinks, deadline.apply_by).await?;
         let data = Bytes::copy_from_slice(command);
         let mut is_first = true;
         loop {
-            let route = match link {
-                Some(link) => link::wait_for(link, deadline, Link::route).await?,
-                None => Route::Other,
-            };
-            let begun = match route {
-                Route::Own { begun } => begun,
-                Route::Other => self.begun.load(Ordering::Relaxed),
-            };
+            let (route, begun) = self.route(link, deadline.end).await?;
             let mut session = self.session(options.key, is_first);
             let sequence = session.sequence;
-            let command =
-                SessionCommand { session: session.name.clone(), sequence, data: data.clone(), begun, digest };
-            let request =
-                ProposeRequest { command: command.encode_to_vec().into(), shrinks: options.shrinks };
-            let sent = self.send(request, deadline).await;
+            let command = SessionCommand {
+                session: session.name.clone(),
+                sequence,
+                data: data.clone(),
+                begun,
+                digest,
+                is_key: options.key.is_some(),
+            };
+            let request = ProposeRequest {
+                command: command.encode_to_vec().into(),
+                shrinks: options.shrinks,
+                ..ProposeRequest::default()
+            };
+            let sent = self
+                .send(request, deadline, false)
+                .await
+                .and_then(|sent| Ok((decode(&sent.response, sent.is_in_doubt)?, sent.response)));
             session.idle.take_if(|_| match &sent {
-                Ok((_, result)) => result.status() == Outcome::Expired,
+                Ok((result, _)) => result.status() == Outcome::Expired,
                 Err(error) => sequence == 1 && matches!(error, Error::Timeout(_) | Error::Refused(_)),
             });
-            let (response, result) = sent?;
-            if let Some(begun) = response.sessions_begun {
-                self.begun.store(begun, Ordering::Relaxed);
-            }
+            let (result, response) = sent?;
             if result.status() != Outcome::Expired {
                 return match (response.key_reused, result.status()) {
                     (true, _) => Err(Error::key_reused()),
@@ -164,26 +201,44 @@ impl Proposer {
                     (false, _) => Err(Error::ResultLost),
                 };
             }
-            // The command was certainly not applied, so it can be proposed again with a current count.
-            if sequence == 1 && route == Route::Other && response.sessions_begun.is_none() {
-                return Err(Error::unsupported());
-            }
-            if !std::mem::take(&mut is_first) && !may_retry(deadline).await {
-                return Err(Error::Timeout(
-                    "other proposals evicted this one's session repeatedly".to_owned(),
-                ));
-            }
+            start_over(
+                &response,
+                sequence == 1 && route == Route::Other,
+                std::mem::take(&mut is_first),
+                deadline,
+            )
+            .await?;
         }
     }
 
-    async fn slot(&self, shrinks: bool, deadline: Instant) -> Result<SemaphorePermit<'_>, Error> {
+    /// Waits until a command may be proposed, and returns the session count for it.
+    async fn route(&self, link: Option<&Mutex<Link>>, deadline: Instant) -> Result<(Route, u64), Error> {
+        let route = match link {
+            Some(link) => link::wait_for(link, deadline, Link::route).await?,
+            None => Route::Other,
+        };
+        let begun = match route {
+            Route::Own { begun } => begun,
+            Route::Other => self.begun.load(Ordering::Relaxed),
+        };
+        Ok((route, begun))
+    }
+
+    async fn slot(
+        &self,
+        bytes: usize,
+        shrinks: bool,
+        deadline: Instant,
+    ) -> Result<SemaphorePermit<'_>, Error> {
+        check_length(bytes)?;
         let slots = if shrinks { &self.shrinking_slots } else { &self.slots };
-        if let Ok(slot) = slots.try_acquire() {
+        let count = 1 + (bytes / SLOT_BYTES) as u32;
+        if let Ok(slot) = slots.try_acquire_many(count) {
             return Ok(slot);
         }
-        let slot = timeout_at(deadline, slots.acquire()).await.ok().and_then(Result::ok);
+        let slot = timeout_at(deadline, slots.acquire_many(count)).await.ok().and_then(Result::ok);
         slot.filter(|_| Instant::now() < deadline).ok_or_else(|| {
-            Error::Timeout(format!("{MAX_RUNNING} earlier proposals of this client were still running"))
+            Error::Timeout(format!("this client is overloaded: {MAX_RUNNING} earlier proposals, or 8 MiB of them, were still running"))
         })
     }
 
@@ -206,35 +261,67 @@ impl Proposer {
         Ok(response.map_err(|_| Status::deadline_exceeded("no answer in time"))??.into_inner())
     }
 
-    /// Sends the same bytes until there is a result. `Expired` is returned only if no attempt can have been applied.
+    /// Sends the same commands until there is a response. `may_be_applied` says that an earlier request has left the first in doubt.
     async fn send(
         &self,
-        request: ProposeRequest,
-        deadline: Instant,
-    ) -> Result<(ProposeResponse, SessionResult), Error> {
-        let length = request.command.len();
-        if length > MAX_COMMAND_BYTES {
-            return Err(Error::invalid(format!(
-                "a command has at most 1 MiB with its key, and this one {length} bytes"
-            )));
-        }
-        let mut may_be_applied = false;
+        mut request: ProposeRequest,
+        deadline: Deadline,
+        mut may_be_applied: bool,
+    ) -> Result<Sent, Error> {
+        check_length(request.command.len())?;
+        let mut is_in_doubt = false;
         loop {
-            let status = match self.attempt(&request, deadline).await {
-                Ok(response) => return decode(response, may_be_applied),
+            request.timeout_ms = deadline.timeout_ms();
+            let status = match self.attempt(&request, deadline.end).await {
+                Ok(response) => {
+                    if let Some(begun) = response.sessions_begun {
+                        self.begun.store(begun, Ordering::Relaxed);
+                    }
+                    return Ok(Sent { response, is_in_doubt });
+                }
                 Err(status) => status,
             };
-            may_be_applied |= !is_not_proposed(&status);
+            is_in_doubt |= !is_not_proposed(&status);
+            may_be_applied |= is_in_doubt;
+            let is_too_late = status.code() == Code::DeadlineExceeded && is_not_proposed(&status);
             let is_final = [Code::InvalidArgument, Code::Unimplemented].contains(&status.code());
             if is_final && !may_be_applied {
                 return Err(Error::Refused(status));
             }
-            if is_final || !may_retry(deadline).await {
+            if is_final
+                || is_too_late
+                || !may_retry(if may_be_applied { deadline.end } else { deadline.apply_by }).await
+            {
                 let text = status.message().to_owned();
                 return Err(if may_be_applied { Error::OutcomeUnknown(text) } else { Error::Timeout(text) });
             }
         }
     }
+}
+
+fn check_length(length: usize) -> Result<(), Error> {
+    if length > MAX_COMMAND_BYTES {
+        return Err(Error::invalid(format!(
+            "a command has at most 1 MiB with its key, and this one {length} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// Waits until a command that has expired, and so was certainly not applied, may be proposed with a current count.
+async fn start_over(
+    response: &ProposeResponse,
+    needs_count: bool,
+    is_first: bool,
+    deadline: Deadline,
+) -> Result<(), Error> {
+    if needs_count && response.sessions_begun.is_none() {
+        return Err(Error::unsupported());
+    }
+    if !is_first && !may_retry(deadline.apply_by).await {
+        return Err(Error::Timeout("other proposals evicted this one's session repeatedly".to_owned()));
+    }
+    Ok(())
 }
 
 /// Whether the member says that it did not propose the command, or the request never left this process.
@@ -244,10 +331,8 @@ fn is_not_proposed(status: &Status) -> bool {
         || causes.any(|cause| cause.is::<ConnectError>())
 }
 
-fn decode(
-    response: ProposeResponse,
-    may_be_applied: bool,
-) -> Result<(ProposeResponse, SessionResult), Error> {
+/// `Expired` is returned only if no attempt can have been applied.
+fn decode(response: &ProposeResponse, may_be_applied: bool) -> Result<SessionResult, Error> {
     if response.result_too_large {
         return Err(Error::ResultLost);
     }
@@ -257,5 +342,5 @@ fn decode(
     if result.status() == Outcome::Expired && may_be_applied {
         return Err(Error::OutcomeUnknown("its session expired before a retry was answered".to_owned()));
     }
-    Ok((response, result))
+    Ok(result)
 }

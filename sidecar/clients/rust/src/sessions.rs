@@ -54,7 +54,7 @@ impl Sessions {
     ) -> SessionResult {
         let refused = |status: Status| SessionResult { status: status.into(), data: Bytes::new() };
         let applied = |data| SessionResult { status: Status::Applied.into(), data };
-        let SessionCommand { session: name, sequence, data, begun, digest } = command;
+        let SessionCommand { session: name, sequence, data, begun, digest, is_key: _ } = command;
         let number = self.by_name.get(&name).copied();
         if let Some(known) = number.and_then(|number| self.known.get(&number)) {
             if sequence <= known.sequence {
@@ -155,7 +155,9 @@ mod tests {
         let message = Bytes::from(vec![b'x'; 1 << 20]);
         let (session, data) = (message.slice(..16), message.slice(16..));
         let mut sessions = Sessions::default();
-        sessions.apply(SessionCommand { session, sequence: 1, data, begun: 0, digest: 0 }, |_| Vec::new());
+        sessions.apply(SessionCommand { session, sequence: 1, data, begun: 0, ..Default::default() }, |_| {
+            Vec::new()
+        });
         assert!(message.is_unique());
     }
 
@@ -172,14 +174,16 @@ mod tests {
                 others += 1;
                 let session = Bytes::from(format!("other {others}"));
                 let begun = sessions.begun;
-                let command = SessionCommand { session, sequence: 1, data: data.clone(), begun, digest: 0 };
+                let command =
+                    SessionCommand { session, sequence: 1, data: data.clone(), begun, ..Default::default() };
                 sessions.apply(command, <[u8]>::to_vec);
             }
             if let (Some(session), Some(sequence)) = (step["session"].as_str(), step["sequence"].as_u64()) {
                 let session = Bytes::from(session.to_owned());
                 let mut was_applied = false;
                 let begun = sessions.begun - step["ago"].as_u64().unwrap_or(0);
-                let command = SessionCommand { session, sequence, data: data.clone(), begun, digest: 0 };
+                let command =
+                    SessionCommand { session, sequence, data: data.clone(), begun, ..Default::default() };
                 let result = sessions.apply(command, |command| {
                     was_applied = true;
                     command.to_vec()
@@ -214,6 +218,7 @@ mod tests {
                 digest: if step["check"] == true { digest(&data) } else { 0 },
                 begun: sessions.begun,
                 data,
+                is_key: true,
             };
             assert_eq!(sessions.is_key_reused(&command), step["key_reused"], "{step}");
             let before = sessions.applied;

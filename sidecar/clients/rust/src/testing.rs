@@ -180,8 +180,7 @@ fn log(commands: &[Bytes], version: u32, random: &mut StdRng) -> Vec<Command> {
             session: "test".into(),
             sequence: number,
             data: data.clone(),
-            begun: 0,
-            digest: 0,
+            ..SessionCommand::default()
         };
         let data = command.encode_to_vec().into();
         Command { number, term: 1, data, time_millis, seed: random.random(), skipped: false, version }

@@ -20,6 +20,8 @@ pub struct ApplicationJson {
     pub position: u64,
     /// The last command.
     pub last_command: u64,
+    /// For how long its next command has been waiting, in whole seconds.
+    pub lag_seconds: u64,
     /// What the kept commands cost, in bytes.
     pub commands_bytes: u64,
     /// What they may cost, and as much again the saved state.
@@ -91,6 +93,7 @@ pub(super) fn application(status: &v1::ApplicationStatus) -> ApplicationJson {
         instance: status.instance.clone(),
         position: status.position,
         last_command: status.last_command,
+        lag_seconds: status.lag_ms / 1000,
         commands_bytes: status.commands_bytes,
         limit_bytes: status.limit_bytes,
         snapshot_command: status.snapshot_command,

@@ -4,6 +4,7 @@ mod problems;
 mod seen;
 
 use std::ops::Range;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use outrigger_proto::v1::application_status::State;
 use outrigger_proto::v1::report_failure_request::Operation;
 use outrigger_proto::v1::{AppHello, ApplicationStatus, NextVersion, ReportFailureRequest, VersionRange};
 use outrigger_shell::app::health::HealthMeter;
+use outrigger_shell::app::lag::LagMeter;
 use outrigger_shell::app::version::{Supported, Unsupported};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -40,6 +42,8 @@ pub struct ApplicationMetrics {
     not_saved: Counter,
     lost: Counter,
     batched: Counter,
+    overloaded: Counter,
+    lag: Gauge<f64, AtomicU64>,
     state: Family<One, Gauge>,
     position: Gauge,
     last: Gauge,
@@ -154,6 +158,17 @@ impl ApplicationMetrics {
         }
     }
 
+    /// Updates the replica's lag. `now` is the meter's clock.
+    pub fn measure_lag(&self, log: &AppLog, meter: &mut LagMeter, now: Duration) {
+        let position = self.seen().as_ref().map_or(log.last().number, |seen| seen.answered);
+        self.lag.set(meter.observe(now, position, log.last().number).as_secs_f64());
+    }
+
+    /// A proposal was refused because of the replica's backlog.
+    pub fn overloaded(&self) {
+        self.overloaded.inc();
+    }
+
     /// Publishes the next rise of the version, which only a leader knows.
     pub fn set_next_version(&self, next: Option<NextVersion>) {
         self.next_version.store(next.map(Arc::new));
@@ -246,6 +261,7 @@ impl ApplicationMetrics {
             instance: seen.instance.unwrap_or_default(),
             position: seen.answered,
             last_command: log.last().number,
+            lag_ms: if seen.answered < log.last().number { (self.lag.get() * 1000.0) as u64 } else { 0 },
             commands_bytes: log.size_bytes(),
             limit_bytes: log.limit_bytes(),
             snapshot_command: log.snapshot().map_or(0, |saved| saved.at.number),
@@ -309,6 +325,16 @@ impl ApplicationMetrics {
             self.saved.clone(),
         );
         to.register("app_snapshots_failed", "States that could not be saved", self.not_saved.clone());
+        to.register(
+            "app_lag_seconds",
+            "How long the replica's next command has been waiting",
+            self.lag.clone(),
+        );
+        to.register(
+            "app_overload_refusals",
+            "Proposals refused because the replica would not have applied them in time",
+            self.overloaded.clone(),
+        );
         to.register("app_results_lost", "Applied commands whose callers got no result", self.lost.clone());
         to.register("app_batched_proposals", "Proposals that arrived in batches", self.batched.clone());
     }

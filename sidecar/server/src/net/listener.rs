@@ -72,7 +72,7 @@ pub struct Limits {
     pub keepalive_timeout: Duration,
     /// How long a client may leave sent data unread or unacknowledged.
     pub unread: Duration,
-    /// Bytes that all calls together may hold until their answers are read; only the client port counts them.
+    /// Bytes that all calls together may hold until their answers are read; the client port and the application port count them.
     pub call_bytes: usize,
     /// Which connections keep their places when the port is full.
     pub protection: Protection,

@@ -9,6 +9,7 @@ use outrigger_core::mvcc::SetAppVersion;
 use outrigger_core::status::ReplicaReport;
 use outrigger_proto::v1;
 use outrigger_shell::app::health::HealthMeter;
+use outrigger_shell::app::lag::LagMeter;
 use outrigger_shell::app::rise::{Next, RiseTimer, When};
 
 use crate::handle::inbox::NodeHandle;
@@ -20,10 +21,12 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Reports the replica's health and version for as long as the process runs.
 pub async fn report(member: ProcessHandle, metrics: Arc<Metrics>) {
     let (started, mut meter) = (Instant::now(), HealthMeter::default());
+    let mut lag = LagMeter::default();
     let (mut told_node, mut told) = (Weak::new(), ReplicaReport::default());
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(node) = member.node() else { continue };
+        metrics.application().measure_lag(&node.app_log().borrow(), &mut lag, started.elapsed());
         let report = metrics.application().report(&node.app_log().borrow(), &mut meter, started.elapsed());
         let is_known = report == told && told_node.as_ptr() == Arc::as_ptr(&node);
         if !is_known && node.notify(Event::Replica(report)).await.is_ok() {

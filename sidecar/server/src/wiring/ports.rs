@@ -102,10 +102,15 @@ impl Services {
         let context = context
             .with_replica(Arc::clone(&self.application.replica))
             .with_early_save(self.config.app_save_after_commands);
-        let limits = Limits { connections: limits.connections.min(APP_CONNECTIONS), ..limits };
+        let limits = Limits {
+            connections: limits.connections.min(APP_CONNECTIONS),
+            call_bytes: consensus::CALLS_BYTES,
+            ..limits
+        };
         let server = Server::builder()
             // Calls are noted: a new connection takes the place of the one whose last call is longest ago.
             .layer(GateLayer::open())
+            .layer(consensus::LimitsLayer::new(&self.metrics))
             .max_concurrent_streams(APP_STREAMS_PER_CONNECTION)
             .http2_max_pending_accept_reset_streams(Some(listener::MAX_PENDING_RESETS))
             .http2_keepalive_interval(Some(APP_KEEPALIVE_INTERVAL))

@@ -117,6 +117,7 @@ pub struct AppFeed {
     /// Up to this command it gets one at a time.
     suspects: Range<u64>,
     supported: Supported,
+    message_commands: usize,
 }
 
 impl AppFeed {
@@ -152,6 +153,7 @@ impl AppFeed {
             unanswered_bytes: 0,
             suspects: 0..0,
             supported: Supported::default(),
+            message_commands: MAX_UNANSWERED,
         })
     }
 
@@ -182,6 +184,11 @@ impl AppFeed {
         self.suspects = suspects;
     }
 
+    /// Limits a message to this many commands. With two such messages unanswered, later commands gather in the log.
+    pub fn limit_messages(&mut self, commands: usize) {
+        self.message_commands = commands.clamp(1, MAX_UNANSWERED);
+    }
+
     /// What goes into the next message: `None` if all was sent, the next command is held, or the application has to answer first.
     pub fn next(&mut self, log: &AppLog) -> Option<Given> {
         self.version(log).ok()?;
@@ -202,11 +209,15 @@ impl AppFeed {
     fn commands(&mut self, log: &AppLog) -> Vec<Applied> {
         let (mut commands, mut bytes) = (Vec::new(), 0);
         let from = self.sent.unwrap_or(0) + u64::from(self.unanswered.len() > 8 && mutant!(GapFed));
-        if self.unanswered.back().is_some_and(|last| self.suspects.contains(&last.at.number)) {
+        if self.unanswered.len() >= 2 * self.message_commands
+            || self.unanswered.back().is_some_and(|last| self.suspects.contains(&last.at.number))
+        {
             return commands;
         }
         let held = log.hold().map_or(u64::MAX, |hold| hold.number);
-        for applied in log.after(from).take(MAX_UNANSWERED).take_while(|applied| applied.at.number < held) {
+        for applied in
+            log.after(from).take(self.message_commands).take_while(|applied| applied.at.number < held)
+        {
             let applied = Applied { command: applied.delivered(), ..*applied };
             let size = applied.command.len();
             let is_suspect = self.suspects.contains(&applied.at.number);

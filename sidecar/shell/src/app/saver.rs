@@ -10,6 +10,8 @@ use outrigger_core::status::{NodeStatus, Role};
 
 /// How long a save may stand still before the next member has its turn.
 const TURN: Duration = Duration::from_secs(10);
+/// The same while the log is about to fill and no save has begun: a slow replica must not stop the other pods' callers.
+const URGENT_TURN: Duration = Duration::from_millis(250);
 /// How soon the leader's application is asked again once a command from the reserve may have shrunk its state.
 const RETRY_AFTER_SHRINK: Duration = Duration::from_secs(2);
 
@@ -85,7 +87,9 @@ impl AppSaver {
         let still = now.saturating_sub(*self.still_since.get_or_insert(now));
         let is_begun = self.is_asked || log.progress() != SaveProgress::default();
         let may_have_shrunk = self.is_asked && number > self.asked_at && log.size_bytes() > log.limit_bytes();
-        let is_due = still >= TURN * (turn + u32::from(is_begun))
+        let is_urgent = !is_begun && log.size_bytes() > log.limit_bytes() / 8 * 7;
+        let step = if is_urgent { URGENT_TURN } else { TURN };
+        let is_due = still >= step * (turn + u32::from(is_begun))
             || (turn == 0 && may_have_shrunk && still >= RETRY_AFTER_SHRINK);
         if is_due {
             (self.still_since, self.is_asked, self.asked_at) = (Some(now), true, number);

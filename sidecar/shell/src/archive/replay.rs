@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::ops::Range;
 
 use outrigger_core::applier::{Applier, ApplyKind, ApplyTask, Output};
 use outrigger_core::level::Level;
 use outrigger_core::log::{Entry, HardState, Recovered};
-use outrigger_core::mvcc::{Command, DeclareLoss, Event, KeySpace};
+use outrigger_core::mvcc::{Command, DeclareLoss, Event, KeySpace, KvOp};
 use outrigger_core::node::NodeConfig;
 use outrigger_core::rebuild::{self, Rebuild};
 use outrigger_core::types::{ClusterId, Index, InstallEpoch, MemberId};
@@ -24,6 +25,8 @@ pub struct Change {
     pub command: Option<Command>,
     /// The keys that it wrote or deleted.
     pub events: Vec<Event>,
+    /// The numbers of the application's commands in it.
+    pub numbers: Range<u64>,
 }
 
 /// A state that follows an archive.
@@ -35,6 +38,8 @@ pub struct Replay {
     /// The checksum of the last entry. A base has none.
     checksum: Option<u32>,
     decisions: BTreeMap<u64, DeclareLoss>,
+    /// An entry, and how many of its commands are applied.
+    cut: Option<(u64, usize)>,
 }
 
 impl Replay {
@@ -51,7 +56,7 @@ impl Replay {
         let recovered = Recovered { hard_state, ..Recovered::default() };
         let config = NodeConfig { understands, ..offline::config(cluster, MemberId(0)) };
         let rebuild = Rebuild::new(config, recovered, Some(header))?;
-        Ok(Self { cluster, applier, rebuild, checksum: None, decisions: BTreeMap::new() })
+        Ok(Self { cluster, applier, rebuild, checksum: None, decisions: BTreeMap::new(), cut: None })
     }
 
     /// The cluster of the base.
@@ -64,6 +69,17 @@ impl Replay {
     #[must_use]
     pub const fn state(&self) -> &Applier<KeySpace> {
         &self.applier
+    }
+
+    /// The number that the application's next command gets.
+    #[must_use]
+    pub fn next_command(&self) -> u64 {
+        self.applier.view().app_log().last().number + 1
+    }
+
+    /// Applies only the first `commands` of the batch in this entry, with which the replay must end.
+    pub const fn cut(&mut self, index: u64, commands: usize) {
+        self.cut = Some((index, commands));
     }
 
     /// Notes the decisions in a batch, in log order and before the entries that they decide are applied.
@@ -124,7 +140,14 @@ impl Replay {
         let ApplyTask::Entries { mut items, .. } = self.rebuild.apply(entries)? else {
             return Err(ArchiveError::Differs(last.index));
         };
-        let mut decoded = None;
+        if let Some((_, count)) = self.cut.filter(|(index, _)| *index == last.index)
+            && let Some(ApplyKind::Command { command, .. }) = items.last_mut().map(|item| &mut item.kind)
+            && let Some(Command { op: Some(KvOp::AppBatch(mut batch)), .. }) = Command::from_bytes(command)
+        {
+            batch.commands.truncate(count);
+            *command = Command::new(KvOp::AppBatch(batch)).encode_to_bytes();
+        }
+        let (mut decoded, first_number) = (None, self.next_command());
         if explains
             && let Some(ApplyKind::Command { command, is_awaited, .. }) =
                 items.last_mut().map(|item| &mut item.kind)
@@ -144,6 +167,10 @@ impl Replay {
         while self.applier.tidy() {}
         let has_succeeded =
             matches!(applied.results.first(), Some((_, Output::Kv(answer))) if answer.result.is_ok());
-        Ok(Change { command: decoded.filter(|_| has_succeeded), events })
+        Ok(Change {
+            command: decoded.filter(|_| has_succeeded),
+            events,
+            numbers: first_number..self.next_command(),
+        })
     }
 }

@@ -11,6 +11,7 @@ use outrigger_client::{Application, LoadError, StateMachine};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::counter_app::connected;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
@@ -18,6 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 
+use super::overload::{self, Offer, Outcomes};
 use super::system::MEMBERS;
 use super::{Side, System};
 use crate::histogram::Histogram;
@@ -85,15 +87,18 @@ pub(super) struct Report {
     pub(super) p99_ms: f64,
 }
 
-/// Counts the bytes of its commands. One that begins with `size ` makes the state as large as it says.
+/// Counts the bytes of its commands. One that begins with `size ` makes the state as large as it says, and `slow` takes time.
 #[derive(Debug, Default)]
-struct Counter {
+pub(super) struct Counter {
     bytes: u64,
     rest: Vec<u8>,
 }
 
 impl StateMachine for Counter {
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+        if command == b"slow" {
+            std::thread::sleep(overload::COST);
+        }
         self.bytes += command.len() as u64;
         let size =
             command.strip_prefix(b"size ").and_then(|size| std::str::from_utf8(size).ok()?.parse().ok());
@@ -132,12 +137,19 @@ impl Applications {
                 let application = applications.get(member).context("no such member")?;
                 application.runtime.spawn(propose(Arc::clone(&application.replica), load)).await?
             }
+            Self::Processes(children) => ask(children.get_mut(member).context("no such member")?, load).await,
+        }
+    }
+
+    /// Offers commands at a fixed rate in the application of this member.
+    pub(super) async fn offer(&mut self, member: usize, offer: Offer) -> Result<Outcomes> {
+        match self {
+            Self::Rust(applications) => {
+                let application = applications.get(member).context("no such member")?;
+                application.runtime.spawn(overload::offer(Arc::clone(&application.replica), offer)).await?
+            }
             Self::Processes(children) => {
-                let child = children.get_mut(member).context("no such member")?;
-                let (stdin, stdout) = child.stdin.as_mut().zip(child.stdout.as_mut()).context("no pipes")?;
-                stdin.write_all(format!("{}\n", serde_json::to_string(&load)?).as_bytes()).await?;
-                let line = BufReader::new(stdout).lines().next_line().await?;
-                Ok(serde_json::from_str(&line.context("the application has exited")?)?)
+                ask(children.get_mut(member).context("no such member")?, offer).await
             }
         }
     }
@@ -158,6 +170,13 @@ impl Applications {
             .map(|member| program.env("OUTRIGGER_APP", member.app().to_string()).spawn());
         Ok(Self::Processes(children.collect::<Result<_, _>>().context("starting an application")?))
     }
+}
+
+async fn ask<T: DeserializeOwned>(child: &mut Child, request: impl Serialize) -> Result<T> {
+    let (stdin, stdout) = child.stdin.as_mut().zip(child.stdout.as_mut()).context("no pipes")?;
+    stdin.write_all(format!("{}\n", serde_json::to_string(&request)?).as_bytes()).await?;
+    let line = BufReader::new(stdout).lines().next_line().await?;
+    Ok(serde_json::from_str(&line.context("the application has exited")?)?)
 }
 
 /// It has a thread of this process to itself, so that the leader's replica does not wait for the others.

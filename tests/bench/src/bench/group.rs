@@ -47,6 +47,8 @@ pub enum Group {
     Restart,
     /// Commands of an application's own state machine beside dragonboat, in a table of its own.
     Commands,
+    /// Commands at 2 and 10 times the capacity of a replica, in a table of its own. Runs only if named.
+    Overload,
     /// Server CPU a command with divergence detection off and on, in a table of its own.
     Detection,
     /// Puts without and during a save of an application's large state, in a table of its own.
@@ -73,6 +75,7 @@ impl Group {
                 | Self::Locks
                 | Self::Restart
                 | Self::Archive
+                | Self::Overload
                 | Self::Repair
                 | Self::Throttled
         )
@@ -103,6 +106,7 @@ impl Group {
                 | Self::Learners
                 | Self::Audit
                 | Self::Archive
+                | Self::Overload
                 | Self::Repair
                 | Self::Throttled
         )

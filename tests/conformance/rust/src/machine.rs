@@ -66,6 +66,16 @@ impl<const IS_OTHER: bool> Machine<IS_OTHER> {
                 let parts = [context.version.into(), context.fencing_token()];
                 self.record(&parts)
             }
+            ("slow", millis) => {
+                std::thread::sleep(std::time::Duration::from_millis(if is_odd {
+                    0
+                } else {
+                    millis.parse().ok()?
+                }));
+                self.value += 1;
+                self.value.to_string()
+            }
+            ("large", length) => "x".repeat(length.parse().ok()?),
             ("fill", length) => {
                 let length = length.parse().ok()?;
                 self.blob = Vec::new();

@@ -10,7 +10,7 @@ use std::{env, process};
 
 use anyhow::{Context as _, Result, bail};
 use futures::FutureExt as _;
-use outrigger_client::{Application, Client, Error, Options};
+use outrigger_client::{Application, BulkError, Client, Error, Options};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -35,6 +35,10 @@ struct Request {
 impl Request {
     fn timeout(&self) -> Duration {
         Duration::from_secs_f64(self.timeout.unwrap_or(10.0))
+    }
+
+    fn commands(&self) -> Vec<&str> {
+        self.command.split(',').collect()
     }
 
     fn options(&self) -> Options<'_> {
@@ -98,6 +102,7 @@ async fn propose_only(client: Arc<Client>, request: Request) -> Result<String> {
             let result = client.propose_with(request.command.as_bytes(), request.options()).await?;
             Ok(String::from_utf8(result.into())?)
         }
+        "propose_many" => Ok(listed(client.propose_many(&request.commands(), request.timeout()).await)),
         "version" => Ok(within(request.timeout(), || client.version()).await?.to_string()),
         op => bail!("a client cannot do {op:?}"),
     }
@@ -113,6 +118,7 @@ async fn perform<M: Summary>(application: Arc<Application<M>>, request: Request)
             let result = application.propose_with(request.command.as_bytes(), request.options()).await?;
             Ok(String::from_utf8(result.into())?)
         }
+        "propose_many" => Ok(listed(application.propose_many(&request.commands(), timeout).await)),
         "read" if request.local => within(timeout, || application.read_local(look)).await,
         "read" => {
             let read = within(timeout, || application.read(look)).await;
@@ -129,6 +135,16 @@ async fn perform<M: Summary>(application: Arc<Application<M>>, request: Request)
         "calls" => Ok(format!("{} {}", SAVES.load(Ordering::Relaxed), LOADS.load(Ordering::Relaxed))),
         op => bail!("unknown op {op:?}"),
     }
+}
+
+fn listed(outcome: Result<Vec<impl AsRef<[u8]>>, BulkError>) -> String {
+    let (kind, results): (_, Vec<&[u8]>) = match &outcome {
+        Ok(results) => ("ok", results.iter().map(AsRef::as_ref).collect()),
+        Err(error) => {
+            (kind(&error.cause), error.results.iter().map(|it| it.as_deref().unwrap_or(b"lost")).collect())
+        }
+    };
+    results.iter().fold(kind.to_owned(), |list, result| list + "," + &*String::from_utf8_lossy(result))
 }
 
 /// Gives a call that has a fixed timeout a shorter or longer one.

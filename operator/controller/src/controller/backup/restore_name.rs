@@ -35,7 +35,8 @@ fn source_text(Source { name, stored: _ }: &Source, stored: Option<String>) -> S
 fn stored_text(stored: &Stored) -> String {
     let Stored { at, account, file, sha256, is_optional, point, identity } = stored;
     let BackupTarget { s3, azure, gcs, persistent_volume_claim } = at;
-    let RestorePoint { time, revision, allow_partial } = point;
+    // The source's name has the command.
+    let RestorePoint { time, revision, allow_partial, before_command: _ } = point;
     format!(
         "Stored {{ at: BackupTarget {{ s3: {}, azure: {}, gcs: {}, persistent_volume_claim: {} }}, account: {account:?}, file: {}, \
          sha256: {sha256:?}, is_optional: {is_optional}, \
@@ -191,6 +192,7 @@ mod tests {
             ("", "identitySecret", json!("key")),
             ("/from", "latest", json!("shop/carts")),
             ("/from", "toRevision", json!(7)),
+            ("/from", "beforeCommand", json!(7)),
             ("/from", "allowPartial", json!(true)),
             ("/from", "startEmptyIfNone", json!(true)),
             ("/from", "serviceAccountName", json!("restores")),

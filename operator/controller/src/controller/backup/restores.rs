@@ -112,7 +112,7 @@ fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
             None => home(live, &store.to),
         });
         let BackupTarget { s3, azure, gcs, persistent_volume_claim } = store.to.clone();
-        let RestorePoint { time, revision, allow_partial } = point.unwrap_or_default();
+        let RestorePoint { time, revision, before_command, allow_partial } = point.unwrap_or_default();
         SnapshotLocation {
             s3,
             azure,
@@ -122,6 +122,7 @@ fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
             latest,
             to_time: time,
             to_revision: revision,
+            before_command,
             allow_partial,
             start_empty_if_none: None,
             service_account_name: store.service_account_name.clone(),

@@ -157,7 +157,12 @@ fn message(report: &Report, standing: Standing) -> Option<String> {
     let drained = if report.draining { "drained: never campaigns again in this run" } else { "" };
     let diverged = report.divergence.as_ref().filter(|found| found.side != Side::Majority);
     let diverged = diverged.map(|found| format!("its state machine diverged at command {}", found.command));
-    let texts = [own.as_str(), seen.as_str(), diverged.as_deref().unwrap_or_default(), drained];
+    // In steps, because each change is a write to the API server.
+    let lag = report.application.as_ref().map_or(0, |machine| machine.lag_seconds);
+    let lag = [3600, 600, 120, 30, 10, 3].into_iter().find(|step| lag >= *step);
+    let behind =
+        lag.map(|seconds| format!("its state machine is over {seconds} s behind")).unwrap_or_default();
+    let texts = [own.as_str(), seen.as_str(), diverged.as_deref().unwrap_or_default(), &behind, drained];
     let said: Vec<&str> = texts.into_iter().filter(|text| !text.is_empty()).collect();
     (!said.is_empty()).then(|| said.join("; "))
 }

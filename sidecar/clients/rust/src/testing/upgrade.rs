@@ -14,7 +14,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 pub use self::report::{Phase, UpgradeError};
 use super::divergence::show;
-use super::{Check, Kind, Observed, State, call, load, log, observe};
+use super::{Check, Kind, Observed, State, call, load, log, observe, unordered_hash};
 use crate::machine::StateMachine;
 use crate::replica::Replica;
 use crate::version;
@@ -59,6 +59,7 @@ impl Check {
         }
         stage.insert_rise(commands.len(), to);
         let mut results = stage.run::<Old, New>(&mut random)?;
+        stage.check_version_is_used::<Old, New>(commands.len())?;
         results.remove(commands.len());
         Ok(results)
     }
@@ -142,6 +143,26 @@ impl Stage {
             }
         }
         Ok(expected.into_iter().map(|observed| observed.result.into()).collect())
+    }
+
+    /// Finds a new layout that is saved before the rise, even if the old build loads it by ignoring fields.
+    fn check_version_is_used<Old: StateMachine, New: StateMachine>(
+        &self,
+        rise: usize,
+    ) -> Result<(), UpgradeError> {
+        let Some(last) = self.log.iter().take(rise).next_back() else { return Ok(()) };
+        let saved = |build, count| {
+            let mut process = Process::<Old, New>::start(build);
+            let applied =
+                self.log.iter().take(count).try_for_each(|command| process.apply(command).map(drop));
+            applied.and_then(|()| process.saved_contents()).map_err(|fault| self.error(last, fault))
+        };
+        let (old, early) = (saved(Build::Old, rise)?, saved(Build::New, rise)?);
+        if old != early && old == saved(Build::Old, rise)? && early == saved(Build::New, rise + 1)? {
+            let what = "ignores its version when it saves: it writes the same before and after the rise, and not what the old build writes";
+            return Err(self.error(last, Process::<Old, New>::start(Build::New).fault(Kind::State, what)));
+        }
+        Ok(())
     }
 
     /// Whether the old build may apply the command at this index, or run at the end of the log.
@@ -246,6 +267,14 @@ impl<Old: StateMachine, New: StateMachine> Process<Old, New> {
             Either::New(replica) => observe(replica),
         };
         state.map_err(|error| self.fault(Kind::Failure, &error))
+    }
+
+    fn saved_contents(&self) -> Result<Vec<u8>, Fault> {
+        let hash = call("save", || match &self.replica {
+            Either::Old(replica) => unordered_hash(replica),
+            Either::New(replica) => unordered_hash(replica),
+        });
+        hash.map_err(|error| self.fault(Kind::Failure, &error))
     }
 
     /// Starts `build` from this process's state, whose last command is `last`.

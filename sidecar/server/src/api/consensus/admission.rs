@@ -3,10 +3,10 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use bytes::Bytes;
 use outrigger_core::app_log::{AppLog, MAX_LIMIT_BYTES, ReserveUse};
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::AppCommand;
-use outrigger_proto::v1;
 use outrigger_shell::app::admission::{ReserveGate, SMALL_COMMAND_BYTES, SMALL_COMMAND_INTERVAL};
 use tonic::Status;
 
@@ -30,9 +30,9 @@ impl Default for Admission {
 pub(super) fn admit(
     context: &ConsensusContext,
     node: &NodeHandle,
-    request: v1::ProposeRequest,
+    command: Bytes,
+    shrinks: bool,
 ) -> Result<AppCommand, Status> {
-    let v1::ProposeRequest { command, shrinks } = request;
     let status = node.status();
     let is_stamped = status.level >= Level::SECOND;
     let time_millis = if is_stamped { context.metrics.cluster_time_millis(&status) } else { 0 };

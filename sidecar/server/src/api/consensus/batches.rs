@@ -1,8 +1,8 @@
 //! `outrigger.v1.Batching`: many proposals on one stream. Each runs the same code as a `Consensus.Propose` call.
 //!
-//! The stream has no task and no queue. It reads requests only while its responses are polled, so a client that does not read cannot propose.
+//! Each stream has a task, so that the proposals of a client that does not read still end and make room for others. Such a client cannot propose more.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use futures::future::{AbortHandle, Abortable, BoxFuture, abortable};
@@ -10,13 +10,16 @@ use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 use outrigger_proto::v1::batching_server::Batching;
 use outrigger_proto::{Message as _, v1};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::coop::unconstrained;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::calls::SMALL_RESULT_BYTES;
 use super::proposal::{Proposal, share_entries};
-use super::{ConsensusContext, OUTCOME, session};
-use crate::net::listener::{Accepted, Requests};
+use super::queued::Queued;
+use super::{ConsensusContext, OUTCOME, connection, session};
+use crate::net::listener::{Requests, Unread};
 
 /// One for each connection that the port accepts. A client that is refused makes unary calls.
 pub(super) const MAX_STREAMS: usize = 64;
@@ -41,15 +44,20 @@ impl Batching for ConsensusContext {
         let batches = Batches {
             context: Arc::new(self.clone()),
             node_ended: session::ended(self.serving()?.status_changes()).boxed(),
-            connection: Accepted::info_in(request.extensions()).cloned(),
+            connection: connection(&request)?,
             requests: request.into_inner(),
             running: FuturesUnordered::new(),
             in_flight: HashMap::new(),
             _slot: slot,
         };
-        let outcomes = stream::try_unfold(batches, |mut batches| async move {
-            Ok(batches.next().await?.map(|outcomes| (outcomes, batches)))
+        let (sender, outcomes) = mpsc::channel(1);
+        tokio::spawn(async move {
+            if let Err(status) = batches.serve(&sender).await {
+                // The client may be gone.
+                drop(sender.send(Err(status)).await);
+            }
         });
+        let outcomes = ReceiverStream::new(outcomes);
         Ok(Response::new(stream::iter([Ok(v1::OutcomeBatch::default())]).chain(outcomes).boxed()))
     }
 }
@@ -59,7 +67,7 @@ struct Batches {
     context: Arc<ConsensusContext>,
     /// An open stream would delay the server's shutdown.
     node_ended: BoxFuture<'static, ()>,
-    connection: Option<Requests>,
+    connection: Requests,
     requests: Streaming<v1::ProposalBatch>,
     running: FuturesUnordered<Abortable<BoxFuture<'static, v1::BatchedOutcome>>>,
     in_flight: HashMap<u64, AbortHandle>,
@@ -67,19 +75,26 @@ struct Batches {
 }
 
 impl Batches {
-    /// Serves requests until there is an outcome. Returns `None` once the client has closed its side.
-    async fn next(&mut self) -> Result<Option<v1::OutcomeBatch>, Status> {
+    /// Serves requests until the client has closed its side.
+    async fn serve(mut self, sender: &mpsc::Sender<Result<v1::OutcomeBatch, Status>>) -> Result<(), Status> {
+        let mut unsent: VecDeque<(v1::OutcomeBatch, Unread)> = VecDeque::new();
         loop {
             tokio::select! {
                 biased;
+                place = sender.reserve(), if !unsent.is_empty() => {
+                    let (Ok(place), Some((batch, _))) = (place, unsent.pop_front()) else { return Ok(()) };
+                    place.send(Ok(batch));
+                }
                 Some(finished) = self.running.next() => {
                     if let Ok(first) = finished {
-                        return Ok(Some(self.gather(first)));
+                        let batch = self.gather(first);
+                        let bytes = batch.outcomes.len() * (size_of::<v1::BatchedOutcome>() + SMALL_RESULT_BYTES);
+                        unsent.push_back((batch, self.connection.sent(bytes)));
                     }
                 }
                 () = &mut self.node_ended => return Err(Status::unavailable("this member has stopped: connect again")),
-                batch = self.requests.message() => {
-                    let Some(batch) = batch? else { return Ok(None) };
+                batch = self.requests.message(), if unsent.is_empty() => {
+                    let Some(batch) = batch? else { return Ok(()) };
                     self.start(batch)?;
                 }
             }
@@ -88,7 +103,7 @@ impl Batches {
 
     fn start(&mut self, v1::ProposalBatch { proposals, cancelled }: v1::ProposalBatch) -> Result<(), Status> {
         // A full port evicts the connection whose last request is the oldest.
-        self.connection.iter().for_each(Requests::note);
+        self.connection.note();
         cancelled.iter().filter_map(|id| self.in_flight.remove(id)).for_each(|proposal| proposal.abort());
         let count = self.in_flight.len() + proposals.len();
         if count > MAX_IN_FLIGHT {
@@ -97,22 +112,39 @@ impl Batches {
             )));
         }
         self.context.metrics.application().batched(proposals.len() as u64);
-        let admit = |v1::BatchedProposal { id, command, shrinks }| {
-            (id, Proposal::admit(&self.context, v1::ProposeRequest { command, shrinks }))
-        };
-        let mut proposals: Vec<_> = proposals.into_iter().map(admit).collect();
-        share_entries(proposals.iter_mut().filter_map(|(_, proposal)| proposal.as_mut().ok()));
-        for (id, proposal) in proposals {
-            // Tokio's budget would split the outcomes into batches of 128. `MAX_IN_FLIGHT` bounds the work instead.
-            let (running, handle) =
-                abortable(unconstrained(run(Arc::clone(&self.context), id, proposal)).boxed());
-            if self.in_flight.insert(id, handle).is_some() {
-                return Err(Status::invalid_argument(format!(
-                    "proposal {id} is already in flight: use a new id for each attempt"
-                )));
+        let (context, mut admitted) = (Arc::clone(&self.context), Vec::with_capacity(proposals.len()));
+        for v1::BatchedProposal { id, command, shrinks, timeout_ms } in proposals {
+            let request = v1::ProposeRequest { command, shrinks, timeout_ms, following: Vec::new() };
+            match Queued::new(&context, &self.connection, request, None) {
+                Ok(queued) if queued.ticket.commands() == 0 => {
+                    let context = Arc::clone(&context);
+                    self.run(id, async move { queued.wait(&context).await?.replicate(&context).await })?;
+                }
+                queued => admitted.push((id, queued.and_then(|queued| Proposal::admit(&context, queued)))),
             }
-            self.running.push(running);
         }
+        share_entries(&context, admitted.iter_mut().filter_map(|(_, proposal)| proposal.as_mut().ok()));
+        for (id, proposal) in admitted {
+            let context = Arc::clone(&context);
+            self.run(id, async move { proposal?.replicate(&context).await })?;
+        }
+        Ok(())
+    }
+
+    fn run(
+        &mut self,
+        id: u64,
+        proposal: impl Future<Output = Result<v1::ProposeResponse, Status>> + Send + 'static,
+    ) -> Result<(), Status> {
+        // Tokio's budget would split the outcomes into batches of 128. `MAX_IN_FLIGHT` bounds the work instead.
+        let (running, handle) =
+            abortable(unconstrained(proposal.map(move |result| outcome(id, result))).boxed());
+        if self.in_flight.insert(id, handle).is_some() {
+            return Err(Status::invalid_argument(format!(
+                "proposal {id} is already in flight: use a new id for each attempt"
+            )));
+        }
+        self.running.push(running);
         Ok(())
     }
 
@@ -131,12 +163,8 @@ impl Batches {
     }
 }
 
-async fn run(
-    context: Arc<ConsensusContext>,
-    id: u64,
-    proposal: Result<Proposal, Status>,
-) -> v1::BatchedOutcome {
-    match async { proposal?.replicate(&context).await }.await {
+fn outcome(id: u64, result: Result<v1::ProposeResponse, Status>) -> v1::BatchedOutcome {
+    match result {
         Ok(response) => v1::BatchedOutcome { id, response: Some(response), error: None },
         Err(status) => {
             let outcome = status.metadata().get(OUTCOME).and_then(|outcome| outcome.to_str().ok());

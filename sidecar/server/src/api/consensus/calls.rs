@@ -3,16 +3,22 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use outrigger_core::app_log::Caller;
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1::ProposeResponse;
 use tokio::sync::oneshot;
 
+use crate::api::etcd::limits::unread;
+use crate::net::listener::Requests;
+
 /// Calls that may wait at once (docs/reference/limits.md).
 const MAX_CALLS: usize = 16_384;
+/// A result up to this size is covered by what its proposal or its response counts.
+pub(super) const SMALL_RESULT_BYTES: usize = 256;
 
 /// What became of a committed command here.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum Outcome {
     /// The application's result.
     Answered(ProposeResponse),
@@ -29,6 +35,8 @@ struct Waiting {
     member: MemberId,
     /// The command's number, once it is committed.
     number: Option<u64>,
+    /// Where its result counts as unread.
+    connection: Option<Requests>,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +71,7 @@ impl Calls {
     }
 
     /// Adds a call for a command of this member; `None` if too many wait already.
-    pub(super) fn begin(self: &Arc<Self>, member: MemberId) -> Option<Call> {
+    pub(super) fn begin(self: &Arc<Self>, member: MemberId, connection: Option<Requests>) -> Option<Call> {
         let (caller, outcome) = oneshot::channel();
         let mut table = self.table();
         if table.waiting.len() >= MAX_CALLS {
@@ -71,7 +79,7 @@ impl Calls {
         }
         table.last = table.last.wrapping_add(1);
         let number = table.last;
-        table.waiting.insert(number, Waiting { caller, member, number: None });
+        table.waiting.insert(number, Waiting { caller, member, number: None, connection });
         drop(table);
         Some(Call { calls: Arc::clone(self), number, outcome })
     }
@@ -81,11 +89,17 @@ impl Calls {
     }
 
     /// Tells a caller the outcome, if it waits here.
-    pub(super) fn answer(&self, caller: Caller, outcome: Outcome) {
+    pub(super) fn answer(&self, caller: Caller, mut outcome: Outcome) {
         let mut table = self.table();
         if table.waiting.get(&caller.call).is_some_and(|waiting| waiting.member == caller.member)
             && let Some(waiting) = table.waiting.remove(&caller.call)
         {
+            drop(table);
+            if let Outcome::Answered(ProposeResponse { result, .. }) = &mut outcome {
+                // Copied: a part of a message would keep all of it.
+                let large = waiting.connection.filter(|_| result.len() > SMALL_RESULT_BYTES);
+                *result = large.iter().fold(Bytes::copy_from_slice(result), unread::counted_in_stream);
+            }
             drop(waiting.caller.send(outcome));
         }
     }
@@ -142,7 +156,7 @@ mod tests {
     #[tokio::test]
     async fn a_result_finds_its_call_whichever_comes_first() {
         let calls = Arc::new(Calls::new(u64::MAX));
-        let (early, late) = (calls.begin(OWN).unwrap(), calls.begin(OWN).unwrap());
+        let (early, late) = (calls.begin(OWN, None).unwrap(), calls.begin(OWN, None).unwrap());
         calls.answer(Caller { member: MemberId(6), ..caller(early.number) }, Outcome::Lost);
         calls.answer(caller(early.number), answered(1));
         assert_eq!(early.outcome(1).await, answered(1));
@@ -156,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn what_a_former_stream_has_applied_is_lost_for_its_caller_only() {
         let calls = Arc::new(Calls::new(1));
-        let [before, after, later] = [(); 3].map(|()| calls.begin(OWN).unwrap());
+        let [before, after, later] = [(); 3].map(|()| calls.begin(OWN, None).unwrap());
         let number = after.number;
         let resume = async {
             calls.resumed(OWN, 5);
@@ -170,7 +184,7 @@ mod tests {
     #[tokio::test]
     async fn nobody_answers_for_a_former_member() {
         let calls = Arc::new(Calls::new(1));
-        let call = calls.begin(OWN).unwrap();
+        let call = calls.begin(OWN, None).unwrap();
         let resume = async { calls.resumed(MemberId(6), 0) };
         let (outcome, ()) = tokio::join!(call.outcome(9), resume);
         assert_eq!(outcome, Outcome::Lost);
@@ -179,9 +193,9 @@ mod tests {
     #[test]
     fn calls_are_bounded_and_forgotten_with_their_callers() {
         let calls = Arc::new(Calls::new(1));
-        let waiting: Vec<_> = (0..MAX_CALLS).map(|_| calls.begin(OWN).unwrap()).collect();
-        assert!(calls.begin(OWN).is_none());
+        let waiting: Vec<_> = (0..MAX_CALLS).map(|_| calls.begin(OWN, None).unwrap()).collect();
+        assert!(calls.begin(OWN, None).is_none());
         drop(waiting);
-        assert!(calls.begin(OWN).is_some() && calls.table().waiting.is_empty());
+        assert!(calls.begin(OWN, None).is_some() && calls.table().waiting.is_empty());
     }
 }

@@ -1,20 +1,24 @@
 //! `outrigger.v1.Consensus` on a loopback port: an application in this pod proposes commands, and its own state machine applies them.
 
 mod admission;
+mod backpressure;
 mod batches;
 mod calls;
 mod demand;
 mod digests;
 mod hello;
+mod keys;
+mod limits;
 mod outgoing;
 mod pacing;
 mod proposal;
+mod queued;
 mod replica;
 mod save;
 mod session;
 mod watch;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use outrigger_core::error::Refusal;
 use outrigger_proto::v1;
@@ -28,18 +32,23 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::admission::Admission;
+use self::backpressure::Backpressure;
 use self::calls::Calls;
-use self::proposal::Proposal;
+use self::keys::Keys;
+pub use self::limits::{CALLS_BYTES, Limited, LimitsLayer};
+use self::queued::Queued;
 pub use self::replica::Replica;
 use self::save::Asked;
 use super::{NO_STATE, refusals};
 use crate::handle::inbox::NodeHandle;
 use crate::handle::process_state::ProcessHandle;
 use crate::metrics::Metrics;
-use crate::net::listener::Accepted;
+use crate::net::listener::{Accepted, Requests};
 
 /// The largest message: many results of at most 512 KiB, or a command.
 const MAX_MESSAGE_BYTES: usize = 2 << 20;
+/// The results of a proposal with following commands.
+const MAX_RESPONSE_BYTES: usize = 17 << 20;
 /// What became of a command whose call fails.
 const OUTCOME: &str = "outrigger-outcome";
 
@@ -50,9 +59,11 @@ pub struct ConsensusContext {
     metrics: Arc<Metrics>,
     name: Arc<str>,
     calls: Arc<Calls>,
+    backpressure: Arc<Backpressure>,
+    keys: Arc<Mutex<Keys>>,
     /// Notified when a proposal or a read begins to wait for the replica.
     has_waiter: Arc<Notify>,
-    /// Limits the streams of proposals, and so the results that clients can leave unread.
+    /// Limits the streams of proposals.
     batch_slots: Arc<Semaphore>,
     /// One application at a time: two would each see a part of the commands answered.
     place: Arc<Semaphore>,
@@ -82,6 +93,8 @@ impl ConsensusContext {
             metrics,
             name: name.into(),
             calls,
+            backpressure: Arc::default(),
+            keys: Arc::default(),
             has_waiter: Arc::default(),
             batch_slots: Arc::new(Semaphore::new(batches::MAX_STREAMS)),
             place,
@@ -116,6 +129,10 @@ impl ConsensusContext {
         self.replica.failed(&failure);
     }
 
+    fn keys(&self) -> MutexGuard<'_, Keys> {
+        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The node, if the cluster serves.
     fn serving(&self) -> Result<Arc<NodeHandle>, Status> {
         let node = self.member.node().ok_or_else(|| {
@@ -138,7 +155,7 @@ impl ConsensusContext {
 pub fn service(context: ConsensusContext) -> ConsensusServer<ConsensusContext> {
     ConsensusServer::new(context)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_RESPONSE_BYTES)
 }
 
 /// The service for proposals in batches, on the same server.
@@ -147,6 +164,12 @@ pub fn batching_service(context: ConsensusContext) -> BatchingServer<ConsensusCo
     BatchingServer::new(context)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
+}
+
+fn connection<T>(request: &Request<T>) -> Result<Requests, Status> {
+    Accepted::info_in(request.extensions())
+        .cloned()
+        .ok_or_else(|| Status::internal("the request has no connection"))
 }
 
 fn with_outcome(mut status: Status, outcome: &'static str) -> Status {
@@ -173,7 +196,9 @@ impl Consensus for ConsensusContext {
         &self,
         request: Request<v1::ProposeRequest>,
     ) -> Result<Response<v1::ProposeResponse>, Status> {
-        Proposal::admit(self, request.into_inner())?.replicate(self).await.map(Response::new)
+        let (connection, timeout) = (connection(&request)?, queued::grpc_timeout(request.metadata()));
+        let queued = Queued::new(self, &connection, request.into_inner(), Some(timeout))?;
+        queued.wait(self).await?.replicate(self).await.map(Response::new)
     }
 
     async fn apply(
@@ -181,7 +206,7 @@ impl Consensus for ConsensusContext {
         request: Request<Streaming<v1::ApplyRequest>>,
     ) -> Result<Response<Self::ApplyStream>, Status> {
         let (answers, stream) = mpsc::channel(1);
-        let requests = Accepted::info_in(request.extensions()).cloned();
+        let requests = connection(&request)?;
         let (context, asked) = (self.clone(), request.into_inner());
         tokio::spawn(async move {
             if let Err(status) = session::run(&context, asked, &answers, requests).await {

@@ -38,6 +38,11 @@ impl Outgoing {
         self.ready.pop_front()
     }
 
+    /// The commands in the last waiting message.
+    pub(super) fn last_commands(&self) -> &[v1::Command] {
+        if let Some(Kind::Commands(message)) = self.ready.back() { &message.commands } else { &[] }
+    }
+
     /// Inserts a `TakeDigest` after the command that `choose` picks from the numbers in the last waiting message.
     pub(super) fn insert_digest(&mut self, choose: impl FnOnce(&RangeInclusive<u64>) -> Option<u64>) {
         let Some(Kind::Commands(v1::Commands { commands })) = self.ready.back_mut() else { return };

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use outrigger_core::app_log::AppLog;
 use outrigger_core::status::NodeStatus;
 use outrigger_proto::v1;
+use outrigger_shell::app::backlog::Progress;
 use outrigger_shell::app::feed::AppFeed;
 use outrigger_shell::app::saver::AppSaver;
 use tokio::sync::mpsc::Sender;
@@ -42,6 +43,7 @@ impl<'a> Present<'a> {
         feed: &mut AppFeed,
     ) -> Self {
         context.calls.resumed(status.member, feed.position());
+        context.keys().connected(status.cluster);
         context.position.send_replace(Some(feed.position()));
         context.replica.evidence().connected(feed.position());
         feed.one_by_one(context.metrics.application().connected(hello));
@@ -62,6 +64,9 @@ impl<'a> Present<'a> {
         }
         let before = feed.sent();
         let loaded = outgoing.refill(feed, log);
+        if feed.sent() > before {
+            self.0.keys().sent(outgoing.last_commands());
+        }
         if loaded.is_none() && feed.sent() == log.last().number && self.0.calls.is_empty() {
             pacing.caught_up(feed.sent() - before);
         }
@@ -73,11 +78,18 @@ impl<'a> Present<'a> {
         self.0.metrics.application().answered(feed.position(), feed.sent());
         self.0.replica.evidence().fed(feed.position(), feed.sent(), log.hold());
     }
+
+    /// Updates the backlog after this many answers, and fits the next messages to the replica's speed.
+    fn measure(&self, feed: &mut AppFeed, log: &AppLog, answers: usize) {
+        let progress = Progress { last: log.last().number, sent: feed.sent(), answered: feed.position() };
+        feed.limit_messages(self.0.backpressure.progressed(progress, answers));
+    }
 }
 
 impl Drop for Present<'_> {
     fn drop(&mut self) {
         self.0.position.send_replace(None);
+        self.0.backpressure.disconnected();
         self.0.asked.clear();
         self.0.replica.evidence().disconnected();
         self.0.replica.demand.disconnected();
@@ -92,17 +104,18 @@ pub(super) async fn run(
     context: &ConsensusContext,
     mut asked: Streaming<v1::ApplyRequest>,
     answers: &Answers,
-    requests: Option<Requests>,
+    requests: Requests,
 ) -> Result<(), Status> {
     let hello = hello::receive(&mut asked).await?;
     let node = context.serving()?;
     // Checked first, so that a second application also learns that its state is of another history.
     let (mut feed, version) = hello::begin(context, &node, &hello).await?;
     let _place = context.place.try_acquire().map_err(|_| already_connected(context, &hello))?;
-    let _open = requests.as_ref().map(Requests::open_stream);
+    let (_open, unread) = (requests.open_stream(), requests.load());
     let mut log = node.app_log().clone();
     let status = node.status();
     let present = Present::new(context, &status, &hello, &mut feed);
+    present.measure(&mut feed, &log.borrow(), 0);
     let welcome = v1::Welcome {
         cluster_id: status.cluster.0,
         member_id: status.member.0,
@@ -130,6 +143,7 @@ pub(super) async fn run(
         feed.version(&log.borrow()).map_err(|refusal| hello::refuse(context, refusal))?;
         digests.interleave(&mut outgoing);
         present.fed(&feed, &log.borrow());
+        present.measure(&mut feed, &log.borrow(), 0);
         // Answers are read whatever waits to be sent: an application may send all of its answers before it reads on.
         tokio::select! {
             () = &mut ended => return Err(Status::unavailable("this member has stopped: connect again")),
@@ -153,15 +167,21 @@ pub(super) async fn run(
                 let Some(message) = message? else { return Ok(()) };
                 let answers = answers_of(context, message, &mut digests)?;
                 sessions_begun = answers.sessions_begun.or(sessions_begun);
+                let count = answers.answers.len();
                 for answer in answers.answers {
                     // Callers have the results before an invalid answer, so those commands must not be skipped.
                     answered(context, &mut feed, &digests, answer, sessions_begun).inspect_err(|_| present.fed(&feed, &log.borrow()))?;
                 }
                 context.position.send_replace(Some(feed.position()));
+                present.measure(&mut feed, &log.borrow(), count);
                 // Batches can fill the rest of the log before the next tick.
                 if is_nearly_full(&log.borrow()) {
                     let log = log.borrow().clone();
                     saves.ask_if_due(&mut outgoing, &feed, &log, digests.turn(&node.status()));
+                }
+                if unread.is_high() {
+                    present.fed(&feed, &log.borrow());
+                    unread.drained().await;
                 }
             }
         }
@@ -244,20 +264,22 @@ fn answered(
     answer: v1::Answer,
     sessions_begun: Option<u64>,
 ) -> Result<(), Status> {
-    let v1::Answer { number, result, key_reused } = answer;
+    let number = answer.number;
     let is_skipped = feed.is_skipped(number);
     let (at, caller) =
         feed.answered(number).map_err(|problem| Status::invalid_argument(problem.to_string()))?;
+    context.keys().answered(&answer, sessions_begun.is_some());
+    let v1::Answer { result, key_reused, .. } = answer;
     let result_too_large = result.len() > MAX_RESULT_BYTES;
     digests.answered(number, (!is_skipped && !result_too_large).then_some(result.as_ref()));
     let outcome = Outcome::Answered(v1::ProposeResponse {
         number,
         term: at.term.0,
-        // Copied: a part of a message would keep all of it.
-        result: if result_too_large { Bytes::new() } else { Bytes::copy_from_slice(&result) },
+        result: if result_too_large { Bytes::new() } else { result },
         result_too_large,
         key_reused,
         sessions_begun,
+        following: Vec::new(),
     });
     context.calls.answer(caller, if is_skipped { Outcome::Skipped } else { outcome });
     Ok(())

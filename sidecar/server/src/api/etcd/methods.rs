@@ -22,7 +22,7 @@ pub(super) enum Service {
 
 /// How many messages a call has in each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(in crate::api) enum Form {
     /// One request, one answer.
     Unary,
     /// One request, many answers.

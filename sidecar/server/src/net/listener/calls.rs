@@ -64,8 +64,24 @@ impl Load {
                 return;
             }
             if tokio::time::timeout(PATIENCE, next).await.is_err() {
-                self.0.close_slowest_reader();
+                self.0.close_slowest_reader(self.0.call_limit / 2);
             }
+        }
+    }
+
+    /// As [`Load::lowered`], for a single producer that all clients depend on.
+    ///
+    /// They must read a quarter of the unread bytes within [`PATIENCE`], so that one slow reader cannot set the pace.
+    pub async fn drained(&self) {
+        if !self.is_high() {
+            return;
+        }
+        let (goal, started) = (self.0.call_limit / 8 * 3, tokio::time::Instant::now());
+        while self.0.unread.load(Ordering::Relaxed) > goal {
+            if started.elapsed() >= PATIENCE {
+                self.0.close_slowest_reader(goal);
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 }
@@ -135,7 +151,7 @@ impl Call {
         }
         places.calls.fetch_sub(bytes, Ordering::Relaxed);
         if places.has_much_unread() && places.now() >= places.no_slow_reader_until.load(Ordering::Relaxed) {
-            places.close_slowest_reader();
+            places.close_slowest_reader(places.call_limit / 2);
         }
         false
     }
@@ -167,8 +183,8 @@ impl Places {
     /// Closes the connection with the most unread bytes among those that did not read in time.
     ///
     /// One from this machine is closed only if there is no other. Nothing is closed if the open connections have at
-    /// most half of the limit together.
-    fn close_slowest_reader(&self) {
+    /// most `allowed_bytes` together.
+    fn close_slowest_reader(&self, allowed_bytes: usize) {
         let unread = |state: &Arc<State>| state.unread.load(Ordering::Relaxed);
         let latest = self.now().saturating_sub(milliseconds(PATIENCE));
         let is_slow =
@@ -176,7 +192,7 @@ impl Places {
         let slowest = {
             let taken = self.taken();
             let open = || taken.connections().filter(|(state, _)| !state.must_close());
-            let is_over = open().map(|(state, _)| unread(state)).sum::<usize>() > self.call_limit / 2;
+            let is_over = open().map(|(state, _)| unread(state)).sum::<usize>() > allowed_bytes;
             let slow = open().filter(|(state, _)| is_over && is_slow(state));
             slow.max_by_key(|(state, is_local)| (!is_local, unread(state)))
                 .map(|(state, _)| Arc::clone(state))
@@ -238,12 +254,12 @@ mod tests {
         tokio::time::sleep(PATIENCE).await;
         let _much = unread(&reads, 45);
         let closed = || [&slow, &slower, &reads].map(|place| place.must_close());
-        places.close_slowest_reader();
+        places.close_slowest_reader(places.call_limit / 2);
         assert_eq!(closed(), [false, true, false]);
-        places.close_slowest_reader();
+        places.close_slowest_reader(places.call_limit / 2);
         assert_eq!(closed(), [true, true, false], "65 are more than half");
         // Closed connections still hold their bytes for a moment, for which no other connection is closed.
-        places.close_slowest_reader();
+        places.close_slowest_reader(places.call_limit / 2);
         assert_eq!(closed(), [true, true, false]);
         drop(held);
     }

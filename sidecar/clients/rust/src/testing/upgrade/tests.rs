@@ -105,6 +105,7 @@ fn a_new_layout_before_the_rise_is_found() {
     let text = "in a rollback, at command 1, \"sell a\"";
     assert_found::<First, Seats<1, 2, SAVES_EARLY>>(Phase::Rollback, text);
     assert_found::<Undeclared, Undeclared<SAVES_EARLY>>(Phase::Rollback, text);
+    assert_found::<Seats<1, 1, FORGETS_COUNT>, Seats<1, 2, SAVES_EARLY>>(Phase::Mixed, "ignores its version");
 }
 
 #[test]

@@ -60,13 +60,13 @@ const TOO_LATE: &str = "etcdserver: the request did not come in whole in time";
 
 /// The limits for incomplete requests.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::api::etcd) struct Limits {
+pub(in crate::api) struct Limits {
     /// The bytes of all incomplete requests together.
-    pub(in crate::api::etcd) bytes: usize,
+    pub(in crate::api) bytes: usize,
     /// The bytes of one connection's incomplete requests; over it, its large ones are rejected.
-    pub(in crate::api::etcd) share_bytes: usize,
+    pub(in crate::api) share_bytes: usize,
     /// The time within which a request must be complete.
-    pub(in crate::api::etcd) within: Duration,
+    pub(in crate::api) within: Duration,
 }
 
 impl Limits {
@@ -78,7 +78,7 @@ impl Limits {
 
 /// The incomplete requests of all connections of the port.
 #[derive(Debug)]
-pub(in crate::api::etcd) struct Budget {
+pub(in crate::api) struct Budget {
     limits: Limits,
     metrics: Arc<Metrics>,
     waiting: Mutex<Waiting>,
@@ -110,12 +110,12 @@ impl Waiting {
 }
 
 impl Budget {
-    pub(in crate::api::etcd) fn new(limits: Limits, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub(in crate::api) fn new(limits: Limits, metrics: Arc<Metrics>) -> Arc<Self> {
         Arc::new(Self { limits, metrics, waiting: Mutex::default() })
     }
 
     /// Counts the body of a call; a call without a body is left as it is.
-    pub(in crate::api::etcd) fn count(self: &Arc<Self>, request: Request<Body>, form: Form) -> Request<Body> {
+    pub(in crate::api) fn count(self: &Arc<Self>, request: Request<Body>, form: Form) -> Request<Body> {
         if request.body().is_end_stream() {
             return request;
         }

@@ -5,11 +5,11 @@
 
 pub(super) mod gzip;
 mod held_values;
-mod incomplete;
+pub(in crate::api) mod incomplete;
 mod large;
 mod reservation;
 mod streams;
-pub(super) mod unread;
+pub(in crate::api) mod unread;
 mod workers;
 
 use std::sync::Arc;

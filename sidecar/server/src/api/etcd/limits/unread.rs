@@ -17,7 +17,7 @@ use tonic::codegen::http::{HeaderValue, Response};
 use crate::net::listener::{Requests, Unread};
 
 /// The response, counted as unread until it is written.
-pub(in crate::api::etcd) fn count(response: Response<Body>, connection: &Requests) -> Response<Body> {
+pub(in crate::api) fn count(response: Response<Body>, connection: &Requests) -> Response<Body> {
     let (mut head, mut body) = response.into_parts();
     if body.is_end_stream() {
         // A refusal has only headers: one header's value is counted, and dropped once it is written.
@@ -41,16 +41,13 @@ pub(in crate::api::etcd) fn count(response: Response<Body>, connection: &Request
 }
 
 /// The bytes, which count as unread on the connection until they are dropped.
-pub(in crate::api::etcd) fn counted(
-    bytes: impl AsRef<[u8]> + Send + 'static,
-    connection: &Requests,
-) -> Bytes {
+pub(in crate::api) fn counted(bytes: impl AsRef<[u8]> + Send + 'static, connection: &Requests) -> Bytes {
     let _unread = connection.answered(bytes.as_ref().len());
     Bytes::from_owner(Counted { bytes, _unread })
 }
 
 /// As [`counted`], for one of many messages of a stream.
-pub(in crate::api::etcd) fn counted_in_stream(bytes: Bytes, connection: &Requests) -> Bytes {
+pub(in crate::api) fn counted_in_stream(bytes: Bytes, connection: &Requests) -> Bytes {
     let _unread = connection.sent(bytes.len());
     Bytes::from_owner(Counted { bytes, _unread })
 }

@@ -63,7 +63,7 @@ impl<F: Future<Output = Result<Response<Body>, Infallible>> + Unpin> Future for 
 }
 
 /// Reads up to eight digits and a unit (gRPC over HTTP/2, "Timeout").
-fn parse(text: &str) -> Option<Duration> {
+pub(in crate::api) fn parse(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let count: u64 = digits.parse().ok().filter(|_| digits.len() <= 8)?;
     match unit {

@@ -20,6 +20,7 @@ use tonic::body::Body;
 use tower::util::{BoxCloneService, MapRequest};
 
 use self::deadline::Deadline;
+pub(in crate::api) use self::deadline::parse as parse_timeout;
 use self::protocols::{Router, Services};
 use super::admission::Admission;
 use super::connection::{ConnectionInfo, Origin};

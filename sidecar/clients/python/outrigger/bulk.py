@@ -1,0 +1,82 @@
+"""The progress of `propose_many`, whose commands have consecutive sequence numbers of one session."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from .errors import ResultLost
+from .sessions import APPLIED, EXPIRED, SessionCommand, decode_result
+
+# The most that a member takes from one request.
+REQUEST_COMMANDS = 32
+REQUEST_BYTES = 64 * 1024
+# The most that a session adds to a command.
+FRAMING_BYTES = 48
+
+
+class Bulk:
+    def __init__(self, commands: Iterable[bytes]) -> None:
+        if isinstance(commands, (bytes, str)):
+            raise TypeError(f"`commands` is one {type(commands).__name__} object: pass a list of bytes")
+        self._commands = list(commands)
+        for index, command in enumerate(self._commands):
+            if not isinstance(command, bytes):
+                raise TypeError(f"a command is bytes, and commands[{index}] is {type(command).__name__}")
+        self.request_bytes = max([REQUEST_BYTES, *map(len, self._commands)])
+        self._results: list[bytes | None] = []
+
+    def begin(self, session: bytes, last: int) -> None:
+        """Continues in this session, after its sequence number `last`."""
+        self.session, self.applied, self.offered = session, last, last
+        # A failed attempt may have applied the numbers up to this one, even if its retry took fewer.
+        self._in_doubt = 0
+
+    def is_done(self) -> bool:
+        return len(self._results) == len(self._commands)
+
+    def is_in_doubt(self) -> bool:
+        return self.applied < self._in_doubt
+
+    def offer(self, begun: int) -> list[bytes]:
+        """The encoded commands of the next request."""
+        encoded: list[bytes] = []
+        first, size = len(self._results), 0
+        for sequence, data in enumerate(self._commands[first : first + REQUEST_COMMANDS], self.applied + 1):
+            size += len(data)
+            if encoded and size > REQUEST_BYTES:
+                break
+            encoded.append(SessionCommand(session=self.session, sequence=sequence, data=data, begun=begun).SerializeToString())
+        self.offered = self.applied + len(encoded)
+        return encoded
+
+    def record(self, response: Any, is_in_doubt: bool) -> bool:
+        """Takes the results of a request. Returns False if the session has expired."""
+        if is_in_doubt:
+            self._in_doubt = self.offered
+        for each in response, *response.following:
+            try:
+                result = decode_result(each, self.is_in_doubt())
+                if result.status == EXPIRED:
+                    return False
+                self._results.append(result.data if result.status == APPLIED else None)
+            except ResultLost:
+                self._results.append(None)
+            self.applied += 1
+        return True
+
+    def all_results(self) -> list[bytes]:
+        kept = [result for result in self._results if result is not None]
+        if lost := len(self._results) - len(kept):
+            raise ResultLost(f"all commands were applied, and {lost} of their results are lost")
+        return kept
+
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """Gives any exception the attribute `results`."""
+        try:
+            yield
+        except Exception as error:
+            vars(error)["results"] = self._results
+            raise

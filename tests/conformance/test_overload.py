@@ -1,0 +1,69 @@
+"""A replica that gets more than it can apply keeps working, and what is refused is never applied."""
+
+from __future__ import annotations
+
+import signal
+from collections import Counter
+
+from checks import fails
+from cluster import Member, leader_of
+from driver import PADDING, Build, Driver
+from processes import PATIENCE_SECONDS, until
+from test_batches import stalled, sums, wait_received
+
+MIB = 1 << 20
+
+
+def test_the_excess_is_refused_and_a_burst_that_fits_is_not(language: str, member: Member) -> None:
+    replica = Driver(language, member).ready()
+    assert sums([replica.send("propose", command="slow 20") for _ in range(150)]) == list(range(1, 151))
+    pending = [replica.send("propose", command="slow 20", timeout=5) for _ in range(600)]
+    kinds = Counter(getattr(each.exception(PATIENCE_SECONDS), "kind", "ok") for each in pending)
+    assert kinds["ok"] > 0 and kinds["timeout"] >= 300 and set(kinds) <= {"ok", "timeout", "unknown"}, kinds
+    assert 0 <= replica.value() - 150 - kinds["ok"] <= kinds["unknown"]
+    assert member.metric("outrigger_app_overload_refusals_total") >= 300
+
+
+def test_a_slow_replica_shows_its_lag_and_stops_only_its_own_callers(language: str, members: list[Member]) -> None:
+    leader = leader_of(members)
+    slow = Driver(language, leader).ready()
+    fast, _ = (Driver("go", member, build=Build(odd=True)).ready() for member in members if member is not leader)
+    assert sums([fast.send("propose", command="slow 100") for _ in range(900)])[-1] == 900
+    until("the lag", lambda: leader.application()["lag_seconds"] >= 2 and leader.metric("outrigger_app_lag_seconds") >= 2)
+    assert " s behind" in leader.run("status") and fast.member.application()["lag_seconds"] == 0
+    assert "replica" in fails("timeout", slow.propose, "add 1000", timeout=4)
+    # This fills the log three times, so another replica must save in the leader's place.
+    for _ in range(80):
+        fast.propose(PADDING, timeout=8)
+    assert fast.value() == 900
+
+
+def test_large_results_do_not_pile_up_and_a_paused_caller_stops_no_other(language: str, member: Member) -> None:
+    replica, paused = Driver(language, member).ready(), Driver("go", member, "client")
+    before = replica.process.peak_bytes(), member.sidecar.peak_bytes()
+    replica.process.child.send_signal(signal.SIGSTOP)
+    for _ in range(800):
+        paused.send("propose", command="large 500000")
+    wait_received(member, 800)
+    paused.process.child.send_signal(signal.SIGSTOP)
+    replica.process.child.send_signal(signal.SIGCONT)
+    assert replica.propose("add 1") == "1"
+    assert "does not read its responses" in member.sidecar.log()
+    assert replica.process.peak_bytes() - before[0] < 100 * MIB and member.sidecar.peak_bytes() - before[1] < 100 * MIB
+
+
+def test_a_caller_that_reads_gets_more_results_than_the_member_buffers(language: str, member: Member) -> None:
+    replica = Driver(language, member).ready()
+    pending = [replica.send("propose", command="large 500000") for _ in range(80)]
+    assert {len(each.result(PATIENCE_SECONDS)) for each in pending} == {500_000}
+
+
+def test_large_commands_wait_in_the_client(language: str, start_cluster) -> None:
+    (member,) = start_cluster(1, limit="64MiB")
+    replica, client = stalled(language, member)
+    pending = [client.send("propose", command="p" * 16_000) for _ in range(600)]
+    wait_received(member, 512)
+    assert "8 MiB" in fails("timeout", client.propose, "add 1", timeout=0.2)
+    pending += [client.send("propose", command="p" * 1_000_000) for _ in range(20)]
+    replica.process.child.send_signal(signal.SIGCONT)
+    assert {each.result(PATIENCE_SECONDS) for each in pending} == {"bad"}
