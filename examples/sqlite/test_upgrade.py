@@ -33,6 +33,15 @@ class FreezingLedger(Ledger):
             self.db.execute(f"INSERT INTO accounts VALUES ({','.join('?' * len(row))})", row)
 
 
+class HastyLedger(FreezingLedger):
+    """It changes the schema before the rise, in a way that only the old build's writes notice."""
+
+    def apply(self, command, context):
+        self.db.create_function("audit", 0, lambda: None)
+        self.db.execute("CREATE TRIGGER IF NOT EXISTS audited AFTER INSERT ON accounts BEGIN SELECT audit(); END")
+        return super().apply(command, context)
+
+
 class DeletingLedger(Ledger):
     def reset(self):
         self.db.execute("DELETE FROM accounts")
@@ -49,3 +58,7 @@ class UpgradeTest(unittest.TestCase):
     def test_a_reset_that_only_deletes_rows_needs_the_file_deleted(self):
         self.assertRaisesRegex(ReplicaFailed, '(?s)"restore".*4 columns.*drop and recreate', upgrade, DeletingLedger)
         self.assertEqual(upgrade(DeletingLedger, restore_keeps_files=False), b"1")
+
+    def test_the_ledger_must_be_able_to_write_after_a_rollback(self):
+        commands = [b'{"to": "ann", "amount": 100}', b'{"to": "bob", "amount": 1}']
+        self.assertRaisesRegex(ReplicaFailed, '(?s)"rollback".*audit', check_upgrade, Ledger, Build(HastyLedger, version=1), commands, [])

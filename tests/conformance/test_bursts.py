@@ -65,5 +65,10 @@ def test_a_key_and_its_result_outlast_the_sessions_of_many_processes(language: s
     for caller in replicas[0], Driver(language, members[2], "client"):
         assert caller.propose("add 100", key="payment", check=True) == "100"
         fails("key_reused", caller.propose, "add 200", key="payment", check=True)
-    assert replicas[0].value() == 100
     assert_agreement(members)
+    members[0].save()
+    # A rolling update, in which the first replica keeps its state and the others load one.
+    for index, member in enumerate(members):
+        member.restart()
+        caller = replicas[index].replaced() if index else replicas[index]
+        assert (caller.propose("add 100", key="payment"), caller.value()) == ("100", 100)

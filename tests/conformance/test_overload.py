@@ -24,6 +24,14 @@ def test_the_excess_is_refused_and_a_burst_that_fits_is_not(language: str, membe
     assert member.metric("outrigger_app_overload_refusals_total") >= 300
 
 
+def test_results_keep_coming_when_commands_suddenly_take_longer(language: str, member: Member) -> None:
+    replica = Driver(language, member).ready()
+    replica.call("propose_many", command=",".join(["add 1"] * 500))
+    replica.send("propose_many", command=",".join(["slow 150"] * 32))
+    until("an early result", lambda: member.application()["position"] > 500)
+    assert member.application()["position"] < 532
+
+
 def test_a_slow_replica_shows_its_lag_and_stops_only_its_own_callers(language: str, members: list[Member]) -> None:
     leader = leader_of(members)
     slow = Driver(language, leader).ready()

@@ -21,6 +21,9 @@ import (
 // answersBytes of results go into one message.
 const answersBytes = 1 << 20
 
+// answersAfter is when results are sent even in the middle of a message, because their callers wait.
+const answersAfter = 100 * time.Millisecond
+
 // maxReusedBytes is the largest buffer of a command that a stream keeps. A message has at most 1,024 commands.
 const maxReusedBytes = 2 << 10
 

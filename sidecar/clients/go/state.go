@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"outrigger.dev/client/internal/appversion"
 	"outrigger.dev/client/wire"
@@ -83,7 +84,7 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 	versioned, takesVersion := optional[VersionApplier](s.machine)
 	answers, storage := make([]*wire.Answer, len(commands)), make([]wire.Answer, len(commands))
 	var command wire.SessionCommand
-	size := 0
+	size, began := 0, time.Now()
 	for i, given := range commands {
 		// Data is allocated anew, because the state machine may keep it.
 		command = wire.SessionCommand{Session: command.Session[:0]}
@@ -110,7 +111,7 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 		storage[i] = wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused}
 		answers[i] = &storage[i]
 		// The caller sends these results, and then applies the rest.
-		if size += len(result); size >= answersBytes {
+		if size += len(result); size >= answersBytes || time.Since(began) >= answersAfter {
 			answers = answers[:i+1]
 			break
 		}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import threading
+import time
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -23,6 +24,8 @@ log = logging.getLogger("outrigger")
 
 # An Answers message is sent once its results reach this size.
 ANSWERS_BYTES = 1024 * 1024
+# It is also sent after this time, because its callers wait.
+ANSWERS_SECONDS = 0.1
 # A result is cut to this length, which the member reports as too large; a much longer one would end the stream.
 TOO_LARGE_BYTES = 512 * 1024 + 1
 REPORT_SECONDS = 1
@@ -87,6 +90,7 @@ class Applier:
                 # Only between commits: a durable machine must not be left with an open transaction.
                 if not answers:
                     self._connection.check_open()
+                    due = time.monotonic() + ANSWERS_SECONDS
                 with self.lock:
                     try:
                         result, is_key_reused = replica.apply(command)
@@ -95,7 +99,7 @@ class Applier:
                         if is_key_reused:
                             answers[-1]["key_reused"] = True
                         size += len(result)
-                        if count < total and size < ANSWERS_BYTES:
+                        if count < total and size < ANSWERS_BYTES and time.monotonic() < due:
                             continue
                         replica.commit()
                     except BaseException as error:

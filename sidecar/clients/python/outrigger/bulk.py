@@ -12,8 +12,12 @@ from .sessions import APPLIED, EXPIRED, SessionCommand, decode_result
 # The most that a member takes from one request.
 REQUEST_COMMANDS = 32
 REQUEST_BYTES = 64 * 1024
-# The most that a session adds to a command.
-FRAMING_BYTES = 48
+# 1 MiB, less the most that a session adds.
+MAX_BYTES = 1024 * 1024 - 48
+
+
+class BulkTimeoutError(TimeoutError):
+    """asyncio replaces a plain TimeoutError from another thread with a copy that lacks `results`."""
 
 
 class Bulk:
@@ -21,11 +25,14 @@ class Bulk:
         if isinstance(commands, (bytes, str)):
             raise TypeError(f"`commands` is one {type(commands).__name__} object: pass a list of bytes")
         self._commands = list(commands)
-        for index, command in enumerate(self._commands):
-            if not isinstance(command, bytes):
-                raise TypeError(f"a command is bytes, and commands[{index}] is {type(command).__name__}")
-        self.request_bytes = max([REQUEST_BYTES, *map(len, self._commands)])
         self._results: list[bytes | None] = []
+        with self.reporting():
+            for index, command in enumerate(self._commands):
+                if not isinstance(command, bytes):
+                    raise TypeError(f"a command is bytes, and commands[{index}] is {type(command).__name__}")
+                if len(command) > MAX_BYTES:
+                    raise ValueError(f"a command has at most {MAX_BYTES} bytes, and commands[{index}] has {len(command)}")
+        self.request_bytes = max([REQUEST_BYTES, *map(len, self._commands)])
 
     def begin(self, session: bytes, last: int) -> None:
         """Continues in this session, after its sequence number `last`."""
@@ -78,5 +85,9 @@ class Bulk:
         try:
             yield
         except Exception as error:
+            if type(error) is TimeoutError:
+                timeout = BulkTimeoutError(*error.args)
+                vars(timeout)["results"] = self._results
+                raise timeout from error.__cause__
             vars(error)["results"] = self._results
             raise

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import grpc
 
 from .batches import Batched
-from .bulk import FRAMING_BYTES, Bulk
+from .bulk import Bulk
 from .connection import Connection, reason, trailer
 from .errors import OutcomeUnknown, ResultLost, Unsupported
 from .protocol import message
@@ -98,7 +98,6 @@ class Proposer:
         bulk, deadline, pool = Bulk(commands), Deadline(timeout), self._pool()
         terms = _Terms(deadline, deadline.for_applying(), False)
         with bulk.reporting():
-            _check_length(bulk.request_bytes + FRAMING_BYTES)
             count = yield from pool.slots.acquire(bulk.request_bytes, terms.apply_by)
             bulk.begin(*pool.take_session())
             try:

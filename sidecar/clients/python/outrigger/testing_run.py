@@ -79,7 +79,7 @@ class Run:
                 self.ask_all("create", self.version)
                 yield
         except ProcessFailed as error:
-            advice = f"{self.advice}\n" if self.phase == "restore" else ""
+            advice = f"{self.advice}\n" if self.phase in ("rollback", "restore") else ""
             failure = ReplicaFailed(f"{self._where()}: {error}\n{advice}{self._how_to_repeat()}")
             failure.number, failure.seed, failure.phase = self.number, self._seed, self.phase
             raise failure from None

@@ -55,6 +55,7 @@ class Upgrade:
         self._propose(new_commands, crosswise)
         self._replay(self._old_loader, saved_by_new)
         self._replace(self._new_loader, old)
+        self._continue_after_rollback()
         if new.options.version == old.options.version:
             self._enter("mixed")
             self._replace(self._old_loader, new)
@@ -76,6 +77,19 @@ class Upgrade:
         self._enter("restore")
         self._restore(saved_by_old)
         return results
+
+    def _continue_after_rollback(self) -> None:
+        """The old build must also write to the new one's files, not only open them."""
+        run, process = self._run, self._new_loader
+        process.replace(self._new_reference.build, keeps_files=False)
+        process.ask("create", run.version)
+        for command, _ in run.log:
+            run.number = command.number
+            run.compare("result", {self._old_reference: self._results[run.number - 1], process: process.ask("apply", command.SerializeToString())})
+            if run.number == 1:
+                saved = run.save(process)
+                process.replace(self._old_reference.build)
+                run.load(process, saved, may_restart=True)
 
     def _check_version_is_used(self, before: dict[ReplicaProcess, bytes]) -> None:
         """An old build that ignores unknown fields loads an early new layout, so no other check would notice it."""

@@ -4,10 +4,11 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use prost::Message as _;
 use tokio::sync::{mpsc, watch};
-use tokio::task::spawn_blocking;
+use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
@@ -27,6 +28,8 @@ use crate::wire::{Answer, Answers, ApplyRequest, ApplyResponse, Command, LoadSna
 
 /// The results in one message.
 const ANSWERS_BYTES: usize = 1 << 20;
+/// Results are sent after this time even in the middle of a message, because their callers wait.
+const ANSWERS_AFTER: Duration = Duration::from_millis(100);
 /// A result is cut to this length, which the member reports as too large; a much longer one would end the stream.
 const TOO_LARGE_BYTES: usize = (512 << 10) + 1;
 
@@ -185,7 +188,14 @@ impl<'a, M: StateMachine> Stream<'a, M> {
 
     async fn apply(&mut self, commands: Vec<Command>) -> Result<(), Status> {
         let (mut answers, mut size) = (Vec::with_capacity(commands.len()), 0);
+        let mut began = Instant::now();
         for command in commands {
+            if began.elapsed() >= ANSWERS_AFTER {
+                self.answer(std::mem::take(&mut answers)).await?;
+                // The connection's task may be waiting for this thread.
+                yield_now().await;
+                (size, began) = (0, Instant::now());
+            }
             let number = command.number;
             let callback = Callback::new(&self.shared.member, Operation::Apply, number);
             // The lock is held until the abort, so nobody reads a half-changed state.

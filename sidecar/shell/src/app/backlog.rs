@@ -12,6 +12,8 @@ use super::speed::Speed;
 const WINDOW_TURNS: f64 = 4.0;
 /// Allows for errors in the estimate of the backlog.
 const SAFETY: f64 = 1.5;
+/// A replica that owes an answer for this long has stalled.
+const STALLED_SECONDS: f64 = 1.0;
 /// After proposals have had to wait for this long, the estimate describes their load, and hopeless ones are refused at once.
 pub const OVERLOAD_AFTER: Duration = Duration::from_secs(1);
 
@@ -155,9 +157,13 @@ impl<W> Backlog<W> {
         self.abandoned.clear();
     }
 
-    /// The most commands for one message. Libraries answer at its end, so a long one would hide the replica's progress.
+    /// The most commands for one message. Older libraries answer at its end, so a long one would hide the replica's progress.
     #[must_use]
-    pub fn message_commands(&self) -> usize {
+    pub fn message_commands(&self, now: Duration) -> usize {
+        // A silent replica may be waiting for more commands.
+        if self.silence(now) >= STALLED_SECONDS {
+            return usize::MAX;
+        }
         (self.speed.turn() / self.speed.cost()).ceil() as usize
     }
 
@@ -167,18 +173,18 @@ impl<W> Backlog<W> {
         let behind = self.behind();
         if behind == 0 && self.running > 0 {
             return format!(
-                "{} earlier proposals are not committed yet: check that the cluster has a quorum",
+                "{} earlier proposals are not committed yet: the timeout is too short, or the cluster has no quorum",
                 self.running
             );
         }
-        if self.silence(now) >= 1.0 {
+        if self.silence(now) >= STALLED_SECONDS {
             return format!(
-                "this pod's replica has {behind} commands to apply, and has answered none for {:.0} s",
+                "this pod's replica has a backlog of {behind}, and has answered none for {:.0} s",
                 self.silence(now)
             );
         }
         format!(
-            "this pod's replica is overloaded: it has {behind} commands to apply at {:.1} ms each, and {} proposals wait; propose less, or raise the timeout",
+            "this pod's replica is overloaded: a command takes {:.1} ms, with {behind} in the log and {} waiting; propose less, or raise the timeout",
             self.speed.cost() * 1000.0,
             self.waiting.len()
         )

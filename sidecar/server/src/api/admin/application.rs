@@ -34,7 +34,7 @@ impl ApplicationAdmin {
     }
 
     /// Connects to another member's admin service.
-    pub(super) async fn dial(
+    pub(in crate::api) async fn dial(
         &self,
         status: &NodeStatus,
         member: MemberId,

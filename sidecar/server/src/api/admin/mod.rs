@@ -407,6 +407,14 @@ impl Admin for AdminContext {
         Ok(Response::new(response))
     }
 
+    async fn remembered_keys(
+        &self,
+        request: Request<v1::RememberedKeysRequest>,
+    ) -> Result<Response<v1::RememberedKeysResponse>, Status> {
+        self.check_data_access(is_anonymous(&request), "no idempotency keys: turn on peer TLS")?;
+        Ok(Response::new(self.application.replica.remembered_keys(request.into_inner().cluster_id)))
+    }
+
     async fn confirm_skip(
         &self,
         request: Request<v1::ConfirmSkipRequest>,

@@ -54,7 +54,7 @@ impl Backpressure {
     pub(super) fn progressed(&self, progress: Progress, answers: usize) -> usize {
         self.change(|state, now| {
             state.progressed(now, progress, answers);
-            state.message_commands()
+            state.message_commands(now)
         })
     }
 

@@ -3,7 +3,7 @@
 //! The table's rules are replicated, and released libraries follow them, so they cannot change. Instead, a retry of a remembered key is proposed
 //! with a `begun` of 0. If the table has evicted the key, every replica then lets the retry expire, and the result comes from here.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use bytes::Bytes;
 use outrigger_core::types::ClusterId;
@@ -20,27 +20,39 @@ const KEY_MARK: [u8; 2] = [6 << 3, 1];
 /// The first use of a key.
 #[derive(Debug)]
 struct First {
+    number: u64,
     digest: u64,
-    result: Option<Bytes>,
 }
 
-/// The newest keys that the replica has applied since this process started.
+/// Whether keys are being fetched from the other voters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Fetch {
+    #[default]
+    Done,
+    Due,
+    Running,
+}
+
+/// The newest keys that were applied.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     cluster: Option<ClusterId>,
     /// The commands with a key that the replica has not answered yet, by number.
     sent: VecDeque<(u64, v1::SessionCommand)>,
+    /// The highest command that was answered.
+    answered: u64,
+    fetch: Fetch,
     known: HashMap<Bytes, First>,
-    /// Oldest first. The first `without_result` have lost their results.
-    order: VecDeque<Bytes>,
-    without_result: usize,
+    /// Both by command number.
+    order: BTreeMap<u64, Bytes>,
+    results: BTreeMap<u64, Bytes>,
     results_bytes: usize,
 }
 
 /// A proposal whose key has been applied.
 #[derive(Debug)]
 pub(super) struct Retry {
-    key: Bytes,
+    number: u64,
     is_reused: bool,
 }
 
@@ -54,7 +66,34 @@ impl Keys {
     pub(super) fn connected(&mut self, cluster: ClusterId) {
         self.sent.clear();
         if self.cluster != Some(cluster) {
-            *self = Self { cluster: Some(cluster), ..Self::default() };
+            *self = Self { cluster: Some(cluster), fetch: self.fetch, ..Self::default() };
+        }
+    }
+
+    /// The keys up to this command are needed. Returns whether the caller must start to fetch keys, for as long as [`Self::next_sync`] says.
+    pub(super) fn resumed(&mut self, after: u64) -> bool {
+        after > self.answered && std::mem::replace(&mut self.fetch, Fetch::Due) == Fetch::Done
+    }
+
+    pub(super) fn next_sync(&mut self) -> bool {
+        self.fetch = if self.fetch == Fetch::Due { Fetch::Running } else { Fetch::Done };
+        self.fetch == Fetch::Running
+    }
+
+    pub(super) fn list(&self, cluster: ClusterId) -> Vec<v1::RememberedKey> {
+        let known = self.known.iter().filter(|_| self.cluster == Some(cluster));
+        let listed = known.map(|(key, &First { number, digest })| v1::RememberedKey {
+            key: key.clone(),
+            number,
+            digest,
+            result: self.results.get(&number).cloned(),
+        });
+        listed.collect()
+    }
+
+    pub(super) fn merge(&mut self, cluster: ClusterId, keys: Vec<v1::RememberedKey>) {
+        if self.cluster == Some(cluster) {
+            keys.into_iter().for_each(|key| self.insert(key));
         }
     }
 
@@ -65,56 +104,69 @@ impl Keys {
 
     /// `has_sessions` says that the replica has reported a session count. Otherwise its commands may be any bytes.
     pub(super) fn answered(&mut self, answer: &v1::Answer, has_sessions: bool) {
+        self.answered = self.answered.max(answer.number);
         if self.sent.front().is_none_or(|(number, _)| *number != answer.number) {
             return;
         }
         let Some((_, command)) = self.sent.pop_front() else { return };
         // A result that was too large is truncated, and does not decode.
         let result = v1::SessionResult::decode(answer.result.clone()).unwrap_or_default();
-        if !has_sessions
-            || answer.key_reused
-            || result.status() == Status::Expired
-            || self.known.contains_key(&command.session)
-        {
-            return;
+        if has_sessions && !answer.key_reused && result.status() != Status::Expired {
+            let is_kept = result.status() == Status::Applied && result.data.len() <= MAX_RESULT_BYTES;
+            let result = is_kept.then_some(result.data);
+            self.insert(v1::RememberedKey {
+                key: command.session,
+                number: answer.number,
+                digest: command.digest,
+                result,
+            });
         }
-        let is_kept = result.status() == Status::Applied && result.data.len() <= MAX_RESULT_BYTES;
-        // Copied, because a part of a message would keep all of it.
-        let (key, result) =
-            (Bytes::copy_from_slice(&command.session), is_kept.then(|| Bytes::copy_from_slice(&result.data)));
-        self.results_bytes += result.as_ref().map_or(0, Bytes::len);
-        self.known.insert(key.clone(), First { digest: command.digest, result });
-        self.order.push_back(key);
-        self.evict();
     }
 
-    fn evict(&mut self) {
-        let excess = self.order.len().saturating_sub(MAX_KEYS);
-        while (self.results_bytes > MAX_RESULTS_BYTES || self.without_result < excess)
-            && let Some(oldest) = self.order.get(self.without_result).and_then(|key| self.known.get_mut(key))
-        {
-            self.results_bytes -= oldest.result.take().map_or(0, |result| result.len());
-            self.without_result += 1;
+    fn insert(&mut self, v1::RememberedKey { key, number, digest, result }: v1::RememberedKey) {
+        if self.known.contains_key(&key) || self.order.contains_key(&number) {
+            return;
         }
-        self.without_result -= excess;
-        for key in self.order.drain(..excess) {
+        // Copied, because a part of a message would keep all of it.
+        let key = Bytes::copy_from_slice(&key);
+        self.known.insert(key.clone(), First { number, digest });
+        self.order.insert(number, key);
+        self.results_bytes += result.as_ref().map_or(0, Bytes::len);
+        self.results.extend(result.map(|result| (number, Bytes::copy_from_slice(&result))));
+        if self.order.len() > MAX_KEYS
+            && let Some((number, key)) = self.order.pop_first()
+        {
             self.known.remove(&key);
+            self.results_bytes -= self.results.remove(&number).map_or(0, |result| result.len());
+        }
+        while self.results_bytes > MAX_RESULTS_BYTES
+            && let Some((_, result)) = self.results.pop_first()
+        {
+            self.results_bytes -= result.len();
         }
     }
 
     /// If the command's key has been applied, returns the bytes to propose in its place.
-    pub(super) fn retry(&self, command: v1::SessionCommand) -> Option<(Bytes, Retry)> {
-        let (key, first) = self.known.get_key_value(&command.session)?;
+    pub(super) fn retry(&self, command: v1::SessionCommand) -> Result<Option<(Bytes, Retry)>, tonic::Status> {
+        let Some(first) = self.known.get(&command.session) else {
+            let may_be_evicted = command.begun > MAX_KEYS as u64;
+            if may_be_evicted && self.fetch != Fetch::Done {
+                return Err(tonic::Status::unavailable(
+                    "this member is fetching the idempotency keys from the others: retry",
+                ));
+            }
+            return Ok(None);
+        };
         let is_reused = first.digest != 0 && command.digest != 0 && first.digest != command.digest;
         let command = v1::SessionCommand { begun: 0, ..command };
-        Some((command.encode_to_vec().into(), Retry { key: key.clone(), is_reused }))
+        Ok(Some((command.encode_to_vec().into(), Retry { number: first.number, is_reused })))
     }
 
     /// Adds to a retry's response what the session table has lost.
     pub(super) fn complete(&self, retry: &Retry, response: &mut v1::ProposeResponse) {
         let status = v1::SessionResult::decode(response.result.clone()).unwrap_or_default().status();
         if matches!(status, Status::Expired | Status::ResultGone) {
-            let data = self.known.get(&retry.key).and_then(|first| first.result.clone());
+            let data = self.results.get(&retry.number).cloned();
             let status = if data.is_some() { Status::Applied } else { Status::ResultGone };
             response.result = v1::SessionResult { status: status.into(), data: data.unwrap_or_default() }
                 .encode_to_vec()
@@ -132,7 +184,7 @@ mod tests {
         v1::SessionCommand {
             session: key.to_string().into(),
             sequence: 1,
-            begun: 7,
+            begun: 20_000,
             is_key: true,
             ..Default::default()
         }
@@ -143,12 +195,16 @@ mod tests {
     }
 
     fn apply(keys: &mut Keys, key: usize, result: Bytes, has_sessions: bool) {
-        keys.sent(&[v1::Command { data: command(key).encode_to_vec().into(), ..Default::default() }]);
-        keys.answered(&v1::Answer { result, ..Default::default() }, has_sessions);
+        keys.sent(&[v1::Command {
+            number: key as u64,
+            data: command(key).encode_to_vec().into(),
+            ..Default::default()
+        }]);
+        keys.answered(&v1::Answer { number: key as u64, result, ..Default::default() }, has_sessions);
     }
 
     fn retry(keys: &Keys, key: usize) -> Option<Bytes> {
-        let (proposed, retry) = keys.retry(command(key))?;
+        let (proposed, retry) = keys.retry(command(key)).unwrap()?;
         assert_eq!(decode(&proposed).unwrap().begun, 0);
         let mut response = v1::ProposeResponse { result: result(Status::Expired, 0), ..Default::default() };
         keys.complete(&retry, &mut response);
@@ -168,6 +224,20 @@ mod tests {
         );
         keys.connected(ClusterId(2));
         assert_eq!(retry(&keys, MAX_KEYS), None);
+    }
+
+    #[test]
+    fn after_a_gap_an_unknown_key_waits_for_the_keys_of_the_same_cluster() {
+        let [mut peer, mut own] = [Keys::default(), Keys::default()];
+        [&mut peer, &mut own].into_iter().for_each(|keys| keys.connected(ClusterId(1)));
+        apply(&mut peer, 5, result(Status::Applied, 1), true);
+        assert!(!peer.resumed(5) && peer.list(ClusterId(2)).is_empty());
+        assert!(own.resumed(5) && own.next_sync() && !own.resumed(6) && own.next_sync());
+        own.merge(ClusterId(2), peer.list(ClusterId(1)));
+        own.retry(command(5)).unwrap_err();
+        own.merge(ClusterId(1), peer.list(ClusterId(1)));
+        assert!(!own.next_sync());
+        assert_eq!([5, 6].map(|key| retry(&own, key)), [Some(result(Status::Applied, 1)), None]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod calls;
 mod demand;
 mod digests;
 mod hello;
+mod key_sync;
 mod keys;
 mod limits;
 mod outgoing;
@@ -18,7 +19,7 @@ mod save;
 mod session;
 mod watch;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use outrigger_core::error::Refusal;
 use outrigger_proto::v1;
@@ -34,11 +35,11 @@ use tonic::{Request, Response, Status, Streaming};
 use self::admission::Admission;
 use self::backpressure::Backpressure;
 use self::calls::Calls;
-use self::keys::Keys;
 pub use self::limits::{CALLS_BYTES, Limited, LimitsLayer};
 use self::queued::Queued;
 pub use self::replica::Replica;
 use self::save::Asked;
+use super::admin::ApplicationAdmin;
 use super::{NO_STATE, refusals};
 use crate::handle::inbox::NodeHandle;
 use crate::handle::process_state::ProcessHandle;
@@ -60,7 +61,8 @@ pub struct ConsensusContext {
     name: Arc<str>,
     calls: Arc<Calls>,
     backpressure: Arc<Backpressure>,
-    keys: Arc<Mutex<Keys>>,
+    /// Reaches the other members.
+    admin: ApplicationAdmin,
     /// Notified when a proposal or a read begins to wait for the replica.
     has_waiter: Arc<Notify>,
     /// Limits the streams of proposals.
@@ -94,7 +96,7 @@ impl ConsensusContext {
             name: name.into(),
             calls,
             backpressure: Arc::default(),
-            keys: Arc::default(),
+            admin: ApplicationAdmin::default(),
             has_waiter: Arc::default(),
             batch_slots: Arc::new(Semaphore::new(batches::MAX_STREAMS)),
             place,
@@ -109,8 +111,8 @@ impl ConsensusContext {
 
     /// Shares what is known about the replica with the admin service.
     #[must_use]
-    pub fn with_replica(self, replica: Arc<Replica>) -> Self {
-        Self { replica, ..self }
+    pub fn with_admin(self, admin: ApplicationAdmin) -> Self {
+        Self { replica: Arc::clone(&admin.replica), admin, ..self }
     }
 
     /// Asks each replica that connects for a save after this many commands; 0 for never.
@@ -127,10 +129,6 @@ impl ConsensusContext {
         }
         self.metrics.application().failed(failure.clone());
         self.replica.failed(&failure);
-    }
-
-    fn keys(&self) -> MutexGuard<'_, Keys> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The node, if the cluster serves.

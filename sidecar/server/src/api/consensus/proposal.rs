@@ -111,8 +111,9 @@ impl Proposal {
             let call = call.ok_or_else(|| context.refused(&Refusal::TooManyRequests))?;
             Ok((AppCommand { member: status.member.0, call: call.number, ..command }, call))
         };
-        let (replacement, retry) =
-            keys::decode(&request.command).and_then(|keyed| context.keys().retry(keyed)).unzip();
+        let retry =
+            keys::decode(&request.command).map(|keyed| context.replica.keys().retry(keyed)).transpose();
+        let (replacement, retry) = retry.map_err(not_proposed)?.flatten().unzip();
         let (command, call) = admit(replacement.unwrap_or(request.command)).map_err(not_proposed)?;
         let more = if status.level >= Level::THIRD { ticket.commands() - 1 } else { 0 };
         let (mut commands, following): (Vec<_>, Vec<_>) =
@@ -158,7 +159,7 @@ impl Proposal {
         ticket.is_unanswered = false;
         drop(ticket);
         if let Some(retry) = retry {
-            context.keys().complete(&retry, &mut response);
+            context.replica.keys().complete(&retry, &mut response);
         }
         Ok(response)
     }

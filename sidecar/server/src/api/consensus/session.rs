@@ -19,7 +19,7 @@ use super::calls::Outcome;
 use super::digests::Digests;
 use super::outgoing::Outgoing;
 use super::pacing::Pacing;
-use super::{ConsensusContext, hello};
+use super::{ConsensusContext, hello, key_sync};
 use crate::net::listener::Requests;
 
 /// How often it is looked whether the application has to save its state.
@@ -41,14 +41,19 @@ impl<'a> Present<'a> {
         status: &NodeStatus,
         hello: &v1::AppHello,
         feed: &mut AppFeed,
+        log: &AppLog,
     ) -> Self {
         context.calls.resumed(status.member, feed.position());
-        context.keys().connected(status.cluster);
+        context.replica.keys().connected(status.cluster);
+        // A worker may retry a key that the replica has yet to replay.
+        key_sync::resumed(context, log.last().number);
         context.position.send_replace(Some(feed.position()));
         context.replica.evidence().connected(feed.position());
         feed.one_by_one(context.metrics.application().connected(hello));
         tracing::info!(instance = hello.instance, position = feed.position(), "an application is connected");
-        Self(context)
+        let present = Self(context);
+        present.measure(feed, log, 0);
+        present
     }
 
     /// As [`Outgoing::refill`], unless delivery is paused.
@@ -64,8 +69,10 @@ impl<'a> Present<'a> {
         }
         let before = feed.sent();
         let loaded = outgoing.refill(feed, log);
-        if feed.sent() > before {
-            self.0.keys().sent(outgoing.last_commands());
+        if let Some(number) = loaded {
+            key_sync::resumed(self.0, number);
+        } else if feed.sent() > before {
+            self.0.replica.keys().sent(outgoing.last_commands());
         }
         if loaded.is_none() && feed.sent() == log.last().number && self.0.calls.is_empty() {
             pacing.caught_up(feed.sent() - before);
@@ -77,6 +84,25 @@ impl<'a> Present<'a> {
     fn fed(&self, feed: &AppFeed, log: &AppLog) {
         self.0.metrics.application().answered(feed.position(), feed.sent());
         self.0.replica.evidence().fed(feed.position(), feed.sent(), log.hold());
+    }
+
+    /// Passes the results to their callers.
+    fn deliver(
+        &self,
+        message: v1::Answers,
+        feed: &mut AppFeed,
+        digests: &Digests<'_>,
+        log: &watch::Receiver<AppLog>,
+    ) -> Result<(), Status> {
+        let (count, mut answers) = (message.answers.len(), message.answers.into_iter());
+        let delivered =
+            answers.try_for_each(|answer| answered(self.0, feed, digests, answer, message.sessions_begun));
+        // Callers have the results before an invalid answer, so those commands must not be skipped.
+        self.fed(feed, &log.borrow());
+        delivered?;
+        self.0.position.send_replace(Some(feed.position()));
+        self.measure(feed, &log.borrow(), count);
+        Ok(())
     }
 
     /// Updates the backlog after this many answers, and fits the next messages to the replica's speed.
@@ -114,8 +140,7 @@ pub(super) async fn run(
     let (_open, unread) = (requests.open_stream(), requests.load());
     let mut log = node.app_log().clone();
     let status = node.status();
-    let present = Present::new(context, &status, &hello, &mut feed);
-    present.measure(&mut feed, &log.borrow(), 0);
+    let present = Present::new(context, &status, &hello, &mut feed, &log.borrow());
     let welcome = v1::Welcome {
         cluster_id: status.cluster.0,
         member_id: status.member.0,
@@ -167,22 +192,13 @@ pub(super) async fn run(
                 let Some(message) = message? else { return Ok(()) };
                 let answers = answers_of(context, message, &mut digests)?;
                 sessions_begun = answers.sessions_begun.or(sessions_begun);
-                let count = answers.answers.len();
-                for answer in answers.answers {
-                    // Callers have the results before an invalid answer, so those commands must not be skipped.
-                    answered(context, &mut feed, &digests, answer, sessions_begun).inspect_err(|_| present.fed(&feed, &log.borrow()))?;
-                }
-                context.position.send_replace(Some(feed.position()));
-                present.measure(&mut feed, &log.borrow(), count);
+                present.deliver(v1::Answers { sessions_begun, ..answers }, &mut feed, &digests, &log)?;
                 // Batches can fill the rest of the log before the next tick.
                 if is_nearly_full(&log.borrow()) {
                     let log = log.borrow().clone();
                     saves.ask_if_due(&mut outgoing, &feed, &log, digests.turn(&node.status()));
                 }
-                if unread.is_high() {
-                    present.fed(&feed, &log.borrow());
-                    unread.drained().await;
-                }
+                unread.drained().await;
             }
         }
     }
@@ -268,7 +284,7 @@ fn answered(
     let is_skipped = feed.is_skipped(number);
     let (at, caller) =
         feed.answered(number).map_err(|problem| Status::invalid_argument(problem.to_string()))?;
-    context.keys().answered(&answer, sessions_begun.is_some());
+    context.replica.keys().answered(&answer, sessions_begun.is_some());
     let v1::Answer { result, key_reused, .. } = answer;
     let result_too_large = result.len() > MAX_RESULT_BYTES;
     digests.answered(number, (!is_skipped && !result_too_large).then_some(result.as_ref()));

@@ -1,6 +1,6 @@
 //! Who may call what on the peer port, decided before a request's body is read.
 //!
-//! Only members may call the `Peer` service and `ConfirmSkip`. Everybody of the cluster may read the status; members and the operator may ask to join or raise the application's version. A member's
+//! Only members may call the `Peer` service, `ConfirmSkip` and `RememberedKeys`. Everybody of the cluster may read the status; members and the operator may ask to join or raise the application's version. A member's
 //! own certificate (used by a person in its pod, or by its `preStop` hook) may also drain or scrub that member, list and confirm its lost values, transfer its leadership and save a
 //! snapshot or its replica's state. A Job of a backup may save a snapshot, one of a restore may stage one. Whoever may save a snapshot may also read
 //! the application's commands and archive the log. Every other call is reserved for the operator.
@@ -95,7 +95,7 @@ fn allowed(path: &str) -> Allowed {
         ("outrigger.v1.Admin", "Snapshot" | "ShowCommand" | "ReadLog" | "Base" | "ReportArchive") => {
             Allowed::OwnOrBackup
         }
-        ("outrigger.v1.Admin", "ConfirmSkip") => Allowed::Members,
+        ("outrigger.v1.Admin", "ConfirmSkip" | "RememberedKeys") => Allowed::Members,
         ("outrigger.v1.Admin", "Stage") => Allowed::Restore,
         _ => Allowed::Operator,
     }
@@ -208,6 +208,7 @@ mod tests {
             ("/outrigger.v1.Admin/LostValues", [true, false, true, false, false]),
             ("/outrigger.v1.Admin/Scrub", [true, false, true, false, false]),
             ("/outrigger.v1.Admin/SaveApplication", [true, false, true, false, false]),
+            ("/outrigger.v1.Admin/RememberedKeys", [true, true, false, false, false]),
             ("/outrigger.v1.Admin/ConfirmSkip", [true, true, false, false, false]),
             ("/outrigger.v1.Admin/SkipCommand", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Stage", [false, false, true, false, true]),

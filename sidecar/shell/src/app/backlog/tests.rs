@@ -64,7 +64,7 @@ impl World {
         self.outcomes.succeeded += waiting as u64;
         self.backlog.ended(waiting, false);
         let (most, Progress { last, sent, answered }) =
-            (self.backlog.message_commands() as u64, self.progress);
+            (self.backlog.message_commands(Duration::from_millis(millis)).min(1024) as u64, self.progress);
         if last > sent && sent - answered < 2 * most {
             self.messages.push_back(most.min(last - sent));
             self.progress.sent += most.min(last - sent);
