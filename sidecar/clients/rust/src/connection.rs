@@ -30,6 +30,8 @@ use crate::wire::{Answer, Answers, ApplyRequest, ApplyResponse, Command, LoadSna
 const ANSWERS_BYTES: usize = 1 << 20;
 /// Results are sent after this time even in the middle of a message, because their callers wait.
 const ANSWERS_AFTER: Duration = Duration::from_millis(100);
+/// Callers and connections may share the thread, and must send and receive in time.
+const YIELD_AFTER: Duration = Duration::from_millis(5);
 /// A result is cut to this length, which the member reports as too large; a much longer one would end the stream.
 const TOO_LARGE_BYTES: usize = (512 << 10) + 1;
 
@@ -188,13 +190,15 @@ impl<'a, M: StateMachine> Stream<'a, M> {
 
     async fn apply(&mut self, commands: Vec<Command>) -> Result<(), Status> {
         let (mut answers, mut size) = (Vec::with_capacity(commands.len()), 0);
-        let mut began = Instant::now();
+        let (mut answered, mut yielded) = (Instant::now(), Instant::now());
         for command in commands {
-            if began.elapsed() >= ANSWERS_AFTER {
-                self.answer(std::mem::take(&mut answers)).await?;
-                // The connection's task may be waiting for this thread.
+            if yielded.elapsed() >= YIELD_AFTER {
+                if answered.elapsed() >= ANSWERS_AFTER {
+                    self.answer(std::mem::take(&mut answers)).await?;
+                    (size, answered) = (0, Instant::now());
+                }
                 yield_now().await;
-                (size, began) = (0, Instant::now());
+                yielded = Instant::now();
             }
             let number = command.number;
             let callback = Callback::new(&self.shared.member, Operation::Apply, number);
