@@ -110,8 +110,8 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 		s.position, s.term, s.version = given.Number, given.Term, given.Version
 		storage[i] = wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused}
 		answers[i] = &storage[i]
-		// The caller sends these results, and then applies the rest.
-		if size += len(result); size >= answersBytes || time.Since(began) >= answersAfter {
+		// The caller sends these results, and then applies the rest. Reading the clock can cost as much as a command.
+		if size += len(result); size >= answersBytes || i%4 == 0 && time.Since(began) >= answersAfter {
 			answers = answers[:i+1]
 			break
 		}

@@ -48,6 +48,8 @@ async fn a_restore_stops_before_a_command_even_inside_an_entry_and_refuses_a_rep
     let (first, application) = start(folder.path(), "first").await?;
     let backups = Backups::of(&first, folder.path())?;
     let archiver = backups.archiver()?;
+    // The member puts commands into one entry only once it knows that the replica is fast.
+    application.propose_many(&[""; 100], STEP).await?;
     application.propose(b"a").await?;
     backups.base().await?;
     application.propose_many(&["b", "c", "d"], STEP).await?;
@@ -61,14 +63,14 @@ async fn a_restore_stops_before_a_command_even_inside_an_entry_and_refuses_a_rep
     let log = backups.run("backup log").await?;
     let numbers =
         log.lines().filter(|line| line.contains(" command ")).filter_map(|line| line.split(' ').next_back());
-    ensure!(numbers.eq(["2-4", "5"]), "{log}");
-    backups.refuses(&format!("{FETCH} --before-command=1"), "starts with command 2").await?;
-    backups.refuses(&format!("{FETCH} --before-command=6"), "reaches command 5").await?;
-    for (number, text) in [(2, "a"), (4, "abc"), (5, "abcd")] {
+    ensure!(numbers.eq(["102-104", "105"]), "{log}");
+    backups.refuses(&format!("{FETCH} --before-command=101"), "starts with command 102").await?;
+    backups.refuses(&format!("{FETCH} --before-command=106"), "reaches command 105").await?;
+    for (number, text) in [(102, "a"), (104, "abc"), (105, "abcd")] {
         backups.run(&format!("{FETCH} --before-command={number} --cluster-ids={id:016x}")).await?;
         let (restored, application) = start(folder.path(), text).await?;
         assert_eq!(application.read(Text::save).await?, text.as_bytes());
         Backups::of(&restored, folder.path())?.run("backup save --label=restored").await?;
     }
-    backups.refuses(&format!("{FETCH} --before-command=4"), "command numbers repeat").await.map(drop)
+    backups.refuses(&format!("{FETCH} --before-command=104"), "command numbers repeat").await.map(drop)
 }

@@ -150,3 +150,18 @@ impl fmt::Display for RestorePoint {
         )
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_point_before_a_command_is_not_the_end_and_has_one_text() {
+        let point = RestorePoint::parse("archive:before-command-7").unwrap();
+        assert_eq!((point.before_command, point.revision, point.is_end()), (Some(7), None, false));
+        assert_eq!(point.to_string(), "archive:before-command-7");
+        for invalid in ["0", "", "7,partial"] {
+            assert_eq!(RestorePoint::parse(&format!("archive:before-command-{invalid}")), None);
+        }
+    }
+}

@@ -33,6 +33,8 @@ REOPEN_SECONDS = 1
 # The same for a member without batches, which may be upgraded while this process runs.
 PROBE_SECONDS = 60
 JOIN_SECONDS = 5
+# How late a timeout may be, so that proposals can share a timer.
+TIMER_SECONDS = 0.005
 
 ProposalBatch, OutcomeBatch = message("ProposalBatch"), message("OutcomeBatch")
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
@@ -54,6 +56,20 @@ class Failed(grpc.RpcError):
 
     def trailing_metadata(self) -> list[tuple[str, str]]:
         return [("outrigger-outcome", self.args[2])]
+
+
+class SharedTimer:
+    """Completes the futures of one event loop together, which is cheaper than a timer for each."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, when: float) -> None:
+        self.loop, self.when = loop, when
+        self.waiters: set[asyncio.Future[None]] = set()
+        self.handle = loop.call_at(when, self._fire)
+
+    def _fire(self) -> None:
+        _complete(list(self.waiters))
+        # An empty timer takes no further future.
+        self.waiters.clear()
 
 
 class Batched:
@@ -82,12 +98,17 @@ class Batched:
     async def run_async(self) -> Any:
         loop = self.loop = asyncio.get_running_loop()
         self.waiter = loop.create_future()
-        timer = loop.call_later(self.seconds, _complete, [self.waiter])
+        timer, when = self.stream.timer, loop.time() + self.seconds
+        if not (timer and timer.loop is loop and timer.waiters and when <= timer.when <= when + TIMER_SECONDS):
+            timer = self.stream.timer = SharedTimer(loop, when + TIMER_SECONDS)
+        timer.waiters.add(self.waiter)
         try:
             if self.stream.push(self):
                 await self.waiter
         finally:
-            timer.cancel()
+            timer.waiters.discard(self.waiter)
+            if not timer.waiters:
+                timer.handle.cancel()
             self.stream.cancel(self)
         return self._result()
 
@@ -125,6 +146,7 @@ class Stream:
 
     def __init__(self, method: Any) -> None:
         self.is_closed, self.reopen_at = False, 0.0
+        self.timer: SharedTimer | None = None
         # Reentrant, because the garbage collector may cancel an abandoned proposal on a thread that holds it.
         self._lock = threading.RLock()
         self._ids = itertools.count(1)

@@ -26,13 +26,15 @@ class Deadline:
     def for_applying(self) -> Deadline:
         """When the replica must have applied a command. The rest of the time is for the response."""
         seconds = self._until - time.monotonic()
-        return Deadline(seconds - min(seconds / 10, 1))
+        return Deadline(seconds * 0.9 if seconds < 10 else seconds - 1)
 
     def timeout_ms(self) -> int:
-        return int(min(max((self._until - time.monotonic()) * 1000, 1), MAX_TIMEOUT_MS))
+        left = (self._until - time.monotonic()) * 1000
+        return 1 if left < 1 else int(left) if left < MAX_TIMEOUT_MS else MAX_TIMEOUT_MS
 
     def seconds_left(self) -> float:
-        return min(max(self._until - time.monotonic(), 0.001), TRY_SECONDS)
+        left = self._until - time.monotonic()
+        return 0.001 if left < 0.001 else left if left < TRY_SECONDS else TRY_SECONDS
 
     def is_over(self) -> bool:
         return time.monotonic() >= self._until

@@ -151,6 +151,15 @@ mod tests {
     }
 
     #[test]
+    fn a_follower_does_not_wait_for_its_turn_while_the_log_fills() {
+        let (space, mut follower) = (with_commands(15), AppSaver::default());
+        assert_eq!(
+            [100, 101, 102].map(|seconds| due(&mut follower, seconds, &space, 1, 15)),
+            [false, true, false]
+        );
+    }
+
+    #[test]
     fn a_failed_save_is_repeated_soon_after_a_command_from_the_reserve() {
         let mut space = with_commands(16);
         let mut leader = AppSaver::default();

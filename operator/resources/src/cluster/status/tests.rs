@@ -246,6 +246,15 @@ fn a_member_that_starts_or_is_let_in_is_catching_up_and_not_out_of_step() {
 }
 
 #[test]
+fn a_replicas_lag_is_shown_in_steps() {
+    let (mut facts, behind) = (healthy(3), Some("its state machine is over 10 s behind"));
+    for (seconds, message) in [(2, None), (10, behind), (29, behind)] {
+        edit(&mut facts, 2, |report| report.application.get_or_insert_default().lag_seconds = seconds);
+        assert_eq!(of(&facts, &RaftClusterStatus::default(), 1).members[2].message.as_deref(), message);
+    }
+}
+
+#[test]
 fn a_log_that_stands_still_is_out_of_step_however_little_it_lacks() {
     let mut facts = healthy(3);
     seen_by_the_leader(&mut facts, 0, |seen| seen.lag = 1);
