@@ -7,7 +7,6 @@
 
 mod archiver;
 mod base;
-mod command;
 mod connection;
 mod draft;
 mod error;

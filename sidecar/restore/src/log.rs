@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 
 use outrigger_backup::archive::{Chain, Point, Target};
 use outrigger_backup::catalog::Catalog;
@@ -30,7 +30,7 @@ pub struct Row<'a> {
     pub user: &'a str,
     /// Such as `put` or `lease-grant`.
     pub action: &'a str,
-    /// The first key, or a user, role or lease, or the numbers of commands.
+    /// The first key, or a user, role or lease.
     pub subject: &'a [u8],
     /// How many keys or commands.
     pub count: usize,
@@ -162,7 +162,7 @@ fn rows(
     if args.prefix.is_none()
         && !args.deletes
         && let Some(op) = command.and_then(|command| command.op.as_ref())
-        && let Some((action, subject)) = describe(op, &change.numbers)
+        && let Some((action, subject)) = describe(op)
     {
         let count = if let KvOp::AppBatch(batch) = op { batch.commands.len() } else { 1 };
         print(Row {
@@ -196,14 +196,13 @@ fn rows(
 }
 
 /// The action and subject of an operation, apart from the keys that it writes. Housekeeping has none.
-fn describe(op: &KvOp, numbers: &Range<u64>) -> Option<(&'static str, String)> {
+fn describe(op: &KvOp) -> Option<(&'static str, String)> {
     Some(match op {
         KvOp::LeaseGrant(grant) => ("lease-grant", lease_hex(grant.id)),
         KvOp::LeaseRevoke(revoke) => ("lease-revoke", lease_hex(revoke.id)),
         KvOp::Compact(compact) => ("compact", compact.revision.to_string()),
-        KvOp::AppCommand(_) => ("command", numbers.start.to_string()),
-        KvOp::AppBatch(_) => ("command", format!("{}-{}", numbers.start, numbers.end - 1)),
-        KvOp::SetAppVersion(_) => ("app-version", numbers.clone().map(|number| number.to_string()).collect()),
+        KvOp::AppCommand(_) | KvOp::AppBatch(_) => ("command", String::new()),
+        KvOp::SetAppVersion(_) => ("app-version", String::new()),
         KvOp::Auth(auth) => match auth.op.as_ref()? {
             AuthOp::SetEnabled(true) => ("auth-enable", String::new()),
             AuthOp::SetEnabled(false) => ("auth-disable", String::new()),

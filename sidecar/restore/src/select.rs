@@ -1,5 +1,7 @@
 //! Carries out a restore plan: tries its sources in order, and fails unless one reaches the target or the user accepts less.
 
+mod command;
+
 use outrigger_backup::StoreError;
 use outrigger_backup::archive::{Chain, Located, Point, Sightings, Target};
 use outrigger_backup::catalog::Catalog;
@@ -8,7 +10,6 @@ use outrigger_backup::plan::{End, Input, Plan, Refusal, Source, Step, plan};
 use outrigger_backup::record::Position;
 use outrigger_text::error_chain;
 
-use super::command;
 use super::error::RestoreError;
 use super::files::{Files, is_unusable, unusable};
 use super::replay::{Replayed, sightings};

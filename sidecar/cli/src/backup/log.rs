@@ -51,17 +51,15 @@ fn print(
             output.json_line(&line)
         }
         Format::Table => {
+            let subject = match command {
+                Some(first) if count > 1 => format!("{first}-{}", first + count as u64 - 1),
+                Some(only) => only.to_string(),
+                None => String::from_utf8_lossy(subject).into_owned(),
+            };
             let user = if user.is_empty() { "-" } else { user };
             output.line(
-                columns([
-                    &time,
-                    &point.revision.to_string(),
-                    user,
-                    action,
-                    &count.to_string(),
-                    &String::from_utf8_lossy(subject),
-                ])
-                .trim_end(),
+                columns([&time, &point.revision.to_string(), user, action, &count.to_string(), &subject])
+                    .trim_end(),
             )
         }
     }

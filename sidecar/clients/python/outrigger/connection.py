@@ -16,7 +16,7 @@ from .protocol import Consensus
 
 # A dead member is noticed by pings, as the member notices a dead application.
 OPTIONS = [
-    ("grpc.max_receive_message_length", 17 * 1024 * 1024),
+    ("grpc.max_receive_message_length", 4 * 1024 * 1024),
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     # By default, pings stop after two on a quiet watch.
@@ -31,6 +31,8 @@ OPTIONS = [
     # The member is in this pod.
     ("grpc.enable_http_proxy", 0),
 ]
+# One response to `propose_many` has up to 32 results.
+_CHANNEL_OPTIONS = list({**dict(OPTIONS), "grpc.max_receive_message_length": 17 * 1024 * 1024}.items())
 
 _thread = threading.local()
 
@@ -62,7 +64,7 @@ class Connection:
         self.check_open()
         process = os.getpid()
         if process not in self._channels:
-            channel = grpc.insecure_channel(self.address, options=OPTIONS)
+            channel = grpc.insecure_channel(self.address, options=_CHANNEL_OPTIONS)
             if self._channels.setdefault(process, Opened(channel, Consensus(channel), Batches(channel))).channel is not channel or self.is_closed:
                 channel.close()
         return self._channels[process]

@@ -99,8 +99,9 @@ impl Services {
             &self.config.name,
             (draw(), self.config.max_request_bytes),
         );
-        let context =
-            context.with_admin(self.application.clone()).with_early_save(self.config.app_save_after_commands);
+        let context = context
+            .with_admin(Arc::clone(&self.application.replica), Arc::new(self.application.clone()))
+            .with_early_save(self.config.app_save_after_commands);
         let limits = Limits {
             connections: limits.connections.min(APP_CONNECTIONS),
             call_bytes: consensus::CALLS_BYTES,

@@ -118,6 +118,8 @@ pub struct AppFeed {
     suspects: Range<u64>,
     supported: Supported,
     message_commands: usize,
+    /// The last command before the newest message.
+    before_message: u64,
 }
 
 impl AppFeed {
@@ -154,6 +156,7 @@ impl AppFeed {
             suspects: 0..0,
             supported: Supported::default(),
             message_commands: MAX_UNANSWERED,
+            before_message: 0,
         })
     }
 
@@ -184,7 +187,8 @@ impl AppFeed {
         self.suspects = suspects;
     }
 
-    /// Limits a message to this many commands. With two such messages unanswered, later commands gather in the log.
+    /// Limits a message to this many commands. Below the maximum, commands also gather in the log while two messages are unanswered:
+    /// a replica that syncs for each message would fall behind on many small ones.
     pub fn limit_messages(&mut self, commands: usize) {
         self.message_commands = commands.clamp(1, MAX_UNANSWERED);
     }
@@ -203,13 +207,14 @@ impl AppFeed {
             return Some(Given::State(Arc::clone(saved)));
         }
         let commands = self.commands(log);
-        (!commands.is_empty()).then_some(Given::Commands(commands))
+        self.before_message = commands.first()?.at.number - 1;
+        Some(Given::Commands(commands))
     }
 
     fn commands(&mut self, log: &AppLog) -> Vec<Applied> {
         let (mut commands, mut bytes) = (Vec::new(), 0);
         let from = self.sent.unwrap_or(0) + u64::from(self.unanswered.len() > 8 && mutant!(GapFed));
-        if self.unanswered.len() >= 2 * self.message_commands
+        if (self.message_commands < MAX_UNANSWERED && self.answered < self.before_message)
             || self.unanswered.back().is_some_and(|last| self.suspects.contains(&last.at.number))
         {
             return commands;

@@ -26,6 +26,13 @@ pub struct ApplicationAdmin {
     dialer: Option<Dialer>,
 }
 
+#[tonic::async_trait]
+impl crate::api::consensus::Peers for ApplicationAdmin {
+    async fn admin(&self, status: &NodeStatus, member: MemberId) -> Result<AdminClient<Channel>, String> {
+        self.dial(status, member).await
+    }
+}
+
 impl ApplicationAdmin {
     /// For a member that reaches the others through `dialer`.
     #[must_use]
@@ -34,7 +41,7 @@ impl ApplicationAdmin {
     }
 
     /// Connects to another member's admin service.
-    pub(in crate::api) async fn dial(
+    pub(super) async fn dial(
         &self,
         status: &NodeStatus,
         member: MemberId,

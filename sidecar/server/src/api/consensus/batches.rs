@@ -118,7 +118,9 @@ impl Batches {
             match Queued::new(&context, &self.connection, request, None) {
                 Ok(queued) if queued.ticket.commands() == 0 => {
                     let context = Arc::clone(&context);
-                    self.run(id, async move { queued.wait(&context).await?.replicate(&context).await })?;
+                    self.run(id, async move {
+                        Proposal::admit(&context, queued.wait(&context).await?)?.replicate(&context).await
+                    })?;
                 }
                 queued => admitted.push((id, queued.and_then(|queued| Proposal::admit(&context, queued)))),
             }

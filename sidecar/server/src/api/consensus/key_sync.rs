@@ -5,12 +5,24 @@ use std::time::Duration;
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1;
+use outrigger_proto::v1::admin_client::AdminClient;
+use tonic::transport::Channel;
 
 use super::ConsensusContext;
 
 /// For each voter.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RESPONSE_BYTES: usize = 6 << 20;
+
+/// The other members.
+#[tonic::async_trait]
+pub trait Peers: std::fmt::Debug + Send + Sync {
+    /// Connects to one's admin service.
+    ///
+    /// # Errors
+    /// When it is unknown or unreachable.
+    async fn admin(&self, status: &NodeStatus, member: MemberId) -> Result<AdminClient<Channel>, String>;
+}
 
 /// Asks the other voters, unless the commands up to `after` were answered here.
 pub(super) fn resumed(context: &ConsensusContext, after: u64) {
@@ -38,7 +50,8 @@ async fn fetch(
     status: &NodeStatus,
     voter: MemberId,
 ) -> Result<Vec<v1::RememberedKey>, String> {
-    let mut client = context.admin.dial(status, voter).await?.max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let peers = context.peers.as_ref().ok_or("this process has no peers")?;
+    let mut client = peers.admin(status, voter).await?.max_decoding_message_size(MAX_RESPONSE_BYTES);
     let response = client.remembered_keys(v1::RememberedKeysRequest { cluster_id: status.cluster.0 }).await;
     Ok(response.map_err(|status| status.message().to_owned())?.into_inner().keys)
 }

@@ -35,11 +35,12 @@ use tonic::{Request, Response, Status, Streaming};
 use self::admission::Admission;
 use self::backpressure::Backpressure;
 use self::calls::Calls;
+pub use self::key_sync::Peers;
 pub use self::limits::{CALLS_BYTES, Limited, LimitsLayer};
+use self::proposal::Proposal;
 use self::queued::Queued;
 pub use self::replica::Replica;
 use self::save::Asked;
-use super::admin::ApplicationAdmin;
 use super::{NO_STATE, refusals};
 use crate::handle::inbox::NodeHandle;
 use crate::handle::process_state::ProcessHandle;
@@ -62,7 +63,7 @@ pub struct ConsensusContext {
     calls: Arc<Calls>,
     backpressure: Arc<Backpressure>,
     /// Reaches the other members.
-    admin: ApplicationAdmin,
+    peers: Option<Arc<dyn Peers>>,
     /// Notified when a proposal or a read begins to wait for the replica.
     has_waiter: Arc<Notify>,
     /// Limits the streams of proposals.
@@ -96,7 +97,7 @@ impl ConsensusContext {
             name: name.into(),
             calls,
             backpressure: Arc::default(),
-            admin: ApplicationAdmin::default(),
+            peers: None,
             has_waiter: Arc::default(),
             batch_slots: Arc::new(Semaphore::new(batches::MAX_STREAMS)),
             place,
@@ -111,8 +112,8 @@ impl ConsensusContext {
 
     /// Shares what is known about the replica with the admin service.
     #[must_use]
-    pub fn with_admin(self, admin: ApplicationAdmin) -> Self {
-        Self { replica: Arc::clone(&admin.replica), admin, ..self }
+    pub fn with_admin(self, replica: Arc<Replica>, peers: Arc<dyn Peers>) -> Self {
+        Self { replica, peers: Some(peers), ..self }
     }
 
     /// Asks each replica that connects for a save after this many commands; 0 for never.
@@ -196,7 +197,7 @@ impl Consensus for ConsensusContext {
     ) -> Result<Response<v1::ProposeResponse>, Status> {
         let (connection, timeout) = (connection(&request)?, queued::grpc_timeout(request.metadata()));
         let queued = Queued::new(self, &connection, request.into_inner(), Some(timeout))?;
-        queued.wait(self).await?.replicate(self).await.map(Response::new)
+        Proposal::admit(self, queued.wait(self).await?)?.replicate(self).await.map(Response::new)
     }
 
     async fn apply(

@@ -14,17 +14,10 @@ use tonic::{Code, Status};
 use super::backpressure::{Backpressure, Ticket};
 use super::calls::{Call, Outcome};
 use super::keys::{self, Retry};
-use super::queued::Queued;
+use super::queued::{ENTRY_BYTES, FRAMING_BYTES, Queued};
 use super::{ConsensusContext, admission, not_proposed, with_outcome};
 use crate::handle::inbox::NodeHandle;
 use crate::net::listener;
-
-/// The largest command, in bytes.
-pub(super) const MAX_COMMAND_BYTES: usize = 1 << 20;
-/// The largest shared entry. Members accept this size whatever their `--max-request-bytes`.
-pub(super) const ENTRY_BYTES: usize = 64 << 10;
-/// More than a command's encoding adds to its bytes.
-pub(super) const FRAMING_BYTES: usize = 56;
 
 /// An admitted command that is not in the log yet.
 pub(super) struct Proposal {

@@ -8,11 +8,16 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::backpressure::Ticket;
-use super::proposal::{ENTRY_BYTES, FRAMING_BYTES, MAX_COMMAND_BYTES, Proposal};
 use super::{ConsensusContext, limits, not_proposed};
 use crate::api::etcd::parse_timeout;
 use crate::net::listener::{Call, Requests};
 
+/// The largest command, in bytes.
+const MAX_COMMAND_BYTES: usize = 1 << 20;
+/// The largest shared entry. Members accept this size whatever their `--max-request-bytes`.
+pub(super) const ENTRY_BYTES: usize = 64 << 10;
+/// More than a command's encoding adds to its bytes.
+pub(super) const FRAMING_BYTES: usize = 56;
 /// The commands of one request. Their results must fit below the limit for unread ones, because they are sent together.
 const MAX_COMMANDS: usize = 32;
 
@@ -64,11 +69,11 @@ impl Queued {
         Ok(Self { request, ticket, memory })
     }
 
-    pub(super) async fn wait(mut self, context: &ConsensusContext) -> Result<Proposal, Status> {
+    pub(super) async fn wait(mut self, context: &ConsensusContext) -> Result<Self, Status> {
         self.ticket.wait().await.map_err(|status| {
             context.metrics.application().overloaded();
             not_proposed(status)
         })?;
-        Proposal::admit(context, self)
+        Ok(self)
     }
 }

@@ -65,7 +65,7 @@ impl World {
         self.backlog.ended(waiting, false);
         let (most, Progress { last, sent, answered }) =
             (self.backlog.message_commands(Duration::from_millis(millis)).min(1024) as u64, self.progress);
-        if last > sent && sent - answered < 2 * most {
+        if last > sent && (most == 1024 || self.messages.len() < 2) {
             self.messages.push_back(most.min(last - sent));
             self.progress.sent += most.min(last - sent);
         }

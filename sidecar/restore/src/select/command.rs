@@ -5,10 +5,10 @@ use outrigger_backup::catalog::Catalog;
 use outrigger_backup::plan::{Refusal, of_command};
 use outrigger_shell::archive::Change;
 
-use super::error::RestoreError;
-use super::files::{Files, is_unusable};
-use super::replay::Replayed;
-use super::select::{Selected, State, refused};
+use super::{Selected, State, refused};
+use crate::error::RestoreError;
+use crate::files::{Files, is_unusable};
+use crate::replay::Replayed;
 
 /// Where a command is.
 struct Place {
