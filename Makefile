@@ -146,6 +146,7 @@ ci-alone: etcd
 ci-integration: etcd
 	@$(call test-processes,processes,--skip alone::)
 	@$(call test-libraries,libraries -k test_replication)
+	@CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) bash tests/ecosystem/run.sh -m gate
 	$(CARGO) test --locked --workspace --test features --test recoveries --test stable
 	$(CARGO) test --locked --workspace --doc
 ci-release:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares Outrigger with the real etcd 3.7.3: one script to both (docs/internals/testing.md), then client libraries, Patroni and OpenStack's libraries, and etcd's own tests.
+# Compares Outrigger with the real etcd 3.7.3: one script to both (docs/internals/testing.md), then client libraries, Patroni and OpenStack's libraries, migrations and gRPC consumers, and etcd's own tests.
 #
 # COMPAT_SECONDS: how long sequences are drawn. COMPAT_SCRIPT: a file whose cases are run instead of all of this.
 set -euo pipefail
@@ -19,4 +19,8 @@ for language in go rust python node java; do
   "$target/debug/clients" "${command[@]}"
 done
 bash tests/consumers/run.sh
+bash tests/ecosystem/run.sh
+for module in go etcd35; do
+  CGO_ENABLED=0 go vet -C "tests/ecosystem/$module" -trimpath -gcflags 'all=-N -l -dwarf=false' .
+done
 bash tests/etcd/common.sh

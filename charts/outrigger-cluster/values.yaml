@@ -56,7 +56,7 @@ restore:
   #   None:          start empty
   #   Latest:        restore the latest backup in backup.to, and wait if there is none
   #   LatestOrEmpty: the same, but start empty if the store responds that there is none
-  #   Upload:        wait for `kubectl outrigger upload`
+  #   Upload:        wait for `kubectl outrigger migrate` or `upload`
   mode: None
   # Where the backups are, if the cluster had another name or namespace. Defaults to [PREFIX/]NAMESPACE/NAME.
   folder: ""

@@ -39,6 +39,8 @@ for file in "${go[@]}"; do
   [[ $file != tests/cluster/modules/netpol/* ]] || continue
   # `make test-stores` vets this one, for the same reason.
   [[ $file != tests/stores/gcs/* ]] || continue
+  # And `make compat` these.
+  [[ $file != tests/ecosystem/* ]] || continue
   # go vet checks whole packages, so the findings in exempt files are filtered out.
   directory=$(dirname "$file")
   if ! findings=$(cd "$directory" && CGO_ENABLED=0 go vet -trimpath . 2>&1); then

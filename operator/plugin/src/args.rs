@@ -21,6 +21,8 @@ Examples:
   kubectl outrigger recover orders --from-backup b1   roll it back to a backup
   kubectl outrigger export orders orders-2 -o o.db    save what a stopped member's volume has
   kubectl outrigger upload orders -f o.db             restore a snapshot, also etcd's, into a new RaftCluster
+  kubectl outrigger migrate orders --endpoints etcd:2379
+                                                      copy a running etcd into a new RaftCluster
 
 Exit codes: 0 done, 1 failed, 2 the command line is wrong.";
 
@@ -109,6 +111,8 @@ pub(super) enum Verb {
     Export(Export),
     /// Upload the snapshot that a new RaftCluster waits for (spec.bootstrap.restoreFrom.upload); etcd snapshots work too.
     Upload(Upload),
+    /// Copy a running etcd into a new RaftCluster (spec.bootstrap.restoreFrom.upload), and compare the two. Never writes to etcd. Run it again to check that etcd was not written since.
+    Migrate(Box<Migrate>),
 }
 
 /// `kubectl outrigger app`.
@@ -330,6 +334,60 @@ pub(super) struct Upload {
     /// Keys to exclude; stored in spec.onRestore.
     #[command(flatten)]
     pub(super) exclusions: ExclusionArgs,
+}
+
+/// `kubectl outrigger migrate`.
+#[derive(ClapArgs)]
+pub(super) struct Migrate {
+    /// The RaftCluster.
+    #[arg(value_parser = name)]
+    pub(super) name: String,
+    /// etcd's client URLs, as the cluster's pods reach them.
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', required = true, env = "ETCDCTL_ENDPOINTS")]
+    pub(super) endpoints: Vec<String>,
+    /// The CA certificates to verify etcd with, on this machine.
+    #[arg(long, value_name = "FILE", env = "ETCDCTL_CACERT")]
+    pub(super) cacert: Option<PathBuf>,
+    /// The client certificate.
+    #[arg(long, value_name = "FILE", env = "ETCDCTL_CERT")]
+    pub(super) cert: Option<PathBuf>,
+    /// The private key of --cert.
+    #[arg(long, value_name = "FILE", env = "ETCDCTL_KEY")]
+    pub(super) key: Option<PathBuf>,
+    /// Use TLS without verifying etcd's certificate.
+    #[arg(long, value_name = "BOOL", env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) insecure_skip_tls_verify: Option<String>,
+    /// An etcd user with the role root; without a password, it is read from standard input.
+    #[arg(long, value_name = "NAME[:PASSWORD]", env = "ETCDCTL_USER", hide_env_values = true)]
+    pub(super) user: Option<String>,
+    /// The password of --user, which is then only a name.
+    #[arg(
+        long,
+        value_name = "PASSWORD",
+        env = "ETCDCTL_PASSWORD",
+        hide_env_values = true,
+        allow_hyphen_values = true
+    )]
+    pub(super) password: Option<String>,
+    /// How long to wait for each of etcd's responses.
+    #[arg(long, value_name = "DURATION", default_value = "10s")]
+    pub(super) timeout: String,
+    /// Keep etcd's revisions and history, so that watchers resume. Safe only if etcd's revision never rises again.
+    #[arg(long)]
+    pub(super) keep_revisions: bool,
+    /// Only check the limits, users and versions. Writers can keep running.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// The writers are stopped: copy without asking.
+    #[arg(short, long)]
+    pub(super) yes: bool,
+}
+
+impl std::fmt::Debug for Migrate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Migrate").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 /// Reads a name, alone or with its kind before it as kubectl prints it.

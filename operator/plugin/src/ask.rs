@@ -70,6 +70,31 @@ pub(super) async fn run(
     timeout(within, exec(pods, pod, command, None)).await.map_err(late)?
 }
 
+/// Runs a command with one line of input, and prints its output as it comes. Returns whether it succeeded.
+///
+/// Standard input stays open, so its end tells the command that this process is gone.
+pub(super) async fn attached(
+    pods: &Api<Pod>,
+    pod: &str,
+    command: &[&str],
+    line: &str,
+) -> Result<bool, PluginError> {
+    let how = AttachParams::default().container(SIDECAR).stdin(true).stdout(true).stderr(true);
+    let begun = pods.exec(pod, [&[PROGRAM], command].concat(), &how).await;
+    let mut process = begun.map_err(|error| PluginError::of_exec(pod, &error))?;
+    let (Some(mut stdin), Some(mut stdout), Some(mut stderr), Some(status)) =
+        (process.stdin(), process.stdout(), process.stderr(), process.take_status())
+    else {
+        return Ok(false);
+    };
+    let (mut out, mut err) = (tokio::io::stdout(), tokio::io::stderr());
+    // A command that ends early says why on standard error.
+    let write = async { stdin.write_all(format!("{line}\n").as_bytes()).await.or(Ok(())) };
+    tokio::try_join!(write, tokio::io::copy(&mut stdout, &mut out), tokio::io::copy(&mut stderr, &mut err))
+        .map_err(|source| PluginError::Broken { pod: pod.to_owned(), source })?;
+    Ok(status.await.is_some_and(|ended| ended.status.as_deref() == Some("Success")))
+}
+
 async fn exec(
     pods: &Api<Pod>,
     pod: &str,

@@ -10,6 +10,7 @@ use outrigger_text::error_chain;
 
 use super::ask;
 use super::errors::{PluginError, words};
+use super::operator::Operator;
 
 /// How many members are asked to find the leader: the one that the status names, the one that this member names, and one more.
 const ASKED_AT_MOST: usize = 3;
@@ -20,6 +21,7 @@ pub(super) struct Seen {
     pub(super) cluster: RaftCluster,
     pub(super) pods: Vec<Pod>,
     pub(super) live: Live,
+    pub(super) operator: Operator,
 }
 
 /// What the leader says at this moment.
@@ -27,7 +29,9 @@ pub(super) struct Seen {
 pub(super) enum Live {
     /// The leader's status.
     Leader(Box<StatusJson>),
-    /// No leader's status, and why: no pod was asked, or none answered as the leader.
+    /// Members were asked, and none responded as the leader.
+    NotFound(String),
+    /// No member could be asked.
     Unknown(String),
 }
 
@@ -78,13 +82,14 @@ impl ClusterReader<'_> {
     pub(super) async fn look(&self, exec: bool) -> Result<Seen, PluginError> {
         let (cluster, mut pods, learners) =
             tokio::try_join!(self.cluster(), self.members(), self.learners())?;
+        let operator = Operator::of(self.client, &cluster).await;
         let live = if exec {
             self.live(&cluster, &pods).await
         } else {
             Live::Unknown("no member was queried (--no-exec)".to_owned())
         };
         pods.extend(learners);
-        Ok(Seen { cluster, pods, live })
+        Ok(Seen { cluster, pods, live, operator })
     }
 
     async fn live(&self, cluster: &RaftCluster, pods: &[Pod]) -> Live {
@@ -112,7 +117,7 @@ impl ClusterReader<'_> {
                 Err(error) => why = error_chain(&error),
             }
         }
-        Live::Unknown(why)
+        Live::NotFound(why)
     }
 }
 

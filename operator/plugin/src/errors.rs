@@ -17,6 +17,9 @@ pub enum PluginError {
     /// The client cannot be made from the configuration.
     #[error("the kubeconfig names an API server or credentials that cannot be used")]
     Client(#[source] Box<kube::Error>),
+    /// A migration has not started or has failed.
+    #[error("{0}")]
+    NotMigrated(String),
     /// There is no such RaftCluster.
     #[error("there is no RaftCluster {namespace}/{name}: see `kubectl get raftclusters -A`")]
     NoCluster {

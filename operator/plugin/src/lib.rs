@@ -2,7 +2,7 @@
 //! person who runs it.
 //!
 //! `cluster_reader` gathers the RaftCluster, its pods and the leader's own status; `view` makes one plain value of them, and `render` the
-//! text; both are pure. `ask` runs the sidecar's own commands in a pod, as `kubectl exec` does. Only `backup` and `recover` need the
+//! text; both are pure. `ask` runs the sidecar's own commands in a pod, as `kubectl exec` does. Only `backup`, `migrate` and `recover` need the
 //! operator; the other commands work while it is down.
 
 mod app;
@@ -15,6 +15,8 @@ mod complete;
 mod errors;
 mod export;
 mod kubeconfig;
+mod migrate;
+mod operator;
 mod quorum;
 mod recover;
 mod recover_refusal;

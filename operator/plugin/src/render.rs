@@ -53,7 +53,7 @@ pub(super) fn render(view: &View) -> String {
     if let Some(version) = &view.application_version {
         line_of(&mut text, "App", &version.to_string());
     }
-    if let Some(stale) = stale(view) {
+    for stale in view.stale.iter().cloned().chain(stale(view)) {
         line_of(&mut text, "Stale", &stale);
     }
     if let Some(why) = &view.leader_unheard {
@@ -82,7 +82,8 @@ fn newest_backup(backup: &BackupView) -> String {
 }
 
 fn phase(view: &View) -> String {
-    view.phase.map_or_else(|| "no status yet".to_owned(), |phase| format!("{phase:?}"))
+    let mark = if view.stale.is_empty() { "" } else { " (status may be stale)" };
+    view.phase.map_or_else(|| "no status yet".to_owned(), |phase| format!("{phase:?}{mark}"))
 }
 
 fn voters(view: &View) -> String {
@@ -109,6 +110,7 @@ fn can_lose(view: &View) -> String {
     match (view.voters, is_available, view.can_lose) {
         (0, _, _) if view.cluster_id.is_none() => "nothing yet: there is no cluster to lose".to_owned(),
         _ if view.phase == Some(Phase::Hibernated) => "nothing: the cluster is hibernated".to_owned(),
+        _ if !view.stale.is_empty() && view.leader_unheard.is_some() => "unknown".to_owned(),
         (0, _, _) => "no more: no member responds".to_owned(),
         (_, false, _) => "no more: writes are already blocked".to_owned(),
         (_, true, ..=0) => "no more: the next loss stops writes".to_owned(),
@@ -185,7 +187,8 @@ fn trouble(view: &View) -> String {
     if view.trouble.is_empty() {
         let paused = view.phase == Some(Phase::Paused);
         let but = if paused { ", but spec.paused is true: nothing is changed" } else { "" };
-        return format!("Conditions: all healthy{but}\n");
+        let when = if view.stale.is_empty() { "" } else { " when they were written" };
+        return format!("Conditions: all healthy{when}{but}\n");
     }
     let rows: Vec<Vec<String>> = view
         .trouble

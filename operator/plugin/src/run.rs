@@ -16,7 +16,9 @@ use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
-use super::{app, ask, backup, complete, errors, export, kubeconfig, quorum, recover, report, scrub, upload};
+use super::{
+    app, ask, backup, complete, errors, export, kubeconfig, migrate, quorum, recover, report, scrub, upload,
+};
 
 /// How long --watch waits between two looks.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
@@ -84,6 +86,10 @@ async fn dispatch(place: &Place, verb: Verb) -> Result<(), PluginError> {
         Verb::Export(how) => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
             export::export(&reader, &how).await
+        }
+        Verb::Migrate(how) => {
+            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
+            migrate::migrate(&reader, &how).await
         }
         Verb::Upload(how) => {
             let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };

@@ -20,7 +20,7 @@ use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
 
 /// How long the first pod may take to run: its volume is made first.
-const START: Duration = Duration::from_secs(300);
+pub(super) const START: Duration = Duration::from_secs(300);
 
 pub(super) async fn upload(reader: &ClusterReader<'_>, how: &Upload) -> Result<(), PluginError> {
     let failed = |source| PluginError::File { path: how.file.clone(), done: "read", source };
@@ -90,7 +90,7 @@ async fn store_exclusions(
 }
 
 /// Whether a cluster can still begin with an uploaded file.
-fn waits(cluster: &RaftCluster) -> bool {
+pub(super) fn waits(cluster: &RaftCluster) -> bool {
     let upload = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.restore_from.upload);
     let state = cluster.status.as_ref().map(|status| status.founding.state).unwrap_or_default();
     upload && matches!(state, FoundingState::None | FoundingState::Staging | FoundingState::AbandoningRestore)

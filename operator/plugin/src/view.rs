@@ -21,6 +21,7 @@ use outrigger_resources::crd::{
 use serde::Serialize;
 
 use super::cluster_reader::{Live, Seen};
+use super::operator::Operator;
 
 /// One cluster, at one moment.
 #[derive(Serialize, Clone, Debug, PartialEq)]
@@ -68,6 +69,9 @@ pub(super) struct View {
     pub(super) trouble: Vec<ConditionView>,
     /// Why the leader's own status is missing; absent if it is not.
     pub(super) leader_unheard: Option<String>,
+    /// Why the stored status may no longer be true.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) stale: Vec<String>,
 }
 
 #[derive(Serialize, Clone, Debug, PartialEq, Eq)]
@@ -182,7 +186,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
     let status = cluster.status.as_ref().unwrap_or(&never);
     let (said, leader_unheard) = match &seen.live {
         Live::Leader(said) => (Some(&**said), None),
-        Live::Unknown(why) => (None, Some(why.clone())),
+        Live::NotFound(why) | Live::Unknown(why) => (None, Some(why.clone())),
     };
     let holds =
         |kind: &str| status.conditions.iter().any(|found| found.type_ == kind && found.status == "True");
@@ -192,7 +196,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         step: operation.step.clone(),
         for_seconds: since(operation.started_at.as_ref(), now),
     });
-    View {
+    let mut view = View {
         namespace: cluster.namespace().unwrap_or_default(),
         name: cluster.name_any(),
         phase: status.phase,
@@ -219,6 +223,59 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         members: members(seen, status, said),
         trouble: trouble(status, now),
         leader_unheard,
+        stale: Vec::from_iter(doubt(seen, holds(AVAILABLE)).map(str::to_owned)),
+    };
+    match said {
+        Some(said) => correct(&mut view, said),
+        None if view.stale.is_empty() => {}
+        // A script that drains nodes must not rely on a number that nothing confirms.
+        None => view.can_lose = 0,
+    }
+    view
+}
+
+/// Why nothing vouches for the stored status.
+fn doubt(seen: &Seen, is_available: bool) -> Option<&'static str> {
+    let has_lease = seen.cluster.status.as_ref().is_some_and(|status| status.operator.is_some());
+    match (seen.operator, &seen.live) {
+        (Operator::Stopped, _) => {
+            Some("no operator is running, so the phase and the conditions are not updated")
+        }
+        (_, Live::NotFound(_)) if is_available => {
+            Some("the status has a leader, but no member responded as one")
+        }
+        (Operator::Unknown, Live::NotFound(_) | Live::Unknown(_)) if has_lease => Some(
+            "its age is unknown without the leader's response or permission to get the operator's Lease (status.operator)",
+        ),
+        _ => None,
+    }
+}
+
+/// Overrides the stored health of the members that the leader does not hear from.
+fn correct(view: &mut View, said: &StatusJson) {
+    for member in &mut view.members {
+        let is_silent =
+            said.member(&member.name, member.id.as_deref()).is_some_and(|known| known.active == Some(false));
+        if !is_silent
+            || member.name == said.name
+            || !matches!(member.health, Health::Ready | Health::Draining)
+        {
+            continue;
+        }
+        member.health = Health::Silent;
+        if member.role == MemberRole::Learner {
+            view.ready_learners = (view.ready_learners - 1).max(0);
+        } else {
+            view.in_step -= 1;
+            view.can_lose = view.can_lose.min(view.in_step - view.quorum).max(0);
+        }
+        if view.phase == Some(Phase::Healthy) {
+            view.phase = Some(Phase::Degraded);
+        }
+        view.stale.push(format!(
+            "the leader does not hear from {}, which the conditions do not show yet",
+            member.name
+        ));
     }
 }
 

@@ -5,6 +5,7 @@ pub(super) mod archive;
 pub(super) mod backup;
 pub(super) mod client;
 pub(super) mod endpoints;
+pub(super) mod migrate;
 pub(super) mod store;
 
 use std::path::PathBuf;
@@ -40,6 +41,11 @@ pub(super) enum Verb {
     /// Run a member until it is told to stop
     #[command(after_help = "Precedence: flags, then environment variables, then the file, then defaults.")]
     Run(RunArgs),
+    /// Copy a running etcd into members with empty disks, and compare the two. Never writes to etcd
+    ///
+    /// Run it on the host of one member, as that member's user. --endpoints and the flags for TLS and authentication are etcd's.
+    /// Run it again to check that etcd was not written since.
+    Migrate(migrate::MigrateArgs),
     /// Print a shell completion script
     #[command(after_help = "Example: source <(outrigger completion bash)")]
     Completion {

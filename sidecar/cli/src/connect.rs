@@ -80,6 +80,11 @@ impl<C> Asked<C> {
         CliError::refused(&self.endpoint, status, true)
     }
 
+    /// Waits for the response to a request that changes nothing.
+    pub(super) async fn read<T>(&self, call: impl Future<Output = Result<T, Status>>) -> Result<T, CliError> {
+        self.within.answer(call).await.map_err(|status| self.refused_read(&status))
+    }
+
     /// As [`Asked::refused`], for a call that changes nothing.
     pub(super) fn refused_read(&self, status: &Status) -> CliError {
         CliError::refused(&self.endpoint, status, false)
@@ -163,6 +168,19 @@ impl Endpoints {
         }
     }
 
+    /// The same endpoints, with the etcd API on this admin socket too.
+    pub(super) fn on_socket(&self, path: PathBuf) -> Self {
+        Self { client_socket: path.clone().into(), admin: Some(Admin::Socket(path)), ..self.clone() }
+    }
+
+    /// Each client port by itself.
+    pub(super) fn each(&self) -> impl Iterator<Item = Self> {
+        self.client
+            .iter()
+            .flatten()
+            .map(|address| Self { client: Some(vec![address.clone()]), ..self.clone() })
+    }
+
     pub(super) async fn kv(&self) -> Result<Asked<KvClient<ClientChannel>>, CliError> {
         let client = |channel| KvClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
         self.client_port(client).await
@@ -182,7 +200,10 @@ impl Endpoints {
         self.client_port(MaintenanceClient::new).await
     }
 
-    async fn client_port<C>(&self, client: impl FnOnce(ClientChannel) -> C) -> Result<Asked<C>, CliError> {
+    pub(super) async fn client_port<C>(
+        &self,
+        client: impl FnOnce(ClientChannel) -> C,
+    ) -> Result<Asked<C>, CliError> {
         if let Some(path) = self.client_socket.get() {
             let client = client(ClientChannel::new(self.connect_socket(path).await?, Token::default()));
             return Ok(Asked {

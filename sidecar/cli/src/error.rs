@@ -22,7 +22,7 @@ pub(super) enum CliError {
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
-    /// An extract does not have all of its keys.
+    /// An import or a migration did not bring all of the data; the text has the remedy.
     #[error("{0}")]
     Incomplete(String),
     /// The settings are invalid.

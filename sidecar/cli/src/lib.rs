@@ -18,8 +18,8 @@ mod lease;
 mod lost;
 mod member;
 mod metadata;
+mod migrate;
 pub mod output;
-mod password;
 mod retired;
 mod run;
 mod scrub;
@@ -51,6 +51,7 @@ pub fn main(cli: Cli) -> ExitCode {
     let done = match verb {
         Verb::Run(args) => run::run(&args),
         Verb::Completion { shell } => completion(shell),
+        Verb::Migrate(args) => block_on(migrate::migrate(endpoints, &args, Output::stdout(format))),
         Verb::Ask(verb) => {
             let mut output = Output::stdout(format);
             // `run` reads the same variable, so that a command in its container needs no address.
@@ -59,13 +60,13 @@ pub fn main(cli: Cli) -> ExitCode {
                 // In a member's own container, that member remains the default.
                 let list = std::env::var("ETCDCTL_ENDPOINTS").ok().filter(|_| data_dir.is_none());
                 connect::default_to_etcdctl(&mut endpoints, list.as_deref())
-                    .and_then(|()| password::complete(&mut endpoints.client))
+                    .and_then(|()| endpoints.client.ask_password().map_err(CliError::Usage))
             } else {
                 Ok(())
             };
             completed
                 .and_then(|()| Endpoints::new(&endpoints, data_dir.as_deref()))
-                .and_then(|endpoints| ask(&endpoints, verb, &mut output))
+                .and_then(|endpoints| block_on(dispatch(&endpoints, verb, &mut output)))
         }
     };
     match done {
@@ -91,10 +92,10 @@ fn completion(shell: clap_complete::Shell) -> Result<(), CliError> {
 }
 
 /// A command against a running member, on a runtime of one thread.
-fn ask(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> Result<(), CliError> {
+fn block_on(command: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CliError::Runtime)?;
-    runtime.block_on(dispatch(endpoints, verb, output))
+    runtime.block_on(command)
 }
 
 async fn dispatch(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> Result<(), CliError> {

@@ -59,7 +59,8 @@ pub(super) async fn transmit(
 ) -> Result<Staged, CliError> {
     let failed = |source| CliError::File { path: from.to_owned(), done: "read", source };
     let (requests, taken) = mpsc::channel(2);
-    let progress = Arc::new(Progress::start("Staging the snapshot"));
+    let start = if first.migration.is_some() { Progress::always } else { Progress::start };
+    let progress = Arc::new(start("Staging the snapshot"));
     progress.set_total(first.total_bytes);
     let sent = Arc::clone(&progress);
     let read = tokio::task::spawn_blocking(move || {

@@ -43,6 +43,11 @@ pub(super) struct LiveKeys {
 impl LiveKeys {
     /// Needs about 27 bytes for each key while it runs.
     pub(super) fn find(buckets: &Buckets<'_>) -> Result<Self, Problem> {
+        Self::at(buckets, i64::MAX)
+    }
+
+    /// The versions that were live after the revision `last`.
+    fn at(buckets: &Buckets<'_>, last: i64) -> Result<Self, Problem> {
         // Not a hash table: that holds two copies of itself while it grows.
         let mut latest = BTreeMap::<Fingerprint, u32>::new();
         let (hasher, mut versions, mut highest) = (RandomState::new(), 0_u32, 0);
@@ -50,7 +55,7 @@ impl LiveKeys {
             let (revision, _, is_deletion) = revision_of(key)?;
             highest = highest.max(revision);
             // `etcdutl snapshot restore --bump-revision` marks its new revision with an empty value.
-            if !value.is_empty() {
+            if !value.is_empty() && revision <= last {
                 let fingerprint = Fingerprint::of(&decode(value)?.key, &hasher);
                 if is_deletion {
                     latest.remove(&fingerprint);
@@ -102,24 +107,65 @@ impl LiveKeys {
         Ok(excluded)
     }
 
-    /// Passes the live versions to `take`, in revision order.
+    fn has(&self, position: usize) -> bool {
+        self.bits.get(position / 64).is_some_and(|word| word & (1 << (position % 64)) != 0)
+    }
+
+    /// Passes the live versions and those of the `history` to `take`, in revision order.
     pub(super) fn versions(
         &self,
         buckets: &Buckets<'_>,
-        mut take: impl FnMut(&Version<'_>) -> Result<(), ImportError>,
+        history: Option<&History>,
+        mut take: impl FnMut(&Version<'_>, Age) -> Result<(), ImportError>,
     ) -> Result<(), Problem> {
         let mut position = 0_usize;
         buckets.each(KEYS, |key, value| {
-            let is_live = self.bits.get(position / 64).is_some_and(|word| word & (1 << (position % 64)) != 0);
+            let (revision, sub, is_deletion) = revision_of(key)?;
+            let is_live = self.has(position);
+            let is_kept = history.is_some_and(|history| {
+                history.base.has(position) || history.is_watchable(revision, is_deletion)
+            });
             position += 1;
-            if is_live {
-                let ((revision, sub, _), kv) = (revision_of(key)?, decode(value)?);
+            if is_live || (is_kept && !value.is_empty()) {
+                let kv = decode(value)?;
                 let mvccpb::KeyValue { create_revision, version, lease, .. } = kv;
-                let content = Content { create_revision, version, lease, value: kv.value[..].into() };
-                take(&Version { revision, sub, key: &kv.key, content: Some(content) })?;
+                let content = (!is_deletion).then(|| Content {
+                    create_revision,
+                    version,
+                    lease,
+                    value: kv.value[..].into(),
+                });
+                take(
+                    &Version { revision, sub, key: &kv.key, content },
+                    if is_live { Age::Live } else { Age::Past },
+                )?;
             }
             Ok(())
         })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Age {
+    Live,
+    Past,
+}
+
+/// Which versions clients can still read or watch. A file has more than those while a compaction is unfinished.
+#[derive(Debug)]
+pub(super) struct History {
+    pub(super) compacted: i64,
+    base: LiveKeys,
+}
+
+impl History {
+    pub(super) fn find(buckets: &Buckets<'_>, compacted: i64) -> Result<Self, Problem> {
+        Ok(Self { compacted, base: LiveKeys::at(buckets, compacted)? })
+    }
+
+    /// The puts of the compacted revision are in `base`.
+    const fn is_watchable(&self, revision: i64, is_deletion: bool) -> bool {
+        revision > self.compacted || (revision == self.compacted && is_deletion)
     }
 }
 

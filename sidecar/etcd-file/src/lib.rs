@@ -1,8 +1,8 @@
 //! The key space as a snapshot file of etcd: what `etcdctl snapshot save` writes and `etcdutl snapshot restore` reads.
 //!
 //! It is a file of bbolt. The bucket `key` has each version by its revision, `lease` the leases, `auth*` the users and roles, `meta` how far the history is compacted;
-//! etcd leaves the buckets `outrigger`, which has the cluster's metadata and says whose it is, `outrigger_commands`, `outrigger_stamps` and `outrigger_state` alone. After the file comes its SHA-256. From a file only living keys are taken:
-//! a new cluster begins at a higher revision, so that no client meets one revision with two contents.
+//! etcd leaves the buckets `outrigger`, which has the cluster's metadata and says whose it is, `outrigger_commands`, `outrigger_stamps` and `outrigger_state` alone. After the file comes its SHA-256. A restore takes only live keys:
+//! a new cluster begins at a higher revision, so that no client meets one revision with two contents. A migration can keep the history.
 
 mod auth;
 mod draft;
@@ -10,6 +10,7 @@ mod errors;
 mod exclusions;
 mod extras;
 mod keys;
+mod needs;
 mod open;
 mod read;
 mod stamps;
@@ -29,6 +30,7 @@ use ring::digest;
 
 pub use errors::{FileError, HandOutError};
 pub use exclusions::Exclusions;
+pub use needs::Needs;
 pub use read::{Found, Verified, empty_state, read, read_just_saved, read_within, restore, restore_in};
 pub use write::{Origin, SnapshotFile, hand_out, hand_out_base, save, save_as_of};
 

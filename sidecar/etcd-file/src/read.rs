@@ -11,10 +11,11 @@ use outrigger_proto::restore::revision_floor;
 
 use super::errors::{FileError, Problem};
 use super::extras::Extras;
-use super::keys::{self, LiveKeys};
+use super::keys::{self, Age, History, LiveKeys};
 use super::open::{Buckets, Opened};
 use super::{COMPACTED, COMPACTION_BEGUN, KEYS, META, min_quota, parse_revision_key};
 use crate::exclusions::Exclusions;
+use crate::needs::Needs;
 
 /// The highest revision that a restored cluster may begin at: so many writes that nobody reaches the end from there.
 const MAX_REVISION: i64 = 1 << 62;
@@ -134,6 +135,7 @@ pub struct Verified<'a> {
     pub found: Found,
     opened: Opened<'a>,
     live: LiveKeys,
+    history: Option<History>,
     keeps_leases: bool,
     /// The revision at which the cluster begins.
     revision: i64,
@@ -150,10 +152,48 @@ impl<'a> Verified<'a> {
         quota_bytes: u64,
         work_dir: &Path,
     ) -> Result<Self, FileError> {
-        let opened = Opened::open(path, quota_bytes, work_dir)?;
+        Self::of(Opened::open(path, quota_bytes, work_dir)?, bump, quota_bytes)
+    }
+
+    /// As [`Self::open`], for an uncompressed file whose checksum the caller has verified.
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn open_checked(path: &'a Path, bump: Option<i64>, quota_bytes: u64) -> Result<Self, FileError> {
+        Self::of(Opened::just_saved(path)?, bump, quota_bytes)
+    }
+
+    fn of(opened: Opened<'a>, bump: Option<i64>, quota_bytes: u64) -> Result<Self, FileError> {
+        let path = opened.path;
         let (found, live) = verify(&opened, quota_bytes)?;
         let revision = first_revision(path, &found, bump)?;
-        Ok(Self { found, opened, live, keeps_leases: true, revision })
+        Ok(Self { found, opened, live, history: None, keeps_leases: true, revision })
+    }
+
+    /// Where the file is.
+    #[must_use]
+    pub const fn path(&self) -> &'a Path {
+        self.opened.path
+    }
+
+    /// Makes the cluster continue at the file's revision, with its history. Nothing may be excluded.
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn keep_revisions(&mut self) -> Result<(), FileError> {
+        let history = self.opened.buckets().and_then(|buckets| History::find(&buckets, self.found.compacted));
+        self.history = Some(history.map_err(|problem| problem.at(self.opened.path))?);
+        self.revision = self.found.revision;
+        Ok(())
+    }
+
+    /// What a member needs for the state that [`Self::load`] builds.
+    ///
+    /// # Errors
+    /// [`FileError`].
+    pub fn needs(&self) -> Result<Needs, FileError> {
+        Needs::measure(&self.opened, &self.live, self.history.as_ref())
+            .map_err(|problem| problem.at(self.opened.path))
     }
 
     /// Leaves keys out of what [`Self::load`] builds, and returns their number. [`Self::found`] still describes the whole file.
@@ -171,7 +211,8 @@ impl<'a> Verified<'a> {
     /// # Errors
     /// [`FileError`].
     pub fn load(&self, store: Option<Arc<dyn ValueStore>>) -> Result<SavedState, FileError> {
-        let import = Import::new(self.revision).storing(store);
+        let compacted = self.history.as_ref().map_or(self.revision, |history| history.compacted);
+        let import = Import::new(self.revision).with_history(compacted).storing(store);
         load(self, import).map_err(|problem| problem.at(self.opened.path))
     }
 }
@@ -230,7 +271,7 @@ fn scan(opened: &Opened<'_>) -> Result<(Found, LiveKeys, Extras), Problem> {
     let live = LiveKeys::find(&buckets)?;
     let mut check = ImportCheck::default();
     let leases = keys::leases(&buckets, |lease| check.lease(lease))?;
-    live.versions(&buckets, |version| check.version(version))?;
+    live.versions(&buckets, None, |version, _| check.version(version))?;
     let extras = Extras::check(&buckets)?;
     let compacted = compacted(&buckets)?;
     let auth = super::auth::read(&buckets)?;
@@ -275,6 +316,9 @@ fn load(file: &Verified<'_>, mut import: Import) -> Result<SavedState, Problem> 
     if file.keeps_leases {
         keys::leases(&buckets, |lease| import.lease(lease))?;
     }
-    file.live.versions(&buckets, |version| import.version(version))?;
+    file.live.versions(&buckets, file.history.as_ref(), |version, age| match age {
+        Age::Live => import.version(version),
+        Age::Past => import.past(version),
+    })?;
     Extras::load(&buckets, import.finish().with_auth(super::auth::read(&buckets)?))
 }

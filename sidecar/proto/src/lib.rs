@@ -3,6 +3,7 @@
 pub mod ancestry;
 pub mod higher_level;
 pub mod integrity;
+pub mod migration;
 pub mod restore;
 pub mod status_json;
 

@@ -65,7 +65,7 @@ async fn work(
         total_bytes: restored.found.bytes,
         sha256: Bytes::copy_from_slice(restored.sha256.as_ref()),
         source,
-        chunk: Bytes::new(),
+        ..StageRequest::default()
     };
     let sent = ConnectRetry::within(args.connect_retry)
         .run(|| send(connector, args.member, first.clone(), &file.0), RestoreError::is_temporary);

@@ -3,6 +3,7 @@
 pub mod flags;
 pub mod job;
 pub mod memory;
+pub mod migrate;
 pub mod parse;
 
 /// The default port for clients.

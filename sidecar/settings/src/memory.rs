@@ -9,6 +9,9 @@ pub const FULL_BUFFERS_BYTES: u64 = 776 << 20;
 pub const LOW_MEMORY: &str =
     "a member is low on memory: raise its memory limit, or delete keys in batches and compact; reads go on";
 
+/// The memory of a key, or of an old version of it, beyond what it counts toward the quota.
+pub const KEY_MEMORY_BYTES: u64 = 32;
+
 /// What the process and its minimum buffers add up to.
 const MIN_BUFFERS_BYTES: u64 = 120 << 20;
 const DEFAULT_CONNECTIONS: u64 = 16_384;

@@ -2,12 +2,14 @@
 
 mod file;
 mod number;
+mod password;
 mod progress;
 mod table;
 mod throttle;
 
 pub use file::read_text;
 pub use number::{at_least, lease_hex};
+pub use password::read_password;
 pub use progress::Progress;
 pub use table::{table, table_with_gap};
 pub use throttle::LogThrottle;

@@ -7,6 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
 /// Returns to the first column and erases the line.
 const ERASE: &str = "\r\x1b[K";
 
@@ -32,6 +33,25 @@ impl Progress {
     pub fn start(label: &'static str) -> Self {
         let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
         if io::stderr().is_terminal() && !is_dumb { Self::on(io::stderr(), label) } else { Self::default() }
+    }
+
+    /// As [`Self::start`], but without a terminal it prints a new line every 2 s.
+    #[must_use]
+    pub fn always(label: &'static str) -> Self {
+        let mut progress = Self::start(label);
+        if progress.painter.is_none() {
+            let (shown, started) = (Arc::clone(&progress.bytes), Instant::now());
+            let (stop, stopped) = mpsc::channel();
+            let log = move || {
+                while stopped.recv_timeout(LOG_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                    let (done, total) =
+                        (shown.done.load(Ordering::Relaxed), shown.total.load(Ordering::Relaxed));
+                    writeln!(io::stderr(), "{}", line(label, done, total, started.elapsed())).ok();
+                }
+            };
+            progress.painter = thread::Builder::new().spawn(log).ok().map(|thread| (stop, thread));
+        }
+        progress
     }
 
     fn on(mut terminal: impl Write + Send + 'static, label: &'static str) -> Self {

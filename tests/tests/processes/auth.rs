@@ -123,7 +123,7 @@ async fn a_hundred_users_sign_in_at_once_from_one_address() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_watch_outlives_its_token() -> Result<()> {
+async fn a_stream_keeps_its_user_until_the_password_changes() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let cluster = start(folder.path(), 1, &[FAST, &session::jwt_flag(folder.path(), "2s")?]).await?;
     enable(&cluster).await?;
@@ -131,17 +131,37 @@ async fn a_watch_outlives_its_token() -> Result<()> {
     // Repeated if the token expires before the watcher is created.
     let watching = async || {
         let app = Session::of(address, "app").await?;
+        let mut unused = app.open("Watch/Watch", "create_request {start_revision: -1}").await?;
+        unused.expect(&["canceled"]).await?;
+        let mut renewals = app.open("Lease/LeaseKeepAlive", "ID: 7").await?;
+        renewals.expect(&["OK"]).await?;
         let mut watch = app.open("Watch/Watch", WATCH_APP_KEY).await?;
         watch.expect(&["watch_id: 1"]).await?;
-        Ok((app, watch))
+        Ok((app, [watch, unused, renewals]))
     };
-    let (app, mut watch) = cluster.seen("a watcher", watching).await?;
+    let (app, [mut watch, mut unused, mut renewals]) = cluster.seen("a watcher", watching).await?;
     let expired = async || (app.call("KV/Range", APP_KEY).await.ok()? == INVALID_TOKEN).then_some(());
     wait::until("the token's expiry", WITHIN, expired).await?;
     let root = Session::new(address, Some(ROOT_JWT))?;
     root.ok("Auth/RoleAdd", r#"name: "unrelated""#).await?;
+    unused.send(WATCH_APP_KEY).await?;
+    unused.expect(&["watch_id: 1"]).await?;
+    unused.send(r#"create_request {key: "other"}"#).await?;
+    unused.expect(&["canceled", DENIED]).await?;
+    renewals.send("ID: 7").await?;
+    renewals.expect(&["OK"]).await?;
     root.ok("KV/Put", APP_KEY).await?;
-    watch.expect(&["events", "app/k"]).await
+    watch.expect(&["events", "app/k"]).await?;
+    unused.expect(&["events", "app/k"]).await?;
+
+    root.ok("Auth/UserChangePassword", r#"name: "app" password: "new""#).await?;
+    unused.send(r#"create_request {key: "app/2"}"#).await?;
+    unused.expect(&["canceled", "invalid auth token"]).await?;
+    // A new user of the same name is not the stream's.
+    root.ok("Auth/UserDelete", r#"name: "app""#).await?;
+    root.ok("Auth/UserAdd", r#"name: "app" password: "app""#).await?;
+    renewals.send("ID: 7").await?;
+    renewals.expect(&[INVALID_TOKEN]).await
 }
 
 #[tokio::test]

@@ -76,7 +76,9 @@ async fn the_series_of_etcds_mixin_follow_writes_streams_and_failures() -> Resul
         Ok(page)
     };
     let page = cluster.seen("no pending proposal", is_idle).await?;
-    let ended = |line: &str| line.starts_with("grpc_server_handled_total") && line.contains(WATCH);
+    let ended = |line: &str| {
+        line.starts_with("grpc_server_handled_total") && line.contains(WATCH) && !line.ends_with(" 0")
+    };
     ensure!(!page.lines().any(ended), "an open stream is not handled yet");
     drop((watch, client));
     reaches(&cluster, member, &format!("grpc_server_handled_total{{grpc_code=\"Canceled\",{WATCH}}}"), 1)

@@ -233,9 +233,10 @@ fn snapshot(facts: &Facts, founder: Ordinal, report: &Report) -> Result<Option<S
     if let Some(staged) = report.staged.as_ref().filter(|staged| restore.wants(staged) && !is_running) {
         return Ok(Some(staged.sha256));
     }
-    // Its disk is empty, and the spec may have been mended by a higher quota, which only a new process has.
-    if facts.pods.get(&founder).is_some_and(|pod| pod.outdated) {
-        return Err(Box::new(Decision::Act(Step::RestartPod { pod: founder })));
+    // The disks are empty, and the spec may have a higher quota or memory limit by now, which only a new process has.
+    let needs_limits = |pod: Ordinal| pod == founder || restore.staging == Staging::ByHand;
+    if let Some((pod, _)) = facts.pods.iter().find(|(pod, found)| found.outdated && needs_limits(**pod)) {
+        return Err(Box::new(Decision::Act(Step::RestartPod { pod: *pod })));
     }
     let snapshot = restore.source.clone();
     Err(Box::new(match &restore.staging {

@@ -177,7 +177,7 @@ fn unhealthy(live: &Live<'_>) -> Option<Decision> {
     if !members.is_empty() {
         return Some(Decision::Wait(Wait::MembersUnwell { pods: names(live, members) }));
     }
-    (!joining.is_empty()).then(|| Decision::Wait(Wait::Joining { pods: names(live, joining) }))
+    (!joining.is_empty()).then(|| Decision::Wait(live.joining(names(live, joining))))
 }
 
 /// The pods that should run, except those on lost nodes: such a pod cannot be restarted, and proves nothing about a template.

@@ -84,6 +84,13 @@ impl<'a> Live<'a> {
         self.copies_needed(&Vec::from_iter(names.filter(|name| !target.contains_key(name))))
     }
 
+    /// The wait for these pods to join.
+    pub(super) fn joining(&self, names: Vec<String>) -> Wait {
+        let report = |name: &str| self.facts.report(self.facts.name.ordinal_of(name)?);
+        let (pods, absent) = names.into_iter().partition(|name| report(name).is_some());
+        Wait::Joining { pods, absent }
+    }
+
     /// The [members](Self::members) that are not well.
     pub(super) fn unwell(&self) -> Vec<String> {
         self.members().filter(|pod| !self.is_well(*pod)).map(|pod| self.facts.name.pod(pod)).collect()

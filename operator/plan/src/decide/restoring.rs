@@ -103,6 +103,8 @@ fn a_file_that_a_person_brings_is_asked_for() {
     facts.restore.as_mut().unwrap().staging = Staging::ByHand;
     assert_eq!(wait(&facts), Wait::AwaitsUpload { cluster: "orders".to_owned() });
     assert!(wait(&facts).to_string().contains("kubectl outrigger upload orders"));
+    facts.pods.get_mut(&Ordinal(2)).unwrap().outdated = true;
+    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(2) }, "every pod needs the raised limits");
 }
 
 #[test]

@@ -117,7 +117,7 @@ pub(super) fn joining(live: &Live<'_>) -> Option<Decision> {
         .filter(|name| live.facts.name.ordinal_of(name).is_some_and(|pod| pod.0 < live.facts.replicas))
         .cloned()
         .collect();
-    (!pods.is_empty()).then_some(Decision::Wait(Wait::Joining { pods }))
+    (!pods.is_empty()).then(|| Decision::Wait(live.joining(pods)))
 }
 
 /// Members of the configuration that the roster does not name (any more).

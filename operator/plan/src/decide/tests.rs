@@ -335,7 +335,8 @@ fn scaling_up_admits_the_whole_roster_then_asks_for_pods_then_waits_for_voters()
     assert_eq!(act(&facts), Step::SetPods { from: 3, to: 5 });
     facts.pods_wanted = 5;
     let pods = vec!["orders-3".to_owned(), "orders-4".to_owned()];
-    assert_eq!(wait(&facts), Wait::Joining { pods });
+    assert_eq!(wait(&facts), Wait::Joining { pods: vec![], absent: pods });
+    assert!(!wait(&facts).to_string().contains("catching up"));
 }
 
 #[test]

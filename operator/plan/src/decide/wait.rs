@@ -82,7 +82,7 @@ pub enum Wait {
     },
     /// A person brings the snapshot that the cluster begins with.
     #[error(
-        "waiting for the snapshot to restore: upload it with `kubectl outrigger upload {cluster} -f FILE`"
+        "waiting for the snapshot to restore: upload it with `kubectl outrigger upload {cluster} -f FILE`, or copy a running etcd with `kubectl outrigger migrate`"
     )]
     AwaitsUpload {
         /// The RaftCluster's name.
@@ -199,10 +199,12 @@ pub enum Wait {
         pods: Vec<String>,
     },
     /// Rostered voters that do not vote yet, or learners that are not members yet.
-    #[error("{} joining and catching up with the leader", plural(pods))]
+    #[error("{}", super::words::joining(pods, absent))]
     Joining {
-        /// The names.
+        /// Those that respond.
         pods: Vec<String>,
+        /// Those whose pod does not exist or does not respond.
+        absent: Vec<String>,
     },
     /// Members that the roster dropped and the configuration still has.
     #[error("{} leaving the configuration", plural(pods))]

@@ -10,6 +10,15 @@ pub(super) fn plural(pods: &[String]) -> String {
     format!("{} {}", pods.join(", "), if pods.len() == 1 { "is" } else { "are" })
 }
 
+pub(super) fn joining(pods: &[String], absent: &[String]) -> String {
+    let groups = [
+        (pods, "joining and catching up with the leader"),
+        (absent, "not running or not reachable, and cannot join yet"),
+    ];
+    let groups = groups.into_iter().filter(|(pods, _)| !pods.is_empty());
+    Vec::from_iter(groups.map(|(pods, state)| format!("{} {state}", plural(pods)))).join("; ")
+}
+
 pub(super) fn named(what: &str, pods: &[String]) -> String {
     if pods.is_empty() { String::new() } else { format!("; {what}: {}", pods.join(", ")) }
 }

@@ -12,12 +12,13 @@ use tokio::time::{Instant, sleep};
 use super::{Refusal, annotate, say};
 use crate::cluster_reader::ClusterReader;
 use crate::errors::PluginError;
+use crate::operator::Operator;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the operator has to accept a request, and the members to become ready afterwards.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
-/// `Stalled` may still describe the previous attempt for a moment.
-const STALLED_FOR: Duration = Duration::from_secs(5);
+/// The operator looks at a stalled cluster every 15 s, so `Stalled` is confirmed only after that.
+const STALLED_FOR: Duration = Duration::from_secs(20);
 
 /// Follows this attempt, or a later one that replaces it.
 pub(super) async fn follow(
@@ -51,6 +52,9 @@ pub(super) async fn follow(
         if stage.replace(stored.stage) != Some(stored.stage) {
             stage_since = Instant::now();
         }
+        if recovery::active(&cluster).is_some() && waited_for_operator(reader, &cluster).await {
+            (stage_since, not_stalled_at) = (Instant::now(), Instant::now());
+        }
         let stalled = holding(&cluster, conditions::STALLED).or_else(|| paused(&cluster));
         if stalled.is_none() {
             not_stalled_at = Instant::now();
@@ -72,12 +76,9 @@ pub(super) async fn follow(
             | RecoveryStage::Checking
             | RecoveryStage::Founding
             | RecoveryStage::Canceling => {
-                // An unrelated error in the spec, or a refused pod that was given up, sets `Stalled` too while the recovery advances.
-                let is_its_own = |stalled: &Condition| {
-                    cluster.spec.paused
-                        || stalled.reason == Reason::Wait(WaitReason::RecoveryBlocked).as_str()
-                };
-                match stalled.filter(|stalled| is_its_own(stalled) || stage_since.elapsed() > PATIENCE) {
+                match stalled
+                    .filter(|stalled| blocks_recovery(&cluster, stalled) || stage_since.elapsed() > PATIENCE)
+                {
                     Some(stalled) => return Err(Refusal::Blocked(stalled.message.clone()).into()),
                     None => None,
                 }
@@ -94,6 +95,23 @@ pub(super) async fn follow(
             last = progress;
         }
     }
+}
+
+/// Waits while no operator runs, because the conditions are stale then. Returns whether it had to.
+async fn waited_for_operator(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> bool {
+    let mut has_waited = false;
+    while Operator::of(reader.client, cluster).await == Operator::Stopped {
+        if !std::mem::replace(&mut has_waited, true) {
+            say("No operator is running. The recovery continues when one is back.");
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    has_waited
+}
+
+/// An unrelated error in the spec, or a refused pod that was given up, sets `Stalled` too while the recovery advances.
+fn blocks_recovery(cluster: &RaftCluster, stalled: &Condition) -> bool {
+    cluster.spec.paused || stalled.reason == Reason::Wait(WaitReason::RecoveryBlocked).as_str()
 }
 
 fn canceled(cluster: &RaftCluster) -> String {

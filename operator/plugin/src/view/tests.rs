@@ -67,6 +67,7 @@ pub(crate) fn seen(status: &Value) -> Seen {
         ],
     });
     Seen {
+        operator: Operator::Running,
         cluster: serde_json::from_value(cluster).unwrap(),
         pods: vec![pod("orders-0", "node-1", 0), pod("orders-1", "node-2", 2), pod("orders-2", "node-3", 0)],
         live: Live::Leader(Box::new(serde_json::from_value(said).unwrap())),
@@ -240,4 +241,33 @@ fn restarts_are_counted_where_the_sidecar_is_the_only_container() {
     let status = alone.status.as_mut().unwrap();
     status.container_statuses = status.init_container_statuses.take();
     assert_eq!(restarts(&alone), 3);
+}
+
+#[test]
+fn the_leaders_contact_overrides_the_stored_health() {
+    let mut seen = seen(&healthy_status());
+    let Live::Leader(said) = &mut seen.live else { panic!() };
+    said.members[2].active = Some(false);
+    let view = view(&seen, &now());
+    assert_eq!((view.phase, view.in_step, view.can_lose), (Some(Phase::Degraded), 2, 0));
+    assert_eq!(view.members[2].health, Health::Silent);
+    assert!(view.stale[0].contains("orders-2"));
+}
+
+#[test]
+fn a_status_that_nothing_confirms_is_marked_and_promises_no_tolerance() {
+    let mut status = healthy_status();
+    status["operator"] = json!("system/lease");
+    let (leader, unasked) = (seen(&status).live, Live::Unknown(String::new()));
+    for (operator, live, is_stale, can_lose) in [
+        (Operator::Running, unasked.clone(), false, 1),
+        (Operator::Running, Live::NotFound(String::new()), true, 0),
+        (Operator::Unknown, leader.clone(), false, 1),
+        (Operator::Unknown, unasked.clone(), true, 0),
+        (Operator::Stopped, leader, true, 1),
+        (Operator::Stopped, unasked, true, 0),
+    ] {
+        let view = view(&Seen { operator, live, ..seen(&status) }, &now());
+        assert_eq!((!view.stale.is_empty(), view.can_lose), (is_stale, can_lose), "{operator:?}");
+    }
 }

@@ -24,7 +24,7 @@ pub struct Review {
     pub create: Option<String>,
     /// Old records to delete.
     pub delete: Vec<String>,
-    /// What the condition `BackedUp` says; `None` without a schedule.
+    /// What the condition `BackedUp` says; without a schedule, only a failure.
     pub verdict: Option<Verdict>,
 }
 
@@ -39,6 +39,10 @@ pub fn review(
     let ours: Vec<&RaftBackup> = backups.iter().filter(|backup| backup.spec.cluster == name.0).collect();
     let mut summary = newest(&ours, cluster, &without_the_future(previous, now), now);
     let old = old(&ours, cluster, spec.keep);
+    let failed = (summary.last_failure > summary.last_success).then(|| {
+        let why = summary.failure.as_deref().unwrap_or_default();
+        Verdict::no(Reason::BackupFailed, format!("the newest backup failed: {why}"))
+    });
     let schedule = match Schedule::of(spec).filter(|_| !spec.suspend) {
         Some(Ok(schedule)) => schedule,
         unread => {
@@ -47,6 +51,7 @@ pub fn review(
             let verdict = unread.and_then(Result::err).map(|error| {
                 Verdict::no(Reason::BackupOverdue, format!("no scheduled backup runs: {error}"))
             });
+            let verdict = verdict.or(failed.filter(|_| !spec.suspend || spec.continuous.is_some()));
             return Review { summary, create: None, delete: old, verdict };
         }
     };
@@ -65,9 +70,8 @@ pub fn review(
     let begun = unfinished.and_then(|backup| backup.metadata.creation_timestamp.as_ref());
     // Without either, `since` stays as it is while no backup can be created.
     let waited_since = begun.map_or(since, |time| time.0);
-    let verdict = if summary.last_failure > summary.last_success {
-        let why = summary.failure.clone().unwrap_or_default();
-        Verdict::no(Reason::BackupFailed, format!("the newest backup failed: {why}"))
+    let verdict = if let Some(failed) = failed {
+        failed
     } else if schedule.missed_two(waited_since, now) {
         let said = "two scheduled times have passed without a complete backup: check the RaftBackups (kubectl get rbk)";
         Verdict::no(Reason::BackupOverdue, said)
@@ -235,6 +239,17 @@ mod tests {
             (late.summary.key.as_deref(), reason(&late)),
             (Some("k/orders-20261129-1100"), "BackupComplete")
         );
+    }
+
+    #[test]
+    fn a_failed_backup_counts_without_a_schedule_until_one_succeeds() {
+        let (name, spec) = (ClusterName("orders".to_owned()), spec(None));
+        let look = |backup, previous| {
+            review((&name, Some("c1"), &spec), &[backup], &previous, at("2026-11-29T13:00:00Z"))
+        };
+        let first = look(failed("a", "2026-11-29T10:00:00Z"), BackupSummary::default());
+        assert_eq!(reason(&first), "BackupFailed");
+        assert_eq!(look(complete("b", "2026-11-29T11:00:00Z"), first.summary).verdict, None);
     }
 
     #[test]

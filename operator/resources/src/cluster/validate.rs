@@ -309,7 +309,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
             RepairMode::Manual => Repair::ByHand,
         },
         restart_outdated: spec.update_strategy.kind == UpdateStrategyType::LeaderLast,
-        storage_size: spec.storage.size.clone(),
+        storage_size: storage_size(cluster).to_owned(),
         volumes: volumes::read(cluster, &mut wrong),
         storage_metadata: spec.storage.metadata.clone().unwrap_or_default(),
         service_name: service_name(cluster),
@@ -324,6 +324,11 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         client_flags: clients::flags(spec, &mut wrong),
     };
     (wanted, wrong)
+}
+
+fn storage_size(cluster: &RaftCluster) -> &str {
+    let size = &cluster.spec.storage.size;
+    cluster.status.as_ref().and_then(|status| status.storage_above(size)).unwrap_or(size)
 }
 
 /// How much history is kept. An unreadable retention is added to `wrong`.

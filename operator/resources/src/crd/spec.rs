@@ -112,10 +112,6 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("spec.serviceName must not be NAME-client, NAME-read or NAME-learners, which are generated Services: choose another name, such as NAME-headless")
         .field_path(".spec.serviceName")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new(format!("!has(self.status) || !has(self.status.provisionedStorage) || {}", quantity::rule_at_least("self.spec.storage.size", &[(1, "self.status.provisionedStorage")], 0)))
-        .message("spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow")
-        .field_path(".spec.storage.size")
-        .reason(Reason::FieldValueInvalid),
     validation = rules::only_grows(),
     validation = rules::same_names(),
     validation = rules::unchanged(&["storageClassName"]),
@@ -380,7 +376,7 @@ impl fmt::Display for LogLevel {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
-    /// The volume's size; it may grow later, never shrink.
+    /// The volume's minimum size. If it is lowered, existing and new volumes keep the size in `status.provisionedStorage`.
     #[serde(default = "default_storage_size", deserialize_with = "quantity::text")]
     #[schemars(schema_with = "quantity::schema")]
     #[x_kube(validation = Rule::new(quantity::rule_within(1, Some(64 << 40)))

@@ -134,6 +134,15 @@ pub struct RaftClusterStatus {
     pub conditions: Vec<Condition>,
 }
 
+impl RaftClusterStatus {
+    /// The size of the volumes, if it exceeds `size`, as after a `helm rollback`. A new member needs it too, because the data may have grown.
+    #[must_use]
+    pub fn storage_above(&self, size: &str) -> Option<&str> {
+        use super::quantity::bytes;
+        self.provisioned_storage.as_deref().filter(|provisioned| bytes(provisioned) > bytes(size))
+    }
+}
+
 /// The founding register. Which fields are set follows from `state`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]

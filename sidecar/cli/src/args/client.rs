@@ -1,5 +1,6 @@
 //! etcdctl's flags for TLS and authentication on the client port.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt;
 
@@ -42,6 +43,10 @@ pub(crate) struct ClientArgs {
     #[arg(long, value_name = "PASSWORD", global = true, help_heading = HEADING, allow_hyphen_values = true)]
     #[arg(env = "ETCDCTL_PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
+
+    /// The contents of files that are on another machine, by the name that stands for their path.
+    #[arg(skip)]
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
 }
 
 impl fmt::Debug for ClientArgs {
@@ -62,6 +67,14 @@ impl ClientArgs {
             (None, Some((name, password))) => (name, Some(password)),
             (None, None) => (user, None),
         })
+    }
+
+    /// Reads the password from standard input if there is a user without one.
+    pub(crate) fn ask_password(&mut self) -> Result<(), String> {
+        if let Some((user, None)) = self.credentials() {
+            self.password = Some(outrigger_text::read_password(user)?);
+        }
+        Ok(())
     }
 
     /// The user and password to authenticate with. As in etcdctl, there are none if either is empty.

@@ -40,7 +40,10 @@ pub(super) fn connector(args: &ClientArgs, is_https: Option<bool>) -> Result<Opt
     }
     let invalid =
         |error: PemError| CliError::ClientTls(format!("cannot load --cacert, --cert or --key: {error}"));
-    let read = |path: &str| PemFile::read(Path::new(path)).map_err(invalid);
+    let read = |path: &str| match args.files.get(path) {
+        Some(contents) => Ok(PemFile::new(path, contents.clone())),
+        None => PemFile::read(Path::new(path)).map_err(invalid),
+    };
     let own = match (cert, key) {
         (Some(cert), Some(key)) => Some(KeyPairPem { certificate: read(cert)?, key: read(key)? }),
         (None, None) => None,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::state::row::{Mark, Meta, Row};
 use super::state::size::cost_bytes;
-use super::state::view::View;
+use super::state::view::{NEVER_COMPACTED, View};
 use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
 use crate::types::LeaseId;
 use crate::values::{Unreadable, ValueFiles, ValueStore};
@@ -103,6 +103,13 @@ impl Import {
         }
     }
 
+    /// Keeps the history from the revision `compacted` on, or all of it for 0.
+    #[must_use]
+    pub fn with_history(mut self, compacted: i64) -> Self {
+        self.view.compacted = if compacted > 0 { compacted } else { NEVER_COMPACTED };
+        self
+    }
+
     /// Puts the values into a store instead of memory.
     #[must_use]
     pub fn storing(self, store: Option<Arc<dyn ValueStore>>) -> Self {
@@ -122,11 +129,26 @@ impl Import {
     /// # Errors
     /// If the version is invalid or out of order, the key exists, or the store is full.
     pub fn version(&mut self, version: &Version<'_>) -> Result<(), ImportError> {
+        let row = next_row(&mut self.last, version, |lease| self.view.leases.get(lease).is_some());
+        let has_history = self.view.compacted < self.view.revision;
+        if self.install(row, version)?.is_none() || has_history { Ok(()) } else { Err(invalid(version)) }
+    }
+
+    /// Adds a deletion, or a version that a later one replaces.
+    ///
+    /// # Errors
+    /// If the version is invalid or out of order, or the store is full.
+    pub fn past(&mut self, version: &Version<'_>) -> Result<(), ImportError> {
+        let row = past_row(&mut self.last, version);
+        self.install(row, version).map(drop)
+    }
+
+    /// Returns the row that the new one replaces.
+    fn install(&mut self, row: Option<Row>, version: &Version<'_>) -> Result<Option<Row>, ImportError> {
         let view = &mut self.view;
-        let row = next_row(&mut self.last, version, |lease| view.leases.get(lease).is_some());
         let row = row.filter(|_| version.revision <= view.revision).ok_or_else(|| invalid(version))?;
         let row = match &self.store {
-            Some(store) if row.value_len() > store.max_inline_bytes() => {
+            Some(store) if !row.is_tombstone() && row.value_len() > store.max_inline_bytes() => {
                 let value = version.content.as_ref().map_or(&[][..], |content| &content.value);
                 let place = store.append(value).ok_or(ImportError::NoSpace)?;
                 Row::put(row.mark(), row.key(), row.meta(), value, Some(place))
@@ -134,9 +156,7 @@ impl Import {
             Some(_) | None => row,
         };
         // The writes of the compacted revision itself can still be watched.
-        let before =
-            if version.revision == view.revision { view.install(row) } else { view.install_unlogged(&row) };
-        if before.is_none() { Ok(()) } else { Err(invalid(version)) }
+        Ok(if version.revision >= view.compacted { view.install(row) } else { view.install_unlogged(&row) })
     }
 
     /// Returns the keyspace.
@@ -178,6 +198,15 @@ impl ImportCheck {
         Ok(())
     }
 
+    /// Checks what [`Import::past`] takes.
+    ///
+    /// # Errors
+    /// If the version is invalid or out of order.
+    pub fn past(&mut self, version: &Version<'_>) -> Result<(), ImportError> {
+        self.size_bytes += cost_bytes(&past_row(&mut self.last, version).ok_or_else(|| invalid(version))?);
+        Ok(())
+    }
+
     /// The [`View::size_bytes`] that the import would have.
     #[must_use]
     pub const fn size_bytes(&self) -> u64 {
@@ -195,6 +224,15 @@ fn version(row: &Row) -> Result<Version<'_>, Unreadable> {
     let content = Content { create_revision, version, lease, value: row.value_once()? };
     let Mark { revision, sub } = row.mark();
     Ok(Version { revision, sub, key, content: (!row.is_tombstone()).then_some(content) })
+}
+
+/// As [`next_row`], for the history, which has deletions and names leases that have ended.
+fn past_row(last: &mut Mark, version: &Version<'_>) -> Option<Row> {
+    if version.content.is_some() {
+        return next_row(last, version, |_| true);
+    }
+    let mark = Mark { revision: version.revision, sub: version.sub };
+    (std::mem::replace(last, mark) < mark).then(|| Row::tombstone(mark, version.key))
 }
 
 /// The row of a put that follows `last`; `None` if no put could have written it.

@@ -39,6 +39,7 @@ pub(super) fn to_prometheus_text(openmetrics: &str) -> String {
             help = found;
         } else if let Some((name, kind)) = described("# TYPE ") {
             let (suffix, kind) = match kind {
+                _ if name == "process_cpu_seconds_total" => ("", "counter"),
                 "counter" => ("_total", kind),
                 "info" => ("_info", "gauge"),
                 "unknown" => ("", "untyped"),

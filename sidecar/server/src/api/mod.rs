@@ -54,6 +54,8 @@ pub struct Identity {
     pub cluster_size: u32,
     /// How large the key space may grow, in bytes.
     pub quota_bytes: u64,
+    /// Its other limits.
+    pub limits: outrigger_proto::v1::Limits,
 }
 
 impl Identity {

@@ -63,6 +63,7 @@ pub fn identity() -> Arc<Identity> {
         election_ticks: 10,
         cluster_size: 3,
         quota_bytes: 2 << 30,
+        limits: <_>::default(),
     })
 }
 

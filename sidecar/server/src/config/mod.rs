@@ -161,6 +161,11 @@ impl Config {
             election_ticks: self.election_ticks,
             cluster_size: self.cluster_size,
             quota_bytes: self.quota_bytes,
+            limits: outrigger_proto::v1::Limits {
+                memory_bytes: self.memory.limit_bytes.unwrap_or(0),
+                request_bytes: self.max_request_bytes as u64,
+                txn_ops: self.capacity.max_txn_ops as u64,
+            },
         }
     }
 }

@@ -26,6 +26,8 @@ pub struct Draft {
     pub path: PathBuf,
     /// What its keys may take.
     pub quota_bytes: u64,
+    /// Set if the file is part of a migration.
+    pub migration: Option<outrigger_proto::v1::Migration>,
     /// Released with the file, so that the next one can be received.
     pub place: SemaphorePermit<'static>,
 }

@@ -45,6 +45,8 @@ pub struct ProcessState {
     pub abandoned: Vec<ClusterId>,
     /// The snapshot file that waits on this empty disk for a founding.
     pub staged: Option<Staged>,
+    /// Set if that file is part of a migration.
+    pub migration: Option<outrigger_proto::v1::Migration>,
     /// What the volume holds of the cluster that was retired last; `None` until that is read.
     pub previous: Option<Previous>,
     /// How many keys were excluded, if this process bootstrapped the cluster with exclusions.

@@ -43,6 +43,7 @@ pub fn standing_of_damage(error: &IdentityError, fresh: MemberId, boot_nonce: u6
         abandoned: Vec::new(),
         staged: None,
         previous: None,
+        migration: None,
         excluded_keys: None,
         boot_nonce,
     })

@@ -128,6 +128,7 @@ pub fn standing_of(dir: &DataDir, boot_nonce: u64) -> ProcessState {
         fault_kind: None,
         abandoned: identity.abandoned.clone(),
         staged: dir.staged().cloned(),
+        migration: None,
         previous: None,
         excluded_keys: None,
         boot_nonce,
@@ -201,9 +202,11 @@ impl Lifecycle {
     fn stand(&self, phase: Phase, waiting_for: String) {
         let previous = self.standing.borrow().previous.clone();
         let excluded_keys = self.standing.borrow().excluded_keys.filter(|_| phase == Phase::Member);
+        let migration = self.standing.borrow().migration;
         self.tell(ProcessState {
             phase,
             waiting_for,
+            migration,
             previous,
             excluded_keys,
             ..standing_of(&self.dir(), self.boot_nonce)

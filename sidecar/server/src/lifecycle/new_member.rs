@@ -9,10 +9,12 @@ use outrigger_core::roster::Route;
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::ClusterId;
 use outrigger_proto::ancestry::Ancestry;
+use outrigger_proto::v1::Migration;
+use outrigger_settings::memory::KEY_MEMORY_BYTES;
 use outrigger_shell::founding::{self, Failure, Founding, FoundingRefusal, Ground};
 use outrigger_shell::restored_values::RestoredValues;
 use outrigger_storage::fs::FileSystem;
-use outrigger_storage::identity::DataDir;
+use outrigger_storage::identity::{DataDir, Sha256};
 use outrigger_storage::snapshot_store::ValueOptions;
 
 use super::{LifecycleError, ancestry};
@@ -23,8 +25,6 @@ use crate::runtime::disk::SharedDir;
 
 /// The largest keyspace that a member without a memory limit restores into memory.
 const UNLIMITED_RESTORE_BYTES: u64 = 64 << 20;
-/// The memory of a key beyond what it counts toward the quota.
-const KEY_MEMORY_BYTES: u64 = 32;
 
 /// The initial state of a new cluster.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(super) enum Source {
         revision_bump: Option<i64>,
         exclude: Exclusions,
     },
-    Staged(Beginning),
+    Staged(Beginning, Option<Migration>),
 }
 
 /// The result of a bootstrap.
@@ -68,6 +68,10 @@ struct InitialState {
     origin: Ancestry,
 }
 
+const fn memory_bytes(found: &Found) -> u64 {
+    found.keyspace_bytes + KEY_MEMORY_BYTES * found.keys as u64
+}
+
 impl NewMember {
     /// Bootstraps a cluster. The inner error means that the staged file is unusable, and that the directory is still empty.
     pub(super) async fn found(
@@ -84,7 +88,7 @@ impl NewMember {
                 Source::File { path, revision_bump, exclude } => {
                     self.restore(cluster, &path, revision_bump, &exclude).map(Ok)
                 }
-                Source::Staged(beginning) => Ok(self.read_staged(cluster, beginning)),
+                Source::Staged(beginning, migration) => Ok(self.read_staged(cluster, beginning, migration)),
             };
             if !matches!(initial, Ok(Ok(_))) {
                 self.dir().clear_unfounded()?;
@@ -121,6 +125,7 @@ impl NewMember {
         &self,
         cluster: ClusterId,
         beginning: Beginning,
+        migration: Option<Migration>,
     ) -> Result<InitialState, LifecycleRefusal> {
         let Beginning { sha256, revision_bump, exclude } = beginning;
         let path = self.dir().staged_path();
@@ -134,7 +139,18 @@ impl NewMember {
         if found != wanted {
             return Err(FoundingRefusal::OtherFile { wanted, found: Some(found) }.into());
         }
-        Ok(self.restore(cluster, &path, revision_bump, &exclude)?)
+        let Some(migration) = migration else {
+            return Ok(self.restore(cluster, &path, revision_bump, &exclude)?);
+        };
+        let mut file = Verified::open_checked(&path, revision_bump, self.quota_bytes)?;
+        let mut bytes = memory_bytes(&file.found);
+        if migration.keep_revisions {
+            file.keep_revisions()?;
+            bytes = file.needs().map(|needs| needs.keyspace_bytes + KEY_MEMORY_BYTES * needs.versions)?;
+        }
+        let mut initial = self.load(cluster, &file, bytes, Some(found))?;
+        ancestry::record_migration(&mut initial.state, cluster, migration, file.found.revision);
+        Ok(initial)
     }
 
     fn restore(
@@ -147,7 +163,22 @@ impl NewMember {
         let dir = self.dir().path().to_owned();
         let mut file = Verified::open(path, bump, self.quota_bytes, &dir)?;
         let excluded_keys = (!exclude.is_empty()).then(|| file.exclude(exclude)).transpose()?;
-        let values = if self.fits_in_memory(&file.found) {
+        if let Some(excluded_keys) = excluded_keys {
+            tracing::info!(excluded_keys, "keys were excluded from the restore");
+        }
+        Ok(InitialState { excluded_keys, ..self.load(cluster, &file, memory_bytes(&file.found), None)? })
+    }
+
+    /// `bytes` is the keyspace's memory with all values in it. `sha256` is the file's, if it is known.
+    fn load(
+        &self,
+        cluster: ClusterId,
+        file: &Verified<'_>,
+        bytes: u64,
+        sha256: Option<Sha256>,
+    ) -> Result<InitialState, FileError> {
+        let (dir, path) = (self.dir().path().to_owned(), file.path());
+        let values = if self.fits_in_memory(&file.found, bytes) {
             None
         } else {
             let created = RestoredValues::create(self.ground(cluster, &dir), self.value_options);
@@ -155,19 +186,15 @@ impl NewMember {
         };
         let state = file.load(values.clone().map(|values| values as _))?;
         etcd_file::tell_of(&file.found, &state, &path.display().to_string());
-        if let Some(excluded_keys) = excluded_keys {
-            tracing::info!(excluded_keys, "keys were excluded from the restore");
-        }
         if state.view.stored_bytes() > 0 {
             tracing::info!("the values are restored to disk, so the cluster starts at feature level 2");
         }
-        let origin = ancestry::of_file(path, &file.found, &state)?;
-        Ok(InitialState { state, values, excluded_keys, origin })
+        let origin = ancestry::of_file(path, sha256, &file.found, &state)?;
+        Ok(InitialState { state, values, excluded_keys: None, origin })
     }
 
     /// Whether the cluster can start at feature level 1, which older versions can join, but which keeps all values in memory.
-    fn fits_in_memory(&self, found: &Found) -> bool {
-        let bytes = found.keyspace_bytes + KEY_MEMORY_BYTES * found.keys as u64;
+    fn fits_in_memory(&self, found: &Found, bytes: u64) -> bool {
         match self.memory_limit_bytes {
             Some(limit) => {
                 needed_for_keyspace(bytes + found.app_state_bytes.unwrap_or(0)) <= limit.max(MIN_LIMIT_BYTES)

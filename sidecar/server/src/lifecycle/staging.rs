@@ -26,7 +26,7 @@ impl Lifecycle {
         }
         let place = PLACE.try_acquire().map_err(|_| LifecycleRefusal::Staging)?;
         let (file, path) = self.with_dir(move |dir| dir.draft_staged(bytes)).await?;
-        Ok(Draft { file, path, quota_bytes, place })
+        Ok(Draft { file, path, quota_bytes, migration: None, place })
     }
 
     /// Stages a received file, whose content is durable; without one, drops what is staged.
@@ -36,12 +36,18 @@ impl Lifecycle {
         received: Option<(Draft, Staged)>,
     ) -> Result<(), LifecycleRefusal> {
         self.check_member(member)?;
+        let migration = received.as_ref().and_then(|(draft, _)| draft.migration);
         let kept = match received {
             Some((draft, staged)) => {
                 tracing::info!(
                     sha256 = %staged.sha256, source = staged.source, keys = staged.keys, "a snapshot is staged for bootstrap"
                 );
-                let kept = self.with_dir(move |dir| dir.keep_staged(staged)).await;
+                let keep = if migration.is_some() {
+                    DataDir::keep_staged_until_restart
+                } else {
+                    DataDir::keep_staged
+                };
+                let kept = self.with_dir(move |dir| keep(dir, staged)).await;
                 drop(draft);
                 kept
             }
@@ -49,7 +55,7 @@ impl Lifecycle {
         };
         // Published before the caller is answered, so that the next status shows it.
         let staged = self.dir().staged().cloned();
-        self.standing.send_modify(|last| last.staged = staged);
+        self.standing.send_modify(|last| (last.staged, last.migration) = (staged, migration));
         kept
     }
 
@@ -61,7 +67,7 @@ impl Lifecycle {
         let staged = self.dir().staged().map(|staged| staged.sha256);
         founding::check_staged(wanted.as_ref().and_then(|wanted| wanted.sha256), staged)?;
         Ok(match (wanted, self.config.restore.clone()) {
-            (Some(beginning), _) => Source::Staged(beginning),
+            (Some(beginning), _) => Source::Staged(beginning, self.standing.borrow().migration),
             (None, Some((path, revision_bump))) => {
                 Source::File { path, revision_bump, exclude: self.config.restore_exclusions.clone() }
             }

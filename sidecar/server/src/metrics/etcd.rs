@@ -1,10 +1,12 @@
-//! The series of etcd's monitoring mixin, under etcd's names, so that its alerts and dashboards work.
+//! The series that etcd's monitoring mixin, common dashboards and Datadog's check read, under etcd's names.
 //!
 //! `etcd_disk_backend_commit_duration_seconds` is missing on purpose: there is no backend database that commits to disk.
 
+use outrigger_core::status::Role;
 use outrigger_core::types::MemberId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
@@ -13,6 +15,8 @@ use super::{LogMetrics, One, RaftMetrics};
 /// The series that have no counterpart among Outrigger's own.
 #[derive(Debug)]
 pub struct EtcdMetrics {
+    server_id: Family<One, Gauge>,
+    is_learner: Gauge,
     failed_proposals: Counter,
     client_traffic: Traffic,
     bytes_to_peer: Family<One, Counter>,
@@ -33,6 +37,8 @@ pub struct Traffic {
 impl Default for EtcdMetrics {
     fn default() -> Self {
         Self {
+            server_id: <_>::default(),
+            is_learner: <_>::default(),
             failed_proposals: <_>::default(),
             client_traffic: <_>::default(),
             bytes_to_peer: <_>::default(),
@@ -68,6 +74,8 @@ impl EtcdMetrics {
     /// The counter of bytes sent to a peer. The caller keeps it.
     #[must_use]
     pub fn sent_to(&self, peer: MemberId) -> Counter {
+        // The first failure must be an increase from 0.
+        self.failures_to_peer.get_or_create_owned(&peer_label("To", peer));
         self.bytes_to_peer.get_or_create_owned(&peer_label("To", peer))
     }
 
@@ -87,7 +95,18 @@ impl EtcdMetrics {
         self.failures_to_peer.get_or_create(&peer_label("To", peer)).inc();
     }
 
+    /// Without a `role`, the process is not a member, and must not be counted as one.
+    pub(super) fn refresh(&self, member: MemberId, role: Option<Role>) {
+        self.is_learner.set((role == Some(Role::Learner)).into());
+        self.server_id.clear();
+        if role.is_some() {
+            self.server_id.get_or_create(&peer_label("server_id", member)).set(1);
+        }
+    }
+
     pub(super) fn register(&self, to: &mut Registry) {
+        to.register("etcd_server_id", "1 for this member's ID", self.server_id.clone());
+        to.register("etcd_server_is_learner", "1 if this member is a learner", self.is_learner.clone());
         to.register(
             "etcd_server_proposals_failed",
             "Client writes that failed before they were applied, such as by a timeout or a lost leader",
@@ -128,6 +147,7 @@ impl EtcdMetrics {
 
 /// Registers Outrigger's own metrics a second time.
 pub(super) fn register_aliases(to: &mut Registry, raft: &RaftMetrics, log: &LogMetrics) {
+    register_log_aliases(to, log);
     to.register("etcd_server_has_leader", "Same as `outrigger_raft_has_leader`", raft.has_leader.clone());
     to.register(
         "etcd_server_leader_changes_seen",
@@ -144,7 +164,19 @@ pub(super) fn register_aliases(to: &mut Registry, raft: &RaftMetrics, log: &LogM
         "Same as `outrigger_proposals_pending`",
         raft.pending_proposals.clone(),
     );
-    // These two are gauges in etcd too, despite their names.
+    to.register("etcd_server_is_leader", "Same as `outrigger_raft_is_leader`", raft.is_leader.clone());
+    to.register(
+        "etcd_debugging_mvcc_current_revision",
+        "Same as `outrigger_kv_revision`",
+        raft.revision.clone(),
+    );
+    to.register(
+        "etcd_debugging_mvcc_compact_revision",
+        "Same as `outrigger_kv_compacted_revision`",
+        raft.compacted_revision.clone(),
+    );
+    // These three are gauges in etcd too, despite their names.
+    to.register("etcd_debugging_mvcc_keys_total", "Same as `outrigger_kv_keys`", raft.keys.clone());
     to.register(
         "etcd_server_proposals_committed_total",
         "Same as `outrigger_raft_commit_index`",
@@ -161,9 +193,27 @@ pub(super) fn register_aliases(to: &mut Registry, raft: &RaftMetrics, log: &LogM
         raft.kv_bytes.clone(),
     );
     to.register(
+        "etcd_debugging_mvcc_db_total_size_in_bytes",
+        "Same as `outrigger_kv_size_bytes`, for dashboards of etcd 3.4",
+        raft.kv_bytes.clone(),
+    );
+    to.register(
         "etcd_mvcc_db_total_size_in_use_in_bytes",
         "Same as `outrigger_kv_size_bytes`, because the keyspace does not fragment",
         raft.kv_bytes.clone(),
+    );
+}
+
+fn register_log_aliases(to: &mut Registry, log: &LogMetrics) {
+    to.register(
+        "etcd_disk_wal_write_bytes",
+        "Same as `outrigger_wal_written_bytes_total`",
+        log.bytes_written.clone(),
+    );
+    to.register(
+        "etcd_debugging_snap_save_total_duration_seconds",
+        "Same as `outrigger_snapshot_seconds`",
+        log.snapshot_seconds.clone(),
     );
     to.register(
         "etcd_disk_wal_fsync_duration_seconds",

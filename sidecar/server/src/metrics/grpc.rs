@@ -30,6 +30,18 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
+/// `OK`, and the codes that etcd's alerts count as failures. All codes for all methods would add 100 kB to a scrape.
+const CODES_FROM_ZERO: [Code; 8] = [
+    Code::Ok,
+    Code::Unknown,
+    Code::DeadlineExceeded,
+    Code::ResourceExhausted,
+    Code::FailedPrecondition,
+    Code::Internal,
+    Code::Unavailable,
+    Code::DataLoss,
+];
+
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 
 /// The families of all methods; clones share their values.
@@ -99,19 +111,31 @@ impl GrpcMetrics {
 }
 
 impl MethodMetrics {
+    /// Exports the counters with the value 0, because `rate()` does not see the increase to a series' first sample.
+    pub fn export(&self) -> &Counter {
+        self.begun.get_or_init(|| {
+            for code in CODES_FROM_ZERO {
+                self.handled_with(code);
+            }
+            self.families.calls_started.get_or_create_owned(&self.labels)
+        })
+    }
+
     /// A call has started.
     pub fn started(&self) {
-        self.begun.get_or_init(|| self.families.calls_started.get_or_create_owned(&self.labels)).inc();
+        self.export().inc();
     }
 
     /// A call has ended with this code.
     pub fn handled(&self, code: Code) {
-        let Some((counter, name)) = self.by_code.get(code as usize).zip(CODES.get(code as usize)) else {
-            return;
-        };
+        self.handled_with(code).map(Counter::inc);
+    }
+
+    fn handled_with(&self, code: Code) -> Option<&Counter> {
+        let (counter, name) = self.by_code.get(code as usize).zip(CODES.get(code as usize))?;
         let [method, service, kind] = self.labels;
         let labels = [("grpc_code", *name), method, service, kind];
-        counter.get_or_init(|| self.families.calls_handled.get_or_create_owned(&labels)).inc();
+        Some(counter.get_or_init(|| self.families.calls_handled.get_or_create_owned(&labels)))
     }
 
     /// A call took this long.

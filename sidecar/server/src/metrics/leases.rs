@@ -17,6 +17,24 @@ pub(super) struct LeaseMetrics {
 }
 
 impl LeaseMetrics {
+    pub(super) fn register_etcd_names(&self, to: &mut Registry) {
+        to.register(
+            "etcd_debugging_lease_granted",
+            "Same as `outrigger_lease_granted_total`",
+            self.granted.clone(),
+        );
+        to.register(
+            "etcd_debugging_lease_renewed",
+            "Same as `outrigger_lease_renewed_total`",
+            self.renewed.clone(),
+        );
+        to.register(
+            "etcd_debugging_server_lease_expired",
+            "Same as `outrigger_lease_expired_total`; every member counts, in etcd only the leader",
+            self.expired.clone(),
+        );
+    }
+
     pub(super) fn register(&self, to: &mut Registry) {
         to.register("leases", "Active leases", self.standing.clone());
         to.register("lease_granted", "Leases granted", self.granted.clone());

@@ -44,6 +44,7 @@ fn role_word(role: Role) -> &'static str {
 impl Metrics {
     pub(super) fn refresh(&self, facts: &Facts<'_>) {
         self.process.refresh(self.started.elapsed());
+        self.etcd.refresh(facts.standing.member, facts.node.map(|node| node.role));
         self.raft.info.clear();
         self.raft
             .info

@@ -79,6 +79,8 @@ pub(super) fn build() -> Metrics {
     let (etcd, grpc_server) = (EtcdMetrics::default(), GrpcMetrics::default());
     etcd.register(&mut registry);
     register_aliases(&mut registry, &raft, &log);
+    watches.register_etcd_names(&mut registry);
+    leases.register_etcd_names(&mut registry);
     grpc_server.register(&mut registry);
     Metrics {
         registry,
@@ -257,5 +259,18 @@ fn register_process(to: &mut Registry, process: &ProcessMetrics) {
     to.register("process_open_fds", "Open file descriptors", process.open_fds.clone());
     // A gauge and not a counter by type, because it is read whole from the kernel; it never falls.
     to.register("process_cpu_seconds", "User and system CPU time", process.cpu_seconds.clone());
+    // In OpenMetrics, a counter of this name would belong to the family above.
+    to.register(
+        "process_cpu_seconds_total",
+        "Same as `process_cpu_seconds`; a counter in Prometheus' text format",
+        process.cpu_seconds.clone(),
+    );
+    to.register("process_virtual_memory_bytes", "Virtual memory", process.virtual_bytes.clone());
+    to.register("process_max_fds", "Limit of open file descriptors", process.max_fds.clone());
+    to.register(
+        "process_start_time_seconds",
+        "When the process started, in seconds since 1970",
+        process.start_time_seconds.clone(),
+    );
     to.register("process_uptime_seconds", "Time since the process started", process.uptime_seconds.clone());
 }

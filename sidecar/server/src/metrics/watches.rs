@@ -38,6 +38,29 @@ impl WatchMetrics {
         u64::try_from(self.watchers.get()).unwrap_or(0)
     }
 
+    pub(super) fn register_etcd_names(&self, to: &mut Registry) {
+        to.register(
+            "etcd_debugging_mvcc_watch_stream_total",
+            "Same as `outrigger_watch_streams`",
+            self.streams.clone(),
+        );
+        to.register(
+            "etcd_debugging_mvcc_watcher_total",
+            "Same as `outrigger_watchers`",
+            self.watchers.clone(),
+        );
+        to.register(
+            "etcd_debugging_mvcc_slow_watcher_total",
+            "Same as `outrigger_watchers_behind`",
+            self.behind.clone(),
+        );
+        to.register(
+            "etcd_debugging_mvcc_events",
+            "Same as `outrigger_watch_events_total`",
+            self.sent_events.clone(),
+        );
+    }
+
     pub(super) fn register(&self, to: &mut Registry) {
         to.register("watch_streams", "Open watch streams", self.streams.clone());
         to.register("watchers", "Watchers on all streams", self.watchers.clone());

@@ -53,6 +53,23 @@ impl DataDir {
     /// # Errors
     /// When the directory belongs to a cluster, or the disk fails: then no file is staged, or the new one.
     pub fn keep_staged(&mut self, staged: Staged) -> Result<(), IdentityError> {
+        self.rename_draft()?;
+        replace_file(&*self.fs, &self.dir.join(RECORD), &encode_staged(&staged))?;
+        self.staged = Some(staged);
+        Ok(())
+    }
+
+    /// As [`Self::keep_staged`], but without the record, so the next start deletes the file.
+    ///
+    /// # Errors
+    /// As [`Self::keep_staged`].
+    pub fn keep_staged_until_restart(&mut self, staged: Staged) -> Result<(), IdentityError> {
+        self.rename_draft()?;
+        self.staged = Some(staged);
+        Ok(())
+    }
+
+    fn rename_draft(&mut self) -> Result<(), IdentityError> {
         if let Some(found) = self.identity.cluster {
             let (dir, wanted) = (self.dir.clone(), ClusterId(0));
             return Err(IdentityError::OtherCluster { dir, found, wanted });
@@ -62,8 +79,6 @@ impl DataDir {
         let (draft, path) = (self.dir.join(DRAFT), self.staged_path());
         self.fs.rename(&draft, &path).naming("rename into place", &path)?;
         self.fs.sync_dir(&self.dir).naming("sync the directory", &self.dir)?;
-        replace_file(&*self.fs, &self.dir.join(RECORD), &encode_staged(&staged))?;
-        self.staged = Some(staged);
         Ok(())
     }
 

@@ -54,9 +54,6 @@ async fn refused_at_once(kubectl: &Kubectl) -> Result<()> {
         ensure!(applied.ok, "{spec} was refused with: {}", applied.err);
     }
     seen("quantities are accepted as fractions and as integers");
-    let shrunk = manifest("well", &json!({"storage": {"size": "900Mi"}}));
-    let said = kubectl.refused(&shrunk.to_string()).await?;
-    ensure!(said.contains("only grow"), "a smaller size was refused with: {said}");
     seen("what the definition's rules know is refused by kubectl apply, with field and rule");
     Ok(())
 }

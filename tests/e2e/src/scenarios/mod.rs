@@ -43,6 +43,7 @@ mod scale;
 mod secure;
 mod service_name;
 mod soak;
+mod stale_status;
 mod stay_ready;
 mod storage_class;
 mod story;
@@ -159,6 +160,13 @@ pub(crate) const ALL: &[Scenario] = &[
         100,
         Alone("kills the operator's pods and times a Service to 2 s"),
         "a Service follows the raft leader, a key and an election within 2 s"
+    ),
+    scenario!(
+        stale_status,
+        "stale-status",
+        200,
+        Alone("stops the operator and cuts a node off"),
+        "the status stays true without an operator, and while a quota refuses pods"
     ),
     scenario!(
         application,

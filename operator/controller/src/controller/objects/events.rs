@@ -118,6 +118,20 @@ pub(crate) fn risks(
     Some(Note::warning("StaleLocksRestored", risk))
 }
 
+/// The warning for an edit of the spec that asks for smaller volumes than there are.
+pub(crate) fn kept_size(
+    spec: &RaftClusterSpec,
+    before: &RaftClusterStatus,
+    now: &RaftClusterStatus,
+) -> Option<Note> {
+    let size = &spec.storage.size;
+    let kept = now.storage_above(size).filter(|_| now.observed_generation != before.observed_generation)?;
+    Some(Note::warning(
+        "StorageNotShrunk",
+        format!("spec.storage.size is {size}, but volumes cannot shrink: existing and new ones have {kept}"),
+    ))
+}
+
 /// The Event for a step that was taken.
 pub(crate) fn taken(step: &Step) -> Note {
     let said = text(&Decision::Act(step.clone()));

@@ -1,5 +1,7 @@
 //! Obstacles to pods that no member can report: the API server's refusals, and the user's own containers.
 
+use std::time::{Duration, Instant};
+
 use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
@@ -14,6 +16,8 @@ use crate::controller::objects::errors::{Doing as _, PassError};
 /// Older Events do not count: a refusal that lasts is reported again at least every 17 minutes, the longest back-off of the StatefulSet's
 /// controller.
 const FRESH: SignedDuration = SignedDuration::from_mins(20);
+/// A pod that nothing refuses is created within this time.
+const CREATED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Why the set's controller cannot make pods, in the API server's words; asked for only while pods are missing.
 pub(crate) async fn refused_pods(
@@ -21,6 +25,7 @@ pub(crate) async fn refused_pods(
     namespace: &str,
     observed: &Observed,
     now: Timestamp,
+    incomplete_since: &mut Option<Instant>,
 ) -> Result<Option<Obstacle>, PassError> {
     let is_missing = observed.pods.len() < usize::from(observed.pods_wanted());
     // While a claim is being deleted, its pod waits for it, which is no refusal.
@@ -28,10 +33,18 @@ pub(crate) async fn refused_pods(
         observed.claims.values().chain(observed.storage.application.iter().map(|found| &found.claim));
     let claim_goes = claims.any(|claim| claim.metadata.deletion_timestamp.is_some());
     let Some(set) = observed.set.as_ref().filter(|_| is_missing && !claim_goes) else {
+        *incomplete_since = None;
         return Ok(None);
     };
-    // A refusal that is older than the newest pod is over.
-    let made = observed.pods.values().filter_map(|pod| pod.creation_timestamp()).map(|time| time.0).max();
+    // A refusal that is older than the newest pod is over, unless a pod stays missing: after a burst, Kubernetes drops Events for minutes.
+    let is_overdue = incomplete_since.get_or_insert_with(Instant::now).elapsed() >= CREATED_WITHIN;
+    let made = observed
+        .pods
+        .values()
+        .filter_map(|pod| pod.creation_timestamp())
+        .map(|time| time.0)
+        .max()
+        .filter(|_| !is_overdue);
     let said = refusal(client, namespace, &set.uid().unwrap_or_default(), (made, now)).await?;
     Ok(said.map(|said| Obstacle::Refused(format!("StatefulSet {namespace}/{}: {said}", set.name_any()))))
 }

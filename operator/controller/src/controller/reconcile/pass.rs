@@ -63,6 +63,8 @@ pub(crate) struct Memory {
     learners: Trackers,
     /// No learner is wanted, and none of their objects is left, so they need not be read.
     has_no_learners: bool,
+    /// When this operator first observed the cluster.
+    observed_since: Option<Instant>,
     stuck: Stuck,
     one_ready: OneReady,
     topology: Topology,

@@ -50,7 +50,7 @@ fn scaling_up_writes_the_roster_and_then_adds_pods() {
     edit_all(&mut facts, |report| report.roster = roster_with(3, 3));
     assert_eq!(act(&facts), on_learners(Step::SetPods { from: 2, to: 3 }));
     learners(&mut facts).pods_wanted = 3;
-    assert_eq!(wait(&facts), Wait::Joining { pods: named(2) });
+    assert_eq!(wait(&facts), Wait::Joining { pods: vec![], absent: named(2) });
 }
 
 #[test]

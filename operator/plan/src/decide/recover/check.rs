@@ -161,7 +161,11 @@ fn stage_survivor<'a>(
 /// The staged backup, or what has to happen first.
 fn stage_backup<'a>(facts: &'a Facts, backup: &str) -> Result<Source<'a>, Box<Decision>> {
     let (Some((pod, report)), Some(restore)) = (backup_founder(&facts.pods), &facts.restore) else {
-        return Err(Box::new(blocked("no pod can receive the backup: see status.members".to_owned())));
+        return Err(Box::new(if facts.recovery.elapsed < PATIENCE {
+            waiting("waiting for a pod that can receive the backup".to_owned())
+        } else {
+            blocked("no pod can receive the backup: see status.members".to_owned())
+        }));
     };
     let is_running = restore.staging == Staging::Running(report.member);
     if let Some(staged) = report.staged.as_ref().filter(|staged| restore.wants(staged) && !is_running) {

@@ -191,8 +191,9 @@ fn the_size_is_compared_with_what_is_provisioned_not_with_the_old_spec() {
     typo["spec"]["storage"]["size"] = json!("4Gi");
     assert!(check(&typo, Some(&old)).is_ok(), "a typo must not be for ever");
     typo["spec"]["storage"]["size"] = json!("3Gi");
-    let found = check(&typo, Some(&old)).unwrap_err();
-    assert!(found[0].to_string().contains("volumes only grow"), "{found:?}");
+    assert!(check(&typo, Some(&old)).is_ok(), "a rollback must apply");
+    let (wanted, _) = crate::cluster::validate::read(&serde_json::from_value(typo).unwrap());
+    assert_eq!(wanted.storage_size, "4Gi");
 }
 
 #[test]

@@ -43,9 +43,11 @@ pub(super) async fn stage(
         context.ask_lifecycle(|reply| LifecycleCommand::Stage { member, received: None, reply }).await?;
         return Ok(None);
     }
+    let migration = first.migration;
     let (promise, chunk) = promise(first)?;
     let bytes = promise.total_bytes;
-    let draft = context.ask_lifecycle(|reply| LifecycleCommand::Draft { member, bytes, reply }).await?;
+    let mut draft = context.ask_lifecycle(|reply| LifecycleCommand::Draft { member, bytes, reply }).await?;
+    draft.migration = migration;
     receive(&draft, &promise, chunk, parts).await?;
     let (draft, staged) = blocking(move || {
         let staged = check(&draft, promise)?;
@@ -74,7 +76,7 @@ fn check_source(source: &str) -> Result<(), Status> {
 }
 
 fn promise(first: v1::StageRequest) -> Result<(Promise, Bytes), Status> {
-    let v1::StageRequest { member_id: _, total_bytes, sha256, source, chunk } = first;
+    let v1::StageRequest { member_id: _, migration: _, total_bytes, sha256, source, chunk } = first;
     let sha256 = sha256.as_ref().try_into().map(Sha256);
     let sha256 = sha256.map_err(|_| invalid("sha256 must be 32 bytes long"))?;
     check_source(&source)?;
@@ -134,7 +136,8 @@ async fn part(
 fn check(draft: &Draft, promise: Promise) -> Result<Staged, LifecycleRefusal> {
     draft.file.sync_all().and_then(|()| draft.file.settle()).map_err(LifecycleRefusal::Disk)?;
     let Promise { total_bytes: bytes, sha256, source } = promise;
-    let read = etcd_file::read_within(&draft.path, draft.quota_bytes);
+    let read = if draft.migration.is_some() { etcd_file::read_just_saved } else { etcd_file::read_within };
+    let read = read(&draft.path, draft.quota_bytes);
     let found = read.map_err(|problem| problem.of(&source))?;
     Ok(Staged { sha256, source, bytes, keys: found.keys as u64, revision: found.revision })
 }
@@ -204,7 +207,7 @@ mod tests {
             };
             assert_eq!(member, MemberId(9));
             let (file, place) = (fs.create(&path).unwrap(), PLACES.try_acquire().unwrap());
-            reply.send(Ok(Draft { file, path, quota_bytes: 1 << 20, place })).unwrap();
+            reply.send(Ok(Draft { file, path, quota_bytes: 1 << 20, migration: None, place })).unwrap();
             let Some(LifecycleCommand::Stage { received, reply, .. }) = commands.recv().await else {
                 return None;
             };

@@ -64,6 +64,7 @@ fn of_process(identity: &Identity, standing: &ProcessState) -> v1::StatusRespons
         quota_bytes: identity.quota_bytes,
         staged: standing.staged.clone().map(super::convert::staged),
         previous: standing.previous.as_ref().map(previous),
+        limits: Some(identity.limits),
         can_exclude_keys: true,
         excluded_keys: standing.excluded_keys,
         ..v1::StatusResponse::default()

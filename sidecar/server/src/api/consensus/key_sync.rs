@@ -38,7 +38,7 @@ pub(super) fn resumed(context: &ConsensusContext, after: u64) {
                 let keys = tokio::time::timeout(TIMEOUT, fetch(&context, &status, *voter)).await;
                 match keys.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
                     Ok(keys) => context.replica.keys().merge(status.cluster, keys),
-                    Err(error) => tracing::debug!(error, "a voter has not shared its idempotency keys"),
+                    Err(error) => tracing::warn!(error, "a voter has not shared its idempotency keys"),
                 }
             }
         }

@@ -99,6 +99,17 @@ impl ClientContext {
         .await;
     }
 
+    /// Identifies the caller of a new stream now, because its token may expire before its first request. Each request is still checked.
+    pub(super) async fn stream_caller(&self, node: &NodeHandle, caller: Caller) -> Caller {
+        let caller = caller.of_stream();
+        let identify = || node.auth().is_some_and(|auth| caller.identify(&self.auth, &auth).is_ok());
+        if caller.token().is_some() && !identify() {
+            self.catch_up(node, &caller).await;
+            identify();
+        }
+        caller
+    }
+
     /// Applies a rule to the newest users and roles; returns the user.
     pub(super) async fn authorize(
         &self,

@@ -1,7 +1,7 @@
 //! Who makes a call: the credentials of a request, and the user that they stand for.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use outrigger_core::auth::{Auth, Principal};
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
@@ -30,12 +30,37 @@ enum Proof {
     Connection,
     /// Marked as sensitive, so `Debug` hides it.
     Token(HeaderValue),
+    /// The token of a stream that takes further requests.
+    Stream(Arc<StreamToken>),
     /// A user that was identified when a long call began; the token may expire meanwhile.
     Identified(Arc<str>),
     /// The operator's certificate, which the peer port has checked.
     Operator,
     /// Access to the admin socket, and so to the member's files.
     Socket,
+}
+
+/// A client cannot replace the token of an open stream. So the stream keeps its user until the password changes or the user is removed.
+#[derive(Debug)]
+struct StreamToken {
+    token: HeaderValue,
+    /// Set once the token was valid.
+    user: OnceLock<Principal>,
+}
+
+impl StreamToken {
+    fn user(&self, auth: &Auth, of_token: impl FnOnce() -> Option<Principal>) -> Option<Principal> {
+        if let Some(kept) = self.user.get() {
+            let has_same_password = auth.user(&kept.name)?.password_revision() <= kept.revision;
+            return has_same_password.then(|| Principal::user(kept.name.as_str(), auth.revision()));
+        }
+        let who = of_token()?;
+        // A JWT from before the last change of users or roles must still be refused as old.
+        if who.revision >= auth.revision() {
+            self.user.get_or_init(|| who.clone());
+        }
+        Some(who)
+    }
 }
 
 impl Caller {
@@ -95,13 +120,23 @@ impl Caller {
         }
     }
 
+    /// The same caller for all requests of a stream.
+    pub(super) fn of_stream(self) -> Self {
+        let Proof::Token(token) = self.proof else { return self };
+        Self { proof: Proof::Stream(Arc::new(StreamToken { token, user: OnceLock::new() })), ..self }
+    }
+
     /// The source address, for logs and rate limits.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.origin.as_ref()?.from
     }
 
     pub(super) fn token(&self) -> Option<&[u8]> {
-        let Proof::Token(token) = &self.proof else { return None };
+        let token = match &self.proof {
+            Proof::Token(token) => token,
+            Proof::Stream(stream) => &stream.token,
+            Proof::Connection | Proof::Identified(_) | Proof::Operator | Proof::Socket => return None,
+        };
         Some(token.as_bytes().strip_prefix(b"Bearer ").unwrap_or(token.as_bytes()))
     }
 
@@ -121,6 +156,7 @@ impl Caller {
         auth: &Auth,
     ) -> Result<Option<Principal>, Denial> {
         let user = |name: &str| Principal::user(name, auth.revision());
+        let of_token = || authenticator.user_of(self.token()?, auth);
         match &self.proof {
             Proof::Operator => Ok(Some(Principal::internal())),
             Proof::Socket => Ok(auth.is_enabled().then(Principal::internal)),
@@ -128,10 +164,8 @@ impl Caller {
             _ if !auth.is_enabled() => Ok(None),
             Proof::Connection => Ok(self.connection_user(authenticator).map(user)),
             Proof::Identified(name) => Ok(Some(user(name))),
-            Proof::Token(_) => {
-                let who = self.token().and_then(|token| authenticator.user_of(token, auth));
-                who.map(Some).ok_or(Denial::InvalidToken)
-            }
+            Proof::Token(_) => of_token().map(Some).ok_or(Denial::InvalidToken),
+            Proof::Stream(stream) => stream.user(auth, of_token).map(Some).ok_or(Denial::InvalidToken),
         }
     }
 

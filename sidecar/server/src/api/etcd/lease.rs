@@ -115,6 +115,7 @@ impl pb::lease_server::Lease for LeaseService {
         let node = self.context.serving()?;
         let check = self.context.leader_check(request.metadata());
         let (context, caller) = (self.context.clone(), Caller::of(&request));
+        let caller = context.stream_caller(&node, caller).await;
         let asked = Arc::clone(&node);
         let keep = move |message| keep_alive(context.clone(), Arc::clone(&asked), caller.clone(), message);
         // A client that does not read its answers is not read from.

@@ -45,11 +45,15 @@ impl<S> Observe<S> {
             };
             let is_stream = method.form != Form::Unary;
             let is_timed = !is_stream && !WAITING.contains(&method.path);
-            Arc::new(Observed {
-                metrics: context.metrics.grpc().method(method.path, kind),
-                is_stream,
-                is_timed,
-            })
+            let metrics = context.metrics.grpc().method(method.path, kind);
+            // The other methods get their series with their first call.
+            if matches!(
+                method.service,
+                methods::Service::Kv | methods::Service::Watch | methods::Service::Lease
+            ) {
+                metrics.export();
+            }
+            Arc::new(Observed { metrics, is_stream, is_timed })
         };
         Self { inner, methods: METHODS.iter().map(observed).collect() }
     }

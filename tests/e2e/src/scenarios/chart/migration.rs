@@ -1,7 +1,6 @@
 //! Moves a real etcd that has authentication enabled, with the values and commands of the guide.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_tests::binaries;
 use serde_json::json;
 
 use super::http_client::HttpClient;
@@ -27,6 +26,22 @@ pub(super) async fn run(world: &World, kubectl: &Kubectl) -> Result<()> {
     client.add_route(1).await?;
     let plaintext = format!("--endpoints={}", client.endpoint);
     fails(kubectl, CLIENT, &[&plaintext, "--user=guest:guest", "get", "a"], DENIED).await?;
+    succeeds(
+        kubectl,
+        CLIENT,
+        &["--endpoints=apisix-etcd:2379", "--user=root", "--password", PASSWORD, "put", "forgotten", "1"],
+    )
+    .await?;
+    let again = world
+        .plugin(
+            kubectl,
+            &["migrate", "store", "--endpoints=apisix-etcd:2379", "--user=root", "--password", PASSWORD],
+        )
+        .await;
+    ensure!(
+        again.as_ref().is_err_and(|error| error.to_string().contains(r#""forgotten" was written"#)),
+        "{again:?}"
+    );
     seen("the guide moves etcd's keys and users; the chart refuses to take its StatefulSet's name");
 
     helm(kubectl, &["upgrade", "store", CHART], &defaults).await?;
@@ -42,6 +57,28 @@ pub(super) async fn run(world: &World, kubectl: &Kubectl) -> Result<()> {
     cluster.ready().await?;
     succeeds(kubectl, CLIENT, &[&plaintext, "user", "get", "guest"]).await?;
     seen("one upgrade turns TLS on, and another turns TLS and authentication off");
+    roll_back_and_scale(&cluster, &open).await
+}
+
+async fn roll_back_and_scale(cluster: &Subject, values: &serde_json::Value) -> Result<()> {
+    let kubectl = &cluster.kubectl;
+    helm(kubectl, &["upgrade", "store", CHART, "--set=storage.size=8Gi,replicas=3"], values).await?;
+    cluster.ready().await?;
+    let rollback = tell("helm", &["rollback", "store", "--namespace", kubectl.namespace()], None).await?;
+    ensure!(rollback.ok, "{}", rollback.err);
+    let status = cluster.ready().await?;
+    ensure!(status.voters == 1 && status.provisioned_storage.as_deref() == Some("8Gi"), "{status:?}");
+    cluster.was_told("StorageNotShrunk").await?;
+
+    kubectl.run(&["scale", "raftcluster/store", "--replicas=3"]).await?;
+    cluster.ready().await?;
+    let sizes = kubectl
+        .run(&["get", "pvc", "-l", "outrigger.dev/cluster=store", "-o", "jsonpath={..requests.storage}"])
+        .await?;
+    ensure!(sizes == "8Gi 8Gi 8Gi", "{sizes}");
+    helm(kubectl, &["upgrade", "store", CHART, "--force-conflicts"], values).await?;
+    ensure!(cluster.ready().await?.voters == 1, "Helm has not taken spec.replicas back");
+    seen("a rollback keeps the grown volumes, and --force-conflicts undoes kubectl scale");
     Ok(())
 }
 
@@ -67,19 +104,15 @@ async fn follow_guide(world: &World, kubectl: &Kubectl) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let path = directory.path();
     tokio::fs::write(path.join("store.yaml"), blocks("yaml\n") + "replicas: 1\n").await?;
-    let links = [
-        ("charts", "charts".into()),
-        ("etcdctl", binaries::etcdctl()?),
-        ("kubectl-outrigger", world.plugin.clone()),
-    ];
+    let links = [("charts", "charts".into()), ("kubectl-outrigger", world.plugin.clone())];
     for (name, target) in links {
         tokio::fs::symlink(target.canonicalize()?, path.join(name)).await?;
     }
     let commands = blocks("sh\n").replace("-n shop", &format!("-n {}", kubectl.namespace()));
-    // After a failure, the port-forward would keep the output open.
-    let script = format!("cd \"$0\"; PATH=$0:$PATH; trap 'jobs -p | xargs -r kill' ERR\n{commands}");
+    let script = format!("cd \"$0\"; PATH=$0:$PATH\n{commands}");
     let result =
-        tell("bash", &["-euo", "pipefail", "-c", &script, &path.display().to_string()], None).await?;
+        tell("bash", &["-euo", "pipefail", "-c", &script, &path.display().to_string()], Some("yes\n"))
+            .await?;
     ensure!(result.ok, "the commands of {GUIDE} failed: {}{}", result.out, result.err);
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use futures::FutureExt as _;
 use futures::future::join_all;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
@@ -18,6 +19,7 @@ use crate::scenarios::learners::kill_operators;
 use crate::scenarios::lost_node::link;
 use crate::scenarios::postgres::database::{MISSING_IMAGE, Postgres, SIDECAR, WAL_RECEIVER};
 use crate::scenarios::postgres::rows::now;
+use crate::scenarios::stale_status::{names_the_quota, without_operator};
 use crate::{World, seen};
 
 pub(super) const STORAGE_CLASSES: [&str; 2] = ["e2e-soak-a", "e2e-soak-b"];
@@ -111,6 +113,11 @@ impl Runner<'_> {
             }
             Action::CutNode { role, seconds } => self.cut_node(self.node(role, targets)?, seconds).await,
             Action::KillOperator => kill_operators().await,
+            Action::StopOperator { seconds } => {
+                without_operator(self.world, &self.pg.cluster, sleep(Duration::from_secs(seconds)).map(Ok))
+                    .await
+            }
+            Action::RefusePods => self.refuse(self.pod(Role::Asynchronous, targets)?).await,
             Action::LagStandby { seconds } => {
                 self.freeze(self.pod(Role::Asynchronous, targets)?, WAL_RECEIVER, seconds).await
             }
@@ -163,6 +170,15 @@ impl Runner<'_> {
         let manifest = namespace::manifest(kubectl, "raftcluster/pg").await?;
         kubectl.run(&["delete", "raftcluster/pg"]).await?;
         kubectl.apply(&manifest.to_string()).await
+    }
+
+    async fn refuse(&self, pod: &str) -> Result<()> {
+        let kubectl = self.pg.kubectl();
+        kubectl.run(&["create", "quota", "pods", "--hard=pods=0"]).await?;
+        kubectl.run(&["wait", "quota/pods", "--for=jsonpath={.status.used.pods}"]).await?;
+        kubectl.run(&["delete", "pod", pod]).await?;
+        let named = names_the_quota(&self.pg.cluster).await;
+        kubectl.run(&["delete", "quota/pods"]).await.and(named)
     }
 
     async fn signal(&self, pod: &str, command: &str, signal: &str) -> Result<()> {

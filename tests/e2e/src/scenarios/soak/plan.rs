@@ -61,6 +61,12 @@ pub(crate) enum Action {
         seconds: u64,
     },
     KillOperator,
+    /// Scales the operator to 0.
+    StopOperator {
+        seconds: u64,
+    },
+    /// Deletes an asynchronous standby while a ResourceQuota refuses new pods.
+    RefusePods,
     /// Freezes the WAL receiver of an asynchronous standby.
     LagStandby {
         seconds: u64,
@@ -76,7 +82,7 @@ enum Class {
     WholeCluster,
     /// One a round: Patroni with one synchronous standby survives the loss of one pod.
     Fault,
-    /// With nothing: during a scale-down, the manifest may lack the pods with the newest rows.
+    /// With nothing: during a scale-down, the manifest may lack the pods with the newest rows, and a deleted pod may not be wanted again.
     Alone,
 }
 
@@ -115,12 +121,13 @@ impl Action {
             | Self::Rollback
             | Self::RollbackToTime { .. }
             | Self::Recreate => Class::WholeCluster,
-            Self::LoseNamespace => Class::Alone,
+            Self::LoseNamespace | Self::RefusePods => Class::Alone,
             Self::KillPod { .. }
             | Self::KillSidecar { .. }
             | Self::FreezeSidecar { .. }
             | Self::CutNode { .. }
             | Self::KillOperator
+            | Self::StopOperator { .. }
             | Self::LagStandby { .. } => Class::Fault,
         }
     }
@@ -132,7 +139,7 @@ impl Round {
     pub(crate) fn may_stop_the_database(&self) -> bool {
         self.0.iter().any(|step| match step.action.class() {
             Class::Free => false,
-            Class::Alone => true,
+            Class::Alone => step.action != Action::RefusePods,
             Class::WholeCluster => step.action != Action::Backup,
             Class::Fault => self.0.len() > 1,
         })
@@ -166,6 +173,8 @@ impl Generator {
             Action::FreezeSidecar { role: self.role(), seconds: self.seconds() },
             Action::CutNode { role: self.role(), seconds: self.seconds() },
             Action::KillOperator,
+            Action::StopOperator { seconds: self.seconds() / 2 },
+            Action::RefusePods,
             Action::LagStandby { seconds: self.seconds() },
         ];
         self.deck.shuffle(&mut self.random);
@@ -233,10 +242,10 @@ mod tests {
     #[test]
     fn every_kind_of_step_occurs_in_the_first_deck() {
         let kinds = "scale learners image bad-image template tls storage-class hibernate backup rollback recreate \
-                     rollback-to-time lose-namespace kill-pod kill-sidecar freeze-sidecar cut-node kill-operator lag-standby";
+                     rollback-to-time lose-namespace kill-pod kill-sidecar freeze-sidecar cut-node kill-operator stop-operator refuse-pods lag-standby";
         let expected: HashSet<_> = kinds.split(' ').map(str::to_owned).collect();
         for seed in 0..50 {
-            let steps = rounds(seed).into_iter().flat_map(|round| round.0).take(20);
+            let steps = rounds(seed).into_iter().flat_map(|round| round.0).take(22);
             let found = steps.map(|step| step.to_string().split(':').nth(1).unwrap().to_owned());
             assert_eq!(found.collect::<HashSet<_>>(), expected, "seed {seed}");
         }

@@ -69,6 +69,8 @@ impl fmt::Display for Step {
             Action::FreezeSidecar { role, seconds } => write!(out, "freeze-sidecar:{role}:{seconds}"),
             Action::CutNode { role, seconds } => write!(out, "cut-node:{role}:{seconds}"),
             Action::KillOperator => write!(out, "kill-operator"),
+            Action::StopOperator { seconds } => write!(out, "stop-operator:{seconds}"),
+            Action::RefusePods => write!(out, "refuse-pods"),
             Action::LagStandby { seconds } => write!(out, "lag-standby:{seconds}"),
         }
     }
@@ -100,6 +102,8 @@ impl FromStr for Step {
             }
             ["cut-node", role, seconds] => Action::CutNode { role: role.parse()?, seconds: seconds.parse()? },
             ["kill-operator"] => Action::KillOperator,
+            ["stop-operator", seconds] => Action::StopOperator { seconds: seconds.parse()? },
+            ["refuse-pods"] => Action::RefusePods,
             ["lag-standby", seconds] => Action::LagStandby { seconds: seconds.parse()? },
             _ => bail!("unknown kind, or wrong number of arguments"),
         };

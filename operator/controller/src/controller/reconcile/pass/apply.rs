@@ -56,7 +56,7 @@ pub(super) async fn apply(
         let settled = *decision == Decision::Settled || (!pool.is_learners && are_voters_settled(pool.facts));
         // The PVC of a removed member may have the only intact copy of a damaged value.
         let settled = settled && snapshot.facts.unrepaired().next().is_none();
-        let tended = apply_pool(snapshot, pool, settled, &mut memory.written).await?;
+        let tended = apply_pool(snapshot, pool, settled, memory).await?;
         if pool.is_learners {
             let is_gone = pool.wanted.replicas == 0 && !tended.differed && pool.observed.is_empty();
             memory.has_no_learners = is_gone && !snapshot.is_stopped;
@@ -80,18 +80,25 @@ async fn apply_pool(
     snapshot: &Snapshot<'_>,
     pool: Pool<'_>,
     settled: bool,
-    written: &mut Written,
+    memory: &mut Memory,
 ) -> Result<Tended, PassError> {
     let (request, Pool { wanted, observed, executor, .. }) = (snapshot.request, pool);
     executor.own_claims(wanted, &request.owner, snapshot.acts()).await?;
-    let applied = objects(snapshot, pool, observed.pods_wanted(), written).await?;
+    let applied = objects(snapshot, pool, observed.pods_wanted(), &mut memory.written).await?;
     let mut tended =
         if snapshot.acts() { executor.tend_claims(wanted, settled).await? } else { Tended::default() };
     if applied.is_set_stale {
         tended.due.keep_set();
     }
-    let refused =
-        obstacles::refused_pods(executor.client, &wanted.namespace, observed, request.now.0).await?;
+    let trackers = if pool.is_learners { &mut memory.learners } else { &mut memory.voters };
+    let refused = obstacles::refused_pods(
+        executor.client,
+        &wanted.namespace,
+        observed,
+        request.now.0,
+        &mut trackers.incomplete_since,
+    )
+    .await?;
     tended.obstacles.splice(0..0, applied.obstacles.into_iter().chain(refused));
     Ok(Tended { differed: applied.differed, ..tended })
 }

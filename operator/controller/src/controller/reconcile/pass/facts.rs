@@ -1,5 +1,7 @@
 //! Gathers the facts of the voters and the learners.
 
+use std::time::Instant;
+
 use futures::future::OptionFuture;
 use outrigger_resources::admin_client::AdminClients;
 use outrigger_resources::cluster::facts::Facts;
@@ -22,6 +24,8 @@ use crate::controller::roles::RoleLabeler;
 pub(super) struct Trackers {
     unwell: Unwell,
     lost_nodes: LostNodes,
+    /// Since when the StatefulSet has lacked a pod.
+    pub(super) incomplete_since: Option<Instant>,
 }
 
 /// `acts`: whether anything may be changed.
@@ -42,6 +46,9 @@ pub(super) async fn gather(
     let (voters, learners) = tokio::join!(voters, OptionFuture::from(learners));
     let mut facts = Facts { learners: learners.transpose()?.map(Box::new), ..voters? };
     facts.recovery = recovery::observe(&tools.client, live, &objects.voters, now).await?;
+    // A pod is not late for the time in which no operator started it or asked it.
+    let observed_for = memory.observed_since.get_or_insert_with(Instant::now).elapsed();
+    facts.recovery.elapsed = facts.recovery.elapsed.min(observed_for);
     facts.restore = restores::wanted(&tools.client, (live, wanted), &facts.founding, &facts.pods).await?;
     let outdated = facts.all_pods().filter(|pod| pod.outdated).count();
     let cluster = (wanted.namespace.as_str(), wanted.name.0.as_str());

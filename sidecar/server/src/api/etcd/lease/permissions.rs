@@ -33,7 +33,7 @@ pub(super) async fn check_listing(
     Ok(())
 }
 
-/// Checks that the caller's token is still valid, and that it may write the keys of the lease.
+/// Checks that the stream still has its user, who may write the keys of the lease.
 pub(super) async fn check_renewing(
     context: &ClientContext,
     node: &NodeHandle,

@@ -29,7 +29,7 @@ const REQUEST_BYTES: usize = 128;
 pub(super) struct Guard {
     context: Arc<ClientContext>,
     node: Arc<NodeHandle>,
-    /// As in etcd, each new watcher needs a token that is still valid.
+    /// The caller of new watchers.
     credentials: Caller,
     pending_bytes: Arc<Semaphore>,
     has_revoked: Notify,
@@ -38,7 +38,7 @@ pub(super) struct Guard {
 
 #[derive(Default)]
 struct State {
-    /// The caller of the running watchers, who outlives the token.
+    /// The caller of the running watchers, which as in etcd outlive a change of the password.
     caller: Caller,
     /// `is_enabled` and the revision of the users and roles that the watchers were checked against.
     checked: (bool, u64),

@@ -48,7 +48,9 @@ impl WatchService {
         let node = self.context.serving()?;
         let (requests, responses) = node.watch().await.map_err(|refusal| self.context.refused(refusal))?;
         let check = self.context.leader_check(request.metadata());
-        let guard = Arc::new(Guard::new(Arc::clone(&self.context), Arc::clone(&node), Caller::of(&request)));
+        let caller = Caller::of(&request);
+        let caller = self.context.stream_caller(&node, caller).await;
+        let guard = Arc::new(Guard::new(Arc::clone(&self.context), Arc::clone(&node), caller));
         let listening = Listening {
             guard: Arc::clone(&guard),
             node: Arc::clone(&node),

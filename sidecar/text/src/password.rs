@@ -1,30 +1,23 @@
-//! Asks for a password that the command line does not give.
+//! Reads a password from standard input.
 
-use std::io;
+use std::io::{self, Write as _};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
-use super::args::client::ClientArgs;
-use super::error::CliError;
-use super::output::note;
-
-/// Reads the password from standard input if there is a user without one.
+/// Reads a user's password; from a terminal, with a prompt and without echo.
 ///
 /// # Errors
-/// `Usage` if no password is entered.
-pub(super) fn complete(args: &mut ClientArgs) -> Result<(), CliError> {
-    let Some((user, None)) = args.credentials() else { return Ok(()) };
+/// What is wrong with the input, and the remedy.
+pub fn read_password(user: &str) -> Result<String, String> {
     let line = read_hidden(user).map_err(|error| {
-        CliError::Usage(format!("cannot read the password of {user:?} from standard input: {error}; pass one line of UTF-8, or set ETCDCTL_PASSWORD"))
+        format!("cannot read the password of {user:?} from standard input: {error}; pass one line of UTF-8, or set ETCDCTL_PASSWORD")
     })?;
-    let password = password_in(&line);
-    if password.is_empty() {
-        return Err(CliError::Usage(format!(
+    match password_in(&line) {
+        "" => Err(format!(
             "--user {user:?} has no password: enter one, or pass --user NAME:PASSWORD, --password or ETCDCTL_PASSWORD"
-        )));
+        )),
+        password => Ok(password.to_owned()),
     }
-    args.password = Some(password.to_owned());
-    Ok(())
 }
 
 /// The line without a byte order mark and its line ending. Spaces belong to the password.
@@ -32,14 +25,13 @@ fn password_in(line: &str) -> &str {
     line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])
 }
 
-/// Reads a line; from a terminal, with a prompt and without echo.
 fn read_hidden(user: &str) -> io::Result<String> {
     let (stdin, mut line) = (io::stdin(), String::new());
     let Ok(terminal) = tcgetattr(&stdin) else { return stdin.read_line(&mut line).map(|_| line) };
     let mut hidden = terminal.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
     tcsetattr(&stdin, OptionalActions::Now, &hidden)?;
-    note(&format!("password of {user}:"));
+    writeln!(io::stderr(), "password of {}:", crate::printable(user)).ok();
     let read = stdin.read_line(&mut line);
     tcsetattr(&stdin, OptionalActions::Now, &terminal)?;
     read.map(|_| line)

@@ -1,0 +1,172 @@
+//! Compares what etcd and the new cluster serve. It shares no code with the import.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use outrigger_proto::etcdserverpb as pb;
+use outrigger_proto::migration::Record;
+use outrigger_proto::mvccpb::KeyValue;
+use outrigger_settings::migrate::Managed;
+use outrigger_text::{Progress, lease_hex};
+
+use super::findings::{Findings, quoted};
+use super::store::{NO_BOUND, Store};
+use crate::error::CliError;
+
+const LEASES_AT_ONCE: usize = 32;
+/// How many keys that the copy lacks are read with each page.
+const EXTRA_KEYS: i64 = 10;
+
+pub(super) struct Comparison<'a> {
+    pub(super) etcd: &'a Store,
+    pub(super) copy: &'a Store,
+    pub(super) findings: Findings,
+}
+
+impl Comparison<'_> {
+    /// Returns the number of keys. The copy decides the pages, because etcd walks a whole range even if the request has a limit.
+    pub(super) async fn keys(&mut self, record: &Record) -> Result<usize, CliError> {
+        let progress = Progress::always("Comparing");
+        let (leases, mut pages) =
+            (self.etcd.leases().await?, self.copy.all_keys(record.first_revision).await?);
+        let (mut key, mut count) = (NO_BOUND, 0);
+        while !self.findings.is_full() {
+            let page = self.copy.next(&mut pages).await?;
+            let is_last = page.is_none();
+            let copied = page.and_then(|page| page.range_response).unwrap_or_default().kvs;
+            let range_end = match copied.last() {
+                Some(last) => Bytes::from([&last.key[..], &[0]].concat()),
+                None if is_last => NO_BOUND,
+                None => continue,
+            };
+            let request = pb::RangeRequest {
+                key: std::mem::replace(&mut key, range_end.clone()),
+                range_end,
+                limit: copied.len() as i64 + EXTRA_KEYS,
+                revision: record.revision,
+                serializable: true,
+                ..<_>::default()
+            };
+            differences(&self.etcd.range(request).await?, &copied, &leases, &mut self.findings);
+            count += copied.len();
+            progress.add(copied.iter().map(|kv| kv.key.len() + kv.value.len()).sum());
+            if is_last {
+                break;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns the number of leases. `age` gives the longest time that the copy can have been running.
+    pub(super) async fn leases(&mut self, age: impl Fn() -> Duration) -> Result<usize, CliError> {
+        let (etcd, copy, mut count) = (self.etcd, self.copy, 0);
+        let both =
+            async |id| Ok::<_, CliError>((id, copy.granted_ttl(id).await?, etcd.granted_ttl(id).await?));
+        let mut pairs = stream::iter(etcd.leases().await?).map(both).buffered(LEASES_AT_ONCE);
+        while let Some((id, copied, original)) = pairs.try_next().await? {
+            let id = lease_hex(id);
+            match (original, copied) {
+                (None, _) => {}
+                (Some(ttl), Some(copied)) if ttl == copied => count += 1,
+                (Some(ttl), Some(copied)) => self
+                    .findings
+                    .problem(format!("the lease {id} has a TTL of {copied} s instead of {ttl} s")),
+                (Some(ttl), None) if age().as_secs() >= ttl.unsigned_abs() => {
+                    self.findings
+                        .warn(format!("the lease {id} is alive only in etcd: its client has not switched"));
+                }
+                (Some(_), None) => self.findings.problem(format!("the lease {id} is missing")),
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns the number of users. The operator may have added others by now.
+    pub(super) async fn users(&mut self, managed: &Managed) -> Result<usize, CliError> {
+        let (users, roles) =
+            (self.etcd.users(|name| !managed.users.contains(name)).await?, self.etcd.roles(|_| true).await?);
+        let copied_users = self.copy.users(|name| users.contains_key(name)).await?;
+        let copied_roles = self.copy.roles(|name| roles.contains_key(name)).await?;
+        for (kind, originals, copies) in [("user", &users, copied_users), ("role", &roles, copied_roles)] {
+            for (name, _) in originals.iter().filter(|(name, grants)| copies.get(*name) != Some(grants)) {
+                self.findings.problem(format!("the {kind} {name:?} is missing or has other permissions"));
+            }
+        }
+        let both = self.etcd.auth_status().await?.zip(self.copy.auth_status().await?);
+        if managed.auth_enabled.is_none()
+            && both.is_some_and(|(original, copy)| original.enabled != copy.enabled)
+        {
+            self.findings.problem("authentication is enabled in only one of them".to_owned());
+        }
+        Ok(users.len())
+    }
+}
+
+fn differences(
+    originals: &pb::RangeResponse,
+    copies: &[KeyValue],
+    leases: &BTreeSet<i64>,
+    findings: &mut Findings,
+) {
+    if originals.kvs == copies {
+        return;
+    }
+    let mut copies = BTreeMap::from_iter(copies.iter().map(|kv| (&kv.key, kv)));
+    for original in &originals.kvs {
+        let key = quoted(&original.key);
+        match copies.remove(&original.key) {
+            None => findings.problem(format!("{key} is missing")),
+            Some(copy) if copy == original => {}
+            Some(copy)
+                if !leases.contains(&original.lease)
+                    && *copy == (KeyValue { lease: 0, ..original.clone() }) =>
+            {
+                findings.warn(format!("{key} names a lease that etcd does not have, so it never expires"));
+            }
+            Some(_) => findings.problem(format!("{key} has another value, revision, version or lease")),
+        }
+    }
+    for key in copies.keys().filter(|_| !originals.more) {
+        findings.problem(format!("{} is not in etcd", quoted(key)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_difference_in_any_field_names_its_key() {
+        let kv = KeyValue {
+            key: "k".into(),
+            value: "v".into(),
+            create_revision: 2,
+            mod_revision: 3,
+            version: 2,
+            lease: 7,
+        };
+        let compare = |change: fn(&mut Vec<KeyValue>), lease| {
+            let (mut copies, mut findings) = (vec![kv.clone()], Findings::default());
+            let originals = pb::RangeResponse { kvs: copies.clone(), ..<_>::default() };
+            change(&mut copies);
+            differences(&originals, &copies, &[lease].into(), &mut findings);
+            findings.conclude("", "").map_err(|error| error.to_string())
+        };
+        let changes: [fn(&mut Vec<KeyValue>); 7] = [
+            Vec::clear,
+            |kvs| kvs.push(KeyValue { key: "k2".into(), ..kvs[0].clone() }),
+            |kvs| kvs[0].value.clear(),
+            |kvs| kvs[0].create_revision = 1,
+            |kvs| kvs[0].mod_revision = 4,
+            |kvs| kvs[0].version = 1,
+            |kvs| kvs[0].lease = 0,
+        ];
+        for change in changes {
+            assert!(compare(change, 7).unwrap_err().contains("\"k"));
+        }
+        assert_eq!(compare(|_| {}, 7), Ok(()));
+        assert_eq!(compare(|kvs| kvs[0].lease = 0, 8), Ok(()), "etcd has lost the lease");
+    }
+}

@@ -1,0 +1,68 @@
+//! Saves etcd's snapshot in a file without a name, so that nothing is left however the command ends.
+
+use std::fs::File;
+use std::io::{self, Seek as _, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use outrigger_sidecar::lifecycle::draw;
+use outrigger_text::Progress;
+use ring::digest;
+
+use super::store::Store;
+use crate::error::CliError;
+
+/// This file, the staged copy, and the cluster's first snapshot. The first is closed before the last is written.
+const COPIES_AT_ONCE: u64 = 2;
+
+/// A snapshot whose checksum is correct.
+pub(super) struct Download {
+    pub(super) file: File,
+    pub(super) sha256: digest::Digest,
+}
+
+impl Download {
+    pub(super) async fn from(etcd: &Store, expected_bytes: u64, dir: &Path) -> Result<Self, CliError> {
+        let failed = |source| CliError::File { path: dir.to_owned(), done: "written", source };
+        let volume = rustix::fs::statvfs(dir).map_err(io::Error::from).map_err(failed)?;
+        let (free, needed) =
+            (volume.f_bavail.saturating_mul(volume.f_frsize), expected_bytes.saturating_mul(COPIES_AT_ONCE));
+        if free < needed {
+            return Err(CliError::Incomplete(format!(
+                "the copy needs {} MiB in {dir:?}, and {} MiB are free: expand the volume (spec.storage.size), or compact and defragment etcd",
+                needed.div_ceil(1 << 20),
+                free >> 20
+            )));
+        }
+        let mut file = unlinked(dir).map_err(failed)?;
+        let progress = Progress::always("Reading etcd's snapshot");
+        progress.set_total(expected_bytes);
+        let (mut stream, mut sum, mut is_whole) =
+            (etcd.snapshot().await?, digest::Context::new(&digest::SHA256), false);
+        while let Some(part) = etcd.next(&mut stream).await? {
+            // The last message is the SHA-256 of all before it.
+            is_whole = part.remaining_bytes == 0 && sum.clone().finish().as_ref() == part.blob;
+            sum.update(&part.blob);
+            file.write_all(&part.blob).map_err(failed)?;
+            progress.add(part.blob.len());
+        }
+        if !is_whole {
+            return Err(CliError::Incomplete(
+                "etcd's snapshot does not match its checksum: run the command again".to_owned(),
+            ));
+        }
+        file.rewind().map_err(failed)?;
+        Ok(Self { file, sha256: sum.finish() })
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+    }
+}
+
+fn unlinked(dir: &Path) -> io::Result<File> {
+    let path = dir.join(format!("migrate-{:016x}.tmp", draw()));
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    std::fs::remove_file(path).map(|()| file)
+}

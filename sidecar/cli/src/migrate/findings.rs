@@ -1,0 +1,51 @@
+//! The problems and warnings of one step of a migration, in bounded memory.
+
+use crate::error::CliError;
+use crate::output::note;
+
+/// How many problems, and how many warnings, are printed.
+const MAX_LISTED: usize = 20;
+const MAX_KEY_BYTES: usize = 512;
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    problems: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl Findings {
+    pub(super) fn problem(&mut self, text: String) {
+        add(&mut self.problems, text);
+    }
+
+    pub(super) fn warn(&mut self, text: String) {
+        add(&mut self.warnings, text);
+    }
+
+    /// Whether further problems would not be printed.
+    pub(super) const fn is_full(&self) -> bool {
+        self.problems.len() > MAX_LISTED
+    }
+
+    /// Prints the warnings, and fails if there is a problem.
+    pub(super) fn conclude(self, headline: &str, remedy: &str) -> Result<(), CliError> {
+        self.warnings.iter().for_each(|text| note(&format!("warning: {text}")));
+        if self.problems.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::Incomplete(format!("{headline}:\n  {}\n{remedy}", self.problems.join("\n  "))))
+    }
+}
+
+fn add(list: &mut Vec<String>, text: String) {
+    if list.len() <= MAX_LISTED && !list.contains(&text) {
+        list.push(if list.len() < MAX_LISTED { text } else { "and more".to_owned() });
+    }
+}
+
+pub(super) fn quoted(key: &[u8]) -> String {
+    let (shown, rest) = key.split_at(key.len().min(MAX_KEY_BYTES));
+    let text = str::from_utf8(shown)
+        .map_or_else(|_| format!("\"{}\"", shown.escape_ascii()), |text| format!("{text:?}"));
+    if rest.is_empty() { text } else { text + "…" }
+}

@@ -1,0 +1,186 @@
+//! The new cluster, through the admin socket of the member that bootstraps it.
+
+use std::time::Duration;
+
+use outrigger_proto::ancestry::cluster_id;
+use outrigger_proto::migration::{METADATA_KEY, Record};
+use outrigger_proto::v1::{self, Phase};
+use outrigger_sidecar::lifecycle::draw;
+use outrigger_text::Progress;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use super::download::Download;
+use crate::connect::{Endpoints, address};
+use crate::error::CliError;
+use crate::stage_file::transmit;
+
+/// For each of staging, loading and replicating the snapshot.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1800);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+pub(super) struct Target(pub(super) Endpoints);
+
+impl Target {
+    pub(super) async fn status(&self) -> Result<v1::StatusResponse, CliError> {
+        let admin = self.0.admin().await.map_err(|error| {
+            let CliError::Unreachable { endpoint, source, .. } = error else { return error };
+            CliError::Silent {
+                endpoint,
+                problem: format!(
+                    "{}; pass the --data-dir of a running member, as its user",
+                    outrigger_text::error_chain(&source)
+                ),
+            }
+        })?;
+        Ok(admin.read(admin.client.clone().status(v1::StatusRequest {})).await?.into_inner())
+    }
+
+    /// The status of every member, this one first. All of them must be empty.
+    pub(super) async fn empty_members(
+        &self,
+        addresses: &[String],
+    ) -> Result<Vec<v1::StatusResponse>, CliError> {
+        let mut members = vec![self.status().await?];
+        let mut is_listed = addresses.is_empty();
+        for given in addresses {
+            let admin = self.0.member(&address("--members", given.trim())?, None).await?;
+            let status = admin.read(admin.client.clone().status(v1::StatusRequest {})).await?.into_inner();
+            match members.iter().position(|known| known.member_id == status.member_id) {
+                None => members.push(status),
+                Some(0) if !is_listed => is_listed = true,
+                Some(_) => {
+                    return Err(CliError::Usage(format!(
+                        "--members has {} twice: list each member once",
+                        status.name
+                    )));
+                }
+            }
+        }
+        if !is_listed {
+            return Err(CliError::Usage(
+                "--members lacks the member of --data-dir: list all members".to_owned(),
+            ));
+        }
+        for member in &members {
+            if member.phase() != Phase::Empty {
+                return Err(not_empty(member));
+            }
+            if member.limits.is_none() {
+                return Err(CliError::Incomplete(format!(
+                    "{} runs {}: update it to 0.3.0 or later",
+                    member.name, member.version
+                )));
+            }
+        }
+        Ok(members)
+    }
+
+    pub(super) async fn stage(
+        &self,
+        download: Download,
+        first: v1::StageRequest,
+    ) -> Result<v1::Staged, CliError> {
+        let first = v1::StageRequest {
+            member_id: self.status().await?.member_id,
+            sha256: download.sha256.as_ref().to_vec().into(),
+            ..first
+        };
+        let path = download.path();
+        transmit(self.0.with_timeout(STEP_TIMEOUT).admin().await?, first, (download.file, &path)).await
+    }
+
+    /// Does what the operator would, for a standalone cluster.
+    pub(super) async fn bootstrap(
+        &self,
+        members: &[v1::StatusResponse],
+        staged: v1::Staged,
+    ) -> Result<(), CliError> {
+        let _progress = Progress::always("Loading the snapshot");
+        let seed = |member: &v1::StatusResponse| v1::Member {
+            id: member.member_id,
+            name: member.name.clone(),
+            address: member.address.clone(),
+            voter: true,
+            ..<_>::default()
+        };
+        let founding = v1::FoundRequest {
+            cluster_id: draw(),
+            member_id: self.status().await?.member_id,
+            roster: members
+                .iter()
+                .map(|member| v1::RosterEntry { name: member.name.clone(), learner: false })
+                .collect(),
+            seeds: members.iter().map(seed).collect(),
+        };
+        let request =
+            v1::FoundFromRequest { founding: Some(founding), sha256: staged.sha256, revision_bump: 0 };
+        let mut admin = self.0.with_timeout(STEP_TIMEOUT).admin().await?;
+        let response = admin.within.answer(admin.client.found_from(request)).await;
+        response.map(drop).map_err(|status| admin.refused(&status))
+    }
+
+    /// Waits until the cluster serves, and returns what it was migrated from. `forms`: no operator completes the bootstrap.
+    pub(super) async fn serving(&self, forms: bool) -> Result<Record, CliError> {
+        let (_progress, started) =
+            (Progress::always("Waiting for the members to load the data"), Instant::now());
+        loop {
+            let status = self.status().await?;
+            if status.formed {
+                return self.record(&status).await;
+            }
+            let is_dropped = status.cluster_id == 0 && status.staged.is_none();
+            if is_dropped || status.phase() == Phase::Faulted || started.elapsed() > STEP_TIMEOUT {
+                let v1::StatusResponse { name, waiting_for, fault, .. } = status;
+                return Err(CliError::Incomplete(format!(
+                    "{name} has not completed the bootstrap ({fault}{waiting_for}): see its log, and run the command again"
+                )));
+            }
+            let has_all = status.conf_state.as_ref().is_some_and(|state| {
+                state.voters.len() == status.roster.len() && state.voters_outgoing.is_empty()
+            });
+            if forms && has_all && status.leader_id != 0 {
+                // Another tool's bootstrap is left alone.
+                self.record(&status).await?;
+                let admin = self.0.admin().await?;
+                // A refusal means that the leader is not ready yet.
+                drop(
+                    admin
+                        .read(admin.client.clone().form(v1::FormRequest { cluster_id: status.cluster_id }))
+                        .await,
+                );
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn record(&self, status: &v1::StatusResponse) -> Result<Record, CliError> {
+        let (admin, request) =
+            (self.0.admin().await?, v1::GetMetadataRequest { key: METADATA_KEY.to_owned() });
+        let record = match admin.read(admin.client.clone().get_metadata(request)).await {
+            Err(CliError::Refused { code: Code::NotFound, .. }) => None,
+            response => serde_json::from_slice::<Record>(&response?.get_ref().value).ok(),
+        };
+        record
+            .filter(|record| record.cluster == cluster_id(status.cluster_id))
+            .ok_or_else(|| not_empty(status))
+    }
+
+    pub(super) async fn store(&self, record: &Record) -> Result<(), CliError> {
+        let request = v1::SetMetadataRequest {
+            key: METADATA_KEY.to_owned(),
+            value: Some(serde_json::json!(record).to_string().into()),
+        };
+        let mut admin = self.0.admin().await?;
+        let response = admin.within.answer(admin.client.set_metadata(request)).await;
+        response.map(drop).map_err(|status| admin.refused(&status))
+    }
+}
+
+fn not_empty(member: &v1::StatusResponse) -> CliError {
+    CliError::Incomplete(format!(
+        "{} already belongs to a cluster, whose data is never overwritten: use a new RaftCluster with spec.bootstrap.restoreFrom.upload, \
+         or members that run on empty data directories without --found",
+        member.name
+    ))
+}
