@@ -91,8 +91,8 @@ class Site:
         self.processes.append(Process(command, self.folder / f"{name}.log", env or {}))
         return self.processes[-1]
 
-    def etcd(self, *flags, program=ETCD, scheme="http"):
-        host = next(self.hosts)
+    def etcd(self, *flags, program=ETCD, scheme="http", host=None):
+        host = host or next(self.hosts)
         client, peer = f"{scheme}://{host}:2379", f"http://{host}:2380"
         urls = [f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"]
         urls += [f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]

@@ -34,6 +34,12 @@ def write_randomly(servers, draw, leases, steps):
             server.call(path, **body)
 
 
+def contents(etcd):
+    """Not the Raft index, because etcd also logs reads of users and roles."""
+    lists = [sorted(etcd.ctl(kind, "list").split()) for kind in ("lease", "user", "role", "alarm")]
+    return etcd.revision(), lists
+
+
 @pytest.mark.parametrize(
     "version,seed", [pytest.param("3.7", 1, marks=pytest.mark.gate), *((version, seed) for version in VERSIONS for seed in range(2, 8))]
 )
@@ -46,9 +52,9 @@ def test_kept_revisions_answer_every_read_and_watch_as_etcd_does(site, version, 
     if seed % 3:
         oldest = etcd.revision() if seed % 3 == 2 else draw.randint(2, etcd.revision())
         etcd.call("kv/compaction", revision=oldest)
-    before = etcd.call("maintenance/status")["raftIndex"]
+    before = contents(etcd)
     assert "Stop etcd now" in site.migrate(etcd, members, "--keep-revisions")
-    assert etcd.call("maintenance/status")["raftIndex"] == before, "the source was written"
+    assert contents(etcd) == before, "the source was written"
 
     copy = members[seed % 3]
     assert until("the member to serve", copy.revision) == etcd.revision()
@@ -162,8 +168,19 @@ def test_what_is_ambiguous_is_refused(site):
     etcd, other, members = site.etcd(), site.etcd(), site.members(1)
     assert "different clusters" in site.migrate(etcd, members, f"--endpoints={other.url}", code=1)
     assert "never overwritten" in site.migrate(etcd, site.members(1, found=True), code=1)
+    assert "--cluster-size 3" in site.migrate(etcd, site.members(3)[:2], code=2)
     site.migrate(etcd, members)
     assert "--endpoints names" in site.migrate(other, members, code=1)
+
+
+def test_a_learner_and_a_stopped_member_among_the_endpoints_are_passed_over(site):
+    etcd, members, host = site.etcd(), site.members(1), next(site.hosts)
+    etcd.put("k")
+    etcd.ctl("member", "add", "learner", "--learner", f"--peer-urls=http://{host}:2380")
+    peers = f"--initial-cluster=default=http://{etcd.host}:2380,learner=http://{host}:2380"
+    learner = site.etcd("--name=learner", peers, "--initial-cluster-state=existing", host=host)
+    assert "names a voter" in site.migrate(learner, members, code=1)
+    assert "equal: keys 1" in site.migrate(learner, members, f"--endpoints=http://{next(site.hosts)}:2379,{etcd.url}")
 
 
 def fill(etcd, keys, value_bytes=1024):

@@ -41,7 +41,7 @@ def test_panels_have_data_and_alerts_see_the_first_failure(site):
     until("both streams", lambda: [query(panel) for panel in panels if "bidi_stream" in panel] == [[1], [1]])
     (blank,) = [panel for panel in panels if not query(panel)]
     assert "backend_commit" in blank and len(panels) > 15
-    assert query("count(etcd_server_id)") == [3] and query("sum(etcd_server_is_leader)") == [1]
+    assert query("count(etcd_server_id)") == query("count(etcd_cluster_version)") == [3] and query("sum(etcd_server_is_leader)") == [1]
     assert max(query("scrape_samples_scraped")) < 600
     expected = {"etcdMembersDown", "etcdInsufficientMembers", "etcdNoLeader", "etcdHighNumberOfFailedGRPCRequests"}
     assert not firing() & expected

@@ -1437,7 +1437,7 @@ spec:
                     type: object
                   size:
                     default: 4Gi
-                    description: The volume's size; it may grow later, never shrink.
+                    description: The volume's minimum size. If it is lowered, existing and new volumes keep the size in `status.provisionedStorage`.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -2575,10 +2575,6 @@ spec:
           message: 'spec.serviceName must not be NAME-client, NAME-read or NAME-learners, which are generated Services: choose another name, such as NAME-headless'
           reason: FieldValueInvalid
           rule: '!has(self.spec.serviceName) || !(self.spec.serviceName in [self.metadata.name + ''-client'', self.metadata.name + ''-read'', self.metadata.name + ''-learners''])'
-        - fieldPath: .spec.storage.size
-          message: 'spec.storage.size must not be below what is already provisioned (status.provisionedStorage): volumes only grow'
-          reason: FieldValueInvalid
-          rule: '!has(self.status) || !has(self.status.provisionedStorage) || !(string(self.spec.storage.size) != self.spec.storage.size || isQuantity(self.spec.storage.size)) || !(string(self.status.provisionedStorage) != self.status.provisionedStorage || isQuantity(self.status.provisionedStorage)) || (string(self.spec.storage.size) == self.spec.storage.size ? quantity(self.spec.storage.size).asApproximateFloat() : double(self.spec.storage.size)) + 0.5 > 1.0 * (string(self.status.provisionedStorage) == self.status.provisionedStorage ? quantity(self.status.provisionedStorage).asApproximateFloat() : double(self.status.provisionedStorage)) + 0.0'
         - fieldPath: .spec.volumeClaimTemplates
           message: 'spec.volumeClaimTemplates[].spec.resources.requests.storage must not be below the size of the existing PVCs (status.provisionedClaimBytes): volumes cannot shrink, so restore the previous size'
           reason: FieldValueForbidden

@@ -56,6 +56,10 @@ impl ClientPort {
         Self { args, is_https, timeout, token: Arc::default() }
     }
 
+    pub(super) fn with_own_token(&self) -> Self {
+        Self { token: Arc::default(), ..self.clone() }
+    }
+
     /// Whether the command names a user or a client certificate.
     pub(super) fn has_credentials(&self) -> bool {
         self.args.credentials().is_some() || given(self.args.cert.as_ref()).is_some()

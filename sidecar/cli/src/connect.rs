@@ -175,10 +175,11 @@ impl Endpoints {
 
     /// Each client port by itself.
     pub(super) fn each(&self) -> impl Iterator<Item = Self> {
-        self.client
-            .iter()
-            .flatten()
-            .map(|address| Self { client: Some(vec![address.clone()]), ..self.clone() })
+        self.client.iter().flatten().map(|address| Self {
+            client: Some(vec![address.clone()]),
+            client_port: self.client_port.with_own_token(),
+            ..self.clone()
+        })
     }
 
     pub(super) async fn kv(&self) -> Result<Asked<KvClient<ClientChannel>>, CliError> {

@@ -12,7 +12,7 @@ pub(super) const ASKING: &str = "Asking a member";
 #[derive(Clone, Debug, Args)]
 pub(crate) struct EndpointArgs {
     /// The member's client port, for keys: HOST:PORT, with or without http:// or https:// [default: port 2379 of --admin-endpoint's host, or of 127.0.0.1].
-    /// As with etcdctl's --endpoints, a comma-separated list uses the first member that responds
+    /// As with etcdctl's --endpoints, a comma-separated list uses the first member that responds. For `migrate`: the etcd to copy
     #[arg(long, value_name = "HOST:PORT", global = true, help_heading = ASKING, env = "OUTRIGGER_ENDPOINT")]
     #[arg(visible_alias = "endpoints", value_delimiter = ',')]
     pub(crate) endpoint: Vec<String>,

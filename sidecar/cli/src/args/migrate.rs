@@ -9,7 +9,7 @@ pub(crate) struct MigrateArgs {
     /// The data directory of the member on this host, which runs without --found
     #[arg(long, value_name = "DIR", env = "OUTRIGGER_DATA_DIR", hide_env_values = true)]
     pub(crate) data_dir: PathBuf,
-    /// The peer ports of all members, including this one
+    /// The peer ports of all members, including this one (required); the port defaults to 2380
     #[arg(
         long,
         value_name = "HOST:PORT,...",

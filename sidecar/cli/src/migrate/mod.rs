@@ -6,10 +6,10 @@ mod compare;
 mod download;
 mod findings;
 mod input;
+mod source;
 mod store;
 mod target;
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use outrigger_etcd_file::{Found, Verified};
@@ -19,6 +19,7 @@ use outrigger_proto::v1;
 use outrigger_settings::migrate::Managed;
 use outrigger_sidecar::net::admin_socket;
 use outrigger_text::error_chain;
+use tonic::Code;
 
 use self::changes::Baseline;
 use self::compare::Comparison;
@@ -62,7 +63,7 @@ pub(super) async fn migrate(
     };
     let source = Endpoints::new(&flags, None)?;
     let target = Target(source.on_socket(args.data_dir.join(admin_socket::NAME)));
-    let migration = Migration { args, source, target, managed };
+    let mut migration = Migration { args, source, target, managed };
     let record = match migration.run().await {
         Ok(record) => record,
         Err(error) => return Err(migration.explain(error).await),
@@ -81,7 +82,8 @@ pub(super) async fn migrate(
 
 impl Migration<'_> {
     /// Continues from where the new cluster stands. Returns `None` if nothing was copied.
-    async fn run(&self) -> Result<Option<Record>, CliError> {
+    async fn run(&mut self) -> Result<Option<Record>, CliError> {
+        self.source = source::choose(&self.source).await?;
         let mut copied_at = None;
         if self.target.status().await?.phase() == v1::Phase::Empty {
             if self.args.dry_run || !self.args.yes {
@@ -111,9 +113,6 @@ impl Migration<'_> {
         let etcd = Store::connect(&self.source).await?;
         let (status, mut findings) = (etcd.status().await?, Findings::default());
         checks::source(&status, &mut findings);
-        if self.source.each().count() > 1 && self.source_ids().await.len() > 1 {
-            findings.problem("--endpoints names members of different clusters: list those of one".to_owned());
-        }
         std::mem::take(&mut findings).conclude(REFUSED, UNCHANGED)?;
         let keep_revisions = self.args.keep_revisions;
         let origin = v1::Migration {
@@ -142,21 +141,6 @@ impl Migration<'_> {
         }
         findings.conclude(REFUSED, UNCHANGED)?;
         Ok(Checked { download, found, origin, members })
-    }
-
-    /// The cluster IDs of the endpoints that respond within a second. One that is down must not lengthen the writers' pause.
-    async fn source_ids(&self) -> BTreeSet<u64> {
-        let id =
-            async |endpoint: Endpoints| Store::connect(&endpoint).await.ok()?.status().await.ok()?.header;
-        let each =
-            self.source.each().map(|endpoint| tokio::time::timeout(Duration::from_secs(1), id(endpoint)));
-        futures::future::join_all(each)
-            .await
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|header| header.cluster_id)
-            .collect()
     }
 
     async fn copy(&self, checked: Checked) -> Result<(), CliError> {
@@ -238,6 +222,19 @@ impl Migration<'_> {
         if error.lacks_permission() {
             return CliError::Incomplete("etcd has denied the request: pass --user, or --cert and --key, for a user with the role root".to_owned());
         }
+        if let CliError::Refused {
+            endpoint,
+            text,
+            code: Code::Unavailable | Code::FailedPrecondition,
+            is_transport: false,
+            ..
+        } = &error
+            && !endpoint.starts_with("unix:")
+        {
+            return CliError::Incomplete(format!(
+                "{endpoint} responded: {text}\nCheck that --endpoints names a voter of the etcd to copy, and that it has a quorum (`etcdctl endpoint health`)."
+            ));
+        }
         if !error.is_transport() {
             return error;
         }
@@ -253,7 +250,7 @@ impl Migration<'_> {
         };
         let from = if self.managed.is_some() { "the cluster's first pod" } else { "this host" };
         CliError::Incomplete(format!(
-            "{cause}\nCheck that {from} can reach --endpoints, with --cacert if etcd has TLS, and that members with peer TLS get --tls-dir. It is safe to run the command again."
+            "{cause}\nCheck that {from} can reach --endpoints, with https:// and --cacert if etcd has TLS, and that members with peer TLS get --tls-dir. It is safe to run the command again."
         ))
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use outrigger_proto::ancestry::cluster_id;
 use outrigger_proto::migration::{METADATA_KEY, Record};
 use outrigger_proto::v1::{self, Phase};
+use outrigger_settings::PEER_PORT;
 use outrigger_sidecar::lifecycle::draw;
 use outrigger_text::Progress;
 use tokio::time::{Instant, sleep};
@@ -44,7 +45,10 @@ impl Target {
         let mut members = vec![self.status().await?];
         let mut is_listed = addresses.is_empty();
         for given in addresses {
-            let admin = self.0.member(&address("--members", given.trim())?, None).await?;
+            let given = given.trim();
+            let has_port = given.contains(':') && !given.ends_with(']');
+            let given = if has_port { given.to_owned() } else { format!("{given}:{PEER_PORT}") };
+            let admin = self.0.member(&address("--members", &given)?, None).await?;
             let status = admin.read(admin.client.clone().status(v1::StatusRequest {})).await?.into_inner();
             match members.iter().position(|known| known.member_id == status.member_id) {
                 None => members.push(status),
@@ -72,6 +76,15 @@ impl Target {
                     member.name, member.version
                 )));
             }
+        }
+        let mut sizes = members.iter().filter_map(|member| Some((&member.name, member.limits?.cluster_size)));
+        if let Some((name, size)) =
+            sizes.find(|(_, size)| !addresses.is_empty() && *size as usize != members.len())
+        {
+            return Err(CliError::Usage(format!(
+                "--members lists {}, but {name} runs with --cluster-size {size}: list all members, or correct that flag",
+                members.len()
+            )));
         }
         Ok(members)
     }

@@ -165,6 +165,7 @@ impl Config {
                 memory_bytes: self.memory.limit_bytes.unwrap_or(0),
                 request_bytes: self.max_request_bytes as u64,
                 txn_ops: self.capacity.max_txn_ops as u64,
+                cluster_size: self.cluster_size,
             },
         }
     }

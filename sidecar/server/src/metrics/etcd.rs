@@ -16,6 +16,8 @@ use super::{LogMetrics, One, RaftMetrics};
 #[derive(Debug)]
 pub struct EtcdMetrics {
     server_id: Family<One, Gauge>,
+    server_version: Family<One, Gauge>,
+    cluster_version: Family<One, Gauge>,
     is_learner: Gauge,
     failed_proposals: Counter,
     client_traffic: Traffic,
@@ -38,6 +40,8 @@ impl Default for EtcdMetrics {
     fn default() -> Self {
         Self {
             server_id: <_>::default(),
+            server_version: <_>::default(),
+            cluster_version: <_>::default(),
             is_learner: <_>::default(),
             failed_proposals: <_>::default(),
             client_traffic: <_>::default(),
@@ -95,6 +99,13 @@ impl EtcdMetrics {
         self.failures_to_peer.get_or_create(&peer_label("To", peer)).inc();
     }
 
+    /// Exports the version of etcd whose API is served.
+    pub fn set_version(&self, version: &str) {
+        let (minor, _) = version.rsplit_once('.').unwrap_or_default();
+        self.server_version.get_or_create(&[("server_version", version.to_owned())]).set(1);
+        self.cluster_version.get_or_create(&[("cluster_version", minor.to_owned())]).set(1);
+    }
+
     /// Without a `role`, the process is not a member, and must not be counted as one.
     pub(super) fn refresh(&self, member: MemberId, role: Option<Role>) {
         self.is_learner.set((role == Some(Role::Learner)).into());
@@ -105,6 +116,16 @@ impl EtcdMetrics {
     }
 
     pub(super) fn register(&self, to: &mut Registry) {
+        to.register(
+            "etcd_server_version",
+            "1 for the version of etcd whose API is served",
+            self.server_version.clone(),
+        );
+        to.register(
+            "etcd_cluster_version",
+            "1 for the minor version of etcd whose API is served",
+            self.cluster_version.clone(),
+        );
         to.register("etcd_server_id", "1 for this member's ID", self.server_id.clone());
         to.register("etcd_server_is_learner", "1 if this member is a learner", self.is_learner.clone());
         to.register(

@@ -37,6 +37,7 @@ struct Observed {
 
 impl<S> Observe<S> {
     pub(super) fn new(inner: S, context: &ClientContext) -> Self {
+        context.metrics.etcd().set_version(super::maintenance::PROTOCOL_VERSION);
         let observed = |method: &Method| {
             let kind = match method.form {
                 Form::Unary => "unary",
