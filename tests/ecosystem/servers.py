@@ -5,6 +5,7 @@ import functools
 import itertools
 import json
 import os
+import shutil
 import subprocess
 import urllib.request
 from pathlib import Path
@@ -135,3 +136,5 @@ class Site:
             process.kill()
             print(process.child.args[0], process.log()[-1500:])
         self._claim.close()
+        # Every server preallocates its WAL.
+        shutil.rmtree(self.folder, ignore_errors=True)

@@ -1,6 +1,7 @@
 """Released software that uses etcd's gRPC API."""
 
 import json
+import shutil
 import socket
 import struct
 
@@ -17,10 +18,11 @@ def test_kubernetes_storage(site, subtests):
     names = run([go("go", "test", "-c"), "-list-storage"]).split()
     assert len(names) > 50
     for name in names:
-        (member,) = site.members(1, "--watch-progress-notify-interval=1s", "--wal-segment-bytes=1MiB", found=True)
+        (member,) = site.members(1, "--watch-progress-notify-interval=1s", "--wal-segment-bytes=8MiB", found=True)
         with subtests.test(name):
             go_test(f"TestStorage/^{name}$", member)
         site.processes.pop().kill()
+        shutil.rmtree(site.folder / member.host)
 
 
 def test_the_go_client_adds_a_watcher_after_its_token_expired(site):
