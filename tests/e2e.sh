@@ -107,6 +107,11 @@ else
     bash tests/e2e/image.sh "$cache/etcd-3.7.3/etcd" "$cache/etcd-image/etcd.tar"
     tests/cluster/load-image "$cache/etcd-image/etcd.tar" >/dev/null
   fi
+  if runs singleton-bench; then
+    CGO_ENABLED=0 go build -C tests/cluster/modules/provisioner -trimpath '-gcflags=all=-N -l -dwarf=false' -gcflags=std= -o "$PWD/target/elector" ./elector
+    bash tests/e2e/image.sh target/elector "$cache/elector-image/elector.tar"
+    tests/cluster/load-image "$cache/elector-image/elector.tar" >/dev/null
+  fi
   if runs nats; then
     nats=$(bash tests/e2e/nats-image.sh)
     tests/cluster/load-image "$nats" >/dev/null

@@ -160,6 +160,7 @@ netpol() {
 # With the flags of `build`, so that client-go is not compiled a second time.
 vet-netpol() {
     go vet -C "$here/modules/netpol" -trimpath "${unoptimized_gcflags[@]}" .
+    go vet -C "$here/modules/provisioner" -trimpath "${unoptimized_gcflags[@]}" ./elector
 }
 
 # Velero and its S3 plugin, for the scenario `velero`.

@@ -35,8 +35,8 @@ for file in "${typed[@]}"; do
 done
 for file in "${go[@]}"; do
   if gofmt -l "$file" | grep .; then failed=1; fi
-  # `make ci-tools` vets this module, once it has compiled client-go.
-  [[ $file != tests/cluster/modules/netpol/* ]] || continue
+  # `make ci-tools` vets these, once it has compiled client-go.
+  [[ $file != tests/cluster/modules/netpol/* && $file != tests/cluster/modules/provisioner/elector/* ]] || continue
   # `make test-stores` vets this one, for the same reason.
   [[ $file != tests/stores/gcs/* ]] || continue
   # And `make compat` these.

@@ -1405,6 +1405,25 @@ spec:
                         type: object
                     type: object
                 type: object
+              singleton:
+                description: Runs one container's command in only one pod at a time, with a leader Service for that pod. A change restarts the pods.
+                nullable: true
+                properties:
+                  container:
+                    description: The name of a container in `spec.template`. It must have a `command`.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                  ttlSeconds:
+                    description: How long the standbys wait for an unreachable leader. Defaults to five election timeouts, and at least 5.
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 2.0
+                    nullable: true
+                    type: integer
+                required:
+                - container
+                type: object
               storage:
                 default:
                   size: 4Gi
@@ -1799,6 +1818,10 @@ spec:
               message: 'spec.leaderService.ports must list your application''s ports: the default is the client port, which spec.access.scope Pod closes'
               reason: FieldValueRequired
               rule: '!has(self.leaderService) || (has(self.leaderService.ports) && self.leaderService.ports.size() > 0) || !has(self.access) || !has(self.access.scope) || self.access.scope != ''Pod'''
+            - fieldPath: .leaderService
+              message: 'with spec.singleton, the leader Service follows the pod that runs the program: remove key and election from spec.leaderService'
+              reason: FieldValueInvalid
+              rule: '!has(self.singleton) || !has(self.leaderService) || !(has(self.leaderService.key) || has(self.leaderService.election))'
             - fieldPath: .auth
               message: 'spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false'
               reason: FieldValueForbidden

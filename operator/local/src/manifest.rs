@@ -211,6 +211,7 @@ impl Manifest {
             (spec.services.is_some(), "spec.services"),
             (spec.pod_disruption_budget.is_some(), "spec.podDisruptionBudget"),
             (spec.leader_service.is_some(), "spec.leaderService"),
+            (spec.singleton.is_some(), "spec.singleton (run the program with `outrigger elect`)"),
             (spec.access.is_some(), "spec.access (every process on this machine can connect)"),
             (spec.tls.is_some(), "spec.tls (the client port is plaintext)"),
             (spec.auth.is_some(), "spec.auth (no credentials are needed, and RaftUsers are ignored)"),

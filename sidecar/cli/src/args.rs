@@ -4,6 +4,7 @@ pub(super) mod app;
 pub(super) mod archive;
 pub(super) mod backup;
 pub(super) mod client;
+pub(super) mod elect;
 pub(super) mod endpoints;
 pub(super) mod migrate;
 pub(super) mod store;
@@ -46,6 +47,13 @@ pub(super) enum Verb {
     /// Run it on the host of one member, as that member's user. --endpoints and the flags for TLS and authentication are etcd's.
     /// Run it again to check that etcd was not written since.
     Migrate(migrate::MigrateArgs),
+    /// Run a program only while this process leads an election
+    ///
+    /// The program gets a fencing token in OUTRIGGER_FENCING_TOKEN. If the leadership is lost, it is stopped until this process leads again.
+    /// Signals are forwarded to it. When it exits, this command resigns and exits with the same code.
+    Elect(elect::ElectArgs),
+    #[command(subcommand, hide = true)]
+    ElectHook(elect::HookVerb),
     /// Print a shell completion script
     #[command(after_help = "Example: source <(outrigger completion bash)")]
     Completion {

@@ -150,6 +150,9 @@ pub(super) enum CliError {
     /// The member ended with an error.
     #[error("{0:#}")]
     Member(anyhow::Error),
+    /// A program cannot be run or probed.
+    #[error("{0:#}")]
+    Elect(anyhow::Error),
     /// `lost confirm` left values or an entry undecided; the text says why.
     #[error("the loss is not decided yet: {0}")]
     LossUndecided(String),
@@ -225,6 +228,7 @@ impl CliError {
             | Self::Runtime(_)
             | Self::Telemetry(_)
             | Self::Member(_)
+            | Self::Elect(_)
             | Self::Damaged { .. }
             | Self::Undecodable { .. }
             | Self::Snapshot(_)
@@ -272,6 +276,7 @@ impl CliError {
             | Self::Runtime(_)
             | Self::Telemetry(_)
             | Self::Member(_)
+            | Self::Elect(_)
             | Self::Damaged { .. }
             | Self::Undecodable { .. }
             | Self::Snapshot(_)

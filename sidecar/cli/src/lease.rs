@@ -123,7 +123,7 @@ async fn renew(endpoints: &Endpoints, id: i64) -> Result<i64, CliError> {
     Ok(renewed.map_err(|status| asked.refused_read(&status))?.ttl)
 }
 
-async fn first_answer(
+pub(super) async fn first_answer(
     client: &mut LeaseClient<ClientChannel>,
     id: i64,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {

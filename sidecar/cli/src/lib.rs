@@ -9,6 +9,7 @@ mod args;
 mod backup;
 mod client_port;
 mod connect;
+mod elect;
 mod error;
 mod export;
 mod failover;
@@ -52,6 +53,11 @@ pub fn main(cli: Cli) -> ExitCode {
         Verb::Run(args) => run::run(&args),
         Verb::Completion { shell } => completion(shell),
         Verb::Migrate(args) => block_on(migrate::migrate(endpoints, &args, Output::stdout(format))),
+        Verb::Elect(args) => match block_on(elect::elect(endpoints, &args)) {
+            Ok(code) => return ExitCode::from(code),
+            Err(error) => Err(error),
+        },
+        Verb::ElectHook(verb) => elect::hook(verb).map_err(CliError::Elect),
         Verb::Ask(verb) => {
             let mut output = Output::stdout(format);
             // `run` reads the same variable, so that a command in its container needs no address.
@@ -92,7 +98,7 @@ fn completion(shell: clap_complete::Shell) -> Result<(), CliError> {
 }
 
 /// A command against a running member, on a runtime of one thread.
-fn block_on(command: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
+fn block_on<T>(command: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CliError::Runtime)?;
     runtime.block_on(command)

@@ -109,6 +109,13 @@ impl Connector {
         Ok(Self(Arc::new(config)))
     }
 
+    /// The same connector, for HTTP/1.1 instead of HTTP/2.
+    #[must_use]
+    pub fn for_http1(mut self) -> Self {
+        Arc::make_mut(&mut self.0).alpn_protocols = vec![b"http/1.1".to_vec()];
+        self
+    }
+
     /// Performs the handshake with `host`, a DNS name or an IP address. The caller must set a time limit.
     ///
     /// With TLS 1.3, a server that rejects the client's certificate fails the first read instead.

@@ -52,7 +52,10 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
     };
     let mut problems = Vec::new();
     let mut generated = generated(blueprint, &children);
-    match spec.leader_service.as_ref().map(|service| build::leader_service(wanted, blueprint.owner, service))
+    match spec
+        .effective_leader_service()
+        .as_ref()
+        .map(|service| build::leader_service(wanted, blueprint.owner, service))
     {
         Some(Ok(service)) => generated.push(("Service", service.name_any())),
         Some(Err(problem)) => problems.push(problem),

@@ -6,6 +6,7 @@ mod application;
 mod clients;
 mod env;
 mod parts;
+mod singleton;
 mod volumes;
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use outrigger_settings::{APP_PORT, CLIENT_PORT, flags, parse};
 use serde_json::Value;
 
 pub use self::parts::{Part, describe, disables};
+pub use self::singleton::{Action, Probe, Singleton};
 pub use self::volumes::WantedVolumes;
 use super::facts::Repair;
 use super::ids::ClusterName;
@@ -88,6 +90,8 @@ pub struct Wanted {
     pub auth: Option<AuthSpec>,
     /// The name of the Service of `spec.leaderService`.
     pub leader_service: Option<String>,
+    /// The container that runs in one pod at a time.
+    pub singleton: Option<Singleton>,
     /// The sidecar's flags for `spec.clients` and `spec.audit`.
     pub client_flags: Vec<String>,
 }
@@ -236,6 +240,14 @@ pub enum Invalid {
         /// What to do instead.
         remedy: String,
     },
+    /// The container of `spec.singleton` cannot be wrapped.
+    #[error("spec.singleton.container: {container:?} {problem}")]
+    Singleton {
+        /// The value in the spec.
+        container: String,
+        /// What is wrong, with the remedy.
+        problem: String,
+    },
     /// The pods would share their nodes' names and ports.
     #[error(
         "spec.template.spec.hostNetwork: must not be true: members find each other by their pods' names and listen on ports 2379 to 2382, which \
@@ -318,9 +330,11 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         tls: spec.tls.clone(),
         auth: spec.auth.clone(),
         leader_service: spec
-            .leader_service
-            .as_ref()
+            .effective_leader_service()
             .map(|service| service.service_name(cluster.metadata.name.as_deref().unwrap_or_default())),
+        singleton: singleton::read(spec, election_timeout)
+            .map_err(|error| wrong.push(error))
+            .unwrap_or_default(),
         client_flags: clients::flags(spec, &mut wrong),
     };
     (wanted, wrong)

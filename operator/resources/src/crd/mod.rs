@@ -23,6 +23,7 @@ pub mod restore;
 pub mod schema;
 mod security;
 mod services;
+pub mod singleton;
 pub mod spec;
 pub mod status;
 pub mod store;

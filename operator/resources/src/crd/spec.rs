@@ -26,6 +26,7 @@ use super::leader_service::LeaderServiceSpec;
 use super::quantity;
 use super::security::{AuditSpec, AuthSpec, TlsSpec};
 use super::services::{DisruptionBudgetSpec, Metadata, ServicesSpec};
+use super::singleton::SingletonSpec;
 use super::status::RaftClusterStatus;
 use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules};
 
@@ -143,6 +144,10 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("spec.leaderService.ports must list your application's ports: the default is the client port, which spec.access.scope Pod closes")
         .field_path(".leaderService.ports")
         .reason(Reason::FieldValueRequired),
+    validation = Rule::new("!has(self.singleton) || !has(self.leaderService) || !(has(self.leaderService.key) || has(self.leaderService.election))")
+        .message("with spec.singleton, the leader Service follows the pod that runs the program: remove key and election from spec.leaderService")
+        .field_path(".leaderService")
+        .reason(Reason::FieldValueInvalid),
     validation = Rule::new("has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled")
         .message("spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false")
         .field_path(".auth")
@@ -249,6 +254,10 @@ pub struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_service: Option<LeaderServiceSpec>,
 
+    /// Runs one container's command in only one pod at a time, with a leader Service for that pod. A change restarts the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub singleton: Option<SingletonSpec>,
+
     /// Enables the application's replicated state machine, which the sidecar serves on 127.0.0.1:2382. If absent, that port is closed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationSpec>,
@@ -280,6 +289,16 @@ pub struct RaftClusterSpec {
     /// Settings for the backup and restore Jobs, and the archiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobsSpec>,
+}
+
+impl RaftClusterSpec {
+    /// `spec.leaderService`, with what `spec.singleton` implies.
+    #[must_use]
+    pub fn effective_leader_service(&self) -> Option<LeaderServiceSpec> {
+        let service = self.leader_service.clone();
+        let Some(singleton) = &self.singleton else { return service };
+        Some(singleton.complete(service.unwrap_or_default(), &self.template))
+    }
 }
 
 /// Whether the PVCs are retained or deleted when the RaftCluster is deleted.

@@ -42,6 +42,8 @@ mod rollback;
 mod scale;
 mod secure;
 mod service_name;
+mod singleton;
+mod singleton_bench;
 mod soak;
 mod stale_status;
 mod stay_ready;
@@ -128,16 +130,25 @@ macro_rules! scenario {
 }
 
 /// The scenarios that run only if they are named.
-pub(crate) const ON_REQUEST: &[Scenario] = &[Scenario {
-    extra_time: |world| world.soak.duration(),
-    ..scenario!(
-        soak,
-        "soak",
-        180,
-        Alone("creates StorageClasses and bounds the failovers of PostgreSQL"),
-        "random edits and faults, while Patroni writes rows"
-    )
-}];
+pub(crate) const ON_REQUEST: &[Scenario] = &[
+    scenario!(
+        singleton_bench,
+        "singleton-bench",
+        360,
+        Alone("cuts nodes off and measures times"),
+        "the failover of a singleton, beside client-go's leader election"
+    ),
+    Scenario {
+        extra_time: |world| world.soak.duration(),
+        ..scenario!(
+            soak,
+            "soak",
+            180,
+            Alone("creates StorageClasses and bounds the failovers of PostgreSQL"),
+            "random edits and faults, while Patroni writes rows"
+        )
+    },
+];
 
 pub(crate) const ALL: &[Scenario] = &[
     scenario!(
@@ -160,6 +171,13 @@ pub(crate) const ALL: &[Scenario] = &[
         100,
         Alone("kills the operator's pods and times a Service to 2 s"),
         "a Service follows the raft leader, a key and an election within 2 s"
+    ),
+    scenario!(
+        singleton,
+        "singleton",
+        260,
+        Alone("stops the operator and cuts a node off"),
+        "a stock program runs in one pod at a time, through faults and updates"
     ),
     scenario!(
         stale_status,

@@ -46,6 +46,6 @@ pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
 /// Whether the application has state or a leader of its own, whose replicas may be fewer than a quorum. Older clusters keep their budget.
 fn is_one_at_a_time(blueprint: Blueprint<'_>) -> bool {
     let is_stateful =
-        !blueprint.wanted.volumes.templates.is_empty() || blueprint.spec.leader_service.is_some();
+        !blueprint.wanted.volumes.templates.is_empty() || blueprint.wanted.leader_service.is_some();
     is_stateful && blueprint.defaults >= Defaults::SidecarSizing
 }

@@ -4,6 +4,8 @@
 //! application, it is the pod's only container. The template is handled as raw JSON, so that the user's text reaches the API server
 //! unchanged and typos are rejected there.
 
+mod singleton;
+
 use outrigger_settings::flags;
 use serde_json::{Map, Value, json};
 
@@ -94,6 +96,9 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
     // A value that is not a number is kept, for the API server to reject.
     if let Some(grace) = grace {
         set(spec, "terminationGracePeriodSeconds", json!(grace.saturating_add(SIDECAR_GRACE_SECONDS)));
+    }
+    if let Some(singleton) = &blueprint.wanted.singleton {
+        singleton::wrap(&mut template, singleton);
     }
     template
 }

@@ -4,6 +4,7 @@ mod budget;
 mod learners;
 mod mesh;
 mod released;
+mod singleton;
 mod surface;
 
 use serde_json::json;

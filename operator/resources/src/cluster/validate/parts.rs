@@ -35,6 +35,7 @@ impl Invalid {
             | Self::VolumeNameTaken { .. }
             | Self::ManagedVariable { .. }
             | Self::ReservedPort { .. }
+            | Self::Singleton { .. }
             | Self::HostNetwork => Part::PodTemplate,
         }
     }

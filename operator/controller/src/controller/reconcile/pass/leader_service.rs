@@ -52,7 +52,7 @@ pub(super) fn follow(
     acts: bool,
     running: Option<RoleLabeler>,
 ) -> Option<RoleLabeler> {
-    let is_removed = acts && request.live.spec.leader_service.is_none();
+    let is_removed = acts && request.live.spec.effective_leader_service().is_none();
     let record = record(&request.previous).filter(|_| !is_removed)?;
     let Ok(Founding::Latched(cluster)) = founding(request.live) else { return None };
     let key = record.key.map(|key| Source::Key(key.into()));
@@ -77,7 +77,8 @@ pub(super) async fn apply(
     written: &mut Written,
 ) -> Result<(LeaderService, Applied), PassError> {
     let Request { tools, live, wanted, owner, previous, .. } = snapshot.request;
-    let (spec, mut record) = (live.spec.leader_service.as_ref(), record(previous));
+    let spec = live.spec.effective_leader_service();
+    let (spec, mut record) = (spec.as_ref(), record(previous));
     let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
     let mut differed = false;
     match spec.map(|spec| build::leader_service(wanted, owner, spec)).transpose() {

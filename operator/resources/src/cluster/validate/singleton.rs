@@ -1,0 +1,164 @@
+//! Reads the container of `spec.singleton`. Its probes are replaced, so the API server never checks them.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde::Deserialize;
+
+use super::Invalid;
+use crate::crd::RaftClusterSpec;
+
+/// A container that can be wrapped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Singleton {
+    /// Its position in the template.
+    pub index: usize,
+    /// The TTL of the leader's lease.
+    pub ttl_seconds: u64,
+    /// Its command.
+    pub command: Vec<String>,
+    /// Its startup probe.
+    pub startup: Option<Probe>,
+    /// Its liveness probe.
+    pub liveness: Option<Probe>,
+    /// Its readiness probe.
+    pub readiness: Option<Probe>,
+    /// The command of its preStop hook: empty without a hook, and `None` if the hook is not a command.
+    pub pre_stop: Option<Vec<String>>,
+}
+
+/// A probe, with Kubernetes' defaults.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Probe {
+    /// What it does.
+    pub action: Action,
+    /// `initialDelaySeconds`.
+    pub delay: i32,
+    /// `periodSeconds`.
+    pub period: i32,
+    /// `timeoutSeconds`.
+    pub timeout: i32,
+    /// `failureThreshold`.
+    pub failures: i32,
+}
+
+/// What a probe does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// It runs a command.
+    Exec(Vec<String>),
+    /// It connects to a port.
+    Connect {
+        /// `tcp`, `http`, `https` or `grpc`.
+        protocol: &'static str,
+        /// `None` for the pod's IP.
+        host: Option<String>,
+        /// The port's number.
+        port: u16,
+        /// The HTTP path, or the gRPC service.
+        path: Option<String>,
+        /// HTTP headers, as `NAME:VALUE`.
+        headers: Vec<String>,
+    },
+}
+
+/// Only the fields that matter here: `core::Container` rejects quantities that are written as numbers.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Container {
+    command: Option<Vec<String>>,
+    ports: Option<Vec<core::ContainerPort>>,
+    lifecycle: Option<core::Lifecycle>,
+    startup_probe: Option<core::Probe>,
+    liveness_probe: Option<core::Probe>,
+    readiness_probe: Option<core::Probe>,
+}
+
+pub(super) fn read(spec: &RaftClusterSpec, election_timeout: Duration) -> Result<Option<Singleton>, Invalid> {
+    let Some(singleton) = &spec.singleton else { return Ok(None) };
+    let invalid = |problem: &str| Invalid::Singleton {
+        container: singleton.container.clone(),
+        problem: problem.to_owned(),
+    };
+    let (index, found) = singleton
+        .find(&spec.template)
+        .ok_or_else(|| invalid("is not in spec.template.spec.containers: use one of their names"))?;
+    let container = Container::deserialize(found)
+        .map_err(|error| invalid(&format!("has an invalid command, port, probe or hook: {error}")))?;
+    let command = container.command.filter(|command| !command.is_empty()).ok_or_else(|| {
+        invalid("has no command, and the operator cannot read the image's: copy its ENTRYPOINT to `command`, and its CMD to `args`")
+    })?;
+    let lifecycle = container.lifecycle.unwrap_or_default();
+    if lifecycle.post_start.is_some() {
+        return Err(invalid(
+            "has a postStart hook, which would run in standbys and not at a failover: move its work into `command`",
+        ));
+    }
+    let ports = container.ports.unwrap_or_default();
+    let probe = |field: &str, probe: Option<core::Probe>| {
+        let read = probe.map(|probe| read_probe(probe, &ports)).transpose();
+        read.map_err(|problem| invalid(&format!("has an invalid {field}: {problem}")))
+    };
+    // The program outlasts 60% of the TTL without a quorum, and a Raft election takes up to two timeouts.
+    let default_ttl = election_timeout.saturating_mul(5).as_secs().clamp(5, 3600);
+    Ok(Some(Singleton {
+        index,
+        ttl_seconds: singleton.ttl_seconds.map_or(default_ttl, |ttl| ttl.unsigned_abs().into()),
+        command,
+        startup: probe("startupProbe", container.startup_probe)?,
+        liveness: probe("livenessProbe", container.liveness_probe)?,
+        readiness: probe("readinessProbe", container.readiness_probe)?,
+        pre_stop: lifecycle.pre_stop.map_or(Some(Vec::new()), |hook| hook.exec?.command),
+    }))
+}
+
+fn read_probe(probe: core::Probe, ports: &[core::ContainerPort]) -> Result<Probe, String> {
+    let connect = |protocol, host: Option<String>, port, path, headers| {
+        let host = host.filter(|host| !host.is_empty());
+        port_number(port, ports).map(|port| Action::Connect { protocol, host, port, path, headers })
+    };
+    let command = probe.exec.and_then(|exec| exec.command).filter(|command| !command.is_empty());
+    let action = match (command, probe.http_get, probe.tcp_socket, probe.grpc) {
+        (Some(command), None, None, None) => Action::Exec(command),
+        (None, Some(get), None, None) => {
+            let protocol = match get.scheme.as_deref().unwrap_or_default() {
+                "" | "HTTP" => "http",
+                "HTTPS" => "https",
+                other => return Err(format!("the scheme must be HTTP or HTTPS (found {other:?})")),
+            };
+            let headers =
+                get.http_headers.iter().flatten().map(|it| format!("{}:{}", it.name, it.value)).collect();
+            connect(protocol, get.host, get.port, get.path, headers)?
+        }
+        (None, None, Some(tcp), None) => connect("tcp", tcp.host, tcp.port, None, Vec::new())?,
+        (None, None, None, Some(grpc)) => {
+            connect("grpc", None, IntOrString::Int(grpc.port), grpc.service, Vec::new())?
+        }
+        _ => return Err("set exactly one of exec, httpGet, tcpSocket and grpc".to_owned()),
+    };
+    let or = |value: Option<i32>, default: i32| value.filter(|value| *value > 0).unwrap_or(default);
+    Ok(Probe {
+        action,
+        delay: or(probe.initial_delay_seconds, 0),
+        period: or(probe.period_seconds, 10),
+        timeout: or(probe.timeout_seconds, 1),
+        failures: or(probe.failure_threshold, 3),
+    })
+}
+
+fn port_number(port: IntOrString, ports: &[core::ContainerPort]) -> Result<u16, String> {
+    let number = match port {
+        IntOrString::Int(number) => number,
+        IntOrString::String(name) => {
+            let named = ports.iter().find(|port| port.name.as_ref() == Some(&name));
+            named
+                .ok_or_else(|| format!("the container has no port named {name:?}; add it, or use a number"))?
+                .container_port
+        }
+    };
+    u16::try_from(number)
+        .ok()
+        .filter(|port| *port > 0)
+        .ok_or_else(|| format!("the port must be 1 to 65535 (found {number})"))
+}

@@ -1,0 +1,111 @@
+//! The arguments of `outrigger elect`, and of the helpers that it and the operator run.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand, ValueEnum};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Args)]
+pub(crate) struct ElectArgs {
+    /// The election. Its keys have the prefix NAME/, as with `etcdctl elect`
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: String,
+    /// The program and its arguments. It must stay in the foreground
+    #[arg(last = true, required = true)]
+    pub(crate) command: Vec<OsString>,
+    /// The lease's TTL, 2 to 3600. If the lease is not renewed, the program gets SIGTERM after 70% of it, and SIGKILL after 90%
+    #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u32).range(2..=3600))]
+    pub(crate) ttl: u32,
+    /// The name of this candidate [default: the host name]
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) value: Option<String>,
+    /// Where to serve the pod's probes and hooks
+    #[arg(long, hide = true)]
+    pub(crate) socket: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) startup: StartupArgs,
+}
+
+/// The program's startup probe. The kubelet would run it only once, while the pod is a standby.
+#[derive(Debug, Args)]
+pub(crate) struct StartupArgs {
+    /// One word of the probe's command
+    #[arg(long, hide = true, allow_hyphen_values = true)]
+    pub(crate) startup_probe: Vec<OsString>,
+    /// Seconds before the first attempt
+    #[arg(long, hide = true, default_value_t = 0)]
+    pub(crate) startup_delay: u32,
+    /// Seconds for each attempt
+    #[arg(long, hide = true, default_value_t = 10)]
+    pub(crate) startup_period: u32,
+    /// How many attempts may fail
+    #[arg(long, hide = true, default_value_t = 3)]
+    pub(crate) startup_attempts: u32,
+}
+
+/// Running pods have these commands in their spec, so they must stay compatible.
+#[derive(Debug, Subcommand)]
+pub(crate) enum HookVerb {
+    /// Copy this program to a volume, and end a hold
+    Install { socket: PathBuf, to: PathBuf },
+    /// Send a request to `outrigger elect`, and run the command if its response says so
+    Ask {
+        socket: PathBuf,
+        request: Request,
+        /// The probe's initialDelaySeconds
+        #[arg(long, default_value_t = 0)]
+        delay: u32,
+        #[arg(last = true)]
+        command: Vec<OsString>,
+    },
+    /// Probe a port, as the kubelet does
+    Check(CheckArgs),
+    /// Become the program, which is killed when its parent dies
+    Exec {
+        parent: i32,
+        #[arg(last = true, required = true)]
+        command: Vec<OsString>,
+    },
+    /// Kill a process group at the last deadline on standard input, or at its end
+    Watchdog { group: i32 },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// The container's startup probe
+    Candidate,
+    /// Its liveness probe
+    Live,
+    /// Its readiness probe
+    Ready,
+    /// Its preStop hook
+    Stop,
+    /// The sidecar is about to stop
+    Hold,
+    /// The sidecar has started
+    Release,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CheckArgs {
+    pub(crate) protocol: Protocol,
+    pub(crate) port: u16,
+    /// The kubelet expands no variable of the downward API in a probe's command, so the default is read here
+    #[arg(long, env = "OUTRIGGER_POD_IP")]
+    pub(crate) host: String,
+    /// The HTTP path, or the gRPC service
+    #[arg(long, default_value = "")]
+    pub(crate) path: String,
+    #[arg(long, value_name = "NAME:VALUE")]
+    pub(crate) header: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Protocol {
+    Tcp,
+    Http,
+    Https,
+    Grpc,
+}

@@ -1,0 +1,306 @@
+//! A candidate of an etcd election: the key with the oldest create revision under `NAME/` leads.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryFutureExt as _};
+use outrigger_proto::etcdserverpb as pb;
+use pb::compare::{CompareTarget, TargetUnion};
+use pb::kv_client::KvClient;
+use pb::lease_client::LeaseClient;
+use pb::range_request::{SortOrder, SortTarget};
+use pb::request_op::Request;
+use pb::response_op::Response;
+use pb::watch_client::WatchClient;
+use pb::watch_request::RequestUnion;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status};
+
+use super::state::{Leadership, Standing, State};
+use super::{log, now, seconds};
+use crate::args::elect::ElectArgs;
+use crate::client_port::ClientChannel;
+use crate::connect::{Asked, Endpoints};
+use crate::error::CliError;
+use crate::{kv, lease};
+
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+pub(super) struct Candidate<'a> {
+    args: &'a ElectArgs,
+    state: &'a watch::Sender<State>,
+    /// The first is in use.
+    endpoints: Vec<Endpoints>,
+    value: Bytes,
+    /// It is set before it is written, because a request that fails may be applied.
+    key: Option<String>,
+    /// The key of a run that has ended, which would block the election until its lease expires.
+    former_key: Option<String>,
+    /// The TTL of the key's lease; `None` while a change of that lease has an unknown outcome.
+    ttl: Option<Duration>,
+    last_logged: String,
+}
+
+impl<'a> Candidate<'a> {
+    pub(super) fn new(
+        endpoints: &Endpoints,
+        args: &'a ElectArgs,
+        state: &'a watch::Sender<State>,
+    ) -> Result<Self, CliError> {
+        // A member that hangs must leave time to turn to another one.
+        let endpoints: Vec<Endpoints> =
+            endpoints.with_timeout_at_most(seconds(args.ttl) / 4).each().collect();
+        if endpoints.is_empty() {
+            return Err(CliError::Usage(
+                "this command needs the client port: pass --endpoint HOST:PORT".to_owned(),
+            ));
+        }
+        let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let value = args.value.clone().unwrap_or_else(host).into();
+        Ok(Self {
+            args,
+            state,
+            endpoints,
+            value,
+            key: None,
+            former_key: None,
+            ttl: None,
+            last_logged: String::new(),
+        })
+    }
+
+    /// Keeps the standing up to date. Returns only if the first registration is refused for good.
+    pub(super) async fn campaign(&mut self) -> CliError {
+        loop {
+            let Err(mut error) = self.serve_connection().await;
+            let is_refused = error.is_denied() || error.lacks_permission();
+            if let CliError::Refused { code: Code::DeadlineExceeded | Code::Unavailable, hint, .. } =
+                &mut error
+            {
+                // It would advise to retry, or to raise --timeout.
+                *hint = "";
+            }
+            if matches!(self.state.borrow().standing, Standing::Outside(_)) {
+                // In a pod the startup probe reports the error, and a RaftUser may still be on its way.
+                if self.args.socket.is_none()
+                    && (is_refused || matches!(error, CliError::Usage(_) | CliError::ClientTls(_)))
+                {
+                    return error;
+                }
+                self.publish(Standing::Outside(error.to_string()));
+            }
+            self.log_once(format!("retrying: {error}"));
+            self.turn_from(&error);
+            // Each attempt with a wrong password costs the member a hash.
+            sleep(if error.is_denied() { RETRY_AFTER * 10 } else { RETRY_AFTER }).await;
+        }
+    }
+
+    /// Makes the next campaign start with a new key, and so with a new token.
+    pub(super) fn withdraw(&mut self) {
+        self.former_key = self.key.take().or_else(|| self.former_key.take());
+    }
+
+    /// Deletes the key. A leader keeps trying until its lease would have expired anyway.
+    pub(super) async fn resign(&mut self) {
+        self.withdraw();
+        let Some(key) = self.former_key.take() else { return };
+        let until = self.state.borrow().leadership().map_or(Duration::ZERO, |held| held.expires);
+        loop {
+            let deleted = async {
+                let asked = self.connect().await?;
+                asked.read(txn(&asked.client, None, [delete(key.clone())])).await
+            };
+            match deleted.await {
+                Ok(_) => return log("resigned"),
+                Err(error) if now() >= until => {
+                    return log(&format!("cannot resign, so the lease expires: {error}"));
+                }
+                Err(error) => self.turn_from(&error),
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn connect(&self) -> Result<Asked<ClientChannel>, CliError> {
+        let silent = || CliError::NoEndpoint { problems: vec!["the connection timed out".to_owned()] };
+        let connecting = self.endpoints.first().ok_or_else(silent)?.client_port(|channel| channel);
+        timeout(seconds(self.args.ttl) / 4, connecting).await.map_err(|_| silent())?
+    }
+
+    fn turn_from(&mut self, error: &CliError) {
+        if error.is_stale_token() {
+            self.endpoints.iter().for_each(Endpoints::forget_token);
+        }
+        self.endpoints.rotate_left(1);
+    }
+
+    async fn serve_connection(&mut self) -> Result<Infallible, CliError> {
+        let asked = self.connect().await?;
+        let (mut changes, mut states) = (self.changes(&asked.client), self.state.subscribe());
+        loop {
+            if self.key.is_none() {
+                asked.read(self.register(&asked.client)).await?;
+            }
+            asked.read(self.renew(&asked.client)).await?;
+            tokio::select! {
+                () = sleep(seconds(self.args.ttl) / 10) => {}
+                _ = changes.next() => {}
+                _ = states.wait_for(|state| Some(state.wanted_ttl(now())) != self.ttl) => {}
+            }
+        }
+    }
+
+    /// Yields when the election may have changed. It only saves time, so its errors do not matter.
+    fn changes(&self, channel: &ClientChannel) -> BoxStream<'static, ()> {
+        let pb::RangeRequest { key, range_end, .. } = self.leader_request();
+        let create =
+            RequestUnion::CreateRequest(pb::WatchCreateRequest { key, range_end, ..Default::default() });
+        let requests =
+            stream::iter([pb::WatchRequest { request_union: Some(create) }]).chain(stream::pending());
+        let mut client = WatchClient::new(channel.clone());
+        let responses = async move { client.watch(requests).await.map(tonic::Response::into_inner) };
+        let responses =
+            responses.try_flatten_stream().take_while(|response| std::future::ready(response.is_ok()));
+        responses.map(drop).chain(stream::pending()).boxed()
+    }
+
+    fn leader_request(&self) -> pb::RangeRequest {
+        let key = Bytes::from(format!("{}/", self.args.name));
+        let (sort_target, sort_order) = (SortTarget::Create.into(), SortOrder::Ascend.into());
+        pb::RangeRequest {
+            range_end: kv::prefix_end(&key),
+            key,
+            limit: 1,
+            sort_target,
+            sort_order,
+            ..Default::default()
+        }
+    }
+
+    async fn register(&mut self, channel: &ClientChannel) -> Result<(), Status> {
+        let ttl = seconds(self.args.ttl);
+        let lease = grant(channel, ttl).await?;
+        let key = format!("{}/{lease:x}", self.args.name);
+        (self.key, self.ttl) = (Some(key.clone()), Some(ttl));
+        let requests = self.former_key.clone().map(delete).into_iter().chain([self.put(key.into(), lease)]);
+        txn(channel, None, requests).await.map(drop)
+    }
+
+    /// Renews the lease, and publishes who leads.
+    async fn renew(&mut self, channel: &ClientChannel) -> Result<(), Status> {
+        // The TTL counts from before the request, however late the response is.
+        let (sent, key) = (now(), self.key.clone().unwrap_or_default());
+        let reads =
+            [pb::RangeRequest { key: key.clone().into(), ..Default::default() }, self.leader_request()];
+        let responses = txn(channel, None, reads.map(Request::RequestRange)).await?.responses;
+        let mut found = responses.into_iter().map(|op| {
+            if let Response::ResponseRange(mut range) = op.response? { range.kvs.pop() } else { None }
+        });
+        let (Some(own), Some(leader)) = (found.next().flatten(), found.next().flatten()) else {
+            return Err(self.lost());
+        };
+        if lease::first_answer(&mut LeaseClient::new(channel.clone()), own.lease).await?.ttl <= 0 {
+            return Err(self.lost());
+        }
+        if leader.key != own.key {
+            self.log_once(format!("standby: {} leads", String::from_utf8_lossy(&leader.value)));
+            self.publish(Standing::Standby);
+        } else if let Some(ttl) = self.ttl {
+            self.log_once(format!("leading, with the fencing token {}", own.create_revision));
+            self.publish(Standing::Leading(Leadership {
+                key,
+                token: own.create_revision,
+                expires: sent + ttl,
+            }));
+        }
+        let wanted = self.state.borrow().wanted_ttl(now());
+        if self.ttl == Some(wanted) {
+            Ok(())
+        } else {
+            self.change_lease(channel, own.key, own.mod_revision, wanted).await
+        }
+    }
+
+    /// Attaches the key to a new lease. A success also makes every earlier attempt fail its comparison.
+    async fn change_lease(
+        &mut self,
+        channel: &ClientChannel,
+        key: Bytes,
+        revision: i64,
+        ttl: Duration,
+    ) -> Result<(), Status> {
+        let expires = now() + ttl;
+        let lease = grant(channel, ttl).await?;
+        // From here on the key may have either lease, so the earlier expiry counts, and no renewal does.
+        self.ttl = None;
+        self.set_expiry(|before| before.min(expires));
+        let unchanged = pb::Compare {
+            key: key.clone(),
+            target: CompareTarget::Mod.into(),
+            target_union: Some(TargetUnion::ModRevision(revision)),
+            ..Default::default()
+        };
+        if txn(channel, Some(unchanged), [self.put(key, lease)]).await?.succeeded {
+            self.ttl = Some(ttl);
+            self.set_expiry(|_| expires);
+        }
+        Ok(())
+    }
+
+    fn set_expiry(&self, change: impl FnOnce(Duration) -> Duration) {
+        self.state.send_modify(|state| {
+            if let Standing::Leading(held) = &mut state.standing {
+                held.expires = change(held.expires);
+            }
+        });
+    }
+
+    fn lost(&mut self) -> Status {
+        self.withdraw();
+        if self.state.borrow().leadership().is_some() {
+            self.publish(Standing::Standby);
+        }
+        Status::not_found("this candidate's key or lease is gone")
+    }
+
+    fn put(&self, key: Bytes, lease: i64) -> Request {
+        Request::RequestPut(pb::PutRequest { key, value: self.value.clone(), lease, ..Default::default() })
+    }
+
+    fn publish(&self, standing: Standing) {
+        self.state.send_modify(|state| state.standing = standing);
+    }
+
+    fn log_once(&mut self, text: String) {
+        // With several endpoints, the errors take turns.
+        let is_another_retry = self.endpoints.len() > 1
+            && [&text, &self.last_logged].iter().all(|it| it.starts_with("retrying"));
+        if text != self.last_logged && !is_another_retry {
+            log(&text);
+            self.last_logged = text;
+        }
+    }
+}
+
+fn delete(key: String) -> Request {
+    Request::RequestDeleteRange(pb::DeleteRangeRequest { key: key.into(), ..Default::default() })
+}
+
+async fn grant(channel: &ClientChannel, ttl: Duration) -> Result<i64, Status> {
+    let request = pb::LeaseGrantRequest { id: 0, ttl: ttl.as_secs().cast_signed() };
+    Ok(LeaseClient::new(channel.clone()).lease_grant(request).await?.into_inner().id)
+}
+
+async fn txn(
+    channel: &ClientChannel,
+    compare: Option<pb::Compare>,
+    requests: impl IntoIterator<Item = Request>,
+) -> Result<pb::TxnResponse, Status> {
+    let success = requests.into_iter().map(|request| pb::RequestOp { request: Some(request) }).collect();
+    let request = pb::TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() };
+    Ok(KvClient::new(channel.clone()).txn(request).await?.into_inner())
+}

@@ -1,0 +1,83 @@
+//! The kubelet's network probes, as a command. Its caller sets the time limit.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use hyper::body::Incoming;
+use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderName, HeaderValue, LOCATION, USER_AGENT};
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use outrigger_sidecar::net::detect::Io;
+use outrigger_tls::{Connector, ServerTrust};
+use tokio::net::TcpStream;
+use tonic::transport::Endpoint;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
+use url::{Position, Url};
+
+use crate::args::elect::{CheckArgs, Protocol};
+
+const MAX_REDIRECTS: usize = 10;
+
+pub(super) async fn check(CheckArgs { protocol, host, port, path, header }: &CheckArgs) -> Result<()> {
+    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let url = |scheme: &str| {
+        Url::parse(&format!("{scheme}://{address}/{}", path.strip_prefix('/').unwrap_or(path)))
+    };
+    match protocol {
+        Protocol::Tcp => Ok(TcpStream::connect(&address).await.map(drop)?),
+        Protocol::Http => http(url("http")?, header).await,
+        Protocol::Https => http(url("https")?, header).await,
+        Protocol::Grpc => {
+            let channel = Endpoint::from_shared(format!("http://{address}"))?.connect().await?;
+            let response =
+                HealthClient::new(channel).check(HealthCheckRequest { service: path.clone() }).await?;
+            let status = response.into_inner().status();
+            ensure!(status == ServingStatus::Serving, "the service is {}", status.as_str_name());
+            Ok(())
+        }
+    }
+}
+
+/// Follows redirects to the same host. One to another host is a success.
+async fn http(mut url: Url, headers: &[String]) -> Result<()> {
+    for _ in 0..MAX_REDIRECTS {
+        let response = get(&url, headers).await?;
+        let status = response.status();
+        ensure!(status.is_success() || status.is_redirection(), "the status is {status}");
+        let location = response.headers().get(LOCATION).filter(|_| status.is_redirection());
+        match location.and_then(|location| url.join(location.to_str().ok()?).ok()) {
+            Some(next) if next.host() == url.host() => url = next,
+            Some(_) | None => return Ok(()),
+        }
+    }
+    bail!("stopped after {MAX_REDIRECTS} redirects")
+}
+
+async fn get(url: &Url, headers: &[String]) -> Result<Response<Incoming>> {
+    let socket = TcpStream::connect(url.socket_addrs(|| None)?.as_slice()).await?;
+    let stream: Box<dyn Io> = if url.scheme() == "https" {
+        let connector = Connector::new(ServerTrust::SkipVerification, None)?.for_http1();
+        Box::new(connector.connect(url.host_str().unwrap_or_default(), socket).await?)
+    } else {
+        Box::new(socket)
+    };
+    let mut request = Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(String::new())?;
+    for header in headers {
+        let (name, value) = header.split_once(':').context("a header must be NAME:VALUE")?;
+        request.headers_mut().append(HeaderName::try_from(name)?, HeaderValue::try_from(value)?);
+    }
+    let defaults = [
+        (HOST, url.authority()),
+        (USER_AGENT, "kube-probe/outrigger"),
+        (ACCEPT, "*/*"),
+        (CONNECTION, "close"),
+    ];
+    for (name, value) in defaults {
+        request.headers_mut().entry(name).or_insert(HeaderValue::try_from(value)?);
+    }
+    let handshake =
+        hyper::client::conn::http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream));
+    let (mut sender, connection) = handshake.await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
+}

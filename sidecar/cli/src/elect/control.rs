@@ -1,0 +1,69 @@
+//! The Unix socket between `outrigger elect` and the pod's probes and hooks: one JSON request and one response per connection.
+//!
+//! After an in-place update, the sidecar's hooks are of another version than the server.
+
+use std::fs::Permissions;
+use std::io::Read as _;
+use std::net::Shutdown;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::watch;
+
+use super::processes::TICK;
+use super::state::{Response, State};
+use super::{now, seconds};
+use crate::args::elect::Request;
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_BYTES: u64 = 16 << 10;
+
+#[derive(Serialize, Deserialize)]
+struct Message {
+    request: Request,
+    delay: u32,
+}
+
+pub(super) fn serve(path: &Path, state: watch::Sender<State>) -> Result<()> {
+    // The container's previous process leaves its socket behind.
+    std::fs::remove_file(path).unwrap_or_default();
+    let listener = UnixListener::bind(path).with_context(|| format!("cannot listen on {path:?}"))?;
+    // The sidecar has another user. No third container mounts the volume.
+    std::fs::set_permissions(path, Permissions::from_mode(0o666))?;
+    tokio::spawn(async move {
+        loop {
+            match listener.accept().await {
+                Ok((stream, _)) => {
+                    drop(tokio::spawn(tokio::time::timeout(TIMEOUT, respond(stream, state.clone()))))
+                }
+                Err(_) => tokio::time::sleep(TICK).await,
+            }
+        }
+    });
+    Ok(())
+}
+
+async fn respond(mut stream: UnixStream, state: watch::Sender<State>) -> Result<()> {
+    let mut bytes = Vec::new();
+    (&mut stream).take(MAX_BYTES).read_to_end(&mut bytes).await?;
+    let Message { request, delay } = serde_json::from_slice(&bytes)?;
+    let mut response = Response::Skip;
+    state.send_modify(|state| response = state.respond(request, seconds(delay), now()));
+    if request == Request::Hold {
+        state.subscribe().wait_for(|state| !state.awaits_hold(now())).await?;
+    }
+    Ok(stream.write_all(&serde_json::to_vec(&response)?).await?)
+}
+
+pub(super) fn ask(path: &Path, request: Request, delay: u32) -> Result<Response> {
+    let stream = std::os::unix::net::UnixStream::connect(path)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    serde_json::to_writer(&stream, &Message { request, delay })?;
+    stream.shutdown(Shutdown::Write)?;
+    Ok(serde_json::from_reader(stream.take(MAX_BYTES))?)
+}

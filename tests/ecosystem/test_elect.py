@@ -1,0 +1,256 @@
+"""`outrigger elect`. The kernel judges overlaps: all processes of a run share a file lock, which the next run must get at once."""
+
+import fcntl
+import http.server
+import os
+import random
+import signal
+import ssl
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+from processes import holds, until
+from servers import ETCDCTL, OUTRIGGER, b64
+
+STUBBORN = "trap '' TERM; sleep 600 & wait"
+# The program leaves its process group, as under tini.
+ESCAPING = "setsid sh -c \"trap '' TERM; touch escaped; sleep 600\" & wait"
+
+
+class Election:
+    def __init__(self, site, members):
+        self.site, self.members, self.candidates = site, members, {}
+        self.log = site.folder / "runs"
+        self.log.touch()
+
+    def join(self, name, script="exec sleep 600", *flags, members=None):
+        endpoints = ",".join(member.url for member in members or self.members)
+        start = f'cd "$0"; exec 9>lock; flock -n 9 || echo OVERLAP >>runs; echo {name} $$ $OUTRIGGER_FENCING_TOKEN >>runs; {script}'
+        command = [OUTRIGGER, "elect", "job", f"--endpoints={endpoints}", f"--value={name}", *flags, "--", "sh", "-c", start, self.site.folder]
+        process = self.candidates[name] = self.site.start(name, command)
+        until(f"{name} to be a candidate", lambda: "leading" in process.log() or "standby" in process.log())
+        return process
+
+    def runs(self):
+        text = self.log.read_text()
+        assert "OVERLAP" not in text, text
+        runs = [(name, int(pid), int(token)) for name, pid, token in map(str.split, text.splitlines())]
+        tokens = [token for *_, token in runs]
+        assert tokens == sorted(set(tokens)), text
+        return runs
+
+    def run(self, number):
+        return until(f"run {number}", lambda: self.runs()[number:])[0]
+
+    def is_running(self):
+        with open(self.site.folder / "lock") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return True
+        return False
+
+    def wait_for_file(self, name):
+        until(name, (self.site.folder / name).exists)
+
+
+def hook(*words):
+    return subprocess.run([OUTRIGGER, "elect-hook", *words], capture_output=True, text=True, timeout=60)
+
+
+def restart(site, member):
+    member.process.kill()
+    member.process = site.start(member.host, member.process.child.args)
+    until("the member to serve", member.revision)
+
+
+@pytest.fixture
+def election(site):
+    return Election(site, site.members(1, found=True))
+
+
+@pytest.mark.gate
+def test_a_handover_waits_for_the_program_and_not_for_the_lease(site, election):
+    script = "trap 'touch reloaded' HUP; trap 'sleep 1; exit 7' TERM; touch up; while :; do sleep 0.1; done"
+    first = election.join("a", script, "--ttl=3600")
+    second, third = election.join("b", ESCAPING, "--ttl=3600"), election.join("c", "exit 1", "--ttl=3600")
+    election.join("d", "cat /proc/self/status >status; exec sleep 600", "--ttl=3600")
+    election.wait_for_file("up")
+    first.child.send_signal(signal.SIGHUP)
+    election.wait_for_file("reloaded")
+    third.child.terminate()
+    assert third.child.wait(60) == 0
+    first.child.terminate()
+    assert first.child.wait(60) == 7
+    election.wait_for_file("escaped")
+    os.kill(election.run(1)[1], signal.SIGKILL)
+    assert second.child.wait(60) == 137
+    assert election.run(2)[0] == "d"
+    status = until("the program's status", (site.folder / "status").read_text)
+    own = next(line for line in Path("/proc/self/status").read_text().splitlines() if line.startswith("THP_enabled"))
+    assert own in status
+
+
+@pytest.mark.parametrize("fault", [pytest.param(signal.SIGKILL, marks=pytest.mark.gate), signal.SIGSTOP])
+def test_the_program_does_not_outlive_a_dead_or_frozen_wrapper(election, fault):
+    first, _ = election.join("a", STUBBORN), election.join("b")
+    election.run(0)
+    first.child.send_signal(fault)
+    assert election.run(1)[0] == "b"
+    if fault == signal.SIGSTOP:
+        first.child.send_signal(signal.SIGCONT)
+        until("the former leader to be a standby", lambda: "standby: b leads" in first.log())
+
+
+def test_a_leader_that_is_cut_off_gets_sigterm_and_then_sigkill(site):
+    election = Election(site, members := site.members(3, found=True))
+    election.join("a", f"trap 'touch warned' TERM; {ESCAPING}; wait", members=members[2:])
+    second = election.join("b", members=members[:1])
+    election.wait_for_file("escaped")
+    members[2].process.child.send_signal(signal.SIGSTOP)
+    assert election.run(1)[0] == "b"
+    assert (site.folder / "warned").exists()
+    members[2].process.child.send_signal(signal.SIGCONT)
+    second.child.terminate()
+    assert election.run(2)[0] == "a"
+
+
+def test_the_program_outlasts_the_loss_of_any_one_member(site):
+    election = Election(site, members := site.members(3, found=True))
+    election.join("a")
+    election.join("b")
+    election.run(0)
+    for member in members:
+        member.process.child.send_signal(signal.SIGSTOP)
+        holds("the first run", lambda: election.is_running() and len(election.runs()) == 1, 6)
+        restart(site, member)
+
+
+def test_a_hold_outlasts_the_sidecar_and_ends_with_its_start(site):
+    election, socket = Election(site, members := site.members(3, found=True)), site.folder / "s"
+    election.join("a", STUBBORN, f"--socket={socket}", members=members[2:])
+    election.join("b", members=members[:1])
+    election.run(0)
+
+    def ttls():
+        return sorted(int(members[0].call("lease/timetolive", ID=key["lease"])["grantedTTL"]) for key in members[0].keys())
+
+    assert hook("ask", socket, "hold", "--", "echo", "drained").stdout == "drained\n"
+    members[2].process.kill()
+    assert ttls() == [5, 120]
+    holds("the first run", lambda: election.is_running() and len(election.runs()) == 1, 8)
+    assert hook("install", socket, site.folder / "copy").returncode == 0
+    restart(site, members[2])
+    until("the short lease", lambda: ttls() == [5, 5])
+    members[2].process.kill()
+    assert election.run(1)[0] == "b"
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_random_faults_never_run_two_programs(site, seed):
+    election, draw = Election(site, members := site.members(3, found=True)), random.Random(seed)
+
+    def join(name):
+        script = draw.choice(["exec sleep 600", "trap 'sleep 0.7; exit' TERM; sleep 600 & wait"])
+        election.join(name, script, "--ttl=2", f"--socket={site.folder / name}", members=draw.sample(members, draw.randint(1, 2)))
+
+    def current():
+        return next((run for run in election.runs()[-1:] if Path(f"/proc/{run[1]}").exists()), None)
+
+    join("first")
+    while len(election.runs()) < 10:
+        join(f"c{len(election.candidates)}")
+        name, _, _ = until("a program", current)
+        wrapper, frozen = election.candidates[name].child, [member.process.child for member in draw.sample(members, draw.randrange(4))]
+        fault = draw.choice([signal.SIGTERM, signal.SIGKILL, signal.SIGUSR1, signal.SIGSTOP, "hold", "hold"])
+        if fault == "hold":
+            hook("ask", site.folder / name, "hold")
+            hook("ask", site.folder / name, "release")
+        else:
+            wrapper.send_signal(fault)
+        for child in frozen:
+            child.send_signal(signal.SIGSTOP)
+        holds("no overlap", election.runs, draw.uniform(0, 4))
+        for child in [*frozen, wrapper]:
+            child.send_signal(signal.SIGCONT)
+
+
+def test_probes_apply_only_while_the_program_runs(site, election):
+    def ask(name, *request):
+        done = hook("ask", site.folder / name, *request, "--", "echo", "ran")
+        return "failed" if done.returncode else done.stdout.strip() or "skipped"
+
+    startup = ["--startup-period=1", "--startup-probe=test", "--startup-probe=-e"]
+    first = election.join("a", "exec sleep 600", f"--socket={site.folder}/a", *startup, f"--startup-probe={site.folder}/up", "--startup-attempts=60")
+    second = election.join("b", "exec sleep 600", f"--socket={site.folder}/b")
+    third = election.join("c", "exec sleep 600", *startup, f"--startup-probe={site.folder}/never", "--startup-attempts=1")
+    election.run(0)
+    assert [ask("a", "live"), ask("a", "ready")] == ["skipped", "failed"]
+    (site.folder / "up").touch()
+    until("the startup probe", lambda: ask("a", "ready") == "ran")
+    assert [ask("a", "live"), ask("a", "live", "--delay=600"), ask("a", "stop")] == ["ran", "skipped", "ran"]
+    assert {ask("b", request) for request in ("candidate", "live", "ready", "stop")} == {"skipped"}
+    first.child.terminate()
+    assert election.run(1)[0] == "c"
+    assert third.child.wait(60) == 1 and "the startup probe has failed" in third.log()
+    # The stop signal of Apache's image.
+    second.child.send_signal(signal.SIGWINCH)
+    assert second.child.wait(60) == 0
+    site.start("d", [OUTRIGGER, "elect", "job", f"--endpoint={next(site.hosts)}:2379", f"--socket={site.folder}/d", "--", "true"])
+    until("the reason", lambda: "cannot connect" in hook("ask", site.folder / "d", "candidate").stderr)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_network_probes_judge_as_the_kubelet_does(site, election, scheme):
+    host, unused = next(site.hosts), next(site.hosts)
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            code, _, location = self.path[1:].partition("?")
+            self.send_response(int(code) if self.headers["Host"] == "a:b" else 400)
+            self.send_header("Location", location or self.path)
+            self.end_headers()
+
+    def passes(protocol, host, port, *flags):
+        return hook("check", protocol, str(port), f"--host={host}", *flags).returncode == 0
+
+    with http.server.HTTPServer((host, 8080), Handler) as server:
+        if scheme == "https":
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*site.certificate())
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        expected = {"/200": True, "204": True, "/503": False, "/302?/200": True, "/302?/404": False, f"/302?http://{unused}/": True, "/302": False}
+        found = {path: passes(scheme, host, 8080, f"--path={path}", "--header=Host:a:b") for path in expected}
+        server.shutdown()
+    assert found == expected
+    member = election.members[0].host
+    assert passes("tcp", member, 2379) and not passes("tcp", unused, 2379)
+    assert passes("grpc", member, 2379) and not passes("grpc", member, 2379, "--path=unknown")
+
+
+def test_it_shares_an_election_with_etcdctl_on_etcd_and_outlasts_its_auth_token(site):
+    etcd = site.etcd()
+    etcd.ctl("user", "add", "root:secret")
+    etcd.ctl("auth", "enable")
+    rival = site.start("rival", [ETCDCTL, f"--endpoints={etcd.url}", "--user=root:secret", "elect", "job", "rival"])
+    until("etcdctl to lead", lambda: "rival" in rival.log())
+    election = Election(site, [etcd])
+    assert "standby: rival leads" in election.join("a", "exec sleep 600", "--user=root:secret").log()
+    rival.child.terminate()
+    election.run(0)
+    # This invalidates the user's tokens.
+    subprocess.run([ETCDCTL, f"--endpoints={etcd.url}", "--user=root:secret", "user", "passwd", "root", "--interactive=false"], input=b"secret\n", check=True)
+    holds("the first run", lambda: election.is_running() and len(election.runs()) == 1, 6)
+    for flags, program, error in [([], "true", "pass --user"), (["--user=root:x"], "true", "check --user"), ([], "no-such", "not an executable")]:
+        done = subprocess.run([OUTRIGGER, "elect", "job", f"--endpoint={etcd.url}", *flags, "--", program], capture_output=True, text=True, timeout=60)
+        assert done.returncode == 1 and error in done.stderr, done.stderr
+
+
+def test_a_deleted_key_ends_the_run_at_once(election):
+    election.join("a", STUBBORN, "--ttl=3600")
+    election.run(0)
+    election.members[0].call("kv/deleterange", key=b64("job/"), range_end=b64("job0"))
+    assert election.run(1)[0] == "a"
