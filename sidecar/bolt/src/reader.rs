@@ -215,9 +215,9 @@ impl<'a, R: ReadAt + ?Sized> Reader<'a, R> {
             return Err(damaged(id, "there is no such page"));
         }
         let size = u64::from(self.meta.page_bytes);
-        let mut head = [0; HEADER];
-        self.from.read_at(&mut head, id * size)?;
-        let header = Header::parse(&head).filter(|header| header.id == id);
+        let mut page = vec![0; self.meta.page_bytes as usize];
+        self.from.read_at(&mut page, id * size)?;
+        let header = Header::parse(&page).filter(|header| header.id == id);
         let header = header.ok_or_else(|| damaged(id, "it has the number of another page"))?;
         let pages = u64::from(header.overflow) + 1;
         if pages > self.meta.pages - id {
@@ -228,8 +228,9 @@ impl<'a, R: ReadAt + ?Sized> Reader<'a, R> {
         }
         let length =
             usize::try_from(pages * size).map_err(|_| damaged(id, "it is longer than the memory"))?;
-        let mut page = vec![0; length];
-        self.from.read_at(&mut page, id * size)?;
+        page.resize(length, 0);
+        let overflow = page.get_mut(self.meta.page_bytes as usize..).unwrap_or_default();
+        self.from.read_at(overflow, (id + 1) * size)?;
         Ok((page, header))
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 
+use bytes::Bytes;
 use outrigger_core::lease::{Lease, MAX_TTL_SECONDS};
 use outrigger_core::mvcc::{Content, ImportError, Version};
 use outrigger_core::types::{Index, LeaseId};
@@ -174,7 +175,9 @@ fn revision_of(key: &[u8]) -> Result<(i64, u32, bool), Problem> {
 }
 
 fn decode(value: &[u8]) -> Result<mvccpb::KeyValue, Problem> {
-    mvccpb::KeyValue::decode(value).map_err(|_| Problem::Content("a version does not decode"))
+    // From a slice, prost would allocate and copy for each field.
+    mvccpb::KeyValue::decode(Bytes::copy_from_slice(value))
+        .map_err(|_| Problem::Content("a version does not decode"))
 }
 
 /// Passes the leases to `take`, and returns their number.

@@ -36,6 +36,7 @@ repair: {policy: Manual}
 replicas: 5
 services: {client: {type: NodePort}}
 sidecar: {logLevel: debug}
+singleton: {container: app}
 storage: {size: 8Gi}
 template: {metadata: {labels: {a: b}}}
 tls: {}
@@ -50,11 +51,13 @@ fn the_upgrade_page_lists_the_fields_that_restart_pods() -> Result<()> {
     let schema = crd::schema("RaftCluster")?;
     let fields = schema.pointer("/properties/spec/properties").and_then(Value::as_object);
     let examples: Value = serde_yaml::from_str(EXAMPLES)?;
-    let default = pod_template(json!({}))?;
+    let template =
+        ("template".to_owned(), json!({"spec": {"containers": [{"name": "app", "command": ["app"]}]}}));
+    let default = pod_template(Value::from_iter([template.clone()]))?;
     let mut restarting = BTreeSet::new();
     for field in fields.context("the CRD has no spec")?.keys().filter(|field| field.as_str() != IMMUTABLE) {
         let example = examples.get(field).with_context(|| format!("add an example of spec.{field}"))?;
-        let spec = Map::from_iter([(field.clone(), example.clone())]);
+        let spec = Map::from_iter([template.clone(), (field.clone(), example.clone())]);
         if pod_template(Value::Object(spec))? != default {
             restarting.insert(format!("spec.{field}"));
         }

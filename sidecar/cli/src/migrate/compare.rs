@@ -4,17 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::stream::{self, FuturesOrdered};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::migration::Record;
 use outrigger_proto::mvccpb::KeyValue;
 use outrigger_settings::migrate::Managed;
 use outrigger_text::{Progress, lease_hex};
+use tonic::Streaming;
 
 use super::findings::{Findings, quoted};
 use super::store::{NO_BOUND, Store};
 use crate::error::CliError;
 
+/// Each is held twice, within the sidecar's memory limit.
+const PAGES_AT_ONCE: usize = 3;
 const LEASES_AT_ONCE: usize = 32;
 /// How many keys that the copy lacks are read with each page.
 const EXTRA_KEYS: i64 = 10;
@@ -29,30 +33,27 @@ impl Comparison<'_> {
     /// Returns the number of keys. The copy decides the pages, because etcd walks a whole range even if the request has a limit.
     pub(super) async fn keys(&mut self, record: &Record) -> Result<usize, CliError> {
         let progress = Progress::always("Comparing");
-        let (leases, mut pages) =
-            (self.etcd.leases().await?, self.copy.all_keys(record.first_revision).await?);
-        let (mut key, mut count) = (NO_BOUND, 0);
+        let (etcd, copy) = (self.etcd, self.copy);
+        let (leases, mut pages) = (etcd.leases().await?, copy.all_keys(record.first_revision).await?);
+        let (mut next_key, mut count, mut reading) = (Some(NO_BOUND), 0, FuturesOrdered::new());
         while !self.findings.is_full() {
-            let page = self.copy.next(&mut pages).await?;
-            let is_last = page.is_none();
-            let copied = page.and_then(|page| page.range_response).unwrap_or_default().kvs;
-            let range_end = match copied.last() {
-                Some(last) => Bytes::from([&last.key[..], &[0]].concat()),
-                None if is_last => NO_BOUND,
-                None => continue,
-            };
-            let request = pb::RangeRequest {
-                key: std::mem::replace(&mut key, range_end.clone()),
-                range_end,
-                limit: copied.len() as i64 + EXTRA_KEYS,
-                revision: record.revision,
-                serializable: true,
-                ..<_>::default()
-            };
-            differences(&self.etcd.range(request).await?, &copied, &leases, &mut self.findings);
-            count += copied.len();
-            progress.add(copied.iter().map(|kv| kv.key.len() + kv.value.len()).sum());
-            if is_last {
+            if let Some(key) = next_key.take_if(|_| reading.len() < PAGES_AT_ONCE) {
+                let copied = next_page(copy, &mut pages).await?;
+                next_key = copied.last().map(|last| Bytes::from([&last.key[..], &[0]].concat()));
+                let request = pb::RangeRequest {
+                    key,
+                    range_end: next_key.clone().unwrap_or(NO_BOUND),
+                    limit: copied.len() as i64 + EXTRA_KEYS,
+                    revision: record.revision,
+                    serializable: true,
+                    ..<_>::default()
+                };
+                reading.push_back(etcd.range(request).map_ok(|originals| (originals, copied)));
+            } else if let Some((originals, copied)) = reading.try_next().await? {
+                differences(&originals, &copied, &leases, &mut self.findings);
+                count += copied.len();
+                progress.add(copied.iter().map(|kv| kv.key.len() + kv.value.len()).sum());
+            } else {
                 break;
             }
         }
@@ -102,6 +103,19 @@ impl Comparison<'_> {
         }
         Ok(users.len())
     }
+}
+
+/// Empty only after the last key.
+async fn next_page(
+    copy: &Store,
+    parts: &mut Streaming<pb::RangeStreamResponse>,
+) -> Result<Vec<KeyValue>, CliError> {
+    while let Some(part) = copy.next(parts).await? {
+        if let Some(page) = part.range_response.filter(|page| !page.kvs.is_empty()) {
+            return Ok(page.kvs);
+        }
+    }
+    Ok(Vec::new())
 }
 
 fn differences(

@@ -1,10 +1,11 @@
 //! Saves etcd's snapshot in a file without a name, so that nothing is left however the command ends.
 
 use std::fs::File;
-use std::io::{self, Seek as _, Write as _};
+use std::io::{self, Read, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::Receiver;
 
 use outrigger_sidecar::lifecycle::draw;
 use outrigger_text::Progress;
@@ -18,7 +19,8 @@ const COPIES_AT_ONCE: u64 = 2;
 
 /// A snapshot whose checksum is correct.
 pub(super) struct Download {
-    pub(super) file: File,
+    file: File,
+    pub(super) bytes: u64,
     pub(super) sha256: digest::Digest,
 }
 
@@ -52,12 +54,36 @@ impl Download {
                 "etcd's snapshot does not match its checksum: run the command again".to_owned(),
             ));
         }
-        file.rewind().map_err(failed)?;
-        Ok(Self { file, sha256: sum.finish() })
+        Ok(Self { bytes: file.stream_position().map_err(failed)?, file, sha256: sum.finish() })
+    }
+
+    /// Reads the file, but its end only after the approval.
+    pub(super) fn reader(&self, approval: Receiver<()>) -> Result<impl Read + use<>, CliError> {
+        let file = File::open(self.path()).map_err(|source| CliError::File {
+            path: self.path(),
+            done: "read",
+            source,
+        })?;
+        Ok(Withheld { file: file.take(self.bytes.saturating_sub(1)), approval: Some(approval) })
     }
 
     pub(super) fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+    }
+}
+
+struct Withheld {
+    file: io::Take<File>,
+    approval: Option<Receiver<()>>,
+}
+
+impl Read for Withheld {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if let Some(approval) = self.approval.take_if(|_| self.file.limit() == 0) {
+            approval.recv().map_err(io::Error::other)?;
+            self.file.set_limit(u64::MAX);
+        }
+        self.file.read(buffer)
     }
 }
 

@@ -10,6 +10,7 @@ mod source;
 mod store;
 mod target;
 
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use outrigger_etcd_file::{Found, Verified};
@@ -33,6 +34,8 @@ use crate::connect::Endpoints;
 use crate::error::CliError;
 use crate::output::{Format, Output, note};
 
+const REFUSED: &str = "etcd cannot be migrated yet";
+const UNCHANGED: &str = "Nothing was copied.";
 const WRITTEN: &str = "etcd was written after its snapshot";
 
 struct Migration<'a> {
@@ -43,10 +46,10 @@ struct Migration<'a> {
     managed: Option<Managed>,
 }
 
-/// A snapshot that the members can take.
-struct Checked {
+/// etcd's snapshot, and the members that are to take it.
+struct Snapshot {
     download: Download,
-    found: Found,
+    version: String,
     origin: v1::Migration,
     members: Vec<v1::StatusResponse>,
 }
@@ -87,15 +90,15 @@ impl Migration<'_> {
         let mut copied_at = None;
         if self.target.status().await?.phase() == v1::Phase::Empty {
             if self.args.dry_run || !self.args.yes {
-                self.check().await?;
+                self.check(&self.snapshot().await?).await?;
                 if self.args.dry_run {
                     return Ok(None);
                 }
                 input::confirm()?;
             }
-            let checked = self.check().await?;
+            let snapshot = self.snapshot().await?;
             copied_at = Some(Instant::now());
-            self.copy(checked).await?;
+            self.copy(snapshot).await?;
         } else if self.args.dry_run {
             return Err(CliError::Incomplete(
                 "the members have data already: run the command without --dry-run to verify a migration"
@@ -106,14 +109,12 @@ impl Migration<'_> {
         self.verify(record, copied_at).await.map(Some)
     }
 
-    async fn check(&self) -> Result<Checked, CliError> {
-        const REFUSED: &str = "etcd cannot be migrated yet";
-        const UNCHANGED: &str = "Nothing was copied.";
+    async fn snapshot(&self) -> Result<Snapshot, CliError> {
         let members = self.target.empty_members(&self.args.members).await?;
         let etcd = Store::connect(&self.source).await?;
         let (status, mut findings) = (etcd.status().await?, Findings::default());
         checks::source(&status, &mut findings);
-        std::mem::take(&mut findings).conclude(REFUSED, UNCHANGED)?;
+        findings.conclude(REFUSED, UNCHANGED)?;
         let keep_revisions = self.args.keep_revisions;
         let origin = v1::Migration {
             source_cluster_id: etcd.header().await?.cluster_id,
@@ -121,18 +122,24 @@ impl Migration<'_> {
             keep_revisions,
         };
         let download = Download::from(&etcd, status.db_size.unsigned_abs(), &self.args.data_dir).await?;
-        let path = download.path();
-        let mut file = Verified::open_checked(&path, None, u64::MAX)?;
-        if keep_revisions {
-            file.keep_revisions()?;
-        }
-        let (needs, found) = (file.needs()?, file.found);
+        Ok(Snapshot { download, version: status.version, origin, members })
+    }
+
+    /// Checks that the members can take the snapshot. Returns its revision.
+    async fn check(&self, Snapshot { download, version, members, .. }: &Snapshot) -> Result<i64, CliError> {
+        let (path, keep_revisions) = (download.path(), self.args.keep_revisions);
+        let measured = tokio::task::spawn_blocking(move || {
+            let mut file = Verified::open_checked(&path, None, u64::MAX)?;
+            if keep_revisions {
+                file.keep_revisions()?;
+            }
+            file.needs().map(|needs| (needs, file.found))
+        });
+        let (needs, found) = measured.await.map_err(|error| CliError::Runtime(error.into()))??;
         let Found { keys, leases, users, revision, .. } = found;
-        note(&format!(
-            "etcd {} at revision {revision}: keys {keys}, leases {leases}, users {users}",
-            status.version
-        ));
-        for member in &members {
+        note(&format!("etcd {version} at revision {revision}: keys {keys}, leases {leases}, users {users}"));
+        let mut findings = Findings::default();
+        for member in members {
             checks::limits(&needs, member, self.managed.is_some(), &mut findings);
         }
         checks::users(&found, &needs, self.managed.as_ref(), &mut findings);
@@ -140,26 +147,33 @@ impl Migration<'_> {
             findings.warn("with --keep-revisions, no leased key may expire in etcd between the copy and etcd's shutdown".to_owned());
         }
         findings.conclude(REFUSED, UNCHANGED)?;
-        Ok(Checked { download, found, origin, members })
+        Ok(revision)
     }
 
-    async fn copy(&self, checked: Checked) -> Result<(), CliError> {
-        let Checked { download, found, origin, members } = checked;
-        let baseline = Baseline {
-            revision: found.revision,
-            auth_revision: origin.auth_revision,
-            keeps_revisions: origin.keep_revisions,
+    /// The checks run during the transfer, whose end waits for them.
+    async fn copy(&self, snapshot: Snapshot) -> Result<(), CliError> {
+        let (approve, approval) = mpsc::channel();
+        let v1::Migration { auth_revision, keep_revisions: keeps_revisions, .. } = snapshot.origin;
+        let checked = async {
+            // A failed check drops it, which ends the transfer.
+            let approve = approve;
+            let baseline =
+                Baseline { revision: self.check(&snapshot).await?, auth_revision, keeps_revisions };
+            changes::since(&Store::connect(&self.source).await?, baseline)
+                .await?
+                .conclude(WRITTEN, "Nothing was copied. Stop the writers, and run the command again.")?;
+            // If the transfer has failed, that is the error.
+            approve.send(()).unwrap_or_default();
+            Ok(())
         };
-        changes::since(&Store::connect(&self.source).await?, baseline)
-            .await?
-            .conclude(WRITTEN, "Nothing was copied. Stop the writers, and run the command again.")?;
         let source = self.managed.as_ref().map_or("etcd", |managed| &managed.source).to_owned();
-        let first =
-            v1::StageRequest { total_bytes: found.bytes, source, migration: Some(origin), ..<_>::default() };
-        let staged = self.target.stage(download, first).await?;
+        let first = v1::StageRequest { source, migration: Some(snapshot.origin), ..<_>::default() };
+        let (checked, staged) = tokio::join!(checked, self.target.stage(&snapshot.download, first, approval));
+        let staged = checked.and(staged)?;
+        drop(snapshot.download);
         note(&format!("Copied {} bytes; bootstrapping the cluster", staged.bytes));
         if self.managed.is_none() {
-            self.target.bootstrap(&members, staged).await?;
+            self.target.bootstrap(&snapshot.members, staged).await?;
         }
         Ok(())
     }

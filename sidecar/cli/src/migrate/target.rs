@@ -1,5 +1,6 @@
 //! The new cluster, through the admin socket of the member that bootstraps it.
 
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use outrigger_proto::ancestry::cluster_id;
@@ -91,16 +92,19 @@ impl Target {
 
     pub(super) async fn stage(
         &self,
-        download: Download,
+        download: &Download,
         first: v1::StageRequest,
+        approval: Receiver<()>,
     ) -> Result<v1::Staged, CliError> {
         let first = v1::StageRequest {
             member_id: self.status().await?.member_id,
+            total_bytes: download.bytes,
             sha256: download.sha256.as_ref().to_vec().into(),
             ..first
         };
         let path = download.path();
-        transmit(self.0.with_timeout(STEP_TIMEOUT).admin().await?, first, (download.file, &path)).await
+        transmit(self.0.with_timeout(STEP_TIMEOUT).admin().await?, first, (download.reader(approval)?, &path))
+            .await
     }
 
     /// Does what the operator would, for a standalone cluster.

@@ -135,20 +135,35 @@ impl NewMember {
                 ..InitialState::default()
             });
         };
-        let found = etcd_file::sha256(&path).map_err(LifecycleRefusal::Disk)?;
-        if found != wanted {
-            return Err(FoundingRefusal::OtherFile { wanted, found: Some(found) }.into());
-        }
-        let Some(migration) = migration else {
-            return Ok(self.restore(cluster, &path, revision_bump, &exclude)?);
-        };
-        let mut file = Verified::open_checked(&path, revision_bump, self.quota_bytes)?;
+        // The file is hashed meanwhile. If it is another one, that is the error, and the state is dropped.
+        std::thread::scope(|scope| {
+            let hashing = scope.spawn(|| etcd_file::sha256(&path));
+            let initial = match migration {
+                None => self.restore(cluster, &path, revision_bump, &exclude),
+                Some(migration) => Verified::open_checked(&path, revision_bump, self.quota_bytes)
+                    .and_then(|file| self.migrate(cluster, file, migration, wanted)),
+            };
+            let hashed = hashing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            match hashed.map_err(LifecycleRefusal::Disk)? {
+                found if found == wanted => Ok(initial?),
+                found => Err(FoundingRefusal::OtherFile { wanted, found: Some(found) }.into()),
+            }
+        })
+    }
+
+    fn migrate(
+        &self,
+        cluster: ClusterId,
+        mut file: Verified<'_>,
+        migration: Migration,
+        sha256: Sha256,
+    ) -> Result<InitialState, FileError> {
         let mut bytes = memory_bytes(&file.found);
         if migration.keep_revisions {
             file.keep_revisions()?;
             bytes = file.needs().map(|needs| needs.keyspace_bytes + KEY_MEMORY_BYTES * needs.versions)?;
         }
-        let mut initial = self.load(cluster, &file, bytes, Some(found))?;
+        let mut initial = self.load(cluster, &file, bytes, Some(sha256))?;
         ancestry::record_migration(&mut initial.state, cluster, migration, file.found.revision);
         Ok(initial)
     }

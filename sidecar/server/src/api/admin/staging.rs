@@ -19,6 +19,8 @@ use crate::handle::lifecycle_commands::{Draft, LifecycleCommand, LifecycleRefusa
 const MAX_SOURCE_BYTES: usize = 1024;
 /// How long the next part may take.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
+/// A migration withholds its last part while it checks the whole file.
+const MIGRATION_PART_TIMEOUT: Duration = Duration::from_secs(1800);
 /// What is written between two syncs.
 const SYNC_EACH_BYTES: u64 = 8 << 20;
 
@@ -37,7 +39,7 @@ pub(super) async fn stage(
     context: &AdminContext,
     mut parts: impl Stream<Item = Result<v1::StageRequest, Status>> + Unpin,
 ) -> Result<Option<Staged>, Status> {
-    let first = part(&mut parts).await?.ok_or_else(|| invalid("there is no message"))?;
+    let first = part(&mut parts, PART_TIMEOUT).await?.ok_or_else(|| invalid("there is no message"))?;
     let member = MemberId(first.member_id);
     if first.total_bytes == 0 {
         context.ask_lifecycle(|reply| LifecycleCommand::Stage { member, received: None, reply }).await?;
@@ -99,20 +101,21 @@ async fn receive(
         }
         let file = Arc::clone(&draft.file);
         let syncs = end - synced >= SYNC_EACH_BYTES;
-        sum = blocking(move || {
-            sum.update(&chunk);
-            file.write_at(&chunk, offset).map_err(LifecycleRefusal::Disk)?;
-            if syncs {
-                file.sync_data().map_err(LifecycleRefusal::Disk)?;
-            }
+        let hashed = chunk.clone();
+        let hashing = blocking(move || {
+            sum.update(&hashed);
             Ok(sum)
-        })
-        .await?;
+        });
+        let writing = blocking(move || {
+            file.write_at(&chunk, offset).map_err(LifecycleRefusal::Disk)?;
+            if syncs { file.sync_data().map_err(LifecycleRefusal::Disk) } else { Ok(()) }
+        });
+        (sum, ()) = tokio::try_join!(hashing, writing)?;
         (offset, synced) = (end, if syncs { end } else { synced });
         if offset == promise.total_bytes {
             break;
         }
-        match part(&mut parts).await? {
+        match part(&mut parts, draft.migration.map_or(PART_TIMEOUT, |_| MIGRATION_PART_TIMEOUT)).await? {
             Some(next) if !next.chunk.is_empty() => chunk = next.chunk,
             Some(_) => return Err(invalid("a part is empty")),
             None => return Err(invalid("the file is shorter than total_bytes")),
@@ -127,17 +130,26 @@ async fn receive(
 
 async fn part(
     parts: &mut (impl Stream<Item = Result<v1::StageRequest, Status>> + Unpin),
+    timeout: Duration,
 ) -> Result<Option<v1::StageRequest>, Status> {
-    let part = tokio::time::timeout(PART_TIMEOUT, parts.next()).await;
-    part.map_err(|_| Status::deadline_exceeded("no part of the file came for 30 s"))?.transpose()
+    let part = tokio::time::timeout(timeout, parts.next()).await;
+    part.map_err(|_| {
+        Status::deadline_exceeded(format!("no part of the file came for {} s", timeout.as_secs()))
+    })?
+    .transpose()
 }
 
 /// Makes the file durable, and reads it from the disk as a restore would.
 fn check(draft: &Draft, promise: Promise) -> Result<Staged, LifecycleRefusal> {
-    draft.file.sync_all().and_then(|()| draft.file.settle()).map_err(LifecycleRefusal::Disk)?;
+    draft.file.sync_all().map_err(LifecycleRefusal::Disk)?;
     let Promise { total_bytes: bytes, sha256, source } = promise;
-    let read = if draft.migration.is_some() { etcd_file::read_just_saved } else { etcd_file::read_within };
-    let read = read(&draft.path, draft.quota_bytes);
+    // A migration's file does not outlive this process, and the cluster is compared with its source.
+    let read = if draft.migration.is_some() {
+        etcd_file::read_just_saved(&draft.path, draft.quota_bytes)
+    } else {
+        draft.file.settle().map_err(LifecycleRefusal::Disk)?;
+        etcd_file::read_within(&draft.path, draft.quota_bytes)
+    };
     let found = read.map_err(|problem| problem.of(&source))?;
     Ok(Staged { sha256, source, bytes, keys: found.keys as u64, revision: found.revision })
 }
