@@ -107,6 +107,12 @@ else
     bash tests/e2e/image.sh "$cache/etcd-3.7.3/etcd" "$cache/etcd-image/etcd.tar"
     tests/cluster/load-image "$cache/etcd-image/etcd.tar" >/dev/null
   fi
+  if runs 'singleton[a-z-]*'; then
+    # The wrapper runs in this image, and only the shipped build is static.
+    cp "$(command -v busybox)" target/httpd
+    LIBRARIES_OF=$bin/outrigger bash tests/e2e/image.sh target/httpd "$cache/httpd-image/httpd.tar"
+    tests/cluster/load-image "$cache/httpd-image/httpd.tar" >/dev/null
+  fi
   if runs singleton-bench; then
     CGO_ENABLED=0 go build -C tests/cluster/modules/provisioner -trimpath '-gcflags=all=-N -l -dwarf=false' -gcflags=std= -o "$PWD/target/elector" ./elector
     bash tests/e2e/image.sh target/elector "$cache/elector-image/elector.tar"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # An image with a program, its shared libraries and busybox, localhost/outrigger-test/NAME:1 by the program's name: tests/e2e/image.sh PROGRAM FILE.tar. Built once.
+# With LIBRARIES_OF, it has the shared libraries of that program instead.
 set -euo pipefail
 source "$(dirname "$0")/../isolate.sh"
 [[ $# -eq 2 ]] || { echo "usage: image.sh PROGRAM FILE.tar" >&2; exit 1; }
@@ -11,7 +12,7 @@ trap 'rm -rf "$work"' EXIT
 mkdir "$work/context"
 cp "$1" "$work/context/$name"
 cp "$(command -v busybox)" "$work/context/busybox"
-{ ldd "$1" 2>/dev/null || true; } | { grep -o '/[^ ]*' || true; } | xargs -r cp --parents -t "$work/context"
+{ ldd "${LIBRARIES_OF:-$1}" 2>/dev/null || true; } | { grep -o '/[^ ]*' || true; } | xargs -r cp --parents -t "$work/context"
 printf 'FROM scratch\nCOPY . /\nUSER 65532:65532\n' >"$work/Dockerfile"
 # A temporary store. vfs and chroot, because a container may not allow overlays and namespaces.
 buildah=(buildah --root "$work/store" --runroot "$work/run" --storage-driver vfs)

@@ -69,7 +69,7 @@ pub(super) async fn create(kubectl: &Kubectl) -> Result<Subject> {
     kubectl
         .apply(
             &example
-                .replace("busybox:1.37", "localhost/outrigger-test/etcdctl:1")
+                .replace("busybox:1.37", "localhost/outrigger-test/httpd:1")
                 .replace("/bin/busybox", "/busybox"),
         )
         .await?;
