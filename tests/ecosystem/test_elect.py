@@ -73,12 +73,12 @@ def election(site):
 
 @pytest.mark.gate
 def test_a_handover_waits_for_the_program_and_not_for_the_lease(site, election):
-    script = "trap 'touch reloaded' HUP; trap 'sleep 1; exit 7' TERM; touch up; while :; do sleep 0.1; done"
+    script = "trap 'touch reloaded' USR1; trap 'sleep 1; exit 7' TERM; touch up; while :; do sleep 0.1; done"
     first = election.join("a", script, "--ttl=3600")
     second, third = election.join("b", ESCAPING, "--ttl=3600"), election.join("c", "exit 1", "--ttl=3600")
     election.join("d", "cat /proc/self/status >status; exec sleep 600", "--ttl=3600")
     election.wait_for_file("up")
-    first.child.send_signal(signal.SIGHUP)
+    first.child.send_signal(signal.SIGUSR1)
     election.wait_for_file("reloaded")
     third.child.terminate()
     assert third.child.wait(60) == 0
@@ -254,3 +254,8 @@ def test_a_deleted_key_ends_the_run_at_once(election):
     election.run(0)
     election.members[0].call("kv/deleterange", key=b64("job/"), range_end=b64("job0"))
     assert election.run(1)[0] == "a"
+
+
+def test_nohup_reaches_the_program(election):
+    command = ["nohup", OUTRIGGER, "elect", "job", f"--endpoint={election.members[0].url}", "--", "sh", "-c", "kill -HUP $$; exit 3"]
+    assert subprocess.run(command, capture_output=True, timeout=60).returncode == 3

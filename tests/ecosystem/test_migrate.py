@@ -83,12 +83,15 @@ def test_a_later_write_is_named_and_an_ended_lease_is_not_a_write(site):
     etcd.call("lease/revoke", ID=7)
     assert 'warning: etcd has deleted "lock"' in site.migrate(etcd, members)
     assert "without --keep-revisions" in site.migrate(etcd, members, "--keep-revisions", code=1)
+    etcd.ctl("compact", str(etcd.revision()))
+    assert "perhaps by an expired lease" in site.migrate(etcd, members, code=1)
     etcd.put("order/2")
     etcd.ctl("del", "order/1")
     output = site.migrate(etcd, members, code=1)
     assert '"order/2" was written' in output and '"order/1" was deleted' in output
     etcd.ctl("compact", str(etcd.revision()))
-    assert "compacted" in site.migrate(etcd, members, code=1)
+    output = site.migrate(etcd, members, code=1)
+    assert "deletions are unknown" in output and '"order/2" was written' in output
 
 
 def test_kept_revisions_do_not_allow_the_end_of_a_lease(site):
@@ -190,11 +193,11 @@ def fill(etcd, keys, value_bytes=1024):
 
 
 @pytest.mark.benchmark
-@pytest.mark.parametrize("keys", [100_000, 1_000_000])
-def test_pause(site, keys, capsys):
+@pytest.mark.parametrize("keys,runs", [(100_000, 3), (1_000_000, 1)])
+def test_pause(site, keys, runs, capsys):
     etcd = site.etcd("--quota-backend-bytes=8000000000")
     fill(etcd, keys)
-    for _ in range(3):
+    for _ in range(runs):
         members, started = site.members(3, "--quota-bytes=4GiB", "--memory-limit=1GiB"), time.monotonic()
         assert f"equal: keys {keys}" in site.migrate(etcd, members, "--yes")
         members[0].put("first")

@@ -83,8 +83,11 @@ async fn run(
     let version =
         cluster.status.and_then(|status| status.members.into_iter().next()?.version).unwrap_or_default();
     let is_old = version.starts_with("0.1.") || version.starts_with("0.2.");
-    let remedy =
-        if is_old { "set spec.sidecar.image to 0.3.0 or later" } else { "it is safe to run it again" };
+    let remedy = if is_old {
+        "set spec.sidecar.image to 0.3.0 or later"
+    } else {
+        "it is safe to run it again, once that pod is running"
+    };
     Err(PluginError::NotMigrated(format!("the command did not succeed in {pod}; {remedy}")))
 }
 

@@ -64,7 +64,11 @@ fn system_cas() -> Result<PemFile, CliError> {
     let chosen = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let found =
         chosen.into_iter().chain(SYSTEM_CAS.map(PathBuf::from)).find_map(|path| PemFile::read(&path).ok());
-    found.ok_or_else(|| CliError::ClientTls("this system has no CA certificates: pass --cacert".to_owned()))
+    found.ok_or_else(|| {
+        CliError::ClientTls(
+            "there are no system CA certificates in this container or host: pass --cacert".to_owned(),
+        )
+    })
 }
 
 /// Connects to `HOST:PORT`.

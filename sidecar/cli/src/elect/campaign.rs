@@ -77,12 +77,7 @@ impl<'a> Candidate<'a> {
         loop {
             let Err(mut error) = self.serve_connection().await;
             let is_refused = error.is_denied() || error.lacks_permission();
-            if let CliError::Refused { code: Code::DeadlineExceeded | Code::Unavailable, hint, .. } =
-                &mut error
-            {
-                // It would advise to retry, or to raise --timeout.
-                *hint = "";
-            }
+            self.fit_remedy(&mut error);
             if matches!(self.state.borrow().standing, Standing::Outside(_)) {
                 // In a pod the startup probe reports the error, and a RaftUser may still be on its way.
                 if self.args.socket.is_none()
@@ -116,7 +111,8 @@ impl<'a> Candidate<'a> {
             };
             match deleted.await {
                 Ok(_) => return log("resigned"),
-                Err(error) if now() >= until => {
+                Err(mut error) if now() >= until => {
+                    self.fit_remedy(&mut error);
                     return log(&format!("cannot resign, so the lease expires: {error}"));
                 }
                 Err(error) => self.turn_from(&error),
@@ -129,6 +125,18 @@ impl<'a> Candidate<'a> {
         let silent = || CliError::NoEndpoint { problems: vec!["the connection timed out".to_owned()] };
         let connecting = self.endpoints.first().ok_or_else(silent)?.client_port(|channel| channel);
         timeout(seconds(self.args.ttl) / 4, connecting).await.map_err(|_| silent())?
+    }
+
+    /// The usual remedies are to retry, or flags that have no effect here or that a pod cannot set.
+    fn fit_remedy(&self, error: &mut CliError) {
+        let needs_local_user = self.args.socket.is_some() && error.lacks_permission();
+        if let CliError::Refused { code, hint, .. } = error {
+            if needs_local_user {
+                *hint = "; set spec.auth.localUser to a user that may read and write the election's keys";
+            } else if matches!(code, Code::DeadlineExceeded | Code::Unavailable) {
+                *hint = "";
+            }
+        }
     }
 
     fn turn_from(&mut self, error: &CliError) {

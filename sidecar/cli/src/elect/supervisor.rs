@@ -50,7 +50,9 @@ impl<'a> Supervisor<'a> {
         processes::ensure_executable(args.command.first().context("the command is empty")?)?;
         processes::adopt_orphans()?;
         let mut signals = SelectAll::new();
-        for kind in FORWARDED.into_iter().chain([Signal::CHILD]) {
+        // With a handler, the program would not inherit what `nohup` has set.
+        let is_handled = |kind: &Signal| *kind != Signal::HUP || !processes::ignores_hangup();
+        for kind in FORWARDED.into_iter().filter(is_handled).chain([Signal::CHILD]) {
             let mut received =
                 signal(SignalKind::from_raw(kind.as_raw())).context("cannot handle signals")?;
             signals.push(

@@ -1,10 +1,13 @@
 //! Finds what was written to etcd after its snapshot.
 
+use outrigger_proto::etcdserverpb::RangeRequest;
 use outrigger_text::lease_hex;
 
 use super::findings::{Findings, quoted};
-use super::store::Store;
+use super::store::{NO_BOUND, Store, key_after};
 use crate::error::CliError;
+
+const PAGE_KEYS: i64 = 5000;
 
 /// Where etcd stood at the snapshot.
 #[derive(Clone, Copy, Debug)]
@@ -31,18 +34,22 @@ pub(super) async fn since(etcd: &Store, baseline: Baseline) -> Result<Findings, 
     let (leases, mut events) = (etcd.leases().await?, etcd.events_from(baseline.revision + 1).await?);
     while !findings.is_full() {
         let Some(response) = etcd.next(&mut events).await?.filter(|response| !response.canceled) else {
-            findings.problem(format!(
-                "{revisions}; the keys are unknown, because etcd has compacted those revisions"
-            ));
+            findings.problem(format!("{revisions}; it has compacted those revisions, so its deletions are unknown, and may only be expired leases"));
+            written_since(etcd, baseline.revision, &mut findings).await?;
             break;
         };
         let mut reached = 0;
         for event in response.events {
+            let has_previous = event.prev_kv.is_some();
             let (kv, lease) = (event.kv.unwrap_or_default(), event.prev_kv.map_or(0, |kv| kv.lease));
             let key = quoted(&kv.key);
             reached = kv.mod_revision;
             if kv.version > 0 {
                 findings.problem(format!("{key} was written"));
+            } else if !has_previous {
+                findings.problem(format!(
+                    "{key} was deleted, perhaps by an expired lease: etcd has compacted its last version"
+                ));
             } else if reached > current && !baseline.keeps_revisions && lease != 0 {
                 // The list of leases is older than this event.
             } else if lease == 0 || leases.contains(&lease) {
@@ -63,4 +70,19 @@ pub(super) async fn since(etcd: &Store, baseline: Baseline) -> Result<Findings, 
         }
     }
     Ok(findings)
+}
+
+/// Names the newer keys that still exist. With `min_mod_revision`, etcd would load all its values at once.
+async fn written_since(etcd: &Store, revision: i64, findings: &mut Findings) -> Result<(), CliError> {
+    let mut next = Some(NO_BOUND);
+    while let Some(key) = next.filter(|_| !findings.is_full()) {
+        let request =
+            RangeRequest { key, range_end: NO_BOUND, limit: PAGE_KEYS, keys_only: true, ..<_>::default() };
+        let page = etcd.range(request).await?.kvs;
+        for kv in page.iter().filter(|kv| kv.mod_revision > revision) {
+            findings.problem(format!("{} was written", quoted(&kv.key)));
+        }
+        next = page.last().map(|last| key_after(&last.key));
+    }
+    Ok(())
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::stream::{self, FuturesOrdered};
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use outrigger_proto::etcdserverpb as pb;
@@ -14,7 +13,7 @@ use outrigger_text::{Progress, lease_hex};
 use tonic::Streaming;
 
 use super::findings::{Findings, quoted};
-use super::store::{NO_BOUND, Store};
+use super::store::{NO_BOUND, Store, key_after};
 use crate::error::CliError;
 
 /// Each is held twice, within the sidecar's memory limit.
@@ -39,7 +38,7 @@ impl Comparison<'_> {
         while !self.findings.is_full() {
             if let Some(key) = next_key.take_if(|_| reading.len() < PAGES_AT_ONCE) {
                 let copied = next_page(copy, &mut pages).await?;
-                next_key = copied.last().map(|last| Bytes::from([&last.key[..], &[0]].concat()));
+                next_key = copied.last().map(|last| key_after(&last.key));
                 let request = pb::RangeRequest {
                     key,
                     range_end: next_key.clone().unwrap_or(NO_BOUND),

@@ -194,7 +194,7 @@ impl Migration<'_> {
             "restart the members on empty data directories"
         };
         let remedy = format!(
-            "The new cluster is not a complete copy. If no client has switched to it yet, stop the writers, {reset}, and migrate again."
+            "The new cluster is not a complete copy. If no client has switched to it yet, stop the writers, {reset}, and migrate again. Otherwise, keep it and repeat those changes there."
         );
         if self.args.keep_revisions && !keeps_revisions {
             return Err(CliError::Incomplete(format!(

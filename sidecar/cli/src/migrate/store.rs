@@ -21,6 +21,10 @@ pub(super) const NO_BOUND: Bytes = Bytes::from_static(&[0]);
 /// The command may run within a sidecar's memory limit.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
+pub(super) fn key_after(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
 /// The roles of each user, or the permissions of each role.
 pub(super) type Grants = BTreeMap<String, BTreeSet<String>>;
 
