@@ -91,7 +91,8 @@ async fn permissions(orders: &Subject) -> Result<()> {
     fails(kubectl, "stranger", &["del", "run/", "--prefix"], NO_CREDENTIALS).await?;
     seen("a pod without credentials is refused");
 
-    let mounted = r#"/etcdctl --user="$(/busybox cat /secret/username)" --password="$(/busybox cat /secret/password)" put /reports/a 1"#;
+    // The dial timeout includes the password hash, and the sidecar has a small share of two busy cores.
+    let mounted = r#"/etcdctl --dial-timeout=30s --command-timeout=30s --user="$(/busybox cat /secret/username)" --password="$(/busybox cat /secret/password)" put /reports/a 1"#;
     kubectl.run(&["wait", "--for=condition=Ready", "pod/reports", "--timeout=60s"]).await?;
     kubectl.run(&["exec", "reports", "--", "/busybox", "sh", "-c", mounted]).await?;
     let login = login(User { cluster: orders, name: "reports" }).await?;
