@@ -192,6 +192,68 @@ spec:
                       reason: FieldValueInvalid
                       rule: self == 'never' || (self.matches('^([0-9]{1,6}(s|m|h))+$') && duration(self) <= duration('720h'))
                 type: object
+              arbiter:
+                description: 'Adds a voter that runs only the sidecar, while `replicas` is even. With `arbiter: {}`, two replicas survive the loss of any one pod.'
+                nullable: true
+                properties:
+                  resources:
+                    description: Requests and limits. Defaults to `spec.sidecar.resources`. The arbiter needs as much memory as the other sidecars.
+                    nullable: true
+                    properties:
+                      limits:
+                        description: CPU and memory limits.
+                        nullable: true
+                        properties:
+                          cpu:
+                            description: A quantity, such as `500m`, `0.5` or `2`.
+                            nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                          memory:
+                            description: A quantity, such as `1Gi`.
+                            maxLength: 32
+                            nullable: true
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: must be a quantity, such as 512Mi or 1.5Gi
+                              reason: FieldValueInvalid
+                              rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 0.0'
+                        type: object
+                      requests:
+                        description: CPU and memory requests.
+                        nullable: true
+                        properties:
+                          cpu:
+                            description: A quantity, such as `500m`, `0.5` or `2`.
+                            nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                          memory:
+                            description: A quantity, such as `1Gi`.
+                            maxLength: 32
+                            nullable: true
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: must be a quantity, such as 512Mi or 1.5Gi
+                              reason: FieldValueInvalid
+                              rule: '(string(self) != self || isQuantity(self)) && (string(self) == self ? quantity(self).asApproximateFloat() : double(self)) + 0.5 > 0.0'
+                        type: object
+                    type: object
+                  storageClassName:
+                    description: The StorageClass of its volume. Defaults to `spec.storage.storageClassName`. Naming another class replaces the volume.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  template:
+                    description: |-
+                      A pod template without containers, for labels, annotations and placement. From `spec.template`, the arbiter inherits only
+                      `serviceAccountName`, `imagePullSecrets`, `securityContext`, `priorityClassName`, `dnsPolicy` and `dnsConfig`.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .resources.limits.memory
+                  message: 'spec.arbiter.resources.limits.memory must be at least 128Mi: the sidecar needs that much under load'
+                  reason: FieldValueInvalid
+                  rule: '!has(self.resources) || !has(self.resources.limits) || !has(self.resources.limits.memory) || !(string(self.resources.limits.memory) != self.resources.limits.memory || isQuantity(self.resources.limits.memory)) || (string(self.resources.limits.memory) == self.resources.limits.memory ? quantity(self.resources.limits.memory).asApproximateFloat() : double(self.resources.limits.memory)) + 0.5 > 134217728.0'
               audit:
                 description: Enables the audit log on the sidecars' standard output. A change restarts the pods.
                 nullable: true
@@ -1225,15 +1287,11 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: 'How many members vote: 1, 3, 5, 7 or 9. An even number costs a member and tolerates no more failures.'
+                description: 'The number of pods of `template` whose members vote: 1, 3, 5, 7 or 9. With `arbiter`, also 2, 4, 6 or 8.'
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
                 type: integer
-                x-kubernetes-validations:
-                - message: 'spec.replicas must be 1, 3, 5, 7 or 9: an even number of voters tolerates no more failures than the odd number below it'
-                  reason: FieldValueInvalid
-                  rule: self % 2 == 1 && self >= 1 && self <= 9
               serviceName:
                 description: |-
                   The headless Service that gives the pods their DNS names. Defaults to `NAME-peers`. If you own a Service of this name it is used
@@ -1798,6 +1856,10 @@ spec:
                   rule: self.all(t, self.filter(o, o.metadata.name == t.metadata.name).size() == 1)
             type: object
             x-kubernetes-validations:
+            - fieldPath: .replicas
+              message: 'spec.replicas must be 1, 3, 5, 7 or 9: an even number of voters tolerates no more failures than the odd number below it. For 2, 4, 6 or 8, add `arbiter: {}` to the spec'
+              reason: FieldValueInvalid
+              rule: self.replicas >= 1 && self.replicas <= 9 && (self.replicas % 2 == 1 || has(self.arbiter))
             - fieldPath: .storage.size
               message: 'spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the WAL, two snapshots and one being received share the volume'
               reason: FieldValueInvalid
@@ -2057,6 +2119,11 @@ spec:
                   state: None
                 description: The bootstrap state, which decides which member bootstraps the cluster. Changed only by compare-and-set.
                 properties:
+                  arbiters:
+                    description: How many of them are arbiters.
+                    format: int32
+                    nullable: true
+                    type: integer
                   clusterID:
                     description: The ID of the cluster that is being bootstrapped, is committed, or is being abandoned.
                     nullable: true
@@ -2091,6 +2158,11 @@ spec:
                     - Latched
                     type: string
                 type: object
+              hibernatedArbiters:
+                description: The same for the arbiter.
+                format: int32
+                nullable: true
+                type: integer
               hibernatedPods:
                 description: 'While it is hibernated: how many pods ran before, all of which come back.'
                 format: int32
@@ -2339,6 +2411,11 @@ spec:
                 description: The current or last run of `kubectl outrigger recover`.
                 nullable: true
                 properties:
+                  arbiters:
+                    description: How many arbiters have their volumes checked, in addition to `pods`.
+                    format: int32
+                    nullable: true
+                    type: integer
                   attempt:
                     description: How many requests have been processed.
                     format: int32
@@ -2354,6 +2431,11 @@ spec:
                     description: The permit to bootstrap the new cluster.
                     nullable: true
                     properties:
+                      arbiters:
+                        description: How many of them are arbiters.
+                        format: int32
+                        nullable: true
+                        type: integer
                       clusterID:
                         description: The ID of the cluster that is being bootstrapped, is committed, or is being abandoned.
                         nullable: true
@@ -2461,7 +2543,7 @@ spec:
                 type: object
               replicas:
                 default: 0
-                description: The voters' pods that exist.
+                description: The voters' pods that exist, without the arbiter.
                 format: int32
                 type: integer
               restored:

@@ -1,10 +1,11 @@
-# A web server that runs in one of three pods, behind the Service web-leader (docs/guides/singleton.md).
+# A web server that runs in one of two pods, behind the Service web-leader (docs/guides/singleton.md).
 apiVersion: outrigger.dev/v1alpha1
 kind: RaftCluster
 metadata:
   name: web
 spec:
-  replicas: 3
+  replicas: 2
+  arbiter: {} # a third voter without the web server
   access: {scope: Pod}
   singleton: {container: httpd}
   sidecar: {gatesReadiness: false} # the pod stays in its Service while the sidecar restarts

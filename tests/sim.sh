@@ -7,7 +7,8 @@ usage() {
   cat <<'TEXT'
 usage: tests/sim.sh run | replay | shrink | mutants, with these in the environment:
   run      many seeds: FIRST=n (drawn if not given, so that each run meets others), BUDGET=seconds (120), SEEDS=n (at most),
-           AT_LEAST=n (fail if fewer were run), ALL_MET=1 (fail if something was never met), DATABASES=1 (only seeds with a database)
+           AT_LEAST=n (fail if fewer were run), ALL_MET=1 (fail if something was never met), DATABASES=1 (only seeds with a database),
+           ARBITERS=1 (only seeds with an arbiter)
   replay   one run: SEED=n, with MUTANT=name under a planted bug, or SCHEDULE=file.json; LOG=1: all that happens
   shrink   makes a failing one small, into target/sim/schedule.json: SEED=n, with MUTANT=name, or SCHEDULE=file.json
   mutants  plants one bug after the other: ONLY=name,name for some
@@ -41,6 +42,7 @@ whole AT_LEAST 0 $most
 whole SECONDS_EACH 1 100000
 yes_or_no ALL_MET
 yes_or_no DATABASES
+yes_or_no ARBITERS
 named MUTANT "a planted bug's name is due"
 named ONLY "planted bugs' names with commas between are due"
 features=()
@@ -50,7 +52,7 @@ case $what in
 run) only_for "replay and shrink" SEED SCHEDULE MUTANT ;;
 mutants)
   only_for "replay and shrink" SEED SCHEDULE MUTANT
-  only_for run FIRST SEEDS BUDGET AT_LEAST ALL_MET DATABASES
+  only_for run FIRST SEEDS BUDGET AT_LEAST ALL_MET DATABASES ARBITERS
   features=(--features mutants)
   ;;
 *)
@@ -70,7 +72,7 @@ mutants)
     one=("${each[@]}" --seed "$SEED")
     if [[ -n ${MUTANT:-} ]]; then one+=(--mutant "$MUTANT") features=(--features mutants); fi
   fi
-  only_for run FIRST SEEDS BUDGET AT_LEAST ALL_MET DATABASES
+  only_for run FIRST SEEDS BUDGET AT_LEAST ALL_MET DATABASES ARBITERS
   if [[ $what == replay ]]; then yes_or_no LOG; fi
   if [[ $what == replay && ${LOG:-} == 1 ]]; then one+=(--log); fi
   ;;
@@ -85,6 +87,7 @@ run)
   met=()
   if [[ ${ALL_MET:-} == 1 ]]; then met=(--all-met); fi
   if [[ ${DATABASES:-} == 1 ]]; then met+=(--only-databases); fi
+  if [[ ${ARBITERS:-} == 1 ]]; then met+=(--only-arbiters); fi
   echo "sim: from seed $first on (again: FIRST=$first)"
   exec "$sim" run --budget-seconds "${BUDGET:-120}" --first "$first" --seeds "${SEEDS:-1000000000}" --at-least "${AT_LEAST:-1}" "${each[@]}" "${met[@]}"
   ;;

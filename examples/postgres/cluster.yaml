@@ -56,7 +56,7 @@ data:
     UNDECIDED = '{"leader":"undecided"}'
     LACKS_WAL = SYNC + "-lacks-wal/"  # followed by a pod's name, with its IP address; onRestore excludes it too
     DATA = "/var/lib/postgresql/data"
-    VOTERS = "pg-peers"  # the headless Service, which also lists unready pods
+    VOTERS = "pg-databases"  # the headless Service below
 
 
     def encode(text: str) -> str:
@@ -157,6 +157,17 @@ data:
         is_learner = os.environ["PATRONI_NAME"].startswith("pg-learners-")
         os.execvp("patroni", ["patroni", "/etc/patroni" if is_learner else "/etc/patroni/patroni.yaml"])
 ---
+apiVersion: v1
+kind: Service
+metadata:
+  name: pg-databases
+spec: # the pods that may become the primary: no learner and no arbiter
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {outrigger.dev/cluster: pg, app.kubernetes.io/component: database}
+  ports:
+    - {name: patroni, port: 8008}
+---
 apiVersion: outrigger.dev/v1alpha1
 kind: RaftCluster
 metadata:
@@ -184,6 +195,8 @@ spec:
         resources:
           requests: {storage: 10Gi}
   template:
+    metadata:
+      labels: {app.kubernetes.io/component: database}
     spec:
       securityContext:
         runAsNonRoot: true

@@ -56,6 +56,8 @@ pub struct ClusterMember {
     pub process: Option<Process>,
     /// Whether the roster admits it as a permanent learner.
     is_learner: bool,
+    /// Whether it is started with `--arbiter`.
+    pub is_arbiter: bool,
     /// `None` while its peer port is plaintext.
     tls: Option<tls::PeerTls>,
     /// `None` while its client port is plaintext.
@@ -220,6 +222,7 @@ impl Cluster {
             name,
             process: None,
             is_learner: false,
+            is_arbiter: false,
             tls: None,
             client_pki: None,
         });
@@ -297,6 +300,7 @@ impl Cluster {
                 spec.flag("--cert-file", pki.path("server.crt")).flag("--key-file", pki.path("server.key"));
         }
         let spec = if self.has_apps { spec.flag("--listen-app", member.app().to_string()) } else { spec };
+        let spec = if member.is_arbiter { spec.argument("--arbiter") } else { spec };
         Ok(self.extra_flags.iter().fold(spec, |spec, flag| spec.argument(flag)))
     }
 

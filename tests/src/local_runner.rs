@@ -216,7 +216,7 @@ impl LocalRunner {
         self.verb("scale", &["--replicas", &replicas.to_string()]).await.map(drop)
     }
 
-    /// Waits until the cluster has exactly `replicas` members, all of them voters and ready.
+    /// Waits until the cluster has exactly `replicas` members, and an arbiter if that is even, all of them voters and ready.
     ///
     /// # Errors
     /// When it is not in time; the text carries the end of the run's output.
@@ -227,7 +227,11 @@ impl LocalRunner {
             let Status { phase, voters, learners, ready_replicas, members, .. } = &view.status;
             ensure!(view.replicas == replicas && phase == "Healthy", "it is {phase}, and {}", view.doing);
             let counts = [*voters, *ready_replicas, members.len()];
-            ensure!(counts == [replicas; 3] && *learners == 0, "it is {:?}", view.status);
+            ensure!(
+                counts == [replicas + usize::from(replicas.is_multiple_of(2)); 3] && *learners == 0,
+                "it is {:?}",
+                view.status
+            );
             Ok(view)
         });
         settled.await.with_context(|| self.process.log_tail(40))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outrigger_resources::admin_client::Callee;
 use outrigger_resources::cluster::facts::{Answer, Report};
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::crd::{ApplicationState, RaftClusterStatus};
@@ -32,7 +32,7 @@ const WITH_LIFELINE: &str =
 impl Ground {
     /// How the application beside one member is started.
     #[must_use]
-    pub fn app(&self, manifest: &Manifest, ordinal: Ordinal, command: &str) -> Launch {
+    pub fn app(&self, manifest: &Manifest, ordinal: PodId, command: &str) -> Launch {
         let pod = manifest.wanted.name.pod(ordinal);
         let volume = self.layout.app(&pod);
         let member = self.loopback.member(ordinal);
@@ -58,7 +58,7 @@ impl Runner {
     /// Starts the applications that do not run yet.
     pub(crate) fn follow_apps(&mut self) {
         let Some(command) = &self.options.app else { return };
-        for ordinal in self.members.keys() {
+        for ordinal in self.members.keys().filter(|pod| !pod.is_arbiter()) {
             self.apps.entry(*ordinal).or_insert_with(|| {
                 let launch = self.ground.app(&self.manifest, *ordinal, command);
                 Supervised::start(launch, None, Arc::clone(&self.changed))
@@ -68,7 +68,7 @@ impl Runner {
 
     /// Replaces one application process. A replica that is live afterwards belongs to the new process.
     pub(crate) async fn restart_app(&mut self, pod: &str, command: Option<String>) -> Response {
-        let ordinal = self.manifest.wanted.name.ordinal_of(pod);
+        let ordinal = self.manifest.wanted.name.pod_id(pod);
         let Some((ordinal, app)) = ordinal.and_then(|ordinal| self.apps.remove_entry(&ordinal)) else {
             return Response::misasked(format!(
                 "{pod} runs no application: start the cluster with `up --app COMMAND`"
@@ -95,7 +95,7 @@ impl Runner {
     }
 
     /// Describes a member's application process, if it has one.
-    pub(crate) fn app_view(&self, ordinal: Ordinal, report: Option<&Report>) -> Option<AppView> {
+    pub(crate) fn app_view(&self, ordinal: PodId, report: Option<&Report>) -> Option<AppView> {
         let machine = report.and_then(|report| report.application.as_ref());
         Some(AppView {
             last_exit: self.apps.get(&ordinal)?.last_exit(),

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use outrigger_resources::cluster::ids::{PodId, Pool};
 use outrigger_resources::completion::Shell;
 
 use crate::layout::{DEFAULT_PARENT, Layout};
@@ -58,7 +59,7 @@ pub enum Command {
         /// Which run.
         #[command(flatten)]
         target: Target,
-        /// 1, 3, 5, 7 or 9.
+        /// 1, 3, 5, 7 or 9; with spec.arbiter, also 2, 4, 6 or 8.
         #[arg(long, allow_negative_numbers = true)]
         replicas: i32,
     },
@@ -125,9 +126,9 @@ pub enum Command {
         /// Which run.
         #[command(flatten)]
         target: Target,
-        /// Which member: 2 for orders-2.
+        /// Which member: 2 for orders-2, or `arbiter`.
         #[arg(value_parser = ordinal)]
-        ordinal: u8,
+        ordinal: PodId,
         /// Even if the remaining members are not a quorum: writes then fail until the data is put back.
         #[arg(long)]
         force: bool,
@@ -160,9 +161,9 @@ pub struct Logs {
     /// Which cluster.
     #[command(flatten)]
     pub target: Target,
-    /// Which member: 2 for orders-2 [default: all, with the member's name before each line].
+    /// Which member: 2 for orders-2, or `arbiter` [default: all, with the member's name before each line].
     #[arg(value_parser = ordinal)]
-    pub ordinal: Option<u8>,
+    pub ordinal: Option<PodId>,
     /// Print the output of the `up --app` command instead of the sidecar's.
     #[arg(long)]
     pub app: bool,
@@ -177,8 +178,13 @@ pub struct Logs {
     pub tail: Option<usize>,
 }
 
-fn ordinal(text: &str) -> Result<u8, String> {
-    text.parse().map_err(|_| "write the member's number alone: 2 for orders-2".to_owned())
+fn ordinal(text: &str) -> Result<PodId, String> {
+    if matches!(text, "arbiter" | "arbiter-0") {
+        return Ok(Pool::Arbiter.pod(0));
+    }
+    text.parse()
+        .map(PodId::main)
+        .map_err(|_| "write the member's number alone: 2 for orders-2; or `arbiter`".to_owned())
 }
 
 /// How to run a manifest.

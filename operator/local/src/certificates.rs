@@ -12,7 +12,7 @@ use k8s_openapi::jiff::Timestamp;
 use outrigger_resources::certificates::{
     Certificates, Files, Lifetimes, OPERATOR, Subjects, issued, operators_ends, renew,
 };
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PerPool;
 use outrigger_tls::{Cluster, Ends};
 use tokio::time::Instant;
 
@@ -32,7 +32,7 @@ pub(crate) struct LocalCertificates {
     known: Certificates,
     /// When they were last found good, or written.
     judged: Option<Instant>,
-    pods: u8,
+    pods: PerPool<u8>,
 }
 
 impl LocalCertificates {
@@ -40,7 +40,7 @@ impl LocalCertificates {
     ///
     /// # Errors
     /// A directory cannot be read or written.
-    pub(crate) fn open(ground: &Ground, manifest: &Manifest, pods: u8) -> Result<Self, LocalError> {
+    pub(crate) fn open(ground: &Ground, manifest: &Manifest, pods: PerPool<u8>) -> Result<Self, LocalError> {
         let (authority, members) = (ground.layout.authority(), ground.layout.certificates());
         let mut files = read(&members)?;
         let operator = issued(&files, OPERATOR);
@@ -59,7 +59,7 @@ impl LocalCertificates {
         &mut self,
         ground: &Ground,
         manifest: &Manifest,
-        pods: u8,
+        pods: PerPool<u8>,
     ) -> Result<bool, LocalError> {
         if pods == self.pods && self.judged.is_some_and(|at| at.elapsed() < LOOKED_AT) {
             return Ok(false);
@@ -83,7 +83,7 @@ impl LocalCertificates {
     fn renew(&mut self, ground: &Ground, manifest: &Manifest) -> Result<bool, LocalError> {
         let wanted = &manifest.wanted;
         let cluster = Cluster { namespace: wanted.namespace.clone(), name: wanted.name.0.clone() };
-        let pods: Vec<String> = (0..self.pods).map(|pod| wanted.name.pod(Ordinal(pod))).collect();
+        let pods: Vec<String> = self.pods.pods().map(|pod| wanted.name.pod(pod)).collect();
         let subjects = Subjects { cluster: &cluster, pods: &pods, zone: &ground.service };
         let made = renew(&self.known, subjects, Timestamp::now().as_second(), Lifetimes::default())
             .map_err(|source| LocalError::Certificates { source: Box::new(source) })?;

@@ -50,7 +50,12 @@ async fn carry_out(command: Command) -> Result<ExitCode, LocalError> {
         Command::Status { target, output } => (target, Request::Status, output),
         Command::Stop { target } => (target, Request::Stop, Form::Table),
         Command::Delete { target } => (target, Request::Delete, Form::Table),
-        Command::Wipe { target, ordinal, force } => (target, Request::Wipe { ordinal, force }, Form::Table),
+        Command::Wipe { target, ordinal: pod, force } if pod.is_arbiter() => {
+            (target, Request::WipeArbiter { force }, Form::Table)
+        }
+        Command::Wipe { target, ordinal: pod, force } => {
+            (target, Request::Wipe { ordinal: pod.ordinal, force }, Form::Table)
+        }
     };
     let response = speak_to(target, &request).await?;
     Ok(print(&mut io::stdout(), &mut io::stderr(), &response, form))

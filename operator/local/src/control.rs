@@ -49,6 +49,11 @@ pub enum Request {
         /// The new command, which members that are added later get too.
         command: Option<String>,
     },
+    /// Give the arbiter an empty volume.
+    WipeArbiter {
+        /// Also if the others are no quorum.
+        force: bool,
+    },
     /// Give a member an empty volume.
     Wipe {
         /// The member's ordinal.

@@ -64,7 +64,8 @@ fn entry(root: &Path, now: i64) -> Option<Entry> {
     if !content.name.is_empty() {
         entry.name = content.name;
     }
-    entry.replicas = content.scaled.or(content.followed.map(|file| file.replicas)).unwrap_or(content.pods);
+    entry.replicas = content.scaled.or(content.followed.map(|file| file.replicas)).unwrap_or(content.pods)
+        + u8::from(content.arbiter);
     entry.age_seconds = now.saturating_sub(content.created_unix_seconds);
     if entry.running {
         entry.ready_replicas = content.status.ready_replicas.into();

@@ -1,5 +1,6 @@
 //! `outrigger-local logs`: prints and follows the log files of a running or stopped cluster.
 
+use outrigger_resources::cluster::ids::{PerPool, PodId};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write};
@@ -17,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn print(how: &Logs, layout: &Layout, out: &mut impl Write) -> Result<(), LocalError> {
     stopped::check_name(layout, &how.target.name)?;
     if files(how, layout).is_empty() {
-        let member = how.ordinal.map_or_else(|| "N".to_owned(), |ordinal| ordinal.to_string());
+        let member = how.ordinal.map_or_else(|| "N".to_owned(), short_name);
         return Err(LocalError::NoLog { path: layout.log(&stem(how, &member)) });
     }
     let mut reader = Reader { how, layout, offsets: BTreeMap::new() };
@@ -41,13 +42,22 @@ fn stem(how: &Logs, member: &str) -> String {
     }
 }
 
+/// A pod's name without the cluster's.
+fn short_name(pod: PodId) -> String {
+    pod.pool.suffix().map_or_else(|| pod.to_string(), |pool| format!("{pool}-{pod}"))
+}
+
 /// The selected logs that exist, each with the prefix of its lines.
 fn files(how: &Logs, layout: &Layout) -> Vec<(PathBuf, String)> {
-    let stem = |ordinal: u8| stem(how, &ordinal.to_string());
+    let stem = |pod: PodId| stem(how, &short_name(pod));
     let mut files: Vec<_> = if how.runner || how.ordinal.is_some() {
-        vec![(layout.log(&stem(how.ordinal.unwrap_or(0))), String::new())]
+        vec![(layout.log(&stem(how.ordinal.unwrap_or(PodId::main(0)))), String::new())]
     } else {
-        (0..=u8::MAX).map(stem).map(|stem| (layout.log(&stem), format!("[{stem}] "))).collect()
+        PerPool::voters(u8::MAX, 1)
+            .pods()
+            .map(stem)
+            .map(|stem| (layout.log(&stem), format!("[{stem}] ")))
+            .collect()
     };
     files.retain(|(path, _)| path.exists());
     files

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 pub use outrigger_settings::{APP_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 
 use crate::file_lock::FileLock;
@@ -73,16 +73,21 @@ impl Default for Loopback {
 }
 
 impl Loopback {
-    /// A member's address: ordinal 0 has the range's first one.
+    /// A member's address: ordinal 0 has the range's first one, and the arbiter its tenth.
     #[must_use]
-    pub fn member(self, ordinal: Ordinal) -> Ipv4Addr {
+    pub fn member(self, pod: PodId) -> Ipv4Addr {
         // Nine members at most; the addition cannot leave the range.
-        Ipv4Addr::new(127, self.second, self.third, ordinal.0.saturating_add(1).min(253))
+        Ipv4Addr::new(
+            127,
+            self.second,
+            self.third,
+            pod.ordinal.saturating_add(if pod.is_arbiter() { 10 } else { 1 }).min(253),
+        )
     }
 
     /// A member's address with one of its ports.
     #[must_use]
-    pub fn socket(self, ordinal: Ordinal, port: u16) -> SocketAddr {
+    pub fn socket(self, ordinal: PodId, port: u16) -> SocketAddr {
         SocketAddr::V4(SocketAddrV4::new(self.member(ordinal), port))
     }
 
@@ -140,7 +145,7 @@ mod tests {
     fn ranges_are_read_and_garbage_is_refused_with_the_fix() {
         let range: Loopback = "127.0.2.0/24".parse().unwrap();
         assert_eq!(range.to_string(), "127.0.2.0/24");
-        assert_eq!(range.socket(Ordinal(2), 2380).to_string(), "127.0.2.3:2380");
+        assert_eq!(range.socket(PodId::main(2), 2380).to_string(), "127.0.2.3:2380");
         assert_eq!(range.dns(5353).to_string(), "127.0.2.254:5353");
         for text in ["127.0.2.0", "127.0.2.1/24", "10.0.0.0/24", "127.0.2.0/16", "", "127.0.300.0/24"] {
             let error = text.parse::<Loopback>().unwrap_err();

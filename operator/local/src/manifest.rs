@@ -196,6 +196,10 @@ impl Manifest {
             (has_template, "spec.template (containers are not run)"),
             (spec.learners.is_some_and(|count| count > 0), "spec.learners (only the voters are run)"),
             (spec.sidecar.image.is_some(), "spec.sidecar.image (--sidecar names the program)"),
+            (
+                spec.arbiter.as_ref().is_some_and(|arbiter| *arbiter != Default::default()),
+                "the fields of spec.arbiter",
+            ),
             (spec.sidecar.resources.is_some(), "spec.sidecar.resources"),
             (!spec.volume_claim_templates.is_empty(), "spec.volumeClaimTemplates"),
             (

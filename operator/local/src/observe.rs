@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use outrigger_resources::admin_client::{AdminClients, Callee};
 use outrigger_resources::cluster::facts::{Answer, Pod};
-use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::members::{Unwell, ask, now};
 use tokio::time::Instant;
 
@@ -16,11 +16,11 @@ use crate::member::{State, Supervised};
 /// Asks all members at the same time, so that several silent ones cost only one deadline.
 pub async fn pods(
     name: &ClusterName,
-    members: &BTreeMap<Ordinal, Supervised>,
+    members: &BTreeMap<PodId, Supervised>,
     loopback: Loopback,
     clients: &AdminClients,
     unwell: &mut Unwell,
-) -> BTreeMap<Ordinal, Pod> {
+) -> BTreeMap<PodId, Pod> {
     let asked = members.iter().map(|(ordinal, member)| async move {
         let answer = match member.state() {
             State::Running { .. } => {

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use k8s_openapi::jiff::Timestamp;
 use outrigger_resources::admin_client::{AdminError, Callee};
-use outrigger_resources::cluster::facts::{Facts, Volumes};
+use outrigger_resources::cluster::facts::{Facts, PoolFacts, Volumes};
 use outrigger_resources::cluster::founding::Founding;
-use outrigger_resources::cluster::ids::{ClusterId, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterId, PerPool, PodId, Pool};
 use outrigger_resources::cluster::plan::{Decision, Step, plan};
 use outrigger_resources::cluster::rollout::Rollout;
 use outrigger_resources::cluster::status::{Context, Findings, draft, text};
@@ -83,10 +83,13 @@ impl Runner {
                 .await;
         let mut facts = Facts {
             name: wanted.name.clone(),
-            replicas: wanted.replicas,
+            pools: PerPool::from_fn(|pool| PoolFacts {
+                replicas: if pool == Pool::Learners { 0 } else { wanted.sizes[pool] },
+                pods_wanted: self.record.content().sizes()[pool],
+                ..PoolFacts::default()
+            }),
             paused: wanted.paused,
             hibernated: false,
-            hibernated_pods: 0,
             restore: self.snapshot.as_ref().map(|snapshot| snapshot.wanted(pods.values())),
             repair: wanted.repair,
             restart_outdated: wanted.restart_outdated,
@@ -94,14 +97,12 @@ impl Runner {
             rollout: Rollout::default(),
             revision_floor: wanted.revision_floor(outrigger_resources::members::revision_floor()),
             founding: self.record.founding()?,
-            pods_wanted: self.record.content().pods,
             pods,
             volume_clusters: self.marks.all().clone(),
             // Volumes are never deleted here, only moved aside.
             kept: BTreeSet::new(),
             terminating: BTreeSet::new(),
             fresh_cluster: mint(),
-            learners: None,
             recovery: Default::default(),
             volumes: Volumes::default(),
         };
@@ -112,7 +113,7 @@ impl Runner {
     async fn act(&mut self, step: Step) -> Result<(), PassError> {
         let name = self.manifest.wanted.name.clone();
         let loopback = self.ground.loopback;
-        let at = |pod: Ordinal| loopback.socket(pod, PEER_PORT).to_string();
+        let at = |pod: PodId| loopback.socket(pod, PEER_PORT).to_string();
         match members::call(step, &name, at, &self.clients).await? {
             Work::Called => Ok(()),
             Work::Ours(step) => self.act_here(step).await,
@@ -121,11 +122,11 @@ impl Runner {
 
     async fn act_here(&mut self, step: Step) -> Result<(), PassError> {
         match step {
-            Step::SetPods { from, to } => {
-                for ordinal in (from..to).map(Ordinal) {
-                    self.ground.check_ports(ordinal)?;
-                }
-                self.record.set_pods(to)?;
+            Step::SetPods { pool, from, to } => {
+                (from..to).try_for_each(|ordinal| self.ground.check_ports(pool.pod(ordinal)))?;
+                let mut sizes = self.record.content().sizes();
+                sizes[pool] = to;
+                self.record.set_pods(sizes)?;
                 Ok(self.match_pods().await?)
             }
             Step::WriteFounding { expected, next } => Ok(self.record.change_founding(&expected, &next)?),
@@ -146,8 +147,8 @@ impl Runner {
                     None => Ok(()),
                 }
             }
-            // The facts have no learners and no recovery.
-            Step::Learners(_) | Step::Recover(_) => Ok(()),
+            // The facts have no recovery.
+            Step::Recover(_) => Ok(()),
             // `members::call` has carried these out already.
             Step::Found { .. }
             | Step::Unstage { .. }
@@ -160,10 +161,10 @@ impl Runner {
     }
 
     /// Gives a member an empty volume; returns where the old one is now.
-    pub(crate) async fn replace_volume(&mut self, ordinal: Ordinal) -> Result<PathBuf, String> {
+    pub(crate) async fn replace_volume(&mut self, ordinal: PodId) -> Result<PathBuf, String> {
         let pod = self.manifest.wanted.name.pod(ordinal);
         let Some(member) = self.members.get(&ordinal) else {
-            let last = self.members.keys().next_back().map_or(0, |last| last.0);
+            let last = self.members.keys().rfind(|pod| !pod.is_arbiter()).map_or(0, |last| last.ordinal);
             return Err(format!("there is no {pod}: the members are 0 to {last}"));
         };
         let aside = self.ground.layout.removed(&pod, Timestamp::now().as_millisecond());
@@ -248,7 +249,7 @@ impl Runner {
             name: facts.name.0.clone(),
             namespace: self.manifest.wanted.namespace.clone(),
             age_seconds: Timestamp::now().as_second().saturating_sub(content.created_unix_seconds),
-            replicas: facts.replicas,
+            replicas: facts.pools[Pool::Main].replicas,
             scaled_from: content.scaled.and(content.followed.as_ref()).map(|followed| followed.replicas),
             status: content.status.clone(),
             members: members.collect(),

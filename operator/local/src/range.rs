@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_text::error_chain;
 
 use crate::errors::LocalError;
@@ -68,7 +68,7 @@ fn attempt(range: Loopback, directory: &Path, need: Need<'_>) -> Result<Taken, L
     let lock = range.lock(directory, need.holder)?;
     let deadline = Instant::now() + need.patience;
     loop {
-        match (0..need.pods).try_for_each(|ordinal| check_ports(range, Ordinal(ordinal))) {
+        match (0..need.pods).try_for_each(|ordinal| check_ports(range, PodId::main(ordinal))) {
             Ok(()) => return Ok(Taken { range, lock, instead: None }),
             Err(error) if Instant::now() >= deadline => return Err(error),
             // Blocking is harmless here: nothing else runs in this process yet.
@@ -92,7 +92,7 @@ fn in_short(trouble: &LocalError) -> String {
 ///
 /// # Errors
 /// Another process has one of them.
-pub(crate) fn check_ports(range: Loopback, ordinal: Ordinal) -> Result<(), LocalError> {
+pub(crate) fn check_ports(range: Loopback, ordinal: PodId) -> Result<(), LocalError> {
     for port in [CLIENT_PORT, PEER_PORT, HTTP_PORT] {
         let address = range.socket(ordinal, port);
         TcpListener::bind(address).map(drop).map_err(|source| LocalError::PortTaken {

@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::ids::{PerPool, Pool};
 use outrigger_resources::cluster::register::{self, RegisterError};
 use outrigger_resources::crd::{DeletionPolicy, RaftClusterStatus};
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,9 @@ pub struct Content {
     pub created_unix_seconds: i64,
     /// How many pods are asked for; a StatefulSet's `spec.replicas`.
     pub pods: u8,
+    /// Whether the arbiter runs too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub arbiter: bool,
     /// The size that the members were first started with.
     pub initial_size: u8,
     /// The manifest that is followed, or was in the last run; absent in older records.
@@ -35,6 +39,14 @@ pub struct Content {
     /// The status.
     #[serde(default)]
     pub status: RaftClusterStatus,
+}
+
+impl Content {
+    /// How many processes each pool has.
+    #[must_use]
+    pub fn sizes(&self) -> PerPool<u8> {
+        PerPool::voters(self.pods, self.arbiter.into())
+    }
 }
 
 /// The parts of the manifest that are kept: enough to say how to start the run again, and to delete its data without the manifest.
@@ -172,8 +184,9 @@ impl Record {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn set_pods(&mut self, pods: u8) -> Result<(), RecordError> {
-        let content = Content { pods, ..self.content.clone() };
+    pub fn set_pods(&mut self, sizes: PerPool<u8>) -> Result<(), RecordError> {
+        let content =
+            Content { pods: sizes[Pool::Main], arbiter: sizes[Pool::Arbiter] > 0, ..self.content.clone() };
         self.replace(content)
     }
 
@@ -264,7 +277,7 @@ mod tests {
             cluster: ClusterId::from_wire(cluster).unwrap(),
             founder: "orders-0".to_owned(),
             founder_member: MemberId::from_wire(7).unwrap(),
-            size: 3,
+            size: PerPool::voters(3, 0),
             staged: None,
         })
     }
@@ -273,7 +286,7 @@ mod tests {
     fn what_was_written_is_there_after_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let mut record = open(directory.path()).unwrap();
-        record.set_pods(3).unwrap();
+        record.set_pods(PerPool::voters(3, 0)).unwrap();
         record.change_founding(&Founding::None, &permitted(1)).unwrap();
         let again = open(directory.path()).unwrap();
         assert_eq!(again.content(), record.content());

@@ -5,6 +5,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use outrigger_resources::cluster::ids::{ClusterName, Pool};
 use outrigger_resources::crd::{ApplicationState, MemberRole, VersionRange};
 use outrigger_resources::output;
 use tokio::time::{Instant, sleep};
@@ -39,7 +40,14 @@ pub(crate) async fn roll(how: &Roll, out: &mut dyn Write) -> Result<(), LocalErr
 /// Failing replicas go first, so that a second bad build takes no further replica down. The leader's goes last.
 fn next(view: &View, rolled: &[String]) -> Option<String> {
     let leads = |pod: &str| view.status_of(pod).is_some_and(|member| member.role == MemberRole::Leader);
-    let left = view.members.iter().rev().map(|member| &member.name).filter(|pod| !rolled.contains(pod));
+    let arbiter = ClusterName(view.name.clone()).pod(Pool::Arbiter.pod(0));
+    let left = view
+        .members
+        .iter()
+        .rev()
+        .map(|member| &member.name)
+        .filter(|pod| **pod != arbiter)
+        .filter(|pod| !rolled.contains(pod));
     left.min_by_key(|pod| (Replica::of(view, pod).is_live(), leads(pod))).cloned()
 }
 

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use outrigger_resources::admin_client::{AdminClients, Deadlines};
 use outrigger_resources::cluster::founding::Founding;
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::{PerPool, PodId, Pool};
 use outrigger_resources::cluster::plan::{Decision, Wait};
 use outrigger_resources::crd::{Health, RaftClusterStatus};
 use outrigger_resources::members::{Stuck, Unwell};
@@ -66,8 +66,8 @@ pub(crate) struct Runner {
     pub(crate) zone: Arc<Zone>,
     pub(crate) certificates: LocalCertificates,
     pub(crate) clients: AdminClients,
-    pub(crate) members: BTreeMap<Ordinal, Supervised>,
-    pub(crate) apps: BTreeMap<Ordinal, Supervised>,
+    pub(crate) members: BTreeMap<PodId, Supervised>,
+    pub(crate) apps: BTreeMap<PodId, Supervised>,
     pub(crate) changed: Arc<Notify>,
     pub(crate) unwell: Unwell,
     pub(crate) stuck: Stuck,
@@ -109,7 +109,7 @@ pub async fn run(mut options: Options, screen: Screen<'_>) -> Result<(), LocalEr
     // Four requests may wait in the queue; further callers wait on their connections.
     let (asked, requests) = mpsc::channel(4);
     let control = ControlServer::listen(ground.layout.socket(), asked)?;
-    let certificates = LocalCertificates::open(&ground, &manifest, record.content().pods)?;
+    let certificates = LocalCertificates::open(&ground, &manifest, record.content().sizes())?;
     // A cluster that exists ignores it, so the file need not be there any more.
     let is_new = !matches!(record.founding()?, Founding::Latched(_));
     let restore_from = options.restore_from.as_deref().filter(|_| is_new);
@@ -134,7 +134,7 @@ pub async fn run(mut options: Options, screen: Screen<'_>) -> Result<(), LocalEr
         record,
         zone,
     };
-    ports_come_free(&runner.ground, runner.record.content().pods).await?;
+    ports_come_free(&runner.ground, runner.record.content().sizes()).await?;
     runner.follow_pods();
     let end = runner.until_end(screen, requests).await;
     runner.stop_all().await;
@@ -145,10 +145,10 @@ pub async fn run(mut options: Options, screen: Screen<'_>) -> Result<(), LocalEr
 }
 
 /// Waits for the members' ports: the members of a killed run end by themselves, but a moment later.
-async fn ports_come_free(ground: &Ground, pods: u8) -> Result<(), LocalError> {
+async fn ports_come_free(ground: &Ground, sizes: PerPool<u8>) -> Result<(), LocalError> {
     let deadline = Instant::now() + PORTS_WITHIN;
     loop {
-        match (0..pods).try_for_each(|ordinal| ground.check_ports(Ordinal(ordinal))) {
+        match sizes.pods().try_for_each(|pod| ground.check_ports(pod)) {
             Err(_) if Instant::now() < deadline => sleep(PORTS_ASKED_EACH).await,
             outcome => return outcome,
         }
@@ -213,7 +213,8 @@ impl Runner {
                 Some(view) => Response::Status { view: Box::new(view.clone()) },
                 None => Response::refused("no status yet: try again"),
             },
-            Request::Wipe { ordinal, force } => self.wipe(Ordinal(ordinal), force).await,
+            Request::Wipe { ordinal, force } => self.wipe(PodId::main(ordinal), force).await,
+            Request::WipeArbiter { force } => self.wipe(Pool::Arbiter.pod(0), force).await,
             Request::RestartApp { pod, command } => self.restart_app(&pod, command).await,
             request @ (Request::Stop | Request::Delete) => return Some(End::Asked(request, answer)),
         };
@@ -222,10 +223,12 @@ impl Runner {
         None
     }
 
-    async fn wipe(&mut self, ordinal: Ordinal, force: bool) -> Response {
+    async fn wipe(&mut self, ordinal: PodId, force: bool) -> Response {
         let pod = self.manifest.wanted.name.pod(ordinal);
-        if let (false, Some(last)) = (self.members.contains_key(&ordinal), self.members.keys().next_back()) {
-            return Response::misasked(format!("there is no {pod}: the members are 0 to {}", last.0));
+        if let (false, Some(last)) =
+            (self.members.contains_key(&ordinal), self.members.keys().rfind(|pod| !pod.is_arbiter()))
+        {
+            return Response::misasked(format!("there is no {pod}: the members are 0 to {last}"));
         }
         if !force {
             // What was seen before a member was wiped or killed does not count.
@@ -267,7 +270,7 @@ impl Runner {
     }
 
     fn keep_certificates(&mut self) -> Result<(), LocalError> {
-        let pods = self.record.content().pods;
+        let pods = self.record.content().sizes();
         if self.certificates.keep(&self.ground, &self.manifest, pods)? {
             self.clients = AdminClients::new(DEADLINES, self.certificates.ends()?);
         }
@@ -276,7 +279,7 @@ impl Runner {
 
     /// Starts the processes that are asked for and do not run yet.
     fn follow_pods(&mut self) {
-        for ordinal in (0..self.record.content().pods).map(Ordinal) {
+        for ordinal in self.record.content().sizes().pods() {
             self.members.entry(ordinal).or_insert_with(|| {
                 let launch = self.ground.launch(&self.manifest, ordinal);
                 Supervised::start(launch, Some(Arc::clone(&self.zone)), Arc::clone(&self.changed))
@@ -287,10 +290,12 @@ impl Runner {
 
     /// Stops the processes that are not asked for any more.
     async fn stop_surplus(&mut self) {
-        let pods = self.record.content().pods;
+        let pods = self.record.content().sizes();
         // As in a pod, the application ends before its sidecar.
         for processes in [&mut self.apps, &mut self.members] {
-            let surplus = processes.split_off(&Ordinal(pods));
+            let surplus: BTreeMap<_, _>;
+            (*processes, surplus) =
+                std::mem::take(processes).into_iter().partition(|(pod, _)| pod.ordinal < pods[pod.pool]);
             futures::future::join_all(surplus.into_values().map(Supervised::stop)).await;
         }
     }
@@ -320,6 +325,7 @@ impl Runner {
                     | Request::Scale { .. }
                     | Request::Status
                     | Request::Wipe { .. }
+                    | Request::WipeArbiter { .. }
                     | Request::RestartApp { .. } => Ok(format!(
                         "{name} stopped; its data stays in {}",
                         self.ground.layout.root().display()

@@ -74,7 +74,7 @@ fn block(view: &View, counters: Counters) -> String {
         &[vec![
             view.name.clone(),
             status.voters.to_string(),
-            format!("{}/{}", status.ready_replicas, view.replicas),
+            format!("{}/{}", status.ready_replicas, view.voters()),
             leader.map_or_else(none, |leader| leader.name.clone()),
             leader.map_or_else(none, |leader| leader.term.to_string()),
             status.phase.map_or_else(none, phase),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterName, PodId, Pool};
 use outrigger_settings::flags::{self, Setting};
 
 use crate::dns::service_name;
@@ -81,7 +81,7 @@ pub struct Ground {
 pub fn prepare(options: &Options, manifest: &Manifest) -> Result<(Ground, Record), LocalError> {
     let name = &manifest.wanted.name;
     let root = options.data_dir.clone().unwrap_or_else(|| Layout::default_root(&name.0));
-    let was_here = pods_on_disk(&Layout::new(root.clone()), name);
+    let was_here = pods_on_disk(&Layout::new(root.clone()), name, Pool::Main);
     if !options.dns && was_here == 0 {
         return Err(LocalError::FreshWithoutDns { root });
     }
@@ -101,8 +101,9 @@ pub fn prepare(options: &Options, manifest: &Manifest) -> Result<(Ground, Record
     let initial = Content {
         name: name.0.clone(),
         created_unix_seconds: Timestamp::now().as_second(),
-        pods: pods_on_disk(&layout, name),
-        initial_size: manifest.wanted.replicas,
+        pods: pods_on_disk(&layout, name, Pool::Main),
+        arbiter: pods_on_disk(&layout, name, Pool::Arbiter) > 0,
+        initial_size: manifest.wanted.sizes.voter_count(),
         ..Content::default()
     };
     stopped::check_name(&layout, &name.0)?;
@@ -136,8 +137,8 @@ pub fn keep_manifest(layout: &Layout, text: &str) -> Result<PathBuf, LocalError>
 impl Ground {
     /// How one member is started.
     #[must_use]
-    pub fn launch(&self, manifest: &Manifest, ordinal: Ordinal) -> Launch {
-        let wanted = &manifest.wanted;
+    pub fn launch(&self, manifest: &Manifest, ordinal: PodId) -> Launch {
+        let wanted = manifest.wanted.of_pool(ordinal.pool);
         let pod = wanted.name.pod(ordinal);
         let listen = |port| self.loopback.socket(ordinal, port).to_string();
         let volume = self.layout.volume(&pod);
@@ -180,7 +181,7 @@ impl Ground {
     ///
     /// # Errors
     /// Another process has one of them.
-    pub fn check_ports(&self, ordinal: Ordinal) -> Result<(), LocalError> {
+    pub fn check_ports(&self, ordinal: PodId) -> Result<(), LocalError> {
         range::check_ports(self.loopback, ordinal)
     }
 }
@@ -188,10 +189,10 @@ impl Ground {
 /// The number of pods that the volumes on disk need.
 ///
 /// A new record begins with it, because a volume without a process cannot report the cluster that it belongs to.
-fn pods_on_disk(layout: &Layout, name: &ClusterName) -> u8 {
+fn pods_on_disk(layout: &Layout, name: &ClusterName, pool: Pool) -> u8 {
     let entries = std::fs::read_dir(layout.volumes()).into_iter().flatten().flatten();
-    let ordinals = entries.filter_map(|entry| name.ordinal_of(entry.file_name().to_str()?));
-    ordinals.map(|ordinal| ordinal.0.saturating_add(1)).max().unwrap_or(0)
+    let ordinals = entries.filter_map(|entry| name.pod_id(entry.file_name().to_str()?));
+    ordinals.filter(|pod| pod.pool == pool).map(|pod| pod.ordinal.saturating_add(1)).max().unwrap_or(0)
 }
 
 fn sidecar(given: Option<&Path>) -> Result<PathBuf, LocalError> {

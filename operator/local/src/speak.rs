@@ -34,6 +34,7 @@ pub async fn speak(name: &str, layout: &Layout, request: &Request) -> Result<Res
                 | Request::Scale { .. }
                 | Request::Status
                 | Request::Wipe { .. }
+                | Request::WipeArbiter { .. }
                 | Request::RestartApp { .. } => {
                     format!("{name} stopped; its data stays in {}", layout.root().display())
                 }

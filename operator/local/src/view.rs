@@ -38,6 +38,12 @@ pub struct View {
 }
 
 impl View {
+    /// How many voters are wanted. An even number of replicas has an arbiter.
+    #[must_use]
+    pub fn voters(&self) -> u8 {
+        self.replicas + u8::from(self.replicas.is_multiple_of(2))
+    }
+
     /// A pod's entry in the status.
     #[must_use]
     pub fn status_of(&self, pod: &str) -> Option<&MemberStatus> {

@@ -5,21 +5,21 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use outrigger_resources::cluster::ids::{ClusterId, ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterId, ClusterName, PerPool, PodId};
 
 use crate::layout::Layout;
 use crate::record::replace_file;
 
 /// All marks of a cluster's volumes.
 #[derive(Clone, Debug, Default)]
-pub struct Marks(BTreeMap<Ordinal, ClusterId>);
+pub struct Marks(BTreeMap<PodId, ClusterId>);
 
 impl Marks {
     /// Reads the marks; a malformed one is logged and left out, because the member itself reports its cluster too.
     #[must_use]
     pub fn read(layout: &Layout, name: &ClusterName) -> Self {
         let mut marks = BTreeMap::new();
-        for ordinal in (0..=u8::MAX).map(Ordinal) {
+        for ordinal in PerPool::voters(u8::MAX, 1).pods() {
             let path = layout.mark(&name.pod(ordinal));
             let Ok(text) = fs::read_to_string(&path) else { continue };
             match text.trim().parse() {
@@ -34,7 +34,7 @@ impl Marks {
 
     /// The marked volumes, each with its cluster.
     #[must_use]
-    pub fn all(&self) -> &BTreeMap<Ordinal, ClusterId> {
+    pub fn all(&self) -> &BTreeMap<PodId, ClusterId> {
         &self.0
     }
 
@@ -46,7 +46,7 @@ impl Marks {
         &mut self,
         layout: &Layout,
         name: &ClusterName,
-        ordinal: Ordinal,
+        ordinal: PodId,
         cluster: ClusterId,
     ) -> std::io::Result<()> {
         if self.0.get(&ordinal) == Some(&cluster) {
@@ -61,7 +61,7 @@ impl Marks {
     ///
     /// # Errors
     /// The mark cannot be removed.
-    pub fn clear(&mut self, layout: &Layout, name: &ClusterName, ordinal: Ordinal) -> std::io::Result<()> {
+    pub fn clear(&mut self, layout: &Layout, name: &ClusterName, ordinal: PodId) -> std::io::Result<()> {
         match fs::remove_file(layout.mark(&name.pod(ordinal))) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => {
@@ -83,10 +83,10 @@ mod tests {
         let name = ClusterName("orders".to_owned());
         let cluster = ClusterId::from_wire(7).unwrap();
         let mut marks = Marks::default();
-        marks.set(&layout, &name, Ordinal(2), cluster).unwrap();
-        assert_eq!(Marks::read(&layout, &name).all().get(&Ordinal(2)), Some(&cluster));
-        marks.clear(&layout, &name, Ordinal(2)).unwrap();
-        marks.clear(&layout, &name, Ordinal(2)).unwrap();
+        marks.set(&layout, &name, PodId::main(2), cluster).unwrap();
+        assert_eq!(Marks::read(&layout, &name).all().get(&PodId::main(2)), Some(&cluster));
+        marks.clear(&layout, &name, PodId::main(2)).unwrap();
+        marks.clear(&layout, &name, PodId::main(2)).unwrap();
         assert!(Marks::read(&layout, &name).all().is_empty());
     }
 }

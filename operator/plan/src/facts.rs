@@ -5,6 +5,7 @@
 mod archive;
 mod integrity;
 mod previous;
+mod queries;
 mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,8 @@ pub use self::restore::{Restore, Staged, Staging};
 pub use crate::application::{Application, Divergence, NextVersion, Side, StateMachine};
 pub use crate::exclusions::Exclusions;
 use crate::founding::Founding;
-use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
+use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, PerPool, PodId, Term};
+pub use crate::pools::PoolFacts;
 use crate::recovery::Recovery;
 use crate::rollout::Rollout;
 pub use crate::volumes::Volumes;
@@ -27,14 +29,12 @@ pub use crate::volumes::Volumes;
 pub struct Facts {
     /// The resource's name.
     pub name: ClusterName,
-    /// `spec.replicas`: how many voters are wanted.
-    pub replicas: u8,
+    /// The StatefulSets. The other fields cover the pods of all of them.
+    pub pools: PerPool<PoolFacts>,
     /// `spec.paused`: nothing may be changed.
     pub paused: bool,
     /// `spec.hibernated`: no pods are wanted for now; the volumes and the roster stay.
     pub hibernated: bool,
-    /// How many pods ran before a hibernation; 0 without one.
-    pub hibernated_pods: u8,
     /// The snapshot file that a new cluster begins with; a cluster that exists ignores it.
     pub restore: Option<Restore>,
     /// Whether damaged or unreachable volumes are replaced automatically, and after how long.
@@ -49,25 +49,20 @@ pub struct Facts {
     pub founding: Founding,
     /// The requested, current or last recovery.
     pub recovery: Recovery,
-    /// How many pods are asked for at present (a StatefulSet's `spec.replicas`); ordinals below it should exist.
-    pub pods_wanted: u8,
     /// The pods that exist; a wanted pod without an entry counts as silent.
-    pub pods: BTreeMap<Ordinal, Pod>,
+    pub pods: BTreeMap<PodId, Pod>,
     /// Cluster ids that are written on volumes, whether or not a pod uses them.
-    pub volume_clusters: BTreeMap<Ordinal, ClusterId>,
+    pub volume_clusters: BTreeMap<PodId, ClusterId>,
     /// Volumes marked `keep`, which may hold the only copy of acknowledged writes: only a person replaces them.
-    pub kept: BTreeSet<Ordinal>,
+    pub kept: BTreeSet<PodId>,
     /// Volumes of running pods whose deletion was asked for: each vanishes when its pod stops.
-    pub terminating: BTreeSet<Ordinal>,
+    pub terminating: BTreeSet<PodId>,
     /// The application's volumes, and the storage class of the sidecars'.
     pub volumes: Volumes,
     /// A fresh random id, used if this decision permits a founding and dropped otherwise.
     pub fresh_cluster: ClusterId,
     /// The revision at which a restore or recovery starts now, from the caller's clock; 0 if the clock is unusable.
     pub revision_floor: i64,
-    /// The learners' StatefulSet, described like the voters': its `name` is [`ClusterName::learners`], and its `replicas` is `spec.learners`.
-    /// `None` if no learner is wanted or left. No other field includes a learner's pod.
-    pub learners: Option<Box<Facts>>,
 }
 
 /// Whether damaged or unreachable volumes are replaced automatically.
@@ -341,91 +336,5 @@ impl Report {
     #[must_use]
     pub fn has_live_replica(&self) -> bool {
         self.replica().is_some_and(Application::is_live)
-    }
-}
-
-impl Facts {
-    /// The facts of the voters' StatefulSet, and then those of the learners'.
-    pub fn sets(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(self.learners.as_deref())
-    }
-
-    /// Whether it is too early to tell which pods are outdated, because the StatefulSet controller has not observed a template.
-    #[must_use]
-    pub fn is_template_pending(&self) -> bool {
-        let is_pending = |set: &Self| set.rollout.template_pending && !set.pods.is_empty();
-        self.rollout.template_pending || self.learners.as_deref().is_some_and(is_pending)
-    }
-
-    /// The pods of voters and learners.
-    pub fn all_pods(&self) -> impl Iterator<Item = &Pod> {
-        self.sets().flat_map(|set| set.pods.values())
-    }
-
-    /// The reports of voters and learners, with their pods' names.
-    pub fn all_reports(&self) -> impl Iterator<Item = (String, &Report)> {
-        self.sets().flat_map(|set| set.reports().map(|(pod, report)| (set.name.pod(pod), report)))
-    }
-
-    /// The report of one pod, if it answered.
-    #[must_use]
-    pub fn report(&self, ordinal: Ordinal) -> Option<&Report> {
-        self.pods.get(&ordinal)?.report()
-    }
-
-    /// All reports, by ordinal.
-    pub fn reports(&self) -> impl Iterator<Item = (Ordinal, &Report)> {
-        self.pods.keys().filter_map(|ordinal| Some((*ordinal, self.report(*ordinal)?)))
-    }
-
-    /// The reports of raft members of one cluster.
-    pub fn members_of(&self, cluster: ClusterId) -> impl Iterator<Item = (Ordinal, &Report)> {
-        self.reports()
-            .filter(move |(_, report)| report.phase == MemberPhase::Member && report.cluster == Some(cluster))
-    }
-
-    /// The members that halted on a fault.
-    pub fn halted(&self) -> impl Iterator<Item = (Ordinal, &Report)> {
-        self.reports().filter(|(_, report)| report.phase == MemberPhase::Faulted)
-    }
-
-    /// The member whose committed entries an elected leader contradicts, if there is one: then no quorum is proven to have everything.
-    #[must_use]
-    pub fn diverged(&self) -> Option<(Ordinal, &Report)> {
-        self.halted().find(|(_, report)| report.fault_kind == FaultKind::Diverged)
-    }
-
-    /// The pods whose members have unrepaired damage. Any other volume may have the only intact copy of a value.
-    pub fn unrepaired(&self) -> impl Iterator<Item = Ordinal> {
-        self.reports()
-            .filter(|(_, report)| report.integrity.is_some_and(Integrity::needs_repair))
-            .map(|(pod, _)| pod)
-    }
-
-    /// Pods that are wanted or exist, and did not answer, by ordinal.
-    #[must_use]
-    pub fn silent(&self) -> Vec<String> {
-        let wanted = (0..self.pods_wanted.max(self.replicas)).map(Ordinal);
-        let ordinals: BTreeSet<Ordinal> = wanted.chain(self.pods.keys().copied()).collect();
-        ordinals
-            .into_iter()
-            .filter(|ordinal| self.report(*ordinal).is_none())
-            .map(|ordinal| self.name.pod(ordinal))
-            .collect()
-    }
-
-    /// The leader of a cluster: the member that claims to lead in the highest term that any member reports.
-    ///
-    /// A leader of an older term is cut off and does not know it yet; its configuration and its roster may be long out of date.
-    #[must_use]
-    pub fn leader_of(&self, cluster: ClusterId) -> Option<(Ordinal, &Report)> {
-        let newest = self.members_of(cluster).map(|(_, report)| report.term).max()?;
-        self.members_of(cluster).find(|(_, report)| report.role == RaftRole::Leader && report.term == newest)
-    }
-
-    /// The voters that the spec asks for, as a roster.
-    #[must_use]
-    pub fn target_roster(&self) -> Roster {
-        (0..self.replicas).map(|ordinal| (self.name.pod(Ordinal(ordinal)), RosterRole::Voter)).collect()
     }
 }

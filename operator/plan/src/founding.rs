@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use crate::ids::{ClusterId, MemberId, Sha256};
+use crate::ids::{ClusterId, MemberId, PerPool, Sha256};
 
 /// What the register says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,8 +38,8 @@ pub struct Permit {
     pub founder: String,
     /// The member id on that pod's disk when the permit was written.
     pub founder_member: MemberId,
-    /// The number of initial voters.
-    pub size: u8,
+    /// The numbers of initial voters.
+    pub size: PerPool<u8>,
     /// The snapshot file that the cluster begins with; without one it begins empty.
     pub staged: Option<Sha256>,
 }
@@ -114,7 +114,7 @@ mod tests {
             cluster: ClusterId::from_wire(cluster).unwrap(),
             founder: "orders-0".to_owned(),
             founder_member: MemberId::from_wire(7).unwrap(),
-            size: 3,
+            size: PerPool::voters(3, 0),
             staged: None,
         }
     }

@@ -7,6 +7,8 @@ use std::fmt;
 use std::num::NonZeroU64;
 use std::str::FromStr;
 
+pub use crate::pools::{PerPool, PodId, Pool};
+
 /// A text that is not an id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{found:?} is not a {what}: 1 to 16 hexadecimal digits, not all zero, are expected")]
@@ -118,16 +120,6 @@ pub struct Term(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Index(pub u64);
 
-/// The number at the end of a pod's name; not an identity, because the disk behind it may change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ordinal(pub u8);
-
-impl fmt::Display for Ordinal {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)
-    }
-}
-
 /// The name of a RaftCluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterName(pub String);
@@ -135,23 +127,22 @@ pub struct ClusterName(pub String);
 impl ClusterName {
     /// The name of one pod: `orders-0`.
     #[must_use]
-    pub fn pod(&self, ordinal: Ordinal) -> String {
-        format!("{}-{ordinal}", self.0)
+    pub fn pod(&self, pod: PodId) -> String {
+        format!("{}-{}", self.set(pod.pool), pod.ordinal)
     }
 
-    /// The name of the learners' StatefulSet: `orders-learners`.
+    /// The name of a pool's StatefulSet: `orders` or `orders-learners`.
     #[must_use]
-    pub fn learners(&self) -> Self {
-        Self(format!("{}-learners", self.0))
+    pub fn set(&self, pool: Pool) -> String {
+        pool.suffix().map_or_else(|| self.0.clone(), |suffix| format!("{self}-{suffix}"))
     }
 
-    /// The ordinal of a pod's name, if it is a name of this cluster's pods.
+    /// The pod with this name, if it is a name of this cluster's pods.
     #[must_use]
-    pub fn ordinal_of(&self, pod: &str) -> Option<Ordinal> {
-        let digits = pod.strip_prefix(self.0.as_str())?.strip_prefix('-')?;
-        let ordinal = Ordinal(digits.parse().ok()?);
+    pub fn pod_id(&self, name: &str) -> Option<PodId> {
+        let ordinal = name.rsplit_once('-')?.1.parse().ok()?;
         // "orders-01" parses as 1 and is no pod's name.
-        (self.pod(ordinal) == pod).then_some(ordinal)
+        Pool::ALL.into_iter().map(|pool| pool.pod(ordinal)).find(|pod| self.pod(*pod) == name)
     }
 }
 
@@ -200,9 +191,9 @@ mod tests {
     #[test]
     fn only_names_of_own_pods_have_an_ordinal() {
         let name = ClusterName("orders".to_owned());
-        assert_eq!(name.ordinal_of("orders-2"), Some(Ordinal(2)));
+        assert_eq!(name.pod_id("orders-2"), Some(PodId::main(2)));
         for pod in ["orders", "orders-", "orders-02", "orders-2-1", "other-2", "orders-999", "orders-+1"] {
-            assert_eq!(name.ordinal_of(pod), None, "{pod}");
+            assert_eq!(name.pod_id(pod), None, "{pod}");
         }
     }
 

@@ -11,6 +11,7 @@ pub mod founding;
 pub mod ids;
 pub mod keep;
 pub mod outage;
+mod pools;
 pub mod readiness;
 pub mod recovery;
 mod replicas;

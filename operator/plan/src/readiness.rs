@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::facts::Facts;
-use crate::ids::Ordinal;
+use crate::ids::{PodId, Pool};
 use crate::replicas;
 
 /// How long exactly one pod must be ready before the application counts as active/standby.
@@ -20,7 +20,7 @@ pub fn observed_active_standby(facts: &Facts) -> Option<bool> {
     let previous = facts.rollout.observed_active_standby;
     match ready_pods(facts) {
         _ if previous == Some(false) => previous,
-        Some(ready) if ready == facts.pods.len() => Some(false),
+        Some(ready) if ready == facts.pods_in(Pool::Main).count() => Some(false),
         Some(1) if facts.rollout.one_ready_for >= ACTIVE_STANDBY_AFTER => Some(true),
         Some(2..) => None,
         Some(_) | None => previous,
@@ -41,7 +41,7 @@ pub fn is_undecided(facts: &Facts) -> bool {
 
 /// Whether the application works in a pod: it is ready, or it is running and may be a standby. Its replica counts too.
 #[must_use]
-pub fn works(facts: &Facts, pod: Ordinal) -> bool {
+pub fn works(facts: &Facts, pod: PodId) -> bool {
     let may_be_standby = || active_standby(facts) == Some(true) && !facts.rollout.down.contains_key(&pod);
     facts.pods.get(&pod).is_some_and(|fact| fact.containers_ready || may_be_standby())
         && !replicas::is_unready(facts, pod)
@@ -50,19 +50,19 @@ pub fn works(facts: &Facts, pod: Ordinal) -> bool {
 /// The pods with the current template in which the application does not work.
 #[must_use]
 pub fn failing_updated_pods(facts: &Facts) -> Vec<String> {
-    let failing = facts.pods.iter().filter(|(pod, fact)| !fact.outdated && !works(facts, **pod));
-    failing.map(|(pod, _)| facts.name.pod(*pod)).collect()
+    let failing = facts.pods_in(Pool::Main).filter(|(pod, fact)| !fact.outdated && !works(facts, *pod));
+    facts.names(failing.map(|(pod, _)| pod))
 }
 
 /// The number of ready pods, or `None` while anything but the application's own choice could explain it.
 fn ready_pods(facts: &Facts) -> Option<usize> {
+    let (set, pods) = (facts.pools[Pool::Main], || facts.pods_in(Pool::Main));
     // A scale-down that waits for ready pods needs the observation too.
-    let is_steady = facts.pods.len() > 1
-        && facts.pods.len() == usize::from(facts.replicas.max(facts.pods_wanted))
-        && !facts.rollout.mixed_templates
-        && facts.rollout.down.is_empty()
-        && facts.pods.values().all(|pod| pod.serves);
-    is_steady.then(|| facts.pods.values().filter(|pod| pod.containers_ready).count())
+    let is_steady = pods().count() > 1
+        && pods().count() == usize::from(set.replicas.max(set.pods_wanted))
+        && !set.mixed_templates
+        && pods().all(|(pod, fact)| fact.serves && !facts.rollout.down.contains_key(&pod));
+    is_steady.then(|| pods().filter(|(_, fact)| fact.containers_ready).count())
 }
 
 /// Tracks since when exactly one pod has been ready.
@@ -119,10 +119,10 @@ mod tests {
     #[test]
     fn nothing_is_observed_while_there_is_another_explanation() {
         let rows: [(&str, Change); 4] = [
-            ("a rolling update", |facts| facts.rollout.mixed_templates = true),
-            ("a crash", |facts| facts.rollout.down = [(Ordinal(1), Down::Crashing)].into()),
+            ("a rolling update", |facts| facts.pools[Pool::Main].mixed_templates = true),
+            ("a crash", |facts| facts.rollout.down = [(PodId::main(1), Down::Crashing)].into()),
             ("a sidecar that is not ready", |facts| silence(facts, 1)),
-            ("a scale-up", |facts| facts.replicas = 5),
+            ("a scale-up", |facts| facts.pools[Pool::Main].replicas = 5),
         ];
         for (what, change) in rows {
             assert_eq!(observed(&[&[0], &[0], &[0], &[0]], change), None, "{what}");

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::exclusions::Exclusions;
 use crate::founding::{Founding, Permit};
-use crate::ids::ClusterId;
+use crate::ids::{ClusterId, PerPool};
 
 /// The facts about recoveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub struct Record {
     /// [`Request::exclude`].
     pub exclude: Option<Exclusions>,
     /// How many pods have their volumes checked.
-    pub pods: u8,
+    pub pods: PerPool<u8>,
     /// The permit of the new cluster, from `Founding` on.
     pub permit: Option<Permit>,
     /// The highest first revision that any recovery has chosen; 0 before the first.

@@ -2,19 +2,20 @@
 //!
 //! The members' reports decide, because a pod without a readiness probe on `/appz` is ready whatever its replica does.
 
-use crate::facts::{Application, Facts, RaftRole};
-use crate::ids::Ordinal;
+use crate::facts::{Application, Facts};
+use crate::ids::PodId;
 
 /// Whether the pod's replica is refused, may still be refused, or is not live although the application has versions.
-pub(crate) fn is_unready(set: &Facts, pod: Ordinal) -> bool {
-    let replica = set.report(pod).and_then(|report| report.replica());
-    let Some(state) = replica.filter(|_| set.rollout.has_application) else { return false };
-    let mut machines = set.reports().filter_map(|(_, report)| report.application.as_ref());
+pub(crate) fn is_unready(facts: &Facts, pod: PodId) -> bool {
+    let replica = facts.report(pod).and_then(|report| report.replica());
+    let Some(state) = replica.filter(|_| facts.pools[pod.pool].has_application) else { return false };
+    let mut machines =
+        facts.reports_of(pod.pool.role()).filter_map(|(_, report)| report.application.as_ref());
     let has_versions = machines.any(|machine| machine.version > 0);
     match state {
         Application::Well | Application::NotSaved => false,
         Application::UnsupportedVersion => true,
-        Application::Absent => has_versions || is_expected(set, pod),
+        Application::Absent => has_versions || is_expected(facts, pod),
         Application::Behind | Application::Hung(_) | Application::Crashing(_) => has_versions,
     }
 }
@@ -22,13 +23,11 @@ pub(crate) fn is_unready(set: &Facts, pod: Ordinal) -> bool {
 /// Whether a replica may be about to connect at version 0, where a new build can be refused too.
 ///
 /// The wait is bounded, because an application without versions need not run a replica in every pod.
-fn is_expected(set: &Facts, pod: Ordinal) -> bool {
-    // The learners' facts do not show the voters' replicas.
-    let may_have_replicas =
-        set.reports().any(|(_, report)| report.has_live_replica() || report.role == RaftRole::Learner);
+fn is_expected(facts: &Facts, pod: PodId) -> bool {
+    let may_have_replicas = facts.all_reports().any(|(_, report)| report.has_live_replica());
     // A standby is never ready, so its time would never end.
-    let is_ready = set.pods.get(&pod).is_some_and(|fact| fact.containers_ready);
-    may_have_replicas && is_ready && set.rollout.may_connect.contains(&pod)
+    let is_ready = facts.pods.get(&pod).is_some_and(|fact| fact.containers_ready);
+    may_have_replicas && is_ready && facts.rollout.may_connect.contains(&pod)
 }
 
 #[cfg(test)]
@@ -37,11 +36,12 @@ mod tests {
     use super::*;
     use crate::decide::fixture::*;
     use crate::decide::{Decision, Step, Wait, plan};
+    use crate::ids::Pool;
 
     /// Gives the pods replicas in these states, and marks some as outdated. All pods are ready.
-    fn update(set: &mut Facts, version: u32, states: &[Application], outdated: &[u8]) {
-        run_replicas(set, version, states);
-        set.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = outdated.contains(&pod.0));
+    fn update(facts: &mut Facts, version: u32, states: &[Application], outdated: &[u8]) {
+        run_replicas(facts, version, states);
+        facts.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = outdated.contains(&pod.ordinal));
     }
 
     fn updating(version: u32, states: [Application; 3], outdated: &[u8]) -> Facts {
@@ -55,7 +55,7 @@ mod tests {
     }
 
     fn restart(pod: u8) -> Decision {
-        Decision::Act(Step::RestartPod { pod: Ordinal(pod) })
+        Decision::Act(Step::RestartPod { pod: PodId::main(pod) })
     }
 
     #[test]
@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(plan(&updating(0, [Well, Well, UnsupportedVersion], &[0, 1])), stopped_at("orders-2"));
         let mut facts = updating(0, [Well, Well, Absent], &[0, 1]);
         assert_eq!(plan(&facts), restart(0));
-        facts.rollout.may_connect = [Ordinal(2)].into();
+        facts.rollout.may_connect = [PodId::main(2)].into();
         assert_eq!(plan(&facts), stopped_at("orders-2"));
         run_replicas(&mut facts, 0, &[Absent; 3]);
         assert_eq!(plan(&facts), restart(0), "the application runs no replicas");
@@ -95,21 +95,26 @@ mod tests {
     fn a_refused_learner_keeps_the_template_from_the_voters_and_does_not_block_hibernation() {
         for (version, state) in [(0, Absent), (2, Absent), (2, UnsupportedVersion)] {
             let mut facts = with_learners(updating(version, [Well; 3], &[0, 1, 2]), 1);
-            update(learners(&mut facts), version, &[state], &[]);
-            learners(&mut facts).rollout.may_connect = [Ordinal(0)].into();
+            let learner = Pool::Learners.pod(0);
+            facts.pools[Pool::Learners].has_application = true;
+            edit_machine(&mut facts, learner, |machine| (machine.version, machine.state) = (version, state));
+            facts.rollout.may_connect = [Pool::Learners.pod(0)].into();
             assert_eq!(plan(&facts), stopped_at("orders-learners-0"), "{version} {state:?}");
-            let of_learners = |step| Decision::Act(Step::Learners(Box::new(step)));
             let hibernated = Facts { hibernated: true, ..facts.clone() };
-            assert_eq!(plan(&hibernated), of_learners(Step::SetPods { from: 1, to: 0 }));
-            update(learners(&mut facts), version, &[state], &[0]);
-            assert_eq!(plan(&facts), of_learners(Step::RestartPod { pod: Ordinal(0) }));
+            assert_eq!(
+                plan(&hibernated),
+                Decision::Act(Step::SetPods { pool: Pool::Learners, from: 1, to: 0 })
+            );
+            facts.pods.get_mut(&learner).unwrap().outdated = true;
+            assert_eq!(plan(&facts), Decision::Act(Step::RestartPod { pod: learner }));
         }
     }
 
     #[test]
     fn leadership_is_not_transferred_to_a_member_that_would_hand_it_back() {
-        let transfer =
-            |to| Decision::Act(Step::Transfer { pod: Ordinal(1), cluster: cluster(A), to: Ordinal(to) });
+        let transfer = |to| {
+            Decision::Act(Step::Transfer { pod: PodId::main(1), cluster: cluster(A), to: PodId::main(to) })
+        };
         assert_eq!(plan(&updating(0, [Well, Well, Absent], &[1])), transfer(0));
         assert_eq!(plan(&updating(0, [Absent, Well, Absent], &[1])), restart(1));
         assert_eq!(plan(&updating(0, [Absent; 3], &[1])), transfer(2));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::ids::Ordinal;
+use crate::ids::PodId;
 
 /// On a RaftCluster: `POD@GENERATION`, separated by commas. The pods are restarted or removed without waiting for the application.
 ///
@@ -27,33 +27,27 @@ pub struct Rollout {
     pub observed_active_standby: Option<bool>,
     /// How long exactly one pod has been ready; see [`OneReady`](crate::readiness::OneReady).
     pub one_ready_for: Duration,
-    /// The pods were created from more than one template.
-    pub mixed_templates: bool,
-    /// The StatefulSet controller has not observed the current template, so no pod counts as outdated yet.
-    pub template_pending: bool,
     /// `spec.minReadySeconds`.
     pub min_ready: Duration,
     /// The pods that have not been ready for that long; empty if it is zero.
-    pub not_available: BTreeSet<Ordinal>,
+    pub not_available: BTreeSet<PodId>,
     /// The pods whose application containers are not running.
-    pub down: BTreeMap<Ordinal, Down>,
-    /// The pod template has containers beside the sidecar.
-    pub has_application: bool,
+    pub down: BTreeMap<PodId, Down>,
     /// The pods that have not been ready for [`STANDBY_READY_FOR`], or not in the same [`Topology`](crate::trackers::Topology).
-    pub just_ready: BTreeSet<Ordinal>,
+    pub just_ready: BTreeSet<PodId>,
     /// The pods that have not been ready for [`REPLICA_CONNECTS_WITHIN`].
-    pub may_connect: BTreeSet<Ordinal>,
+    pub may_connect: BTreeSet<PodId>,
     /// The pods whose application PVCs are deleted once they are removed and the plan is settled.
-    pub scaled_down_claims: BTreeSet<Ordinal>,
+    pub scaled_down_claims: BTreeSet<PodId>,
     /// `metadata.generation`.
     pub generation: i64,
     /// No reconcile has applied this generation yet, so the template may be about to change.
     pub spec_pending: bool,
     /// The pods that [`ALLOW_DISRUPTION_ANNOTATION`] names for this generation.
-    pub disruption_allowed: BTreeSet<Ordinal>,
-    /// The application's leader among voters and learners. Only the voters' facts have it.
+    pub disruption_allowed: BTreeSet<PodId>,
+    /// The application's leader among voters and learners.
     pub leader: Leader,
-    /// How long the leader Service has had no endpoint; `None` if it has one or never had. Only the voters' facts have it.
+    /// How long the leader Service has had no endpoint; `None` if it has one or never had.
     pub no_endpoint_for: Option<Duration>,
 }
 

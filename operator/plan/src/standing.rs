@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::facts::{Answer, Facts, MemberPhase, Report};
-use crate::ids::Ordinal;
+use crate::ids::PodId;
 
 /// The lag in entries up to which a member counts as caught up: the limit by which the leader promotes a learner.
 ///
@@ -53,7 +53,7 @@ pub enum Standing {
 impl Standing {
     /// How a pod's member stands to `leader`.
     #[must_use]
-    pub fn of(facts: &Facts, pod: Ordinal, leader: Option<&Report>) -> Self {
+    pub fn of(facts: &Facts, pod: PodId, leader: Option<&Report>) -> Self {
         let Some(pod) = facts.pods.get(&pod) else { return Self::Silent };
         let report = match &pod.answer {
             Answer::Report(report) => report,
@@ -134,7 +134,7 @@ mod tests {
                 "one entry, for long",
                 |facts| {
                     seen_by_the_leader(facts, 2, |seen| seen.lag = 1);
-                    facts.pods.get_mut(&Ordinal(2)).unwrap().stuck_for = STUCK_AFTER;
+                    facts.pods.get_mut(&PodId::main(2)).unwrap().stuck_for = STUCK_AFTER;
                 },
                 Standing::Stuck,
             ),
@@ -154,9 +154,9 @@ mod tests {
             let mut facts = healthy(3);
             change(&mut facts);
             let leader = facts.leader_of(cluster(A)).map(|(_, leader)| leader);
-            assert_eq!(Standing::of(&facts, Ordinal(2), leader), wanted, "{what}");
+            assert_eq!(Standing::of(&facts, PodId::main(2), leader), wanted, "{what}");
             assert_eq!(
-                Standing::of(&facts, Ordinal(1), leader),
+                Standing::of(&facts, PodId::main(1), leader),
                 Standing::InStep,
                 "the leader, with: {what}"
             );
@@ -171,7 +171,7 @@ mod tests {
             edit(&mut facts, 2, |report| {
                 (report.disk_full, report.writes_refused) = (disk_full, refused.into())
             });
-            Standing::of(&facts, Ordinal(2), facts.leader_of(cluster(A)).map(|(_, leader)| leader))
+            Standing::of(&facts, PodId::main(2), facts.leader_of(cluster(A)).map(|(_, leader)| leader))
         };
         assert_eq!(standing(1, true, "the reserve is full"), Standing::Stuck);
         assert_eq!(standing(1, true, ""), Standing::InStep, "it still writes to its reserve");
@@ -181,6 +181,6 @@ mod tests {
 
     #[test]
     fn nobody_is_in_step_without_a_leader() {
-        assert_eq!(Standing::of(&healthy(3), Ordinal(2), None), Standing::Leaderless);
+        assert_eq!(Standing::of(&healthy(3), PodId::main(2), None), Standing::Leaderless);
     }
 }

@@ -7,18 +7,18 @@ use std::time::Duration;
 use outrigger_mutants::mutant;
 
 use crate::facts::{Answer, Facts, MemberPhase, Pod};
-use crate::ids::{Index, MemberId, Ordinal};
+use crate::ids::{Index, MemberId, PodId};
 use crate::rollout::{Leader, STANDBY_READY_FOR};
 
 /// Since when each pod has been unwell.
 ///
 /// The caller passes the time as a duration since a fixed moment, on a monotonic clock.
 #[derive(Debug, Default)]
-pub struct Unwell(BTreeMap<Ordinal, Duration>);
+pub struct Unwell(BTreeMap<PodId, Duration>);
 
 impl Unwell {
     /// Records a pod's answer and returns how long the pod has been unwell.
-    pub fn note(&mut self, pod: Ordinal, answer: &Answer, now: Duration) -> Duration {
+    pub fn note(&mut self, pod: PodId, answer: &Answer, now: Duration) -> Duration {
         let well = match answer {
             Answer::Report(report) => report.phase != MemberPhase::Faulted,
             Answer::Silent(_) => false,
@@ -33,13 +33,13 @@ impl Unwell {
 
 /// Since when the node of each pod has been lost.
 #[derive(Debug, Default)]
-pub struct LostNodes(BTreeMap<Ordinal, Duration>);
+pub struct LostNodes(BTreeMap<PodId, Duration>);
 
 impl LostNodes {
     /// Limits how long a pod on a lost node counts as unhealthy to how long its node has been lost.
     ///
     /// An earlier fault of the pod must not shorten the time that its node has to come back.
-    pub fn note(&mut self, pods: &mut BTreeMap<Ordinal, Pod>, now: Duration) {
+    pub fn note(&mut self, pods: &mut BTreeMap<PodId, Pod>, now: Duration) {
         self.0.retain(|ordinal, _| pods.get(ordinal).is_some_and(|pod| pod.lost_node.is_some()));
         for (ordinal, pod) in pods.iter_mut().filter(|(_, pod)| pod.lost_node.is_some()) {
             let since = *self.0.entry(*ordinal).or_insert(now);
@@ -66,8 +66,7 @@ impl Stuck {
         for (member, matched) in lagging {
             self.0.entry(member).or_insert_with(|| (matched, now));
         }
-        let learners = facts.learners.iter_mut().flat_map(|set| set.pods.values_mut());
-        for pod in facts.pods.values_mut().chain(learners) {
+        for pod in facts.pods.values_mut() {
             if let Answer::Report(report) = &pod.answer {
                 let since = self.0.get(&report.member);
                 pod.stuck_for = since.map_or(Duration::ZERO, |(_, since)| now.saturating_sub(*since));
@@ -83,7 +82,7 @@ impl Stuck {
 pub struct Topology {
     leader: Leader,
     /// Each pod, and whether its StatefulSet still asks for it.
-    pods: Vec<(String, bool)>,
+    pods: Vec<(PodId, bool)>,
     settled_at: Duration,
 }
 
@@ -91,10 +90,8 @@ impl Topology {
     /// Counts all pods as only just ready for [`STANDBY_READY_FOR`] after a change of the pods. A new leader doubles that,
     /// because the standbys have to follow it first. `now` is on a monotonic clock.
     pub fn note(&mut self, facts: &mut Facts, now: Duration) {
-        let pods: Vec<(String, bool)> = facts
-            .sets()
-            .flat_map(|set| set.pods.keys().map(|pod| (set.name.pod(*pod), pod.0 < set.pods_wanted)))
-            .collect();
+        let pods: Vec<(PodId, bool)> =
+            facts.all_application_pods().map(|(pod, _)| (pod, facts.is_in_set(pod))).collect();
         if self.leader != facts.rollout.leader || self.pods != pods {
             let wait = STANDBY_READY_FOR * if self.leader == facts.rollout.leader { 1 } else { 2 };
             let settled_at = self.settled_at.max(now + wait);
@@ -102,9 +99,6 @@ impl Topology {
         }
         if now < self.settled_at && !mutant!(ApplicationTopologyIgnored) {
             facts.rollout.just_ready.extend(facts.pods.keys());
-            if let Some(learners) = &mut facts.learners {
-                learners.rollout.just_ready.extend(learners.pods.keys());
-            }
         }
     }
 }
@@ -120,10 +114,10 @@ mod tests {
         let mut facts = healthy(3);
         silence(&mut facts, 2);
         let mut seen = |node: Option<&str>, unhealthy: u64, now: u64| {
-            let pod = facts.pods.get_mut(&Ordinal(2)).unwrap();
+            let pod = facts.pods.get_mut(&PodId::main(2)).unwrap();
             (pod.lost_node, pod.unhealthy_for) = (node.map(str::to_owned), Duration::from_secs(unhealthy));
             lost.note(&mut facts.pods, Duration::from_secs(now));
-            facts.pods[&Ordinal(2)].unhealthy_for.as_secs()
+            facts.pods[&PodId::main(2)].unhealthy_for.as_secs()
         };
         assert_eq!(seen(None, 600, 600), 600, "it crashes again and again on a node that is well");
         assert_eq!(seen(Some("node-1"), 601, 601), 0, "and now its node reboots");
@@ -141,8 +135,8 @@ mod tests {
             seen_by_the_leader(&mut facts, 2, |seen| (seen.matched, seen.lag) = (Index(matched), lag));
             now += Duration::from_secs(1);
             stuck.note(&mut facts, now);
-            assert_eq!(facts.pods[&Ordinal(0)].stuck_for, Duration::ZERO);
-            facts.pods[&Ordinal(2)].stuck_for.as_secs()
+            assert_eq!(facts.pods[&PodId::main(0)].stuck_for, Duration::ZERO);
+            facts.pods[&PodId::main(2)].stuck_for.as_secs()
         };
         assert_eq!(seen(7, 1), 0);
         assert_eq!(seen(7, 2), 1);
@@ -163,6 +157,6 @@ mod tests {
         silence(&mut without_leader, 1);
         stuck.note(&mut without_leader, Duration::from_secs(5));
         stuck.note(&mut facts, Duration::from_secs(6));
-        assert_eq!(facts.pods[&Ordinal(2)].stuck_for, Duration::from_secs(6));
+        assert_eq!(facts.pods[&PodId::main(2)].stuck_for, Duration::from_secs(6));
     }
 }

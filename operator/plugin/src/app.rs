@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use k8s_openapi::ByteString;
+use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::output;
 use outrigger_text::{error_chain, printable};
 use serde::Deserialize;
@@ -40,7 +41,8 @@ struct Attempt {
 
 pub(super) async fn app(reader: &ClusterReader<'_>, how: &App) -> Result<(), PluginError> {
     let (cluster, pods) = tokio::try_join!(reader.cluster(), reader.members())?;
-    let running = candidates(&cluster, &pods);
+    let (name, mut running) = (ClusterName(reader.name.to_owned()), candidates(&cluster, &pods));
+    running.retain(|pod| !name.pod_id(pod).is_some_and(PodId::is_arbiter));
     // Only the cluster's own pods are accepted: another one would skip a command of another cluster.
     let found = running.iter().find(|pod| how.pod.as_ref().is_none_or(|given| given == *pod)).cloned();
     let pod = found.ok_or_else(|| PluginError::NoRunningPod { given: how.pod.clone(), running })?;

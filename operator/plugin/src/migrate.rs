@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::backup::{UPLOADED, staged_for};
-use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::crd::RaftCluster;
 use outrigger_resources::crd::conditions::{READY, Reason, WaitReason};
 use outrigger_resources::crd::user::RaftUser;
@@ -76,7 +76,7 @@ async fn run(
         (format!("--endpoints={}", how.endpoints.join(",")), format!("--timeout={}", how.timeout));
     let mut command = vec!["migrate", "--from-plugin", &endpoints, &timeout, mode];
     command.extend(how.keep_revisions.then_some("--keep-revisions"));
-    let pod = ClusterName(how.name.clone()).pod(Ordinal(0));
+    let pod = ClusterName(how.name.clone()).pod(PodId::main(0));
     if ask::attached(&reader.pods(), &pod, &command, &serde_json::json!(input).to_string()).await? {
         return Ok(());
     }

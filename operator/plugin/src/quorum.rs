@@ -11,6 +11,7 @@ use kube::{Api, ResourceExt as _};
 use outrigger_proto::status_json::StatusJson;
 use outrigger_resources::cluster::build::{CLUSTER_ANNOTATION, CLUSTER_LABEL, claim_name};
 use outrigger_resources::cluster::recovery;
+use outrigger_resources::cluster::validate;
 use outrigger_resources::crd::backup::{BackupPhase, BackupSummary, RaftBackup};
 use outrigger_text::error_chain;
 
@@ -133,6 +134,7 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
     let (cluster, pods, learners, volumes) =
         tokio::try_join!(reader.cluster(), reader.members(), reader.learners(), volumes(reader))?;
     let is_recovering = recovery::active(&cluster).is_some();
+    let (wanted, _) = validate::read(&cluster);
     let (spec, status) = (cluster.spec, cluster.status.unwrap_or_default());
     let api = reader.pods();
     let asked = async |names: BTreeSet<String>| {
@@ -143,7 +145,7 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
         });
         join_all(voters).await.into_iter().collect::<Result<Vec<_>, _>>()
     };
-    let expected = voters::expected(reader.name, spec.replicas, &status, &volumes);
+    let expected = voters::expected(reader.name, wanted.sizes, &status, &volumes);
     let mut voters = asked(expected.clone()).await?;
     let cluster_id = voters::identity(&voters, status.cluster_id.as_deref(), &volumes);
     let leave_out = async |voters: &mut [Voter]| {
@@ -163,7 +165,7 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
         }
         None => Majority::unconfigured(expected, &voters),
     };
-    let wanted = (0..spec.replicas).map(|pod| format!("{}-{pod}", reader.name));
+    let wanted = wanted.sizes.pods().filter(|pod| pod.votes()).map(|pod| wanted.name.pod(pod));
     let is_other = |name: &String| voters.iter().all(|voter| voter.name != *name);
     let others = pods.iter().map(kube::ResourceExt::name_any).chain(wanted).filter(is_other).collect();
     let (mut others, mut of_learners) =

@@ -171,7 +171,7 @@ async fn propose(
     };
     // The pods run no members now, so only the operator knows what their volumes have.
     let voters = ClusterName(reader.name.to_owned());
-    let is_pod = |pod: &&String| voters.ordinal_of(pod).or(voters.learners().ordinal_of(pod)).is_some();
+    let is_pod = |pod: &&String| voters.pod_id(pod).is_some();
     if let Some(unknown) = lost.iter().find(|pod| !is_pod(pod)) {
         return Err(Refusal::UnknownPod(unknown.clone()).into());
     }

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use outrigger_resources::backup::{ExclusionConflict, UPLOADED, measure, staged_for, stale_lock_risk};
-use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::crd::{FoundingState, RaftCluster};
 use outrigger_resources::output;
 use outrigger_text::Progress;
@@ -33,7 +33,7 @@ pub(super) async fn upload(reader: &ClusterReader<'_>, how: &Upload) -> Result<(
     }
     store_exclusions(reader, &cluster, how).await?;
     // The first pod founds.
-    let pod = ClusterName(how.name.clone()).pod(Ordinal(0));
+    let pod = ClusterName(how.name.clone()).pod(PodId::main(0));
     let api = reader.pods();
     is_empty(&api, &pod).await?;
     let source = staged_for(&cluster, UPLOADED);

@@ -203,7 +203,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         cluster_id: status.cluster_id.clone(),
         generation: cluster.metadata.generation,
         observed_generation: status.observed_generation.filter(|seen| *seen != NEVER_OBSERVED),
-        replicas: cluster.spec.replicas,
+        replicas: cluster.spec.voters(),
         voters: status.voters,
         in_step: status.ready_replicas,
         quorum: status.quorum,
@@ -322,8 +322,8 @@ fn leader(status: &RaftClusterStatus, said: Option<&StatusJson>, now: &Time) -> 
 fn members(seen: &Seen, status: &RaftClusterStatus, said: Option<&StatusJson>) -> Vec<MemberView> {
     let name = ClusterName(seen.cluster.name_any());
     // Somebody else's pod with the cluster's label has no ordinal of this cluster.
-    let position = |pod: &str| (name.learners().ordinal_of(pod), name.ordinal_of(pod));
-    let ours = seen.pods.iter().filter(|pod| position(&pod.name_any()) != (None, None));
+    let position = |pod: &str| name.pod_id(pod);
+    let ours = seen.pods.iter().filter(|pod| position(&pod.name_any()).is_some());
     let mut names: Vec<String> = status.members.iter().map(|member| member.name.clone()).collect();
     names.extend(ours.map(kube::ResourceExt::name_any));
     names.sort_by_key(|member| (position(member), member.clone()));

@@ -29,6 +29,8 @@ pub struct MemberStatus {
     pub voter: bool,
     /// Whether it is a learner, now or after the joint configuration is left.
     pub learner: bool,
+    /// Whether it has said that it is an arbiter.
+    pub arbiter: bool,
     /// The replication progress; only the leader knows it.
     pub progress: Option<ProgressStatus>,
 }

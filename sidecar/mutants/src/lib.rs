@@ -323,6 +323,14 @@ mutants! {
     ApplicationVolumeDeletedEarly = "application-volume-deleted-early",
     /// a leader Service without an endpoint does not affect the phase
     ApplicationOutageHidden = "application-outage-hidden",
+    /// an arbiter keeps the leadership although another voter could lead
+    ArbiterKeepsLeadership = "arbiter-keeps-leadership",
+    /// an arbiter counts as a member whose replica is not connected
+    ArbiterBlocksRise = "arbiter-blocks-rise",
+    /// a pod or an arbiter is removed before the one that replaces it votes
+    ArbiterSwapUnordered = "arbiter-swap-unordered",
+    /// the arbiter is removed while the application keeps a surplus pod
+    ApplicationLosesArbiter = "application-loses-arbiter",
 }
 
 static ALIVE: AtomicU8 = AtomicU8::new(u8::MAX);

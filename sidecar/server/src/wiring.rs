@@ -194,15 +194,17 @@ fn spawn_background_tasks(Services { config, member, metrics, audit, .. }: &Serv
     }
     // Also without an application port: any member may lead while a command is held.
     tokio::spawn(app_hold::run(member.clone()));
-    if config.listen_app.is_some() {
+    if config.has_app {
         tokio::spawn(app_limit::run(member.clone(), config.app_limit_bytes));
-        tokio::spawn(app_replay::run(member.clone(), Arc::clone(metrics)));
-        tokio::spawn(app_replica::report(member.clone(), Arc::clone(metrics)));
         tokio::spawn(app_replica::raise_when_due(
             member.clone(),
             Arc::clone(metrics),
             config.app_raise_version_after,
         ));
+    }
+    if config.listen_app.is_some() {
+        tokio::spawn(app_replay::run(member.clone(), Arc::clone(metrics)));
+        tokio::spawn(app_replica::report(member.clone(), Arc::clone(metrics)));
     }
 }
 

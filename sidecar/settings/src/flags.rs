@@ -89,6 +89,9 @@ settings! {
     LISTEN_APP: "listen-app", "IP:PORT", None, Field("spec.application"),
         "Loopback address, such as 127.0.0.1:2382, to listen on for an application with its own state machine (outrigger.v1.Consensus, \
          plaintext) [default: off]";
+    ARBITER: "arbiter", "", None, Field("spec.arbiter"),
+        "This voter runs without an application: it leads only while no other voter can. Give it the other members' --listen-app, which it \
+         does not open";
     ADVERTISE_PEER: "advertise-peer", "HOST:PORT", None, Field("spec.serviceName"),
         "How peers reach this member: a DNS name and port [default: --listen-peer if its IP is a fixed one, else the name and the port of \
          --listen-peer]";

@@ -27,6 +27,7 @@ pub fn peer_message(script: &[u8]) {
                 seed: 1,
                 replicas,
                 learners: 0,
+                arbiter: false,
                 clients,
                 seconds,
                 mutant: None,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use outrigger_mutants::Mutant;
 
-use crate::coverage::{BOUNDARIES, DATABASE, LASTING, LEARNERS, STEPS, VALUES, VERSIONS};
+use crate::coverage::{ARBITERS, BOUNDARIES, DATABASE, LASTING, LEARNERS, STEPS, VALUES, VERSIONS};
 use crate::generate::{SEEDS_PER_DATABASE, Shape};
 use crate::input::{BadInput, Many, One, What, asked, make_room};
 use crate::input::{SHRINKING_RUNS, ShapeArgs, chosen};
@@ -87,6 +87,7 @@ fn many_runs(many: &Many) -> anyhow::Result<()> {
         threads: many.threads,
         stop_at_failure: false,
         only_databases: many.only_databases,
+        only_arbiters: many.only_arbiters,
         observer: Some(tell_progress),
     };
     let total = run_seeds(plan, many.shape.into(), None);
@@ -124,6 +125,11 @@ fn mutants(only: &[String], seeds: u64, threads: usize, shape: ShapeArgs) -> any
         }
         let only_databases = mutant.name().starts_with("application-");
         let last = if only_databases { seeds.saturating_mul(SEEDS_PER_DATABASE) } else { seeds };
+        let last = if needs_arbiter(mutant.name()) {
+            last.saturating_mul(crate::generate::SEEDS_PER_ARBITER)
+        } else {
+            last
+        };
         let mut hunt =
             Hunt { name: mutant.name(), next: 1, last, threads, shape: shape.into(), only_databases };
         let total = hunt.next_failure();
@@ -140,6 +146,10 @@ fn mutants(only: &[String], seeds: u64, threads: usize, shape: ShapeArgs) -> any
     ensure!(survivors.is_empty(), "survivors: {}", survivors.join(", "));
     ensure!(large.is_empty(), "not shrunk to {FEW_FAULTS} faults: {}", large.join(", "));
     Ok(())
+}
+
+fn needs_arbiter(mutant: &str) -> bool {
+    mutant.contains("arbiter")
 }
 
 /// Runs the exhaustive searches that must find the bug.
@@ -223,6 +233,7 @@ impl Hunt {
             threads,
             stop_at_failure: true,
             only_databases: self.only_databases,
+            only_arbiters: needs_arbiter(self.name),
             observer: None,
         };
         let total = run_seeds(plan, self.shape, Some(self.name));
@@ -268,8 +279,18 @@ fn fault_names() -> Vec<&'static str> {
 }
 
 fn unmet(total: &Total) -> Vec<&'static str> {
-    let all = [&fault_names()[..], &STEPS, &VALUES, &VERSIONS, &LEARNERS, &DATABASE, &LASTING, &BOUNDARIES]
-        .concat();
+    let all = [
+        &fault_names()[..],
+        &STEPS,
+        &VALUES,
+        &VERSIONS,
+        &LEARNERS,
+        &ARBITERS,
+        &DATABASE,
+        &LASTING,
+        &BOUNDARIES,
+    ]
+    .concat();
     all.into_iter().filter(|what| total.coverage.of(what) == 0).collect()
 }
 

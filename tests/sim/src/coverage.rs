@@ -136,6 +136,9 @@ pub const VERSIONS: [&str; 3] =
 pub const LEARNERS: [&str; 4] =
     ["learner joined", "learner removed", "all learners lost", "leader left with only learners"];
 
+/// What happens only in runs with an arbiter; every set of runs has to have met each.
+pub const ARBITERS: [&str; 3] = ["arbiter led", "arbiter replaced a pod", "arbiter removed"];
+
 /// What happens only in runs with a database; every set of runs has to have met each.
 pub const DATABASE: [&str; 11] = [
     "database promoted",

@@ -3,10 +3,12 @@
 //! Each run draws a few kinds of faults and a rate. Over many seeds all kinds are combined; within one run the same kinds recur
 //! often enough to reach unusual states.
 
+mod arbiter;
 mod database;
 mod learners;
 mod values;
 
+pub use arbiter::{SEEDS_PER_ARBITER, has_arbiter};
 pub use database::{SEEDS_PER_DATABASE, has_database};
 
 use crate::random::Random;
@@ -91,24 +93,25 @@ pub(crate) fn without_database(seed: u64, shape: Shape) -> Schedule {
     faults.extend(recurring(LOW_MEMORY, end_ms, pods, &mut Random::new(seed, OF_MEMORY)));
     faults.extend(values::faults(seed, end_ms, pods));
     faults.sort_by_key(|fault| fault.at_ms);
-    // Drawn apart, so that the other seeds stay as they were.
-    let apps = Random::new(seed, OF_APPS).chance(250);
-    let auth = Random::new(seed, OF_AUTH).chance(100);
+
     let mut schedule = Schedule {
         seed,
         replicas,
         learners: 0,
+        arbiter: false,
         clients,
         seconds: shape.seconds,
         mutant: None,
         restores,
-        apps,
-        auth,
+        // Drawn apart, so that the other seeds stay as they were.
+        apps: Random::new(seed, OF_APPS).chance(250),
+        auth: Random::new(seed, OF_AUTH).chance(100),
         database: false,
         faults,
     };
     if shape.replicas.is_none() {
         learners::convert(&mut schedule);
+        arbiter::convert(&mut schedule);
     }
     schedule
 }

@@ -83,6 +83,9 @@ pub(crate) struct Many {
     /// Skip the seeds that have no database
     #[arg(long, conflicts_with = "all_met")]
     pub(crate) only_databases: bool,
+    /// Skip the seeds that have no arbiter
+    #[arg(long)]
+    pub(crate) only_arbiters: bool,
     /// Runs that shrinking the first failure may take; 0: it is left as it is
     #[arg(long, default_value_t = SHRINKING_RUNS)]
     pub(crate) shrinking_runs: usize,

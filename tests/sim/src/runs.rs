@@ -125,6 +125,8 @@ pub struct Plan {
     pub stop_at_failure: bool,
     /// Skip the seeds that have no database.
     pub only_databases: bool,
+    /// Skip the seeds that have no arbiter.
+    pub only_arbiters: bool,
     /// Called after each run, with the total so far and the run's outcome.
     pub observer: Option<fn(&Total, &Outcome)>,
 }
@@ -140,7 +142,9 @@ pub fn run_seeds(plan: Plan, shape: Shape, mutant: Option<&str>) -> Total {
         while !stop.load(Ordering::Relaxed) && begun.elapsed() < plan.budget {
             let following = |seed: u64| (seed < end).then(|| seed + 1);
             let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, following) else { return };
-            if plan.only_databases && !generate::has_database(seed) {
+            if (plan.only_databases && !generate::has_database(seed))
+                || (plan.only_arbiters && !generate::has_arbiter(seed))
+            {
                 continue;
             }
             let mutant = mutant.map(str::to_owned);

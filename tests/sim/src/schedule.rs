@@ -3,6 +3,7 @@
 //! A seed expands to a schedule, a failing run is shrunk to one, and a file replays one.
 
 mod database;
+mod pods;
 mod validate;
 mod values;
 
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use database::{Container, DatabaseFault, Impairment, Target};
 pub use outrigger_storage::testing::ValueCall;
+pub use pods::{ARBITER, Numbering};
 pub use validate::{REPLICAS, SECONDS};
 pub use values::ValueFault;
 
@@ -29,6 +31,9 @@ pub struct Schedule {
     /// `spec.learners` at the beginning. A run that begins without learners never has any.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub learners: u8,
+    /// `spec.arbiter`, which allows 2 and 4 replicas. The arbiter is pod [`ARBITER`], and later pods have the next higher number.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub arbiter: bool,
     /// The number of clients.
     pub clients: u8,
     /// Length of the safety phase in simulated seconds; healing and the liveness phase follow.

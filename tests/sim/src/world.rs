@@ -8,6 +8,7 @@
 //! schedule has one run.
 
 mod apps;
+mod arbiter;
 mod archive;
 mod calls;
 mod claims;
@@ -204,7 +205,7 @@ impl World {
             addresses: pods::Addresses::default(),
             apps: apps::Apps::new(seed),
             archives: archive::Archives::default(),
-            database: database::Database::new(seed),
+            database: database::Database::new(seed, schedule.arbiter),
             links: streams::Links::default(),
             clients: clients::Clients::new(seed, schedule.clients),
             locks: locks::Locks::new(seed),

@@ -3,6 +3,7 @@
 use outrigger_sim::generate::{Shape, schedule};
 use outrigger_sim::runs::run;
 
+/// Seed 3 has an arbiter.
 #[test]
 fn the_first_seeds_violate_nothing() {
     for seed in 1..=3 {

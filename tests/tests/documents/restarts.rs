@@ -16,6 +16,7 @@ const IMMUTABLE: &str = "serviceName";
 const EXAMPLES: &str = "
 access: {scope: Pod}
 application: {}
+arbiter: {}
 audit: {}
 auth: {localUser: app}
 backup: {to: {persistentVolumeClaim: {claimName: a}}, continuous: {}}

@@ -102,6 +102,31 @@ async fn a_crashing_command_is_shown_and_skipped_once_voters_and_learners_confir
     prints(admin, &["show", "2"], &["2 (skipped)"]).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_arbiter_has_no_replica_and_blocks_no_skip_whether_it_runs_or_not() -> Result<()> {
+    for is_down in [false, true] {
+        let folder = tempfile::tempdir()?;
+        let (mut cluster, mut replicas) = start(folder.path(), 3, 0).await?;
+        replicas.pop();
+        cluster.kill(2)?;
+        cluster.members[2].is_arbiter = true;
+        cluster.spawn(2)?;
+        cluster.serving().await?;
+        ensure!(tokio::net::TcpStream::connect(cluster.member(2)?.app()).await.is_err());
+        let _proposal = poison(&mut replicas).await?;
+        for replica in &mut replicas {
+            replica.report(Operation::Apply, 2, "bad byte").await?;
+        }
+        drop(replicas);
+        if is_down {
+            cluster.kill(2)?;
+        }
+        prints(cluster.member(cluster.leader().await?)?.peer(), &["skip", "2"], &["command 2 is skipped"])
+            .await?;
+    }
+    Ok(())
+}
+
 async fn replays_without_poison(replica: &mut Replica) -> Result<()> {
     let mut given = Vec::new();
     while given.len() < 2 {

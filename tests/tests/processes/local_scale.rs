@@ -114,3 +114,28 @@ async fn a_runner_that_was_killed_is_started_again_over_the_same_data_at_once() 
     verdict::demand(&history, &mut runner.etcd(0)?).await?;
     runner.stop().await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_arbiter_is_wiped_removed_and_added_again_under_load() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let path = manifest_of(2, folder.path())?;
+    std::fs::write(
+        &path,
+        std::fs::read_to_string(&path)?.replace("replicas: 2", "arbiter: {}\n  replicas: 2"),
+    )?;
+    let mut runner = LocalRunner::start(&path, folder.path())?;
+    let first = runner.settled(2).await?.ids()?;
+    let load = Workload::start(&Plan::contended(runner.endpoints(2), 32))?;
+    runner.verb("wipe", &["arbiter"]).await?;
+    for replicas in [3, 2] {
+        runner.scale(replicas).await?;
+        runner.settled(replicas).await?;
+        progress(&load, "after scaling").await?;
+    }
+    runner.kill_and_start_again()?;
+    let last = runner.settled(2).await?.ids()?;
+    ensure!(first[..2] == last[..2] && first[2] != last[2], "{first:?} {last:?}");
+    ensure!(!runner.verb("logs", &["arbiter"]).await?.is_empty());
+    verdict::demand(&load.finish().await?, &mut runner.etcd(9)?).await?;
+    runner.stop().await
+}

@@ -15,7 +15,7 @@ use kube::api::{ListParams, Patch, PatchParams};
 use outrigger_proto::v1::WatchLeaderRequest;
 use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
 use outrigger_resources::cluster::build::{CLUSTER_LABEL, LEARNER_LABEL};
-use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::cluster::leader_service::labels::{PodPatch, Roles, patches};
 use outrigger_resources::cluster::leader_service::reports::{Failure, Leader, Reports};
 use tokio::sync::watch;
@@ -63,7 +63,7 @@ impl RoleLabeler {
         let (leaders, leader) = watch::channel(Leader::Pending);
         let (label_errors, label_error) = watch::channel(None);
         let both = join(
-            listen(request.clone(), voter_changes, leaders),
+            listen(pods.cluster.clone(), request.clone(), voter_changes, leaders),
             label(pods, leader.clone(), pod_changes, label_errors),
         );
         let task = tokio::spawn(async move {
@@ -131,6 +131,7 @@ fn replace<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
 
 /// Publishes the leader that the voters report.
 async fn listen(
+    cluster: ClusterName,
     request: WatchLeaderRequest,
     mut voters: watch::Receiver<Voters>,
     leader: watch::Sender<Leader>,
@@ -147,7 +148,10 @@ async fn listen(
         }
         let mut responses = select_all(streams);
         loop {
-            replace(&leader, reports.leader());
+            let reported = reports.leader();
+            let is_arbiter =
+                matches!(&reported, Leader::Pod(pod) if cluster.pod_id(pod).is_some_and(PodId::is_arbiter));
+            replace(&leader, if is_arbiter { Leader::Arbiter } else { reported });
             tokio::select! {
                 changed = voters.changed() => match changed {
                     Ok(()) => break,
@@ -182,7 +186,7 @@ async fn label(
         pod_changes.mark_unchanged();
         let outcome = match &leader {
             Leader::Pod(pod) => pods.set_roles(Roles::Leader(pod)).await,
-            Leader::Nobody | Leader::Unknown => pods.set_roles(Roles::NoLeader).await,
+            Leader::Nobody | Leader::Unknown | Leader::Arbiter => pods.set_roles(Roles::NoLeader).await,
             // Without a quorum no other leader can be elected, so the last one is the best guess.
             Leader::Pending | Leader::Unconfirmed | Leader::Unsupported => Ok(()),
         };

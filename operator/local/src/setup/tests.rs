@@ -25,7 +25,7 @@ fn options(directory: &Path, range: &str) -> Options {
 }
 
 fn arguments(ground: &Ground, manifest: &Manifest) -> String {
-    let launch = ground.launch(manifest, Ordinal(0));
+    let launch = ground.launch(manifest, PodId::main(0));
     let text: Vec<String> =
         launch.arguments.iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let text = text.join(" ").replace(&launch.volume.display().to_string(), "VOLUME");
@@ -62,7 +62,7 @@ fn scaling_does_not_change_how_members_are_started() {
     let directory = tempfile::tempdir().unwrap();
     let (ground, _record) = prepare(&options(directory.path(), "127.0.203.0/24"), &manifest()).unwrap();
     let scaled = manifest().scaled(5).unwrap();
-    assert_eq!(ground.launch(&scaled, Ordinal(1)), ground.launch(&manifest(), Ordinal(1)));
+    assert_eq!(ground.launch(&scaled, PodId::main(1)), ground.launch(&manifest(), PodId::main(1)));
 }
 
 #[test]
@@ -93,9 +93,9 @@ fn a_lost_record_is_begun_with_as_many_pods_as_there_are_volumes() {
 fn a_taken_port_names_the_address_and_another_range() {
     let directory = tempfile::tempdir().unwrap();
     let (ground, _record) = prepare(&options(directory.path(), "127.0.207.0/24"), &manifest()).unwrap();
-    assert!(ground.check_ports(Ordinal(0)).is_ok());
+    assert!(ground.check_ports(PodId::main(0)).is_ok());
     let _taken = TcpListener::bind("127.0.207.1:2380").unwrap();
-    let error = ground.check_ports(Ordinal(0)).unwrap_err().to_string();
+    let error = ground.check_ports(PodId::main(0)).unwrap_err().to_string();
     assert!(error.contains("127.0.207.1:2380") && error.contains("--loopback 127.0.208.0/24"), "{error}");
 }
 

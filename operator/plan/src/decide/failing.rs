@@ -10,20 +10,24 @@ use super::step::{Decision, Step};
 use super::update::successor;
 use super::wait::Wait;
 use super::{protect, repair};
-use crate::facts::Scrub;
-use crate::ids::Ordinal;
+use crate::facts::{MemberPhase, RosterRole, Scrub};
+use crate::ids::PodId;
 use crate::standing::Standing;
 
 /// An older scrub is repeated.
 const SCRUB_VALID_FOR: Duration = Duration::from_secs(60 * 60);
 const FAULT: &str = "has a volume that keeps failing";
 
-/// The next step for the failing volumes of one StatefulSet. `None` while another member is unhealthy, which the caller reports.
+/// The next step for the failing volumes of voters or learners. `None` while another member is unhealthy, which the caller reports.
 pub(super) fn replace(live: &Live<'_>) -> Option<Decision> {
     if live.leader.configuration.voters.len() < 3 {
         return None;
     }
-    let wanted = live.facts.members_of(live.cluster).filter(|(pod, _)| pod.0 < live.facts.replicas);
+    let wanted = live.facts.reports_of(live.role).filter(|(pod, report)| {
+        live.facts.is_wanted(*pod)
+            && report.phase == MemberPhase::Member
+            && report.cluster == Some(live.cluster)
+    });
     let failing = wanted.filter_map(|(pod, report)| Some((pod, report.integrity?.failing_for?)));
     let decisions =
         failing.filter(|(pod, _)| are_others_healthy(live, *pod)).map(|(pod, time)| decide(live, pod, time));
@@ -36,22 +40,21 @@ pub(super) fn replace(live: &Live<'_>) -> Option<Decision> {
 }
 
 /// A replacement that is under way leaves its pod unhealthy, so volumes are replaced one at a time.
-fn are_others_healthy(live: &Live<'_>, pod: Ordinal) -> bool {
-    [*live, live.of_voters()].iter().all(|set| {
-        set.members().filter(|other| *other != pod || set.facts.name != live.facts.name).all(|other| {
-            Standing::of(set.facts, other, Some(live.leader)) == Standing::InStep
-                && (!set.is_about_voters() || set.is_well(other))
-                && set.facts.pods.get(&other).is_some_and(|fact| fact.serves)
-                && !set.facts.terminating.contains(&other)
-        })
+fn are_others_healthy(live: &Live<'_>, pod: PodId) -> bool {
+    let facts = live.facts;
+    live.members().chain(live.of(RosterRole::Voter).members()).filter(|other| *other != pod).all(|other| {
+        Standing::of(facts, other, Some(live.leader)) == Standing::InStep
+            && (!other.votes() || live.is_well(other))
+            && facts.pods.get(&other).is_some_and(|fact| fact.serves)
+            && !facts.terminating.contains(&other)
     })
 }
 
-fn decide(live: &Live<'_>, pod: Ordinal, failing_for: Duration) -> Decision {
+fn decide(live: &Live<'_>, pod: PodId, failing_for: Duration) -> Decision {
     let wait = repair::before_replacement(live, pod, FAULT.to_owned(), failing_for)
         .or_else(|| protect::before_move(live, pod).filter(|_| protect::has_application(live)));
     wait.map(Decision::Wait).or_else(|| scrub_others(live, pod, failing_for)).unwrap_or_else(|| {
-        let leads = live.is_about_voters() && pod == live.pod;
+        let leads = pod == live.pod;
         Decision::Act(match leads.then(|| successor(live)).flatten() {
             Some(to) => Step::Transfer { pod, cluster: live.cluster, to },
             None => Step::ReplaceVolume { pod, lost_node: false },
@@ -59,10 +62,10 @@ fn decide(live: &Live<'_>, pod: Ordinal, failing_for: Duration) -> Decision {
     })
 }
 
-fn scrub_others(live: &Live<'_>, failing: Ordinal, failing_for: Duration) -> Option<Decision> {
+fn scrub_others(live: &Live<'_>, failing: PodId, failing_for: Duration) -> Option<Decision> {
     let (pod, mut pods) = (live.facts.name.pod(failing), Vec::new());
     let is_recent = |scrub: Scrub| scrub.started_ago <= failing_for && scrub.ended_ago < SCRUB_VALID_FOR;
-    for (other, report) in live.voters().filter(|(other, _)| *other != failing || !live.is_about_voters()) {
+    for (other, report) in live.voters().filter(|(other, _)| *other != failing) {
         match report.integrity {
             // An older sidecar cannot prove that its copies are intact.
             None => {
@@ -73,7 +76,7 @@ fn scrub_others(live: &Live<'_>, failing: Ordinal, failing_for: Duration) -> Opt
                 }));
             }
             Some(found) if found.last_scrub.is_some_and(is_recent) => {}
-            Some(found) if found.is_scrubbing => pods.push(live.voting.name.pod(other)),
+            Some(found) if found.is_scrubbing => pods.push(live.facts.name.pod(other)),
             Some(_) => return Some(Decision::Act(Step::Scrub { pod: other })),
         }
     }

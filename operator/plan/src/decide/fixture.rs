@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::facts::{
-    Answer, Application, Configuration, Facts, FaultKind, MemberPhase, Peer, Pod, Progress, RaftRole, Repair,
-    Report, Roster, RosterRole, StateMachine, Volumes,
+    Answer, Application, Configuration, Facts, FaultKind, MemberPhase, Peer, Pod, PoolFacts, Progress,
+    RaftRole, Repair, Report, Roster, RosterRole, StateMachine, Volumes,
 };
 use crate::founding::{Founding, Permit};
-use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, Ordinal, Term};
+use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, PerPool, PodId, Pool, Term};
 use crate::recovery::Recovery;
 use crate::rollout::{Leader, Rollout};
 
@@ -30,7 +30,7 @@ pub fn permit(size: u8) -> Permit {
         cluster: cluster(A),
         founder: "orders-0".to_owned(),
         founder_member: member(0),
-        size,
+        size: PerPool::voters(size, 0),
         staged: None,
     }
 }
@@ -126,10 +126,9 @@ pub fn pod(report: Report) -> Pod {
 pub fn facts(size: u8, founding: Founding, report: impl Fn(u8) -> Report) -> Facts {
     Facts {
         name: ClusterName("orders".to_owned()),
-        replicas: size,
+        pools: PerPool::from_fn(|pool| sized(if pool == Pool::Main { size } else { 0 })),
         paused: false,
         hibernated: false,
-        hibernated_pods: 0,
         restore: None,
         repair: Repair::After(Duration::from_secs(300)),
         restart_outdated: true,
@@ -137,14 +136,12 @@ pub fn facts(size: u8, founding: Founding, report: impl Fn(u8) -> Report) -> Fac
         rollout: Rollout::default(),
         founding,
         recovery: Recovery::default(),
-        pods_wanted: size,
-        pods: (0..size).map(|ordinal| (Ordinal(ordinal), pod(report(ordinal)))).collect(),
+        pods: (0..size).map(|ordinal| (PodId::main(ordinal), pod(report(ordinal)))).collect(),
         volume_clusters: BTreeMap::new(),
         kept: BTreeSet::new(),
         terminating: BTreeSet::new(),
         fresh_cluster: cluster(0xf),
         revision_floor: 0,
-        learners: None,
         volumes: Volumes::default(),
     }
 }
@@ -160,31 +157,72 @@ pub fn learner(ordinal: u8) -> MemberId {
 }
 
 /// Adds `count` healthy learners to a healthy cluster.
-pub fn with_learners(mut facts: Facts, count: u8) -> Facts {
-    let name = facts.name.learners();
-    edit_all(&mut facts, |report| {
-        for ordinal in 0..count {
-            let (id, name) = (learner(ordinal), name.pod(Ordinal(ordinal)));
+pub fn with_learners(facts: Facts, count: u8) -> Facts {
+    with_pool(facts, Pool::Learners, count)
+}
+
+pub const ARBITER: PodId = Pool::Arbiter.pod(0);
+
+/// Adds a healthy arbiter to a healthy cluster.
+pub fn with_arbiter(facts: Facts) -> Facts {
+    with_pool(facts, Pool::Arbiter, 1)
+}
+
+fn with_pool(mut facts: Facts, pool: Pool, count: u8) -> Facts {
+    for added in pool.pods(count) {
+        let (id, role) = if added.votes() {
+            (member(50), RaftRole::Follower)
+        } else {
+            (learner(added.ordinal), RaftRole::Learner)
+        };
+        let name = facts.name.pod(added);
+        edit_all(&mut facts, |report| {
             let progress = (report.role == RaftRole::Leader).then(in_step);
-            report.configuration.learners.insert(id);
-            report.roster.insert(name.clone(), RosterRole::Learner);
-            report.peers.push(Peer { id, address: format!("{name}.learners:2380"), name, progress });
-        }
-    });
-    let voter = facts.report(Ordinal(0)).unwrap();
-    let report = |ordinal| Report { member: learner(ordinal), role: RaftRole::Learner, ..voter.clone() };
-    let set = Facts { name, ..self::facts(count, facts.founding.clone(), report) };
-    Facts { learners: Some(Box::new(set)), ..facts }
+            let Configuration { voters, learners, .. } = &mut report.configuration;
+            if added.votes() { voters } else { learners }.insert(id);
+            report.roster.insert(name.clone(), pool.role());
+            report.peers.push(Peer {
+                id,
+                address: format!("{name}.peers:2380"),
+                name: name.clone(),
+                progress,
+            });
+        });
+        let report = Report { member: id, role, ..facts.report(PodId::main(0)).unwrap().clone() };
+        facts.pods.insert(added, pod(report));
+    }
+    facts.pools[pool] = sized(count);
+    facts
 }
 
-pub fn learners(facts: &mut Facts) -> &mut Facts {
-    facts.learners.as_mut().unwrap()
+fn sized(replicas: u8) -> PoolFacts {
+    PoolFacts { replicas, pods_wanted: replicas, ..PoolFacts::default() }
 }
 
-pub fn edit(facts: &mut Facts, ordinal: u8, change: impl FnOnce(&mut Report)) {
-    match &mut facts.pods.get_mut(&Ordinal(ordinal)).unwrap().answer {
+/// Sets `spec.replicas`.
+pub fn with_replicas(mut facts: Facts, replicas: u8) -> Facts {
+    facts.pools[Pool::Main].replicas = replicas;
+    facts
+}
+
+/// Sets the size of the main StatefulSet.
+pub fn with_pods_wanted(mut facts: Facts, pods: u8) -> Facts {
+    facts.pools[Pool::Main].pods_wanted = pods;
+    facts
+}
+
+/// In tests, a number is a pod of `spec.replicas`.
+impl From<u8> for PodId {
+    fn from(ordinal: u8) -> Self {
+        Self::main(ordinal)
+    }
+}
+
+pub fn edit(facts: &mut Facts, pod: impl Into<PodId>, change: impl FnOnce(&mut Report)) {
+    let pod = pod.into();
+    match &mut facts.pods.get_mut(&pod).unwrap().answer {
         Answer::Report(report) => change(report),
-        Answer::Silent(_) => panic!("orders-{ordinal} is silent"),
+        Answer::Silent(_) => panic!("{pod:?} is silent"),
     }
 }
 
@@ -204,21 +242,21 @@ pub fn seen_by_the_leader(facts: &mut Facts, ordinal: u8, change: impl FnOnce(&m
     });
 }
 
-pub fn silence(facts: &mut Facts, ordinal: u8) {
-    let pod = facts.pods.get_mut(&Ordinal(ordinal)).unwrap();
+pub fn silence(facts: &mut Facts, pod: impl Into<PodId>) {
+    let pod = facts.pods.get_mut(&pod.into()).unwrap();
     (pod.answer, pod.serves) = (Answer::Silent("timed out".to_owned()), false);
 }
 
 /// Makes the application ready in these pods and in no others.
 pub fn only_ready(facts: &mut Facts, ordinals: &[u8]) {
-    for (ordinal, pod) in &mut facts.pods {
-        pod.containers_ready = ordinals.contains(&ordinal.0);
+    for (id, pod) in facts.pods.iter_mut().filter(|(id, _)| id.pool == Pool::Main) {
+        pod.containers_ready = ordinals.contains(&id.ordinal);
     }
 }
 
 /// Gives every pod an application, whose leader Service selects this ready pod.
 pub fn led_by(mut facts: Facts, pod: &str) -> Facts {
-    facts.rollout.has_application = true;
+    facts.pools[Pool::Main].has_application = true;
     facts.rollout.leader = Leader::Pod { name: pod.to_owned(), is_ready: true };
     facts
 }
@@ -231,13 +269,13 @@ pub fn lose_leader(facts: &mut Facts, seconds: Option<u64>) {
 
 /// Gives the first pods replicas in these states, at an application version.
 pub fn run_replicas(facts: &mut Facts, version: u32, states: &[Application]) {
-    facts.rollout.has_application = true;
+    facts.pools[Pool::Main].has_application = true;
     for (ordinal, &state) in (0..).zip(states) {
         let machine = StateMachine { state, version, ..StateMachine::default() };
         edit(facts, ordinal, |report| report.application = Some(machine));
     }
 }
 
-pub fn edit_machine(facts: &mut Facts, ordinal: u8, change: impl FnOnce(&mut StateMachine)) {
-    edit(facts, ordinal, |report| change(report.application.get_or_insert_default()));
+pub fn edit_machine(facts: &mut Facts, pod: impl Into<PodId>, change: impl FnOnce(&mut StateMachine)) {
+    edit(facts, pod, |report| change(report.application.get_or_insert_default()));
 }

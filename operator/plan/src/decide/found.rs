@@ -6,24 +6,25 @@
 use outrigger_mutants::mutant;
 use std::collections::BTreeSet;
 
+use super::sizes;
 use super::step::{Decision, Step};
 use super::wait::Wait;
 use crate::facts::{Exclusions, Facts, MemberPhase, Peer, Report, Roster, RosterRole, Staging};
 use crate::founding::{Founding, Permit};
-use crate::ids::{ClusterId, Ordinal, Sha256, quorum};
+use crate::ids::{ClusterId, PerPool, PodId, Sha256, quorum};
 
 /// Nothing is recorded: adopt what members report, or permit the founding of a new cluster.
 pub(super) fn unrecorded(facts: &Facts) -> Decision {
-    if facts.pods_wanted < facts.replicas {
-        // A pod that does not exist cannot say that its volume is empty.
-        return Decision::Act(Step::SetPods { from: facts.pods_wanted, to: facts.replicas });
+    // A pod that does not exist cannot say that its volume is empty.
+    if let Some(start) = sizes::start(facts, |pool| facts.pools[pool].replicas) {
+        return start;
     }
     if mutant!(PermittedUnasked)
         && let Some((founder, report)) =
             facts.reports().find(|(_, report)| report.phase == MemberPhase::Empty)
     {
         let (cluster, founder) = (facts.fresh_cluster, facts.name.pod(founder));
-        let (founder_member, size) = (report.member, facts.replicas);
+        let (founder_member, size) = (report.member, facts.wanted_voters());
         let permit = Permit { cluster, founder, founder_member, size, staged: None };
         return write(facts, Founding::Permitted(permit));
     }
@@ -50,12 +51,12 @@ pub(super) fn permitted(facts: &Facts, permit: &Permit) -> Decision {
     if has_settled(facts, permit) {
         return write(facts, Founding::Latched(permit.cluster));
     }
-    if facts.pods_wanted < permit.size {
-        return Decision::Act(Step::SetPods { from: facts.pods_wanted, to: permit.size });
+    if let Some(start) = sizes::start(facts, |pool| permit.size[pool]) {
+        return start;
     }
     let founder = facts
         .name
-        .ordinal_of(&permit.founder)
+        .pod_id(&permit.founder)
         .and_then(|ordinal| facts.report(ordinal).map(|report| (ordinal, report)));
     let Some((pod, founder)) = founder else {
         return Decision::Wait(Wait::PodsSilent { pods: vec![permit.founder.clone()] });
@@ -65,7 +66,7 @@ pub(super) fn permitted(facts: &Facts, permit: &Permit) -> Decision {
         // has to forget this cluster first, or its remains could elect a leader beside the next one.
         return write(facts, Founding::Abandoning(permit.clone()));
     }
-    if let Some(decision) = strays(facts, permit.cluster) {
+    if let Some(decision) = strays(facts, RosterRole::Voter, permit.cluster) {
         return decision;
     }
     match founder.phase {
@@ -99,9 +100,8 @@ pub(super) fn permitted(facts: &Facts, permit: &Permit) -> Decision {
 
 /// The founder's disk is gone: tells every other disk to forget the cluster, then permits a new one.
 pub(super) fn abandoning(facts: &Facts, permit: &Permit) -> Decision {
-    let wanted = facts.replicas.max(permit.size);
-    if facts.pods_wanted < wanted {
-        return Decision::Act(Step::SetPods { from: facts.pods_wanted, to: wanted });
+    if let Some(start) = sizes::start(facts, |pool| facts.pools[pool].replicas.max(permit.size[pool])) {
+        return start;
     }
     // All reports are checked before the first disk is told: if any member reports that the cluster served, nothing is abandoned.
     if has_served(facts, permit.cluster) {
@@ -123,17 +123,17 @@ pub(super) fn abandoning(facts: &Facts, permit: &Permit) -> Decision {
     if !silent.is_empty() {
         return Decision::Wait(Wait::PodsSilent { pods: silent });
     }
-    if let Some(decision) = strays(facts, permit.cluster) {
+    if let Some(decision) = strays(facts, RosterRole::Voter, permit.cluster) {
         return decision;
     }
     permit_new(facts)
 }
 
 /// Has a disk abandon any cluster other than `ours`. If that cluster has served clients, waits for a person instead.
-pub(super) fn strays(facts: &Facts, ours: ClusterId) -> Option<Decision> {
+pub(super) fn strays(facts: &Facts, role: RosterRole, ours: ClusterId) -> Option<Decision> {
     let stray = |report: &Report| report.cluster.filter(|cluster| *cluster != ours);
-    let served = facts.reports().find(|(_, report)| report.formed && stray(report).is_some());
-    for (pod, report) in facts.reports() {
+    let served = facts.reports_of(role).find(|(_, report)| report.formed && stray(report).is_some());
+    for (pod, report) in facts.reports_of(role) {
         let Some(cluster) = stray(report) else { continue };
         let tellable = report.phase != MemberPhase::Faulted && !report.abandoned.contains(&cluster);
         if tellable && !has_served(facts, cluster) {
@@ -147,7 +147,7 @@ pub(super) fn strays(facts: &Facts, ours: ClusterId) -> Option<Decision> {
 
 /// Whether any member reports that this cluster served clients; a member that lags may not know it yet.
 fn has_served(facts: &Facts, cluster: ClusterId) -> bool {
-    facts.reports().any(|(_, report)| report.formed && report.cluster == Some(cluster))
+    facts.all_reports().any(|(_, report)| report.formed && report.cluster == Some(cluster))
 }
 
 /// The formed cluster that a majority of its voters reports, if there is one.
@@ -179,13 +179,13 @@ fn permit_new(facts: &Facts) -> Decision {
             return Decision::Wait(Wait::NotEmpty { pod: facts.name.pod(pod), phase: report.phase });
         }
     }
-    if let Some(cluster) = facts.volume_clusters.values().next() {
-        let carries = facts.volume_clusters.iter().filter(|(_, found)| *found == cluster);
-        let pods = carries.map(|(ordinal, _)| facts.name.pod(*ordinal)).collect();
-        return Decision::Wait(Wait::VolumesCarryCluster { cluster: *cluster, pods });
+    if let Some((_, cluster)) = facts.marked_volumes().next() {
+        let pods =
+            facts.names(facts.marked_volumes().filter(|(_, found)| *found == cluster).map(|(pod, _)| pod));
+        return Decision::Wait(Wait::VolumesCarryCluster { cluster, pods });
     }
     let Some((founder, report)) = facts.reports().next() else {
-        return Decision::Wait(Wait::PodsSilent { pods: vec![facts.name.pod(Ordinal(0))] });
+        return Decision::Wait(Wait::PodsSilent { pods: vec![facts.name.pod(PodId::main(0))] });
     };
     let staged = match snapshot(facts, founder, report) {
         Ok(staged) => staged,
@@ -195,7 +195,7 @@ fn permit_new(facts: &Facts) -> Decision {
         cluster: facts.fresh_cluster,
         founder: facts.name.pod(founder),
         founder_member: report.member,
-        size: facts.replicas,
+        size: facts.wanted_voters(),
         staged,
     };
     write(facts, Founding::Permitted(permit))
@@ -205,7 +205,7 @@ fn permit_new(facts: &Facts) -> Decision {
 ///
 /// # Errors
 /// What to do first, or what is waited for, until the founder has that file.
-fn snapshot(facts: &Facts, founder: Ordinal, report: &Report) -> Result<Option<Sha256>, Box<Decision>> {
+fn snapshot(facts: &Facts, founder: PodId, report: &Report) -> Result<Option<Sha256>, Box<Decision>> {
     let given_up = match &facts.founding {
         Founding::Abandoning(permit) if permit.staged.is_some() => Some(permit.cluster),
         Founding::None
@@ -234,9 +234,9 @@ fn snapshot(facts: &Facts, founder: Ordinal, report: &Report) -> Result<Option<S
         return Ok(Some(staged.sha256));
     }
     // The disks are empty, and the spec may have a higher quota or memory limit by now, which only a new process has.
-    let needs_limits = |pod: Ordinal| pod == founder || restore.staging == Staging::ByHand;
-    if let Some((pod, _)) = facts.pods.iter().find(|(pod, found)| found.outdated && needs_limits(**pod)) {
-        return Err(Box::new(Decision::Act(Step::RestartPod { pod: *pod })));
+    let needs_limits = |pod: PodId| pod == founder || restore.staging == Staging::ByHand;
+    if let Some((pod, _)) = facts.voter_pods().find(|(pod, found)| found.outdated && needs_limits(*pod)) {
+        return Err(Box::new(Decision::Act(Step::RestartPod { pod })));
     }
     let snapshot = restore.source.clone();
     Err(Box::new(match &restore.staging {
@@ -278,12 +278,16 @@ fn adopt(facts: &Facts, cluster: ClusterId) -> Decision {
         return Decision::Wait(Wait::NotEmpty { pod: facts.name.pod(pod), phase: report.phase });
     }
     // The founder is always the first pod, so the id that the members know for that pod is the founder's.
-    let founder = facts.name.pod(Ordinal(0));
+    let founder = facts.name.pod(PodId::main(0));
     let holders = || facts.reports().filter(|(_, report)| report.cluster == Some(cluster));
     let id =
         holders().flat_map(|(_, report)| &report.peers).find(|peer| peer.name == founder).map(|peer| peer.id);
     let roster = holders().map(|(_, report)| &report.roster).find(|roster| !roster.is_empty());
-    let size = roster.and_then(|roster| u8::try_from(roster.len()).ok());
+    let size = roster.and_then(|roster| {
+        let arbiters =
+            roster.keys().filter(|name| facts.name.pod_id(name).is_some_and(PodId::is_arbiter)).count();
+        Some(PerPool::voters(u8::try_from(roster.len() - arbiters).ok()?, u8::try_from(arbiters).ok()?))
+    });
     match (id, size) {
         (Some(founder_member), Some(size)) => {
             let permit = Permit { cluster, founder, founder_member, size, staged: None };
@@ -293,12 +297,12 @@ fn adopt(facts: &Facts, cluster: ClusterId) -> Decision {
     }
 }
 
-fn found(facts: &Facts, permit: &Permit, pod: Ordinal, founder: &Report) -> Decision {
+fn found(facts: &Facts, permit: &Permit, pod: PodId, founder: &Report) -> Decision {
     // The spec can gain exclusions after the permit was written.
     if let Some(decision) = permit.staged.and_then(|_| unsupported_exclusions(facts, pod, founder)) {
         return decision;
     }
-    let initial: Vec<Ordinal> = (0..permit.size).map(Ordinal).collect();
+    let initial: Vec<PodId> = permit.size.pods().collect();
     let silent: Vec<String> = initial
         .iter()
         .filter(|ordinal| facts.report(**ordinal).is_none())
@@ -341,7 +345,7 @@ fn revision_bump(facts: &Facts, founder: &Report) -> i64 {
 }
 
 /// What to do if the restore excludes keys and the founder's sidecar is too old for that.
-fn unsupported_exclusions(facts: &Facts, pod: Ordinal, founder: &Report) -> Option<Decision> {
+fn unsupported_exclusions(facts: &Facts, pod: PodId, founder: &Report) -> Option<Decision> {
     let restore = facts.restore.as_ref()?;
     if restore.exclude.is_empty() || founder.can_exclude_keys {
         return None;
@@ -368,7 +372,7 @@ fn has_settled(facts: &Facts, permit: &Permit) -> bool {
 }
 
 fn settled_voters(facts: &Facts, permit: &Permit) -> (usize, usize) {
-    let size = usize::from(permit.size);
+    let size = usize::from(permit.size.voter_count());
     let is_final = |report: &Report| {
         let configuration = &report.configuration;
         !configuration.is_joint()

@@ -6,29 +6,29 @@ use super::fixture::*;
 use super::tests::{act, wait};
 use super::*;
 use crate::facts::{Archive, Integrity, RaftRole};
-use crate::ids::{ConfigurationIndex, Index, Ordinal};
+use crate::ids::{ConfigurationIndex, Index, PodId, Pool};
 
 fn running() -> Facts {
     Facts { hibernated: true, ..healthy(3) }
 }
 
 fn hibernated() -> Facts {
-    let mut facts = Facts { pods_wanted: 0, ..running() };
+    let mut facts = with_pods_wanted(running(), 0);
     facts.pods.clear();
-    facts.hibernated_pods = 3;
+    facts.pools[Pool::Main].hibernated_pods = 3;
     // One more was scaled away earlier.
-    facts.volume_clusters = (0..5).map(|pod| (Ordinal(pod), cluster(A))).collect();
+    facts.volume_clusters = (0..5).map(|pod| (PodId::main(pod), cluster(A))).collect();
     facts
 }
 
 #[test]
 fn all_pods_stop_once_every_member_is_in_step_and_has_the_configuration() {
-    assert_eq!(act(&running()), Step::SetPods { from: 3, to: 0 });
+    assert_eq!(act(&running()), Step::SetPods { pool: Pool::Main, from: 3, to: 0 });
     let mut silent = running();
     silence(&mut silent, 2);
     assert_eq!(wait(&silent), Wait::MembersUnwell { pods: vec!["orders-2".to_owned()] });
     let mut deleted = running();
-    deleted.terminating.insert(Ordinal(1));
+    deleted.terminating.insert(PodId::main(1));
     assert_eq!(wait(&deleted), Wait::VolumesTerminating { pods: vec!["orders-1".to_owned()] });
     let mut volatile = running();
     edit_all(&mut volatile, |report| report.durable_configuration_index = ConfigurationIndex(19));
@@ -41,8 +41,8 @@ fn a_cluster_that_waits_for_a_value_stops_without_its_missing_member_so_that_it_
     let waiting = Integrity { awaited_value: Some(Index(7)), ..Integrity::default() };
     edit_all(&mut facts, |report| report.integrity = Some(waiting));
     silence(&mut facts, 2);
-    assert_eq!(act(&facts), Step::SetPods { from: 3, to: 0 });
-    facts.terminating.insert(Ordinal(1));
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 3, to: 0 });
+    facts.terminating.insert(PodId::main(1));
     assert!(matches!(wait(&facts), Wait::VolumesTerminating { .. }));
 }
 
@@ -55,11 +55,11 @@ fn what_is_left_of_a_lost_quorum_stops_at_once_so_that_its_volumes_can_be_read()
     for pod in facts.pods.values_mut() {
         (pod.serves, pod.unhealthy_for) = (false, Duration::from_secs(60));
     }
-    assert_eq!(act(&facts), Step::SetPods { from: 3, to: 0 });
-    facts.terminating.insert(Ordinal(2));
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 3, to: 0 });
+    facts.terminating.insert(PodId::main(2));
     assert!(matches!(wait(&facts), Wait::VolumesTerminating { .. }), "it would vanish before it is read");
     facts.terminating.clear();
-    facts.pods.get_mut(&Ordinal(1)).unwrap().serves = true;
+    facts.pods.get_mut(&PodId::main(1)).unwrap().serves = true;
     assert!(matches!(wait(&facts), Wait::QuorumSilent { .. }), "it may only be out of reach");
 }
 
@@ -68,11 +68,11 @@ fn nothing_is_done_while_it_is_hibernated_and_all_pods_come_back() {
     let mut facts = hibernated();
     assert_eq!(wait(&facts), Wait::Hibernated);
     facts.hibernated = false;
-    assert_eq!(act(&facts), Step::SetPods { from: 0, to: 3 });
-    facts.replicas = 1;
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 0, to: 3 });
+    facts.pools[Pool::Main].replicas = 1;
     assert_eq!(
         act(&facts),
-        Step::SetPods { from: 0, to: 3 },
+        Step::SetPods { pool: Pool::Main, from: 0, to: 3 },
         "the quorum of before is needed to become one member"
     );
 }

@@ -3,24 +3,25 @@
 use super::live::{Live, volumes_terminating};
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use super::{failing, found, learners, recover, repair, scale, scale_down, storage_class, update};
-use crate::facts::{Archive, Facts, FaultKind, MemberPhase, Peer, Report};
-use crate::ids::{ClusterId, Ordinal, quorum};
+use super::{failing, found, learners, recover, repair, scale, scale_down, sizes, storage_class, update};
+use crate::facts::{Archive, Facts, FaultKind, MemberPhase, Report, RosterRole};
+use crate::ids::{ClusterId, Pool, quorum};
 
 /// Brings an existing cluster to its spec, one step a pass.
 pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
-    if facts.hibernated && facts.pods_wanted == 0 {
-        return Decision::Wait(Wait::Hibernated);
+    if facts.hibernated && facts.is_stopped() {
+        return sizes::stop(facts, RosterRole::Voter).unwrap_or(Decision::Wait(Wait::Hibernated));
     }
+    let role = RosterRole::Voter;
     if let Some(decision) =
-        update::halted_and_outdated(facts).or_else(|| update::dead_and_outdated(facts, facts))
+        update::halted_and_outdated(facts, role).or_else(|| update::dead_and_outdated(facts, role))
     {
         return decision;
     }
     let Some((pod, leader)) = facts.leader_of(cluster) else {
         return leaderless(facts, cluster);
     };
-    let live = Live { facts, voting: facts, cluster, pod, leader };
+    let live = Live { facts, role, cluster, pod, leader };
     if !leader.formed {
         return Decision::Act(Step::Form { pod, cluster });
     }
@@ -47,7 +48,7 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
 }
 
 fn after_scaling(live: &Live<'_>) -> Decision {
-    found::strays(live.facts, live.cluster)
+    found::strays(live.facts, live.role, live.cluster)
         .or_else(|| scale::joining(live).map(|joining| recover::kept_volume(live.facts).unwrap_or(joining)))
         .or_else(|| hibernate(live))
         .or_else(|| learners::before_voters(live))
@@ -69,13 +70,13 @@ fn hibernate(live: &Live<'_>) -> Option<Decision> {
 }
 
 fn stop_all(live: &Live<'_>) -> Decision {
-    let stop = Decision::Act(Step::SetPods { from: live.facts.pods_wanted, to: 0 });
+    let stop = sizes::set(live.facts, Pool::Main, 0);
     live.not_durable().or_else(|| volumes_terminating(live.facts)).map_or(stop, Decision::Wait)
 }
 
 /// Whether a silent pod may only be out of reach: it serves, or has not been silent for long.
 fn may_answer_later(facts: &Facts) -> bool {
-    let silent = facts.pods.iter().filter(|(pod, _)| facts.report(**pod).is_none());
+    let silent = facts.voter_pods().filter(|(_, pod)| pod.report().is_none());
     silent.into_iter().any(|(_, pod)| pod.serves || pod.unhealthy_for < update::DEAD_AFTER)
 }
 
@@ -84,45 +85,47 @@ fn unwell(live: &Live<'_>) -> Option<Decision> {
     (!pods.is_empty()).then_some(Decision::Wait(Wait::MembersUnwell { pods }))
 }
 
-/// Whether the next pod is a voter that was never started: `spec.replicas` is smaller than it was when the volumes were written.
+/// The pool whose next pod is a voter that was never started: `spec.replicas` is smaller than it was when the volumes were written.
 ///
 /// It may be started only once all pods before it answer with this cluster's data. A change of the voters is on a majority of those that stay
 /// before any pod goes, and they are the first ones. So one of them knows of it before members that were removed are reached, which
 /// could otherwise elect a leader among themselves.
-fn has_voters_beyond(facts: &Facts, cluster: ClusterId, newest: &Report) -> bool {
+fn voters_beyond(facts: &Facts, cluster: ClusterId, newest: &Report) -> Option<Pool> {
     let is_member = |pod| facts.members_of(cluster).any(|(member, _)| member == pod);
-    let votes = |peer: &&Peer| newest.configuration.voters.contains(&peer.id);
-    let mut voters = newest.peers.iter().filter(votes).filter_map(|peer| facts.name.ordinal_of(&peer.name));
-    (0..facts.pods_wanted).map(Ordinal).all(is_member) && voters.any(|pod| pod.0 >= facts.pods_wanted)
+    let next = facts.voters_in(newest).filter(|pod| !facts.is_in_set(*pod)).min()?;
+    Pool::Main.pods(facts.pools[Pool::Main].pods_wanted).all(is_member).then_some(next.pool)
 }
 
 /// Without a leader: starts missing pods, or says why nobody leads.
 fn leaderless(facts: &Facts, cluster: ClusterId) -> Decision {
     // After a hibernation all members are needed again, also those that a smaller `spec.replicas` drops next: they are the quorum.
     // No others: a disk that was scaled away earlier may not know that its member was removed.
-    let to = if facts.pods_wanted == 0 { facts.replicas.max(facts.hibernated_pods) } else { facts.replicas };
-    if facts.pods_wanted < to {
-        // Starting pods is never harmful: a member that the roster does not name only waits. A missing pod may be why nobody leads.
-        return Decision::Act(Step::SetPods { from: facts.pods_wanted, to });
+    let size = |pool: Pool| {
+        let set = facts.pools[pool];
+        if set.pods_wanted == 0 { set.replicas.max(set.hibernated_pods) } else { set.replicas }
+    };
+    // Starting pods is never harmful: a member that the roster does not name only waits. A missing pod may be why nobody leads.
+    if let Some(start) = sizes::start(facts, size) {
+        return start;
     }
     let newest =
         facts.members_of(cluster).map(|(_, report)| report).max_by_key(|report| report.configuration_index);
-    if newest.is_some_and(|newest| has_voters_beyond(facts, cluster, newest)) {
-        return Decision::Act(Step::SetPods { from: facts.pods_wanted, to: facts.pods_wanted + 1 });
+    if let Some(pool) = newest.and_then(|newest| voters_beyond(facts, cluster, newest)) {
+        return sizes::set(facts, pool, facts.pools[pool].pods_wanted + 1);
     }
-    let faulted = facts.halted().next();
+    let faulted = facts.halted(RosterRole::Voter).next();
     let (voters, needed): (Vec<_>, _) = match newest {
         Some(newest) => {
             let votes = |report: &Report| newest.configuration.voters.contains(&report.member);
             let voters = facts.members_of(cluster).filter(|(_, report)| votes(report)).collect();
             (voters, quorum(newest.configuration.voters.len()))
         }
-        None => (Vec::new(), quorum(usize::from(facts.replicas))),
+        None => (Vec::new(), quorum(facts.wanted(RosterRole::Voter).count())),
     };
     let answering = voters.len();
     if facts.hibernated && answering < needed && !may_answer_later(facts) {
         // Nobody can say that every member has everything. Whoever stops a lost quorum wants to read what its volumes have.
-        let stop = Decision::Act(Step::SetPods { from: facts.pods_wanted, to: 0 });
+        let stop = sizes::set(facts, Pool::Main, 0);
         return volumes_terminating(facts).map_or(stop, Decision::Wait);
     }
     match faulted {

@@ -18,6 +18,7 @@ mod recovery_step;
 mod repair;
 mod scale;
 mod scale_down;
+mod sizes;
 mod step;
 mod storage_class;
 mod update;
@@ -25,12 +26,14 @@ mod wait;
 mod words;
 
 pub use by_hand::ByHand;
+pub use sizes::hibernated_pods;
 pub use step::{Decision, RecoveryStep, Step};
 pub use storage_class::is_available;
 pub use wait::{Wait, WaitReason};
 
-use crate::facts::Facts;
+use crate::facts::{Facts, RosterRole};
 use crate::founding::Founding;
+use crate::ids::Pool;
 
 /// Decides what to do next, or says what is waited for.
 #[must_use]
@@ -41,21 +44,28 @@ pub fn plan(facts: &Facts) -> Decision {
     if let Some(decision) = recover::recover(facts) {
         return decision;
     }
-    match &facts.founding {
+    let decision = match &facts.founding {
         Founding::None | Founding::Staging => found::unrecorded(facts),
         Founding::Permitted(permit) => found::permitted(facts, permit),
         Founding::Abandoning(permit) => found::abandoning(facts, permit),
-        Founding::Latched(cluster) => learners::merge(facts, *cluster, latched::latched(facts, *cluster)),
-    }
+        Founding::Latched(cluster) => {
+            return learners::merge(facts, *cluster, latched::latched(facts, *cluster));
+        }
+    };
+    // The bootstrap needs every pod, and a corrected template may be what lets one start.
+    let awaits_pods = matches!(decision, Decision::Wait(Wait::PodsSilent { .. }));
+    update::dead_and_outdated(facts, RosterRole::Voter).filter(|_| awaits_pods).unwrap_or(decision)
 }
 
 /// Whether a cluster with learners has nothing to do or to wait for, apart from them.
 #[must_use]
 pub fn are_voters_settled(facts: &Facts) -> bool {
     let Founding::Latched(cluster) = facts.founding else { return false };
-    facts.learners.is_some() && latched::latched(facts, cluster) == Decision::Settled
+    facts.has_pool(Pool::Learners) && latched::latched(facts, cluster) == Decision::Settled
 }
 
+#[cfg(test)]
+mod arbiters;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
 #[cfg(test)]

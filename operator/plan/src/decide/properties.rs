@@ -13,7 +13,7 @@ use crate::facts::{
     Staging,
 };
 use crate::founding::Permit;
-use crate::ids::{ClusterId, ConfigurationIndex, Index, MemberId, Ordinal, Sha256, Term};
+use crate::ids::{ClusterId, ConfigurationIndex, Index, MemberId, PodId, Pool, Sha256, Term};
 use crate::rollout::Rollout;
 
 const PODS: u8 = 5;
@@ -174,12 +174,13 @@ fn any_facts() -> impl Strategy<Value = Facts> {
     (register(), pods, sizes, marks, spec).prop_map(
         |(founding, (a, b, c, d, e), (replicas, pods_wanted), marked, (by_hand, hibernated, restore))| {
             let all = [a, b, c, d, e].into_iter().enumerate();
-            let pods = all.filter_map(|(at, pod)| Some((Ordinal(u8::try_from(at).ok()?), pod?))).collect();
-            let volume_clusters: BTreeMap<Ordinal, ClusterId> =
-                if marked { [(Ordinal(1), cluster(A))].into() } else { [].into() };
+            let pods =
+                all.filter_map(|(at, pod)| Some((PodId::main(u8::try_from(at).ok()?), pod?))).collect();
+            let volume_clusters: BTreeMap<PodId, ClusterId> =
+                if marked { [(PodId::main(1), cluster(A))].into() } else { [].into() };
             let repair = if by_hand { Repair::ByHand } else { Repair::After(Duration::from_secs(300)) };
-            let found = facts(3, founding, empty);
-            Facts { pods, replicas, pods_wanted, volume_clusters, repair, hibernated, restore, ..found }
+            let found = with_pods_wanted(with_replicas(facts(3, founding, empty), replicas), pods_wanted);
+            Facts { pods, volume_clusters, repair, hibernated, restore, ..found }
         },
     )
 }
@@ -190,7 +191,7 @@ fn newborn_facts() -> impl Strategy<Value = Facts> {
         if matches!(facts.founding, Founding::Latched(_)) {
             facts.founding = Founding::Staging;
         }
-        facts.pods_wanted = PODS;
+        facts.pools[Pool::Main].pods_wanted = PODS;
         edit_all(&mut facts, |report| {
             (report.phase, report.cluster, report.formed) = (MemberPhase::Empty, None, false);
             report.abandoned = [cluster(A)].into();
@@ -203,9 +204,9 @@ fn newborn_facts() -> impl Strategy<Value = Facts> {
 fn latched_facts() -> impl Strategy<Value = Facts> {
     any_facts().prop_map(|mut facts| {
         facts.founding = Founding::Latched(cluster(A));
-        facts.replicas = facts.replicas.min(3);
-        facts.pods_wanted = PODS;
-        let target = roster(facts.replicas);
+        facts.pools[Pool::Main].replicas = facts.pools[Pool::Main].replicas.min(3);
+        facts.pools[Pool::Main].pods_wanted = PODS;
+        let target = roster(facts.pools[Pool::Main].replicas);
         edit_all(&mut facts, |report| {
             report.phase = MemberPhase::Member;
             report.cluster = Some(cluster(A));
@@ -220,7 +221,7 @@ fn latched_facts() -> impl Strategy<Value = Facts> {
 fn wounded_facts() -> impl Strategy<Value = Facts> {
     let halted =
         proptest::collection::btree_map(0..PODS, proptest::sample::select(&FaultKind::ALL[..]), 0..3);
-    let kept = proptest::collection::btree_set((0..PODS).prop_map(Ordinal), 0..2);
+    let kept = proptest::collection::btree_set((0..PODS).prop_map(PodId::main), 0..2);
     (prop_oneof![Just(3_u8), Just(5)], halted, kept, 0..2 * PODS, 200..600_u64).prop_map(
         |(size, halted, kept, lost, seconds)| {
             let mut facts = Facts { kept, ..healthy(size) };
@@ -231,7 +232,7 @@ fn wounded_facts() -> impl Strategy<Value = Facts> {
             }
             if lost < size {
                 silence(&mut facts, lost);
-                facts.pods.get_mut(&Ordinal(lost)).unwrap().lost_node = Some("node-7".to_owned());
+                facts.pods.get_mut(&PodId::main(lost)).unwrap().lost_node = Some("node-7".to_owned());
             }
             facts.pods.values_mut().for_each(|pod| pod.unhealthy_for = Duration::from_secs(seconds));
             facts
@@ -249,17 +250,14 @@ fn rolling_facts() -> impl Strategy<Value = Facts> {
         for (pod, (outdated, ready)) in facts.pods.values_mut().zip(pods) {
             (pod.outdated, pod.containers_ready) = (outdated, ready);
         }
-        facts.rollout = Rollout {
-            active_standby: spec,
-            observed_active_standby: observed,
-            mixed_templates: facts.pods.values().any(|pod| !pod.outdated),
-            ..Rollout::default()
-        };
+        facts.rollout =
+            Rollout { active_standby: spec, observed_active_standby: observed, ..Rollout::default() };
+        facts.pools[Pool::Main].mixed_templates = facts.pods.values().any(|pod| !pod.outdated);
         match (trouble / size, trouble % size) {
             (0, pod) => edit(&mut facts, pod, |report| report.applied = Index(1)),
             (1, pod) => {
                 silence(&mut facts, pod);
-                facts.pods.get_mut(&Ordinal(pod)).unwrap().unhealthy_for = Duration::from_secs(600);
+                facts.pods.get_mut(&PodId::main(pod)).unwrap().unhealthy_for = Duration::from_secs(600);
             }
             _ => {}
         }
@@ -269,10 +267,13 @@ fn rolling_facts() -> impl Strategy<Value = Facts> {
 
 fn only_what_is_proven_worthless_is_replaced(facts: &Facts) -> Result<(), TestCaseError> {
     if let Decision::Act(Step::ReplaceVolume { pod, .. }) = plan(facts) {
-        let halted = facts.halted().find(|(other, _)| *other == pod).map(|(_, report)| report.fault_kind);
+        let halted = facts
+            .halted(RosterRole::Voter)
+            .find(|(other, _)| *other == pod)
+            .map(|(_, report)| report.fault_kind);
         prop_assert!(halted.is_none_or(|kind| kind == FaultKind::Damaged), "{pod:?} halted: {halted:?}");
         prop_assert!(!facts.kept.contains(&pod), "{pod:?} is kept");
-        prop_assert!(facts.diverged().is_none(), "no quorum has everything");
+        prop_assert!(facts.diverged(RosterRole::Voter).is_none(), "no quorum has everything");
     }
     Ok(())
 }
@@ -307,7 +308,7 @@ proptest! {
     ) {
         if let Decision::Act(Step::WriteFounding { next: Founding::Permitted(permit), .. }) = plan(&facts) {
             let begun = matches!(&facts.founding, Founding::Abandoning(before) if before.staged.is_some());
-            let founder = facts.report(Ordinal(0)).and_then(|report| report.staged.as_ref());
+            let founder = facts.report(PodId::main(0)).and_then(|report| report.staged.as_ref());
             let is_none = |restore: &&Restore| restore.staging == Staging::NoBackup && permit.staged.is_none();
             let restore = facts.restore.as_ref().filter(|restore| !is_none(restore));
             prop_assert_eq!(permit.staged.is_some(), restore.is_some() || begun);
@@ -349,9 +350,9 @@ proptest! {
 
     #[test]
     fn no_pod_goes_while_a_member_that_stays_has_it_in_its_configuration(facts in latched_facts()) {
-        if let Decision::Act(Step::SetPods { from, to }) = plan(&facts) {
+        if let Decision::Act(Step::SetPods { pool: Pool::Main, from, to }) = plan(&facts) {
             prop_assert!(to < from);
-            for (_, report) in facts.reports().filter(|(pod, _)| pod.0 < to) {
+            for (_, report) in facts.reports().filter(|(pod, _)| pod.ordinal < to) {
                 for gone in to..from {
                     prop_assert!(!report.configuration.names(member(gone)), "orders-{gone} is in {report:?}");
                 }
@@ -389,7 +390,7 @@ proptest! {
         if matches!(facts.founding, Founding::Latched(_)) {
             facts.founding = Founding::None;
         }
-        if let Decision::Act(Step::SetPods { from, to }) = plan(&facts) {
+        if let Decision::Act(Step::SetPods { pool: Pool::Main, from, to }) = plan(&facts) {
             prop_assert!(to > from);
         }
     }

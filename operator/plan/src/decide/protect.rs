@@ -9,8 +9,8 @@ use outrigger_mutants::mutant;
 
 use super::live::Live;
 use super::wait::Wait;
-use crate::facts::Facts;
-use crate::ids::Ordinal;
+use crate::facts::{Facts, RosterRole};
+use crate::ids::{PodId, Pool};
 use crate::readiness;
 use crate::rollout::{ALLOW_DISRUPTION_ANNOTATION, Leader};
 use crate::standing::Standing;
@@ -20,72 +20,81 @@ pub(super) const FAILOVER_WITHIN: Duration = Duration::from_secs(60);
 
 /// Whether the pods run anything beside the sidecar.
 pub(super) fn has_application(live: &Live<'_>) -> bool {
-    live.facts.rollout.has_application || live.voting.rollout.leader != Leader::Untracked
+    Pool::with_role(live.role).any(|pool| live.facts.pools[pool].has_application)
+        || live.facts.rollout.leader != Leader::Untracked
 }
 
-/// Whether a pod of `set` leads the application, and the user has not allowed its disruption.
-pub(super) fn leads(voting: &Facts, set: &Facts, pod: Ordinal) -> bool {
-    leader(voting) == Some(set.name.pod(pod)) && !is_allowed(set, pod) && !mutant!(ApplicationLeaderIgnored)
+/// Whether a pod leads the application, and the user has not allowed its disruption.
+pub(super) fn leads(facts: &Facts, pod: PodId) -> bool {
+    leader(facts) == Some(facts.name.pod(pod))
+        && !is_allowed(facts, pod)
+        && !mutant!(ApplicationLeaderIgnored)
 }
 
 /// Whether the members report that no ready pod leads the application.
-pub(super) fn has_no_leader(voting: &Facts) -> bool {
-    matches!(voting.rollout.leader, Leader::Nobody | Leader::Pod { is_ready: false, .. })
+pub(super) fn has_no_leader(facts: &Facts) -> bool {
+    matches!(facts.rollout.leader, Leader::Nobody | Leader::Pod { is_ready: false, .. })
 }
 
 /// Whether the application has no leader and no failover can be expected any more.
-pub(super) fn is_down(voting: &Facts) -> bool {
-    has_no_leader(voting) && !is_failing_over(voting)
+pub(super) fn is_down(facts: &Facts) -> bool {
+    has_no_leader(facts) && !is_failing_over(facts)
 }
 
 /// Whether a pod gets the new template although updated pods are not ready: they may need a leader that only this pod can provide.
-pub(super) fn may_bring_back_leader(live: &Live<'_>, pod: Ordinal) -> bool {
+pub(super) fn may_bring_back_leader(live: &Live<'_>, pod: PodId) -> bool {
     let Facts { pods, rollout, .. } = live.facts;
-    let is_updated = |other: &Ordinal| pods.get(other).is_some_and(|fact| !fact.outdated);
+    let is_updated =
+        |other: &PodId| other.pool == pod.pool && pods.get(other).is_some_and(|fact| !fact.outdated);
     // A running pod does not get a template whose containers fail to run.
     let is_no_worse = rollout.down.contains_key(&pod) || !rollout.down.keys().any(is_updated);
-    is_down(live.voting)
+    is_down(live.facts)
+        && !pod.is_arbiter()
         && !readiness::works(live.facts, pod)
         && is_no_worse
         && !mutant!(ApplicationRevertBlocked)
 }
 
 /// The reason not to restart a pod for a new template.
-pub(super) fn before_update(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
-    let is_leader = leads(live.voting, live.facts, pod);
+pub(super) fn before_update(live: &Live<'_>, pod: PodId) -> Option<Wait> {
+    let is_leader = leads(live.facts, pod);
     // Any running pod may be the one that is being promoted, and a crashed leader resumes while it holds its key.
     let may_take_over =
         is_leader || (!live.facts.rollout.down.contains_key(&pod) && !is_allowed(live.facts, pod));
     let awaits_failover =
-        may_take_over && is_failing_over(live.voting) && !mutant!(ApplicationFailoverNotAwaited);
+        may_take_over && is_failing_over(live.facts) && !mutant!(ApplicationFailoverNotAwaited);
     let as_leader = is_leader.then(|| leader_last(live, pod, is_outdated)).flatten();
     as_leader.or(awaits_failover.then_some(Wait::AwaitingFailover))
 }
 
 /// The reason not to restart a pod with a sidecar volume of another storage class.
-pub(super) fn before_move(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
-    if is_allowed(live.facts, pod) {
+pub(super) fn before_move(live: &Live<'_>, pod: PodId) -> Option<Wait> {
+    if pod.is_arbiter() || is_allowed(live.facts, pod) {
         return None;
     }
     let step = format!("the replacement of the volume of {}", live.facts.name.pod(pod));
     // The pod is recreated from the current template, so the leader also waits for an update.
-    let is_due = |set: &Facts, other: Ordinal| {
-        is_outdated(set, other) || (other.0 < set.replicas && set.volumes.other_class.contains(&other))
+    let is_due = |facts: &Facts, other: PodId| {
+        is_outdated(facts, other) || (facts.is_wanted(other) && facts.volumes.other_class.contains(&other))
     };
     let wait = others_serve(live, pod, step, bypass(live, pod));
-    let is_last = leads(live.voting, live.facts, pod) && !mutant!(ApplicationLeaderMoved);
+    let is_last = leads(live.facts, pod) && !mutant!(ApplicationLeaderMoved);
     wait.or_else(|| is_last.then(|| leader_last(live, pod, is_due))?)
 }
 
-/// The reason not to remove a pod beyond `spec.replicas`, or its name from the roster.
-pub(super) fn before_removal(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
+/// The reason not to remove a pod that the spec no longer asks for, or its name from the roster.
+pub(super) fn before_removal(live: &Live<'_>, pod: PodId) -> Option<Wait> {
     if !has_application(live) || is_allowed(live.facts, pod) {
         return None;
     }
-    let is_surplus = |name: &String| {
-        live.voting.sets().any(|set| set.name.ordinal_of(name).is_some_and(|pod| pod.0 >= set.replicas))
-    };
-    if let Some(leader) = leader(live.voting).filter(|name| is_surplus(name) && has_ready_leader(live.voting))
+    if pod.is_arbiter() {
+        // While the application holds on to a pod, the voters would be an even number without the arbiter.
+        let held = live.members().filter(|other| !other.is_arbiter() && !live.facts.is_wanted(*other)).last();
+        return before_removal(live, held.filter(|_| !mutant!(ApplicationLosesArbiter))?);
+    }
+    let is_surplus =
+        |name: &String| live.facts.name.pod_id(name).is_some_and(|pod| !live.facts.is_wanted(pod));
+    if let Some(leader) = leader(live.facts).filter(|name| is_surplus(name) && has_ready_leader(live.facts))
         && !mutant!(ApplicationLeaderRemoved)
     {
         return Some(Wait::RemovesApplicationLeader { leader, bypass: bypass(live, pod) });
@@ -94,19 +103,20 @@ pub(super) fn before_removal(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
 }
 
 /// The reason not to delete the application's PVCs of a removed pod. The annotation does not apply: they may hold the only current data.
-pub(super) fn before_claim_deletion(live: &Live<'_>, pod: Ordinal) -> Option<Wait> {
+pub(super) fn before_claim_deletion(live: &Live<'_>, pod: PodId) -> Option<Wait> {
     let step = format!("the deletion of the application's PVCs of {}", live.facts.name.pod(pod));
     others_serve(live, pod, step, "if you do not need their data, delete them manually".to_owned())
 }
 
 /// The pod that leads the application. Without a leader Service, that is the only ready pod of an active/standby application.
-fn leader(voting: &Facts) -> Option<String> {
-    match &voting.rollout.leader {
-        Leader::Pod { name, .. } => (!is_down(voting)).then(|| name.clone()),
-        Leader::Untracked if readiness::active_standby(voting) == Some(true) => {
-            let mut ready = voting.sets().flat_map(|set| {
-                set.pods.iter().filter(|(_, fact)| fact.containers_ready).map(|(pod, _)| set.name.pod(*pod))
-            });
+fn leader(facts: &Facts) -> Option<String> {
+    match &facts.rollout.leader {
+        Leader::Pod { name, .. } => (!is_down(facts)).then(|| name.clone()),
+        Leader::Untracked if readiness::active_standby(facts) == Some(true) => {
+            let mut ready = facts
+                .all_application_pods()
+                .filter(|(_, fact)| fact.containers_ready)
+                .map(|(pod, _)| facts.name.pod(pod));
             ready.next().filter(|_| ready.next().is_none())
         }
         Leader::Untracked | Leader::Pending | Leader::Nobody => None,
@@ -114,43 +124,45 @@ fn leader(voting: &Facts) -> Option<String> {
 }
 
 /// Whether the application has a ready leader, or needs none.
-fn has_ready_leader(voting: &Facts) -> bool {
-    match &voting.rollout.leader {
+fn has_ready_leader(facts: &Facts) -> bool {
+    match &facts.rollout.leader {
         Leader::Pod { is_ready, .. } => *is_ready,
         Leader::Pending | Leader::Nobody => false,
         Leader::Untracked => {
-            readiness::active_standby(voting) != Some(true)
-                || voting.all_pods().any(|pod| pod.containers_ready)
+            readiness::active_standby(facts) != Some(true)
+                || facts.all_application_pods().any(|(_, pod)| pod.containers_ready)
         }
     }
 }
 
-fn is_failing_over(voting: &Facts) -> bool {
-    match voting.rollout.leader {
+fn is_failing_over(facts: &Facts) -> bool {
+    match facts.rollout.leader {
         Leader::Untracked | Leader::Pod { is_ready: true, .. } => false,
         Leader::Pending => true,
         Leader::Nobody | Leader::Pod { is_ready: false, .. } => {
-            voting.rollout.no_endpoint_for.is_some_and(|time| time < FAILOVER_WITHIN)
+            facts.rollout.no_endpoint_for.is_some_and(|time| time < FAILOVER_WITHIN)
         }
     }
 }
 
 /// The reason to wait, unless the application has a leader and the pods that stay are ready.
-fn others_serve(live: &Live<'_>, pod: Ordinal, step: String, bypass: String) -> Option<Wait> {
-    if !has_ready_leader(live.voting) && !mutant!(ApplicationLeaderNotNeeded) {
+fn others_serve(live: &Live<'_>, pod: PodId, step: String, bypass: String) -> Option<Wait> {
+    if !has_ready_leader(live.facts) && !mutant!(ApplicationLeaderNotNeeded) {
         return Some(Wait::NoApplicationLeader { step, bypass });
     }
+    let facts = live.facts;
     // An unhealthy learner delays no step of the voters.
-    let sets = std::iter::once(live.voting).chain((!live.is_about_voters()).then_some(live.facts));
-    let pods = others(live, pod, sets, |set, other| other.0 < set.replicas && !is_ready(set, other));
+    let pods = others(live, pod, |other| {
+        (other.votes() || !pod.votes()) && facts.is_wanted(other) && !is_ready(facts, other)
+    });
     if !pods.is_empty() && !mutant!(ApplicationReadinessIgnored) {
         return Some(Wait::OtherPodsNotReady { step, pods, bypass });
     }
     // Nothing confirms the end of a pod on a lost node.
-    let terminating = live.voting.sets().find_map(|set| {
-        let mut removed = set.pods.range(Ordinal(set.pods_wanted)..);
-        removed.find(|(_, fact)| fact.lost_node.is_none()).map(|(pod, _)| set.name.pod(*pod))
-    });
+    let terminating = facts
+        .all_application_pods()
+        .find(|(pod, fact)| !facts.is_in_set(*pod) && fact.lost_node.is_none())
+        .map(|(pod, _)| facts.name.pod(pod));
     terminating.filter(|_| !mutant!(ApplicationPodsRemovedTogether)).map(|pod| Wait::PodTerminating {
         step,
         pod,
@@ -159,63 +171,50 @@ fn others_serve(live: &Live<'_>, pod: Ordinal, step: String, bypass: String) -> 
 }
 
 /// The reason not to restart the leader: another pod `is_due` for the same step, or may not be able to take over yet.
-fn leader_last(live: &Live<'_>, pod: Ordinal, is_due: fn(&Facts, Ordinal) -> bool) -> Option<Wait> {
-    let voting = live.voting;
+fn leader_last(live: &Live<'_>, pod: PodId, is_due: fn(&Facts, PodId) -> bool) -> Option<Wait> {
+    let facts = live.facts;
     // The pod would be created from a template that no other pod has tried.
     let is_early =
-        (voting.rollout.spec_pending && !mutant!(ApplicationTemplateUntried)) || voting.is_template_pending();
-    let is_new = |set: &Facts, other| {
-        voting.rollout.leader != Leader::Untracked
-            && set.rollout.just_ready.contains(&other)
+        (facts.rollout.spec_pending && !mutant!(ApplicationTemplateUntried)) || facts.is_template_pending();
+    let is_new = |other: PodId| {
+        !other.is_arbiter()
+            && facts.rollout.leader != Leader::Untracked
+            && facts.rollout.just_ready.contains(&other)
             && !mutant!(ApplicationStandbyNotAwaited)
     };
     // A learner whose messages are lost stays ready, although its application cannot write to the store.
-    let is_unheard = |set: &Facts, other| Standing::of(set, other, Some(live.leader)) == Standing::Unheard;
-    let pods = others(live, pod, voting.sets(), |set, other| {
-        is_early
-            || is_due(set, other)
-            || !is_ready(set, other)
-            || is_new(set, other)
-            || is_unheard(set, other)
+    let is_unheard = |other| Standing::of(facts, other, Some(live.leader)) == Standing::Unheard;
+    let pods = others(live, pod, |other| {
+        is_early || is_due(facts, other) || !is_ready(facts, other) || is_new(other) || is_unheard(other)
     });
     let leader = live.facts.name.pod(pod);
     (!pods.is_empty()).then(|| Wait::ApplicationLeaderLast { leader, pods, bypass: bypass(live, pod) })
 }
 
-/// The names of the members of `sets` that match, except `pod` and learners on lost nodes.
-fn others<'a>(
-    live: &Live<'a>,
-    pod: Ordinal,
-    sets: impl Iterator<Item = &'a Facts>,
-    matches: impl Fn(&Facts, Ordinal) -> bool,
-) -> Vec<String> {
-    let mut names = Vec::new();
-    for facts in sets {
-        let set = Live { facts, ..*live };
-        let is_lost = |other: &Ordinal| facts.pods.get(other).is_some_and(|fact| fact.lost_node.is_some());
-        let members = set.members().filter(|other| set.is_about_voters() || !is_lost(other));
-        names.extend(members.filter(|other| matches(facts, *other)).map(|other| facts.name.pod(other)));
-    }
-    names.retain(|name| *name != live.facts.name.pod(pod));
-    names
+/// The names of the voters and learners that match, except `pod` and learners on lost nodes.
+fn others(live: &Live<'_>, pod: PodId, matches: impl Fn(PodId) -> bool) -> Vec<String> {
+    let is_lost = |other: &PodId| live.facts.pods.get(other).is_some_and(|fact| fact.lost_node.is_some());
+    let learners = live.of(RosterRole::Learner).members().filter(|other| !is_lost(other));
+    let members = live.of(RosterRole::Voter).members().chain(learners);
+    live.facts.names(members.filter(|other| *other != pod && matches(*other)))
 }
 
 /// Whether the sidecar and the application work in a pod, and have done so for `spec.minReadySeconds`.
-pub(super) fn is_ready(set: &Facts, pod: Ordinal) -> bool {
-    set.pods.get(&pod).is_some_and(|fact| fact.serves)
-        && readiness::works(set, pod)
-        && !set.rollout.not_available.contains(&pod)
+pub(super) fn is_ready(facts: &Facts, pod: PodId) -> bool {
+    facts.pods.get(&pod).is_some_and(|fact| fact.serves)
+        && readiness::works(facts, pod)
+        && !facts.rollout.not_available.contains(&pod)
 }
 
-pub(super) fn is_outdated(set: &Facts, pod: Ordinal) -> bool {
-    set.pods.get(&pod).is_some_and(|fact| fact.outdated)
+pub(super) fn is_outdated(facts: &Facts, pod: PodId) -> bool {
+    facts.pods.get(&pod).is_some_and(|fact| fact.outdated)
 }
 
-fn is_allowed(set: &Facts, pod: Ordinal) -> bool {
-    set.rollout.disruption_allowed.contains(&pod)
+fn is_allowed(facts: &Facts, pod: PodId) -> bool {
+    facts.rollout.disruption_allowed.contains(&pod)
 }
 
-fn bypass(live: &Live<'_>, pod: Ordinal) -> String {
+fn bypass(live: &Live<'_>, pod: PodId) -> String {
     let (pod, generation) = (live.facts.name.pod(pod), live.facts.rollout.generation);
     format!(
         "to go ahead anyway, annotate the RaftCluster with {ALLOW_DISRUPTION_ANNOTATION}={pod}@{generation}"

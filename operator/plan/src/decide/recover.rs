@@ -13,12 +13,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::by_hand::ByHand;
-use super::learners;
+use super::sizes;
 use super::step::{Decision, RecoveryStep, Step};
 use super::wait::Wait;
 use crate::facts::{Configuration, Facts, MemberPhase, Peer, Report, RosterRole};
 use crate::founding::Permit;
-use crate::ids::{ClusterId, MemberId, Ordinal, quorum};
+use crate::ids::{ClusterId, MemberId, PodId, quorum};
 use crate::recovery::{Record, Stage};
 
 /// How long a pod that the recovery needs may be silent before a person is asked.
@@ -30,13 +30,15 @@ pub(super) fn recover(facts: &Facts) -> Option<Decision> {
         return Some(decision);
     }
     let Some(record) = facts.recovery.active() else { return status_lost::adopt(facts) };
+    if matches!(record.stage, Stage::Checking | Stage::Founding)
+        && let Some(start) = sizes::start(facts, |pool| record.pods[pool])
+    {
+        return Some(start);
+    }
     let stopped = |stage| stop(facts, record).unwrap_or_else(|| write(Record { stage, ..record.clone() }));
     Some(match (record.stage, &record.permit) {
         (Stage::Stopping, _) => stopped(Stage::Checking),
         (Stage::Canceling, _) => stopped(Stage::Canceled),
-        (Stage::Checking | Stage::Founding, _) if facts.pods_wanted < record.pods => {
-            Decision::Act(Step::SetPods { from: facts.pods_wanted, to: record.pods })
-        }
         (Stage::Founding, Some(permit)) => found(facts, record, permit),
         (Stage::Checking | Stage::Founding, _) => check::check(facts, record),
         (Stage::Complete | Stage::Canceled | Stage::Refused, _) => return None,
@@ -46,8 +48,8 @@ pub(super) fn recover(facts: &Facts) -> Option<Decision> {
 /// The wait for a pod that cannot join the recovered cluster, because its old volume is kept on a lost node.
 pub(super) fn kept_volume(facts: &Facts) -> Option<Decision> {
     facts.recovery.record.as_ref()?;
-    let mut kept = facts.pods.iter().filter(|(pod, _)| pod.0 < facts.replicas && facts.kept.contains(pod));
-    let (pod, node) = kept.find_map(|(ordinal, pod)| Some((*ordinal, pod.lost_node.as_ref()?)))?;
+    let mut kept = facts.voter_pods().filter(|(pod, _)| facts.is_wanted(*pod) && facts.kept.contains(pod));
+    let (pod, node) = kept.find_map(|(ordinal, pod)| Some((ordinal, pod.lost_node.as_ref()?)))?;
     let (pod, fault) = (facts.name.pod(pod), format!("needs {node}, which is gone or not ready"));
     Some(Decision::Wait(Wait::RepairByHand { pod, fault, why: ByHand::Kept }))
 }
@@ -87,7 +89,7 @@ fn is_quorum(configuration: &Configuration, members: &BTreeSet<MemberId>) -> boo
 
 /// Why stopping the pods would destroy data that the recovery needs, if it would.
 fn deleted_volumes(facts: &Facts, record: &Record) -> Option<String> {
-    let pods = facts.terminating.iter().map(|pod| facts.name.pod(*pod));
+    let pods = facts.terminating_volumes().into_iter();
     let pods: Vec<String> = pods.filter(|pod| !record.lost.contains(pod)).collect();
     (record.backup.is_none() && !pods.is_empty()).then(|| {
         format!(
@@ -100,7 +102,7 @@ fn deleted_volumes(facts: &Facts, record: &Record) -> Option<String> {
 }
 
 /// Why this pod could not bootstrap the new cluster without the excluded keys, if it could not.
-fn too_old(facts: &Facts, record: &Record, pod: Ordinal, report: &Report) -> Option<String> {
+fn too_old(facts: &Facts, record: &Record, pod: PodId, report: &Report) -> Option<String> {
     let exclude =
         record.exclude.as_ref().filter(|exclude| !exclude.is_empty() && !report.can_exclude_keys)?;
     Some(format!(
@@ -111,33 +113,24 @@ fn too_old(facts: &Facts, record: &Record, pod: Ordinal, report: &Report) -> Opt
 
 /// The next step towards having no pods; `None` when there are none.
 fn stop(facts: &Facts, record: &Record) -> Option<Decision> {
-    if facts.pods_wanted > 0 {
-        let stop = Decision::Act(Step::SetPods { from: facts.pods_wanted, to: 0 });
+    if let Some(stop) = sizes::stop(facts, RosterRole::Voter) {
         return Some(deleted_volumes(facts, record).map_or(stop, blocked));
     }
-    if let Some(stop) = learners::stop(facts) {
+    if let Some(stop) = sizes::stop(facts, RosterRole::Learner) {
         return Some(stop);
     }
     let (mut stopping, mut unreachable) = (Vec::new(), Vec::new());
-    for set in facts.sets() {
-        for (ordinal, pod) in &set.pods {
-            let name = set.name.pod(*ordinal);
-            match pod.lost_node {
-                None => stopping.push(name),
-                // The old cluster stays, so its members need not be fenced.
-                Some(_) if record.stage == Stage::Canceling => {}
-                // A terminating pod stays in EndpointSlices until its object is gone.
-                Some(_) if record.lost.contains(&name) => {
-                    let step = Step::Recover(RecoveryStep::ForceDelete { pod: *ordinal });
-                    let is_learner = set.name != facts.name;
-                    return Some(Decision::Act(if is_learner {
-                        Step::Learners(Box::new(step))
-                    } else {
-                        step
-                    }));
-                }
-                Some(_) => unreachable.push(name),
+    for (id, pod) in &facts.pods {
+        let name = facts.name.pod(*id);
+        match pod.lost_node {
+            None => stopping.push(name),
+            // The old cluster stays, so its members need not be fenced.
+            Some(_) if record.stage == Stage::Canceling => {}
+            // A terminating pod stays in EndpointSlices until its object is gone.
+            Some(_) if record.lost.contains(&name) => {
+                return Some(Decision::Act(Step::Recover(RecoveryStep::ForceDelete { pod: *id })));
             }
+            Some(_) => unreachable.push(name),
         }
     }
     if !unreachable.is_empty() {
@@ -149,7 +142,7 @@ fn stop(facts: &Facts, record: &Record) -> Option<Decision> {
 
 /// Has the permitted pod bootstrap a cluster with itself as the only voter. The others join it like new members.
 fn found(facts: &Facts, record: &Record, permit: &Permit) -> Decision {
-    let founder = facts.name.ordinal_of(&permit.founder).and_then(|pod| Some((pod, facts.report(pod)?)));
+    let founder = facts.name.pod_id(&permit.founder).and_then(|pod| Some((pod, facts.report(pod)?)));
     let Some((pod, report)) = founder else {
         if facts.recovery.elapsed < PATIENCE {
             return waiting(format!("waiting for {} to respond", permit.founder));

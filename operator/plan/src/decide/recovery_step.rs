@@ -1,6 +1,6 @@
 //! The steps that only a recovery takes.
 
-use crate::ids::{MemberId, Ordinal};
+use crate::ids::{MemberId, PodId};
 use crate::recovery::Record;
 
 /// A step that only a recovery takes.
@@ -19,12 +19,12 @@ pub enum RecoveryStep {
     /// Delete a pod of a lost node without waiting for its kubelet. Its volumes stay.
     ForceDelete {
         /// The pod.
-        pod: Ordinal,
+        pod: PodId,
     },
     /// Have a pod export the retired cluster's data on its volume, and stage the file.
     StagePrevious {
         /// The pod.
-        pod: Ordinal,
+        pod: PodId,
         /// The member ID of its new, empty data directory.
         member: MemberId,
         /// The name of the staged file.

@@ -14,18 +14,17 @@ use super::by_hand::ByHand;
 use super::live::Live;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::{Answer, Facts, FaultKind, Pod, Repair, Report};
-use crate::ids::{Ordinal, quorum};
+use crate::facts::{Answer, Facts, FaultKind, Pod, Repair, Report, RosterRole};
+use crate::ids::{PodId, quorum};
 
 pub(super) fn repair(live: &Live<'_>) -> Option<Decision> {
-    let wanted = live.facts.target_roster();
     let mut waiting = None;
     // The member that has been unhealthy for longest comes first; if nothing can be done, its reason is reported.
-    let mut faulted: Vec<_> = live.facts.halted().collect();
+    let mut faulted: Vec<_> = live.facts.halted(live.role).collect();
     faulted.sort_by_key(|(pod, _)| Reverse(live.facts.pods.get(pod).map(|pod| pod.unhealthy_for)));
     for (pod, report) in faulted {
         // A pod that is about to be removed is not worth a new disk.
-        if wanted.contains_key(&live.facts.name.pod(pod)) {
+        if live.facts.is_wanted(pod) {
             match halted(live, pod, report) {
                 act @ Decision::Act(_) => return Some(act),
                 other @ (Decision::Wait(_) | Decision::Settled) => waiting = waiting.or(Some(other)),
@@ -36,7 +35,7 @@ pub(super) fn repair(live: &Live<'_>) -> Option<Decision> {
     waiting.or_else(|| lost(live).filter(|decision| matches!(decision, Decision::Act(_))))
 }
 
-fn halted(live: &Live<'_>, pod: Ordinal, report: &Report) -> Decision {
+fn halted(live: &Live<'_>, pod: PodId, report: &Report) -> Decision {
     let fault = format!("halted: {}", report.fault);
     match report.fault_kind {
         FaultKind::Damaged => decide(live, pod, fault, false),
@@ -50,13 +49,13 @@ fn halted(live: &Live<'_>, pod: Ordinal, report: &Report) -> Decision {
     }
 }
 
-fn diverged(facts: &Facts, pod: Ordinal, report: &Report) -> Wait {
+fn diverged(facts: &Facts, pod: PodId, report: &Report) -> Wait {
     Wait::Diverged { pod: facts.name.pod(pod), fault: format!("halted: {}", report.fault) }
 }
 
-pub(super) fn too_old(facts: &Facts, pod: Ordinal, report: &Report) -> Wait {
+pub(super) fn too_old(facts: &Facts, pod: PodId, report: &Report) -> Wait {
     let version = report.version.clone();
-    let others = facts.reports().map(|(_, other)| &other.version);
+    let others = facts.all_reports().map(|(_, other)| &other.version);
     let newer = others.filter(|other| numbers(other) > numbers(&version)).max_by_key(|other| numbers(other));
     Wait::SidecarTooOld {
         pod: facts.name.pod(pod),
@@ -73,13 +72,12 @@ fn numbers(version: &str) -> Vec<u64> {
 
 /// The decision about the silent members whose nodes are lost, if there are any: the first that can be replaced goes first.
 pub(super) fn lost(live: &Live<'_>) -> Option<Decision> {
-    let wanted = live.facts.target_roster();
-    let mut decisions = live.facts.pods.iter().filter_map(|(pod, state)| {
+    let mut decisions = live.facts.pods_of(live.role).filter_map(|(pod, state)| {
         let silent = matches!(state.answer, Answer::Silent(_));
         let node = state.lost_node.as_ref().filter(|_| silent)?;
-        let is_wanted = wanted.contains_key(&live.facts.name.pod(*pod));
-        let replace = || decide(live, *pod, format!("needs {node}, which is gone or not ready"), true);
-        is_wanted.then(|| pinned(live.facts, *pod, state).map_or_else(replace, Decision::Wait))
+        let is_wanted = live.facts.is_wanted(pod);
+        let replace = || decide(live, pod, format!("needs {node}, which is gone or not ready"), true);
+        is_wanted.then(|| pinned(live.facts, pod, state).map_or_else(replace, Decision::Wait))
     });
     let first = decisions.next()?;
     let acts = |decision: &Decision| matches!(decision, Decision::Act(_));
@@ -87,7 +85,7 @@ pub(super) fn lost(live: &Live<'_>) -> Option<Decision> {
 }
 
 /// The reason to wait, if an application's volume ties a pod to its lost node. A short outage of the node needs no person.
-fn pinned(facts: &Facts, pod: Ordinal, state: &Pod) -> Option<Wait> {
+fn pinned(facts: &Facts, pod: PodId, state: &Pod) -> Option<Wait> {
     let advice = facts.volumes.pinned.get(&pod)?.clone();
     let is_early = matches!(facts.repair, Repair::After(after) if state.unhealthy_for < after);
     Some(if is_early {
@@ -97,7 +95,7 @@ fn pinned(facts: &Facts, pod: Ordinal, state: &Pod) -> Option<Wait> {
     })
 }
 
-fn decide(live: &Live<'_>, ordinal: Ordinal, fault: String, lost_node: bool) -> Decision {
+fn decide(live: &Live<'_>, ordinal: PodId, fault: String, lost_node: bool) -> Decision {
     let unhealthy_for = live.facts.pods.get(&ordinal).map(|pod| pod.unhealthy_for).unwrap_or_default();
     let replace = Decision::Act(Step::ReplaceVolume { pod: ordinal, lost_node });
     before_replacement(live, ordinal, fault, unhealthy_for).map_or(replace, Decision::Wait)
@@ -106,15 +104,15 @@ fn decide(live: &Live<'_>, ordinal: Ordinal, fault: String, lost_node: bool) -> 
 /// The reason not to replace a volume whose fault has lasted for `unhealthy_for`.
 pub(super) fn before_replacement(
     live: &Live<'_>,
-    ordinal: Ordinal,
+    ordinal: PodId,
     fault: String,
     unhealthy_for: Duration,
 ) -> Option<Wait> {
     // If a member has diverged, acknowledged writes may be missing on a quorum, and any other volume may hold a part of them.
-    if let Some((other, report)) = live.voting.diverged()
+    if let Some((other, report)) = live.facts.diverged(RosterRole::Voter)
         && !mutant!(DivergedReplaced)
     {
-        return Some(diverged(live.voting, other, report));
+        return Some(diverged(live.facts, other, report));
     }
     let pod = live.facts.name.pod(ordinal);
     let by_hand = |why| Some(Wait::RepairByHand { pod: pod.clone(), fault: fault.clone(), why });

@@ -5,7 +5,7 @@ use super::tests::{act, next, wait};
 use super::*;
 use crate::facts::{Exclusions, MemberPhase, Restore, Staged, Staging};
 use crate::founding::Permit;
-use crate::ids::{Ordinal, Sha256};
+use crate::ids::{PodId, Sha256};
 
 const FILE: Sha256 = Sha256([1; 32]);
 const OTHER: Sha256 = Sha256([2; 32]);
@@ -36,7 +36,7 @@ fn with_the_file(founding: Founding) -> Facts {
 fn the_register_says_that_a_snapshot_is_wanted_before_any_disk_gets_it() {
     assert_eq!(next(&restoring(Founding::None)), Founding::Staging);
     assert_eq!(next(&with_the_file(Founding::None)), Founding::Staging);
-    let stage = Step::Stage { pod: Ordinal(0), member: member(0) };
+    let stage = Step::Stage { pod: PodId::main(0), member: member(0) };
     assert_eq!(act(&restoring(Founding::Staging)), stage);
 }
 
@@ -44,11 +44,11 @@ fn the_register_says_that_a_snapshot_is_wanted_before_any_disk_gets_it() {
 fn the_founder_alone_gets_the_file_and_only_when_every_pod_is_empty() {
     let mut facts = restoring(Founding::Staging);
     edit(&mut facts, 2, |report| report.staged = staged(FILE));
-    assert!(matches!(act(&facts), Step::Stage { pod: Ordinal(0), .. }));
+    assert!(matches!(act(&facts), Step::Stage { pod: PodId { pool: Pool::Main, ordinal: 0 }, .. }));
     silence(&mut facts, 1);
     assert!(matches!(wait(&facts), Wait::PodsSilent { .. }));
     let mut facts = restoring(Founding::Staging);
-    facts.volume_clusters.insert(Ordinal(1), cluster(A));
+    facts.volume_clusters.insert(PodId::main(1), cluster(A));
     assert!(matches!(wait(&facts), Wait::VolumesCarryCluster { .. }));
 }
 
@@ -82,7 +82,7 @@ fn a_file_under_way_is_waited_for_unless_its_disk_is_gone() {
     let snapshot = "backup monday".to_owned();
     assert_eq!(wait(&facts), Wait::Staging { pod: "orders-0".to_owned(), snapshot: snapshot.clone() });
     edit(&mut facts, 0, |report| report.member = member(9));
-    assert_eq!(act(&facts), Step::Stage { pod: Ordinal(0), member: member(9) });
+    assert_eq!(act(&facts), Step::Stage { pod: PodId::main(0), member: member(9) });
     staging(&mut facts, Staging::Failed("no such key".to_owned()));
     assert_eq!(wait(&facts), Wait::RestoreFailed { snapshot, problem: "no such key".to_owned() });
     assert!(wait(&facts).needs_a_person());
@@ -91,8 +91,8 @@ fn a_file_under_way_is_waited_for_unless_its_disk_is_gone() {
 #[test]
 fn a_founder_with_an_old_template_restarts_before_it_gets_the_file() {
     let mut facts = restoring(Founding::Staging);
-    facts.pods.get_mut(&Ordinal(0)).unwrap().outdated = true;
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) }, "its quota may have been raised");
+    facts.pods.get_mut(&PodId::main(0)).unwrap().outdated = true;
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) }, "its quota may have been raised");
     edit(&mut facts, 0, |report| report.staged = staged(FILE));
     assert!(matches!(next(&facts), Founding::Permitted(_)));
 }
@@ -103,8 +103,8 @@ fn a_file_that_a_person_brings_is_asked_for() {
     facts.restore.as_mut().unwrap().staging = Staging::ByHand;
     assert_eq!(wait(&facts), Wait::AwaitsUpload { cluster: "orders".to_owned() });
     assert!(wait(&facts).to_string().contains("kubectl outrigger upload orders"));
-    facts.pods.get_mut(&Ordinal(2)).unwrap().outdated = true;
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(2) }, "every pod needs the raised limits");
+    facts.pods.get_mut(&PodId::main(2)).unwrap().outdated = true;
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(2) }, "every pod needs the raised limits");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn without_the_restore_the_founding_goes_on_empty_until_a_file_was_permitted() {
     let founding = next(&facts);
     assert_eq!(founding, Founding::Permitted(Permit { cluster: cluster(0xf), ..permit(3) }));
     facts.founding = founding;
-    assert_eq!(act(&facts), Step::Unstage { pod: Ordinal(0), member: member(0) });
+    assert_eq!(act(&facts), Step::Unstage { pod: PodId::main(0), member: member(0) });
     edit(&mut facts, 0, |report| report.staged = None);
     assert!(matches!(act(&facts), Step::Found { .. }));
 }
@@ -227,8 +227,8 @@ fn exclusions_reach_the_founder_or_block_the_restore() {
         assert!(
             matches!(wait(&facts), Wait::RestoreFailed { problem, .. } if problem.contains("spec.sidecar.image"))
         );
-        facts.pods.get_mut(&Ordinal(0)).unwrap().outdated = true;
-        assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+        facts.pods.get_mut(&PodId::main(0)).unwrap().outdated = true;
+        assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) });
     }
     facts.restore = Some(restore());
     assert!(matches!(act(&facts), Step::Found { .. }), "an old sidecar still restores all keys");

@@ -11,15 +11,11 @@ use super::live::{Live, volumes_terminating};
 use super::scale_down;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::RosterRole;
-use crate::ids::{MemberId, Ordinal};
+use crate::ids::{MemberId, PodId, Pool};
 
 /// Replaces the roster's voters by the target set, by compare-and-set.
 pub(super) fn roster(live: &Live<'_>) -> Option<Decision> {
-    let mut target = live.leader.roster.clone();
-    target.retain(|_, role| *role == RosterRole::Learner);
-    target.extend(live.facts.target_roster());
-    target.extend(scale_down::retained(live).into_iter().map(|name| (name, RosterRole::Voter)));
+    let target = live.roster_with(scale_down::retained(live));
     if live.leader.roster == target {
         return None;
     }
@@ -27,11 +23,13 @@ pub(super) fn roster(live: &Live<'_>) -> Option<Decision> {
         return Some(Decision::Wait(wait));
     }
     // Voters that stay have to be in step: they are the quorum after the change. Voters that are dropped need not be, so that a dead member
-    // can be scaled away.
+    // can be scaled away. Nor need those that only stay until their successor votes.
+    let is_growing = !live.future_voters().is_empty();
+    let is_fine = |pod: PodId| live.is_well(pod) || (is_growing && !live.facts.is_wanted(pod));
     let voters = live.leader.peers.iter().filter(|peer| live.leader.configuration.voters.contains(&peer.id));
     let pods: Vec<String> = voters
         .filter(|peer| target.contains_key(&peer.name))
-        .filter(|peer| !live.facts.name.ordinal_of(&peer.name).is_some_and(|pod| live.is_well(pod)))
+        .filter(|peer| !live.facts.name.pod_id(&peer.name).is_some_and(is_fine))
         .map(|peer| peer.name.clone())
         .collect();
     if !pods.is_empty() {
@@ -47,15 +45,20 @@ pub(super) fn roster(live: &Live<'_>) -> Option<Decision> {
 
 /// Changes the number of pods, once the roster is right.
 pub(super) fn pods(live: &Live<'_>) -> Option<Decision> {
-    let (from, to) = (live.facts.pods_wanted, scale_down::next_size(live));
+    let decisions = Pool::voting().filter_map(|pool| resize(live, pool));
+    decisions.min_by_key(|decision| !matches!(decision, Decision::Act(_)))
+}
+
+fn resize(live: &Live<'_>, pool: Pool) -> Option<Decision> {
+    let (from, to) = (live.facts.pools[pool].pods_wanted, scale_down::next_size(live, pool));
     if from != to && mutant!(PodsDeletedEarly) {
-        return Some(Decision::Act(Step::SetPods { from, to }));
+        return Some(Decision::Act(Step::SetPods { pool, from, to }));
     }
     if let Some(wait) = leaving(live) {
         return Some(Decision::Wait(wait));
     }
     if from < to {
-        return Some(Decision::Act(Step::SetPods { from, to }));
+        return Some(Decision::Act(Step::SetPods { pool, from, to }));
     }
     if from == to {
         return None;
@@ -63,30 +66,30 @@ pub(super) fn pods(live: &Live<'_>) -> Option<Decision> {
     if let Some(wait) = live.not_durable() {
         return Some(Decision::Wait(wait));
     }
-    if (0..live.facts.replicas).map(Ordinal).all(|pod| live.facts.terminating.contains(&pod))
+    if live.facts.wanted(live.role).all(|pod| live.facts.terminating.contains(&pod))
         && let Some(wait) = volumes_terminating(live.facts)
     {
         // The pods that go have the only volumes that stay.
         return Some(Decision::Wait(wait));
     }
-    let still_in = still_configured(live, to);
+    let still_in = still_configured(live, pool.pod(to));
     if !still_in.is_empty() {
         return Some(Decision::Wait(Wait::Leaving { pods: still_in }));
     }
-    Some(Decision::Act(Step::SetPods { from, to }))
+    Some(Decision::Act(Step::SetPods { pool, from, to }))
 }
 
-/// Pods from ordinal `to` on that a remaining member still has in its configuration.
+/// The pods of one pool, from `first` on, that a remaining member still has in its configuration.
 ///
 /// The leader's report alone is not enough: reports are seconds apart, so another member may have applied a newer configuration. The pods
 /// that go are not asked, because a removed member may never learn of its removal.
-fn still_configured(live: &Live<'_>, to: u8) -> Vec<String> {
+fn still_configured(live: &Live<'_>, first: PodId) -> Vec<String> {
     let name = &live.facts.name;
-    let members: BTreeSet<Ordinal> = live.members().collect();
+    let members: BTreeSet<PodId> = live.members().collect();
     let stays = || {
         live.facts.members_of(live.cluster).filter(|(pod, _)| members.contains(pod)).map(|(_, report)| report)
     };
-    let leaves = |pod: &Ordinal| pod.0 >= to;
+    let leaves = |pod: &PodId| pod.pool == first.pool && *pod >= first;
     // By the member id that each pod reports: a peer's name can be wrong, an id cannot.
     let by_id = live
         .facts
@@ -98,25 +101,15 @@ fn still_configured(live: &Live<'_>, to: u8) -> Vec<String> {
             .peers
             .iter()
             .filter(|peer| report.configuration.names(peer.id))
-            .filter_map(|peer| name.ordinal_of(&peer.name))
+            .filter_map(|peer| name.pod_id(&peer.name))
     });
-    let pods: BTreeSet<Ordinal> = by_id.map(|(pod, _)| pod).chain(by_name).filter(leaves).collect();
+    let pods: BTreeSet<PodId> = by_id.map(|(pod, _)| pod).chain(by_name).filter(leaves).collect();
     pods.into_iter().map(|pod| name.pod(pod)).collect()
 }
 
 /// Names that may join and do not vote yet.
 pub(super) fn joining(live: &Live<'_>) -> Option<Decision> {
-    let names = names(live);
-    let voting: Vec<&str> =
-        live.leader.configuration.voters.iter().filter_map(|id| names.get(id).copied()).collect();
-    let pods: Vec<String> = live
-        .leader
-        .roster
-        .keys()
-        .filter(|name| !voting.contains(&name.as_str()))
-        .filter(|name| live.facts.name.ordinal_of(name).is_some_and(|pod| pod.0 < live.facts.replicas))
-        .cloned()
-        .collect();
+    let pods = live.facts.names(live.future_voters());
     (!pods.is_empty()).then(|| Decision::Wait(live.joining(pods)))
 }
 

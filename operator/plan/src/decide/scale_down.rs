@@ -9,85 +9,104 @@ use outrigger_mutants::mutant;
 use super::live::Live;
 use super::protect;
 use super::wait::Wait;
-use crate::facts::{Facts, MemberPhase};
-use crate::ids::Ordinal;
+use crate::facts::MemberPhase;
+use crate::ids::{PodId, Pool};
 
 /// After this time without a sign of life, a surplus voter only weakens the quorum. A restart takes less.
 const LOST_AFTER: Duration = Duration::from_secs(30);
 
-/// The names beyond `spec.replicas` that stay in the roster for now.
-pub(super) fn retained(live: &Live<'_>) -> Vec<String> {
+/// The pods that stay in the roster for now, although the spec no longer asks for them.
+pub(super) fn retained(live: &Live<'_>) -> Vec<PodId> {
+    let mut pods = retained_for_application(live);
+    // When an arbiter takes a pod's place or the reverse, the newcomer may never start. Two voters would tolerate no failure.
+    if live.is_about_voters() && !live.future_voters().is_empty() && !mutant!(ArbiterSwapUnordered) {
+        pods.extend(surplus(live).filter(|pod| live.facts.voters_in(live.leader).any(|voter| voter == *pod)));
+    }
+    pods
+}
+
+fn retained_for_application(live: &Live<'_>) -> Vec<PodId> {
     if !protect::has_application(live) {
         return Vec::new();
     }
     let mut next = next_members(live);
     if live.is_about_voters() && next.iter().any(|pod| is_lost(live, *pod)) {
         // This repairs the quorum, so it does not wait for the application.
-        next.retain(|pod| is_lost(live, *pod) || !protect::leads(live.voting, live.facts, *pod));
+        next.retain(|pod| is_lost(live, *pod) || !protect::leads(live.facts, *pod));
     } else {
-        let is_pod_due = live.facts.pods_wanted > pods_needed(live);
+        let is_pod_due = due_pod(live).is_some();
         next.retain(|pod| !is_pod_due && protect::before_removal(live, *pod).is_none());
     }
     let staying = surplus(live).filter(|pod| !next.contains(pod));
-    staying.chain(readmitted(live)).map(|pod| live.facts.name.pod(pod)).collect()
+    staying.chain(readmitted(live)).collect()
 }
 
 /// The number of pods that the spec and the roster need.
-pub(super) fn pods_needed(live: &Live<'_>) -> u8 {
-    live.members().last().map_or(0, |pod| pod.0.saturating_add(1))
+pub(super) fn pods_needed(live: &Live<'_>, pool: Pool) -> u8 {
+    live.members().filter(|pod| pod.pool == pool).last().map_or(0, |pod| pod.ordinal.saturating_add(1))
 }
 
 /// The number of pods to ask for next.
-pub(super) fn next_size(live: &Live<'_>) -> u8 {
-    match next_pod(live).filter(|_| protect::has_application(live)) {
-        Some(pod) if protect::before_removal(live, pod).is_none() => pod.0,
-        Some(_) => live.facts.pods_wanted,
-        None => pods_needed(live),
+pub(super) fn next_size(live: &Live<'_>, pool: Pool) -> u8 {
+    match next_pod(live, pool).filter(|_| protect::has_application(live)) {
+        Some(pod) if pod.is_arbiter() || protect::before_removal(live, pod).is_none() => pod.ordinal,
+        Some(_) => live.facts.pools[pool].pods_wanted,
+        None => pods_needed(live, pool),
     }
 }
 
 /// Why the scale-down does not go on. The caller deletes PVCs only while the plan is settled, so this also protects those.
 pub(super) fn wait(live: &Live<'_>) -> Option<Wait> {
-    if let Some(pod) = next_pod(live).or_else(|| next_members(live).pop()) {
+    if let Some(pod) = due_pod(live).or_else(|| next_members(live).pop()) {
         return protect::before_removal(live, pod);
     }
     let claims =
         Some(&live.facts.rollout.scaled_down_claims).filter(|_| !mutant!(ApplicationVolumeDeletedEarly))?;
-    protect::before_claim_deletion(live, *claims.range(Ordinal(live.facts.replicas)..).next_back()?)
+    let pod = claims.iter().rfind(|pod| pod.pool.role() == live.role && !live.facts.is_wanted(**pod))?;
+    protect::before_claim_deletion(live, *pod)
 }
 
 /// The running pods outside the cluster, while the application has no leader. They may be the only ones that can lead: they were dropped
 /// while they were down, or a recovery has bootstrapped the cluster without them.
-fn readmitted(live: &Live<'_>) -> impl Iterator<Item = Ordinal> {
-    let Facts { replicas, pods_wanted, rollout, .. } = live.facts;
-    let running = live.facts.reports().filter(|(_, report)| report.phase != MemberPhase::Faulted);
+fn readmitted(live: &Live<'_>) -> impl Iterator<Item = PodId> {
+    let facts = live.facts;
+    let running = facts.reports_of(live.role).filter(|(_, report)| report.phase != MemberPhase::Faulted);
     running.map(|(pod, _)| pod).filter(move |pod| {
-        (*replicas..*pods_wanted).contains(&pod.0)
-            && protect::has_no_leader(live.voting)
+        !pod.is_arbiter()
+            && !facts.is_wanted(*pod)
+            && facts.is_in_set(*pod)
+            && protect::has_no_leader(facts)
             && !live.is_configured(*pod)
-            && !rollout.disruption_allowed.contains(pod)
+            && !facts.rollout.disruption_allowed.contains(pod)
     })
 }
 
-/// The highest pod, if the roster no longer names it.
-fn next_pod(live: &Live<'_>) -> Option<Ordinal> {
-    let highest = live.facts.pods_wanted.checked_sub(1)?;
-    (highest >= pods_needed(live)).then_some(Ordinal(highest))
+/// A pool's highest pod, if the roster no longer names it.
+fn next_pod(live: &Live<'_>, pool: Pool) -> Option<PodId> {
+    let highest = live.facts.pools[pool].pods_wanted.checked_sub(1)?;
+    (highest >= pods_needed(live, pool)).then_some(pool.pod(highest))
 }
 
-/// The members to remove next: the highest ordinal, unless other voters are unhealthy. The smaller quorum would depend on those.
-fn next_members(live: &Live<'_>) -> Vec<Ordinal> {
-    let unhealthy: Vec<Ordinal> =
+/// The next pod to delete, of any pool with this role.
+fn due_pod(live: &Live<'_>) -> Option<PodId> {
+    Pool::with_role(live.role).find_map(|pool| next_pod(live, pool))
+}
+
+/// The members to remove next: the highest ordinal, and the arbiter last, unless other voters are unhealthy. The smaller quorum would depend on those.
+fn next_members(live: &Live<'_>) -> Vec<PodId> {
+    let unhealthy: Vec<PodId> =
         surplus(live).filter(|pod| live.is_about_voters() && !live.is_well(*pod)).collect();
-    if unhealthy.is_empty() { surplus(live).last().into_iter().collect() } else { unhealthy }
+    let highest =
+        surplus(live).max_by_key(|pod| (!pod.is_arbiter() || mutant!(ApplicationLosesArbiter), *pod));
+    if unhealthy.is_empty() { highest.into_iter().collect() } else { unhealthy }
 }
 
-/// The members beyond `spec.replicas`. A name that has never joined serves no application, and leaves the roster at once.
-fn surplus(live: &Live<'_>) -> impl Iterator<Item = Ordinal> {
-    live.members().filter(|pod| pod.0 >= live.facts.replicas && live.is_configured(*pod))
+/// The members that the spec no longer asks for. A name that has never joined serves no application, and leaves the roster at once.
+fn surplus(live: &Live<'_>) -> impl Iterator<Item = PodId> {
+    live.members().filter(|pod| !live.facts.is_wanted(*pod) && live.is_configured(*pod))
 }
 
-fn is_lost(live: &Live<'_>, pod: Ordinal) -> bool {
+fn is_lost(live: &Live<'_>, pod: PodId) -> bool {
     let name = live.facts.name.pod(pod);
     let peers = live.leader.peers.iter().filter(|peer| peer.name == name);
     let last_contact = peers.filter_map(|peer| peer.progress?.last_contact).min();
@@ -97,7 +116,7 @@ fn is_lost(live: &Live<'_>, pod: Ordinal) -> bool {
             fact.lost_node.is_some() || (!fact.serves && fact.unhealthy_for >= LOST_AFTER)
         });
     // A pod that the StatefulSet does not ask for is started first: the RaftCluster may have been recreated during the scale-down.
-    pod.0 < live.facts.pods_wanted && (is_unheard || is_down)
+    live.facts.is_in_set(pod) && (is_unheard || is_down)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ pub use super::recovery_step::RecoveryStep;
 use super::wait::Wait;
 use crate::facts::{Exclusions, Peer, Roster};
 use crate::founding::{Founding, Permit};
-use crate::ids::{ClusterId, ConfigurationIndex, MemberId, Ordinal};
+use crate::ids::{ClusterId, ConfigurationIndex, MemberId, PodId, Pool};
 
 /// The outcome of a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub enum Decision {
 pub enum Step {
     /// Ask for another number of pods; their volumes are not touched.
     SetPods {
+        /// The StatefulSet.
+        pool: Pool,
         /// How many are asked for now.
         from: u8,
         /// How many are wanted.
@@ -39,21 +41,21 @@ pub enum Step {
     /// The caller starts what brings it and says in the next facts how far that is; it may take longer than a pass.
     Stage {
         /// The pod.
-        pod: Ordinal,
+        pod: PodId,
         /// The member id of its disk: a disk that took its place needs the file anew.
         member: MemberId,
     },
     /// Have an empty disk drop its staged file: the cluster begins without one.
     Unstage {
         /// The pod.
-        pod: Ordinal,
+        pod: PodId,
         /// The member id of its disk.
         member: MemberId,
     },
     /// Tell the founder to found: with the staged file that the permit names, or empty if it names none.
     Found {
         /// The founder.
-        pod: Ordinal,
+        pod: PodId,
         /// The permit.
         permit: Permit,
         /// The initial roster.
@@ -68,21 +70,21 @@ pub enum Step {
     /// Tell a disk to forget a cluster that was never formed.
     Abandon {
         /// The pod.
-        pod: Ordinal,
+        pod: PodId,
         /// The cluster.
         cluster: ClusterId,
     },
     /// Tell the leader that clients may be served.
     Form {
         /// The leader.
-        pod: Ordinal,
+        pod: PodId,
         /// The cluster.
         cluster: ClusterId,
     },
     /// Write the whole roster, if the configuration is still the expected one.
     Admit {
         /// The leader.
-        pod: Ordinal,
+        pod: PodId,
         /// The cluster.
         cluster: ClusterId,
         /// The configuration that this was decided on.
@@ -93,44 +95,64 @@ pub enum Step {
     /// Move the leadership away from a member that is about to be restarted.
     Transfer {
         /// The leader.
-        pod: Ordinal,
+        pod: PodId,
         /// The cluster.
         cluster: ClusterId,
         /// The pod that shall lead.
-        to: Ordinal,
+        to: PodId,
     },
     /// Have a voter verify its files, before another member's volume is deleted.
     Scrub {
         /// The voter's pod.
-        pod: Ordinal,
+        pod: PodId,
     },
     /// Give a member whose disk is damaged or unreachable an empty one; it rejoins under a new id.
     ReplaceVolume {
         /// The pod.
-        pod: Ordinal,
+        pod: PodId,
         /// Its node is lost: no kubelet would confirm the pod's end, so it is not waited for.
         lost_node: bool,
     },
     /// Restart a pod with the configuration that the spec asks for.
     RestartPod {
         /// The pod.
-        pod: Ordinal,
+        pod: PodId,
     },
-    /// Take this step on the learners' StatefulSet: its ordinals are those of [`Facts::learners`](crate::facts::Facts::learners).
-    Learners(Box<Step>),
     /// A step that only a recovery takes.
     Recover(RecoveryStep),
 }
 
 impl Step {
+    /// The StatefulSet that is changed, or whose pod is changed or called.
+    #[must_use]
+    pub const fn pool(&self) -> Pool {
+        match self {
+            Self::SetPods { pool, .. } => *pool,
+            Self::Stage { pod, .. }
+            | Self::Unstage { pod, .. }
+            | Self::Found { pod, .. }
+            | Self::Abandon { pod, .. }
+            | Self::Form { pod, .. }
+            | Self::Admit { pod, .. }
+            | Self::Transfer { pod, .. }
+            | Self::Scrub { pod }
+            | Self::ReplaceVolume { pod, .. }
+            | Self::RestartPod { pod }
+            | Self::Recover(RecoveryStep::ForceDelete { pod } | RecoveryStep::StagePrevious { pod, .. }) => {
+                pod.pool
+            }
+            Self::WriteFounding { .. }
+            | Self::Recover(RecoveryStep::Record(_) | RecoveryStep::Verify { .. }) => Pool::Main,
+        }
+    }
+
     /// Whether it ends a pod or deletes a volume: the caller must then be sure that no other operator decides for this cluster.
     #[must_use]
     pub fn is_disruptive(&self) -> bool {
         match self {
             Self::ReplaceVolume { .. } | Self::RestartPod { .. } => true,
             Self::Recover(step) => matches!(step, RecoveryStep::ForceDelete { .. }),
-            Self::Learners(step) => step.is_disruptive(),
-            Self::SetPods { from, to } => *to < *from,
+            Self::SetPods { from, to, .. } => *to < *from,
             Self::WriteFounding { .. }
             | Self::Stage { .. }
             | Self::Unstage { .. }

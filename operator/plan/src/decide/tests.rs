@@ -4,7 +4,7 @@ use super::fixture::*;
 use super::*;
 use crate::facts::{FaultKind, MemberPhase, RaftRole, Repair, Report};
 use crate::founding::Permit;
-use crate::ids::{ConfigurationIndex, Index, MemberId, Ordinal, Term};
+use crate::ids::{ConfigurationIndex, Index, MemberId, PodId, Pool, Term};
 
 fn founding() -> Facts {
     facts(3, Founding::None, empty)
@@ -53,7 +53,7 @@ fn a_healthy_cluster_needs_nothing() {
 fn paused_changes_nothing_in_any_state() {
     for mut facts in [founding(), forming(3), healthy(3)] {
         facts.paused = true;
-        facts.replicas = 5;
+        facts.pools[Pool::Main].replicas = 5;
         assert_eq!(wait(&facts), Wait::Paused);
     }
 }
@@ -61,9 +61,9 @@ fn paused_changes_nothing_in_any_state() {
 #[test]
 fn pods_are_asked_for_before_anything_is_permitted() {
     let mut facts = founding();
-    facts.pods_wanted = 0;
+    facts.pools[Pool::Main].pods_wanted = 0;
     facts.pods.clear();
-    assert_eq!(act(&facts), Step::SetPods { from: 0, to: 3 });
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 0, to: 3 });
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn one_silent_pod_keeps_founding_waiting() {
         let mut facts = founding();
         silence(&mut facts, ordinal);
         assert_eq!(wait(&facts), Wait::PodsSilent { pods: vec![format!("orders-{ordinal}")] });
-        facts.pods.remove(&Ordinal(ordinal));
+        facts.pods.remove(&PodId::main(ordinal));
         assert_eq!(wait(&facts), Wait::PodsSilent { pods: vec![format!("orders-{ordinal}")] });
     }
 }
@@ -86,7 +86,7 @@ fn one_silent_pod_keeps_founding_waiting() {
 #[test]
 fn a_silent_pod_beyond_the_replicas_keeps_founding_waiting_too() {
     let mut facts = facts(5, Founding::None, empty);
-    facts.replicas = 3;
+    facts.pools[Pool::Main].replicas = 3;
     silence(&mut facts, 4);
     assert_eq!(wait(&facts), Wait::PodsSilent { pods: vec!["orders-4".to_owned()] });
 }
@@ -103,7 +103,7 @@ fn one_pod_that_is_not_empty_keeps_founding_waiting() {
 #[test]
 fn a_volume_that_carries_a_cluster_keeps_founding_waiting() {
     let mut facts = founding();
-    facts.volume_clusters.insert(Ordinal(1), cluster(A));
+    facts.volume_clusters.insert(PodId::main(1), cluster(A));
     let pods = vec!["orders-1".to_owned()];
     assert_eq!(wait(&facts), Wait::VolumesCarryCluster { cluster: cluster(A), pods });
 }
@@ -143,7 +143,7 @@ fn without_a_record_two_clusters_are_a_persons_to_choose_from() {
 fn the_permitted_disk_is_told_to_found_with_everyones_address() {
     let facts = facts(3, Founding::Permitted(permit(3)), empty);
     let Step::Found { pod, permit: told, roster: names, seeds, .. } = act(&facts) else { panic!() };
-    assert_eq!((pod, told, names), (Ordinal(0), permit(3), roster(3)));
+    assert_eq!((pod, told, names), (PodId::main(0), permit(3), roster(3)));
     let addresses: Vec<&str> = seeds.iter().map(|seed| seed.address.as_str()).collect();
     assert_eq!(addresses, ["orders-0.peers:2380", "orders-1.peers:2380", "orders-2.peers:2380"]);
 }
@@ -152,7 +152,7 @@ fn the_permitted_disk_is_told_to_found_with_everyones_address() {
 fn a_replica_count_edited_while_founding_waits_for_the_latch() {
     for replicas in [1, 5] {
         let mut facts = facts(3, Founding::Permitted(permit(3)), empty);
-        facts.replicas = replicas;
+        facts.pools[Pool::Main].replicas = replicas;
         let Step::Found { roster: names, .. } = act(&facts) else { panic!() };
         assert_eq!(names, roster(3));
     }
@@ -213,7 +213,7 @@ fn two_different_final_configurations_are_no_majority() {
 fn an_abandoned_cluster_is_forgotten_by_every_disk_before_the_next_is_permitted() {
     let mut facts = facts(3, Founding::Abandoning(permit(3)), empty);
     for ordinal in 0..3 {
-        assert_eq!(act(&facts), Step::Abandon { pod: Ordinal(ordinal), cluster: cluster(A) });
+        assert_eq!(act(&facts), Step::Abandon { pod: PodId::main(ordinal), cluster: cluster(A) });
         edit(&mut facts, ordinal, |report| {
             report.abandoned.insert(cluster(A));
         });
@@ -243,7 +243,7 @@ fn a_stray_disk_is_told_to_forget_unless_its_cluster_served() {
             report.phase = MemberPhase::Member;
         });
         // In a latched cluster repairing and scaling come first; here neither has anything to do.
-        assert_eq!(act(&facts), Step::Abandon { pod: Ordinal(2), cluster: cluster(B) });
+        assert_eq!(act(&facts), Step::Abandon { pod: PodId::main(2), cluster: cluster(B) });
         edit(&mut facts, 2, |report| report.formed = true);
         let foreign =
             Wait::ForeignCluster { pod: "orders-2".to_owned(), found: cluster(B), ours: cluster(A) };
@@ -255,7 +255,7 @@ fn a_stray_disk_is_told_to_forget_unless_its_cluster_served() {
 fn after_the_latch_the_leader_is_told_to_form() {
     let mut facts = healthy(3);
     edit_all(&mut facts, |report| report.formed = false);
-    assert_eq!(act(&facts), Step::Form { pod: Ordinal(1), cluster: cluster(A) });
+    assert_eq!(act(&facts), Step::Form { pod: PodId::main(1), cluster: cluster(A) });
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn of_two_leaders_the_one_of_the_higher_term_counts() {
         report.term = Term(9);
         report.formed = false;
     });
-    assert_eq!(act(&facts), Step::Form { pod: Ordinal(2), cluster: cluster(A) });
+    assert_eq!(act(&facts), Step::Form { pod: PodId::main(2), cluster: cluster(A) });
 }
 
 #[test]
@@ -323,17 +323,17 @@ fn a_long_fault_is_cut_where_it_would_stand_many_times() {
 #[test]
 fn scaling_up_admits_the_whole_roster_then_asks_for_pods_then_waits_for_voters() {
     let mut facts = healthy(3);
-    facts.replicas = 5;
+    facts.pools[Pool::Main].replicas = 5;
     let admit = Step::Admit {
-        pod: Ordinal(1),
+        pod: PodId::main(1),
         cluster: cluster(A),
         expected: ConfigurationIndex(20),
         roster: roster(5),
     };
     assert_eq!(act(&facts), admit);
     edit_all(&mut facts, |report| report.roster = roster(5));
-    assert_eq!(act(&facts), Step::SetPods { from: 3, to: 5 });
-    facts.pods_wanted = 5;
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 3, to: 5 });
+    facts.pools[Pool::Main].pods_wanted = 5;
     let pods = vec!["orders-3".to_owned(), "orders-4".to_owned()];
     assert_eq!(wait(&facts), Wait::Joining { pods: vec![], absent: pods });
     assert!(!wait(&facts).to_string().contains("catching up"));
@@ -342,17 +342,17 @@ fn scaling_up_admits_the_whole_roster_then_asks_for_pods_then_waits_for_voters()
 #[test]
 fn scaling_up_can_be_taken_back_while_nobody_joined() {
     let mut facts = healthy(3);
-    facts.pods_wanted = 5;
+    facts.pools[Pool::Main].pods_wanted = 5;
     edit_all(&mut facts, |report| report.roster = roster(5));
     assert!(matches!(act(&facts), Step::Admit { roster: names, .. } if names == roster(3)));
     edit_all(&mut facts, |report| report.roster = roster(3));
-    assert_eq!(act(&facts), Step::SetPods { from: 5, to: 3 });
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 5, to: 3 });
 }
 
 #[test]
 fn scaling_down_drops_the_highest_ordinals_and_stops_nobody_yet() {
     let mut facts = healthy(5);
-    facts.replicas = 3;
+    facts.pools[Pool::Main].replicas = 3;
     assert!(matches!(act(&facts), Step::Admit { roster: names, .. } if names == roster(3)));
     edit_all(&mut facts, |report| report.roster = roster(3));
     let pods = vec!["orders-3".to_owned(), "orders-4".to_owned()];
@@ -362,7 +362,7 @@ fn scaling_down_drops_the_highest_ordinals_and_stops_nobody_yet() {
 /// Five pods, of which the first three have applied a configuration without the other two.
 fn shrunk() -> Facts {
     let mut facts = healthy(5);
-    facts.replicas = 3;
+    facts.pools[Pool::Main].replicas = 3;
     edit_all(&mut facts, |report| {
         report.roster = roster(3);
         report.configuration.voters = (0..3).map(member).collect();
@@ -375,10 +375,10 @@ fn shrunk() -> Facts {
 #[test]
 fn pods_go_only_when_a_majority_of_those_that_stay_has_the_change_applied_and_durable() {
     let mut facts = shrunk();
-    assert_eq!(act(&facts), Step::SetPods { from: 5, to: 3 });
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 5, to: 3 });
     // One of the three members that stay may lag: the other two are a majority.
     edit(&mut facts, 0, |report| report.durable_configuration_index = ConfigurationIndex(29));
-    assert_eq!(act(&facts), Step::SetPods { from: 5, to: 3 });
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 5, to: 3 });
     edit(&mut facts, 2, |report| report.configuration_index = ConfigurationIndex(29));
     assert_eq!(wait(&facts), Wait::ConfigurationNotDurable { reported: 1, needed: 2 });
 }
@@ -386,9 +386,9 @@ fn pods_go_only_when_a_majority_of_those_that_stay_has_the_change_applied_and_du
 #[test]
 fn pods_with_the_only_volumes_that_stay_are_not_stopped() {
     let mut facts = shrunk();
-    facts.terminating.extend([0, 1].map(Ordinal));
-    assert_eq!(act(&facts), Step::SetPods { from: 5, to: 3 }, "the third has everything");
-    facts.terminating.insert(Ordinal(2));
+    facts.terminating.extend([0, 1].map(PodId::main));
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 5, to: 3 }, "the third has everything");
+    facts.terminating.insert(PodId::main(2));
     assert!(matches!(wait(&facts), Wait::VolumesTerminating { .. }));
 }
 
@@ -415,12 +415,12 @@ fn a_pod_whose_member_is_still_configured_under_another_name_is_not_stopped() {
 fn scaling_is_refused_while_a_voter_that_stays_is_silent_or_behind() {
     for replicas in [1, 5] {
         let mut facts = healthy(3);
-        facts.replicas = replicas;
+        facts.pools[Pool::Main].replicas = replicas;
         silence(&mut facts, 0);
         assert_eq!(wait(&facts), Wait::ScaleRefused { pods: vec!["orders-0".to_owned()] });
     }
     let mut behind = healthy(3);
-    behind.replicas = 5;
+    behind.pools[Pool::Main].replicas = 5;
     edit(&mut behind, 2, |report| report.applied = Index(10));
     assert_eq!(wait(&behind), Wait::ScaleRefused { pods: vec!["orders-2".to_owned()] });
 }
@@ -428,7 +428,7 @@ fn scaling_is_refused_while_a_voter_that_stays_is_silent_or_behind() {
 #[test]
 fn a_dead_member_can_be_scaled_away() {
     let mut facts = healthy(5);
-    facts.replicas = 3;
+    facts.pools[Pool::Main].replicas = 3;
     silence(&mut facts, 4);
     assert!(matches!(act(&facts), Step::Admit { .. }));
 }
@@ -436,7 +436,7 @@ fn a_dead_member_can_be_scaled_away() {
 #[test]
 fn no_next_change_before_the_last_one_is_durable() {
     let mut facts = healthy(3);
-    facts.replicas = 5;
+    facts.pools[Pool::Main].replicas = 5;
     edit_all(&mut facts, |report| report.durable_configuration_index = ConfigurationIndex(19));
     assert_eq!(wait(&facts), Wait::ConfigurationNotDurable { reported: 0, needed: 2 });
 }
@@ -448,14 +448,14 @@ fn faulted(unhealthy_for: u64) -> Facts {
         report.fault = "000001.wal: damaged at 4096".to_owned();
         report.fault_kind = FaultKind::Damaged;
     });
-    facts.pods.get_mut(&Ordinal(2)).unwrap().unhealthy_for = Duration::from_secs(unhealthy_for);
+    facts.pods.get_mut(&PodId::main(2)).unwrap().unhealthy_for = Duration::from_secs(unhealthy_for);
     facts
 }
 
 #[test]
 fn a_faulted_member_gets_an_empty_volume_only_after_its_time() {
     assert!(matches!(wait(&faulted(299)), Wait::RepairLater { .. }));
-    assert_eq!(act(&faulted(300)), Step::ReplaceVolume { pod: Ordinal(2), lost_node: false });
+    assert_eq!(act(&faulted(300)), Step::ReplaceVolume { pod: PodId::main(2), lost_node: false });
 }
 
 #[test]
@@ -499,7 +499,7 @@ fn nobodys_volume_is_replaced_while_a_member_has_diverged() {
     let mut facts = healthy(5);
     for (pod, kind) in [(2, FaultKind::Damaged), (3, FaultKind::Diverged)] {
         edit(&mut facts, pod, |report| (report.phase, report.fault_kind) = (MemberPhase::Faulted, kind));
-        facts.pods.get_mut(&Ordinal(pod)).unwrap().unhealthy_for = Duration::from_secs(300);
+        facts.pods.get_mut(&PodId::main(pod)).unwrap().unhealthy_for = Duration::from_secs(300);
     }
     assert!(matches!(wait(&facts), Wait::Diverged { pod, .. } if pod == "orders-3"));
     edit(&mut facts, 3, |report| report.fault_kind = FaultKind::Damaged);
@@ -509,7 +509,7 @@ fn nobodys_volume_is_replaced_while_a_member_has_diverged() {
 #[test]
 fn a_kept_volume_is_kept_when_its_node_is_lost_too() {
     let mut facts = on_a_lost_node(300);
-    facts.kept.insert(Ordinal(2));
+    facts.kept.insert(PodId::main(2));
     let said = wait(&facts);
     assert!(matches!(said, Wait::RepairByHand { why: ByHand::Kept, .. }), "{said}");
 }
@@ -526,7 +526,7 @@ fn a_member_whose_sidecar_was_too_old_restarts_with_the_newer_one_at_once() {
     edit(&mut facts, 1, |report| report.role = RaftRole::Follower);
     assert_eq!(wait(&facts).reason(), "SidecarTooOld");
     facts.pods.values_mut().for_each(|pod| pod.outdated = true);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) });
     facts.restart_outdated = false;
     assert_eq!(wait(&facts).reason(), "SidecarTooOld");
 }
@@ -541,8 +541,8 @@ fn a_silent_voter_with_nothing_else_to_do_is_said() {
 #[test]
 fn repair_comes_before_scaling() {
     let mut facts = faulted(300);
-    facts.replicas = 5;
-    assert_eq!(act(&facts), Step::ReplaceVolume { pod: Ordinal(2), lost_node: false });
+    facts.pools[Pool::Main].replicas = 5;
+    assert_eq!(act(&facts), Step::ReplaceVolume { pod: PodId::main(2), lost_node: false });
 }
 
 #[test]
@@ -562,7 +562,7 @@ fn the_latch_needs_a_majority_that_has_the_final_configuration_durable() {
 #[test]
 fn no_pod_is_stopped_on_the_word_of_a_leader_of_an_older_term() {
     let mut facts = healthy(5);
-    facts.replicas = 3;
+    facts.pools[Pool::Main].replicas = 3;
     edit_all(&mut facts, |report| {
         report.role = RaftRole::Follower;
         report.term = Term(5);
@@ -600,7 +600,7 @@ fn no_disk_is_told_to_forget_a_cluster_that_another_member_says_served() {
 fn on_a_lost_node(seconds: u64) -> Facts {
     let mut facts = healthy(3);
     silence(&mut facts, 2);
-    let pod = facts.pods.get_mut(&Ordinal(2)).unwrap();
+    let pod = facts.pods.get_mut(&PodId::main(2)).unwrap();
     pod.lost_node = Some("node-7".to_owned());
     pod.unhealthy_for = Duration::from_secs(seconds);
     facts
@@ -613,10 +613,10 @@ fn a_member_on_a_lost_node_is_replaced_when_its_time_is_over_and_the_others_can_
         said.starts_with("orders-2 needs node-7, which is gone or not ready; its volume is replaced if"),
         "{said}"
     );
-    let replaced = Step::ReplaceVolume { pod: Ordinal(2), lost_node: true };
+    let replaced = Step::ReplaceVolume { pod: PodId::main(2), lost_node: true };
     assert_eq!(act(&on_a_lost_node(300)), replaced);
     let mut facts = on_a_lost_node(300);
-    facts.pods.get_mut(&Ordinal(2)).unwrap().lost_node = None;
+    facts.pods.get_mut(&PodId::main(2)).unwrap().lost_node = None;
     assert!(matches!(wait(&facts), Wait::MembersUnwell { .. }), "its node is well: it comes back");
     let mut facts = on_a_lost_node(300);
     facts.repair = Repair::ByHand;
@@ -633,11 +633,11 @@ fn a_kept_volume_on_a_lost_node_does_not_hold_up_another_members_replacement() {
     let mut facts = healthy(5);
     for ordinal in [2, 4] {
         silence(&mut facts, ordinal);
-        let pod = facts.pods.get_mut(&Ordinal(ordinal)).unwrap();
+        let pod = facts.pods.get_mut(&PodId::main(ordinal)).unwrap();
         (pod.lost_node, pod.unhealthy_for) = (Some("node-7".to_owned()), Duration::from_secs(300));
     }
-    facts.kept.insert(Ordinal(2));
-    assert_eq!(act(&facts), Step::ReplaceVolume { pod: Ordinal(4), lost_node: true });
+    facts.kept.insert(PodId::main(2));
+    assert_eq!(act(&facts), Step::ReplaceVolume { pod: PodId::main(4), lost_node: true });
 }
 
 #[test]

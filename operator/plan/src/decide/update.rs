@@ -10,8 +10,8 @@ use super::live::{Live, volumes_terminating};
 use super::protect;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::{Facts, FaultKind, Pod, Report};
-use crate::ids::Ordinal;
+use crate::facts::{Facts, FaultKind, Pod, Report, RosterRole};
+use crate::ids::{PodId, Pool};
 use crate::rollout::Down;
 use crate::{readiness, replicas};
 
@@ -27,18 +27,18 @@ const COMES_BACK_WITHIN: Duration = Duration::from_secs(300);
 /// the present configuration is dead, too, that one may be what kills, and this pod may only have lost its node for a moment. A silent pod
 /// that serves is not dead: an operator that cannot reach the members, because of a network policy or of certificates, would otherwise
 /// restart all of them at once. One whose volume would vanish with it is left to a person.
-pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decision> {
+pub(super) fn dead_and_outdated(facts: &Facts, role: RosterRole) -> Option<Decision> {
     if !facts.restart_outdated {
         return None;
     }
-    let silent = |pod: &Ordinal| facts.report(*pod).is_none();
+    let silent = |pod: &PodId| facts.report(*pod).is_none();
     let dead = |fact: &Pod, after: Duration| !fact.serves && fact.unhealthy_for >= after;
-    let knows_leader = voting.reports().any(|(_, report)| report.leader.is_some());
-    let should_be_ready = knows_leader && !protect::is_down(voting);
-    let doubt = |(pod, fact): (&Ordinal, &Pod)| {
-        let killed_sidecar = silent(pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none();
-        let is_unready = fact.serves && !readiness::works(facts, *pod);
-        let crashes = facts.rollout.down.get(pod) == Some(&Down::Crashing);
+    let knows_leader = facts.reports().any(|(_, report)| report.leader.is_some());
+    let should_be_ready = knows_leader && !protect::is_down(facts);
+    let doubt = |(pod, fact): (PodId, &Pod)| {
+        let killed_sidecar = silent(&pod) && dead(fact, DEAD_AFTER) && fact.lost_node.is_none();
+        let is_unready = fact.serves && !readiness::works(facts, pod);
+        let crashes = facts.rollout.down.get(&pod) == Some(&Down::Crashing);
         if killed_sidecar || (is_unready && (should_be_ready || crashes)) {
             COMES_BACK_WITHIN
         } else if is_unready {
@@ -48,33 +48,38 @@ pub(super) fn dead_and_outdated(voting: &Facts, facts: &Facts) -> Option<Decisio
             DEAD_AFTER
         }
     };
-    let patience =
-        facts.pods.iter().filter(|(_, fact)| !fact.outdated).map(doubt).max().unwrap_or(DEAD_AFTER);
+    // An updated arbiter that is dead casts doubt on the sidecar's new image. The application's trouble says nothing about the arbiter.
+    let patience = |pod: &PodId| {
+        let updated = facts
+            .pods_of(role)
+            .filter(|(other, fact)| !fact.outdated && (!pod.is_arbiter() || silent(other)));
+        updated.map(doubt).max().unwrap_or(DEAD_AFTER)
+    };
     // While the quorum holds, the sidecar of the application's leader gets time to come back before that pod is updated out of turn.
     // The raft leader may miss one request, so the readiness probes count too.
-    let has_quorum = voting.founding.cluster().and_then(|cluster| voting.leader_of(cluster)).is_some()
-        || voting.pods.values().filter(|pod| pod.serves).count() * 2 > voting.pods.len();
+    let has_quorum = facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster)).is_some()
+        || facts.voter_pods().filter(|(_, pod)| pod.serves).count() * 2 > facts.voter_pods().count();
     let leader_waits = has_quorum
         && !mutant!(ApplicationLeaderTakenForDead)
-        && voting.all_pods().filter(|pod| pod.outdated).count() > 1;
-    let leads = |pod: &Ordinal| protect::leads(voting, facts, *pod);
-    let patience_for = |pod: &Ordinal| {
-        if leader_waits && leads(pod) { patience.max(protect::FAILOVER_WITHIN) } else { patience }
+        && facts.all_pods().filter(|pod| pod.outdated).count() > 1;
+    let leads = |pod: &PodId| protect::leads(facts, *pod);
+    let patience_for = |pod: &PodId| {
+        if leader_waits && leads(pod) { patience(pod).max(protect::FAILOVER_WITHIN) } else { patience(pod) }
     };
-    let outdated = facts.pods.iter().filter(|(pod, fact)| fact.outdated && !facts.terminating.contains(pod));
+    let outdated =
+        facts.pods_of(role).filter(|(pod, fact)| fact.outdated && !facts.terminating.contains(pod));
     let found = outdated.filter(|(pod, fact)| silent(pod) && dead(fact, patience_for(pod)));
-    found.map(|(pod, _)| *pod).min_by_key(leads).map(|pod| Decision::Act(Step::RestartPod { pod }))
+    found.map(|(pod, _)| pod).min_by_key(leads).map(|pod| Decision::Act(Step::RestartPod { pod }))
 }
 
 /// Restarts an outdated pod whose member halted on data that another sidecar may be able to read.
 ///
 /// A halted member neither votes nor serves, so its restart costs nothing and needs no leader.
-pub(super) fn halted_and_outdated(facts: &Facts) -> Option<Decision> {
-    let outdated = |pod: &Ordinal| {
-        facts.pods.get(pod).is_some_and(|pod| pod.outdated) && !facts.terminating.contains(pod)
-    };
+pub(super) fn halted_and_outdated(facts: &Facts, role: RosterRole) -> Option<Decision> {
+    let outdated =
+        |pod: &PodId| facts.pods.get(pod).is_some_and(|pod| pod.outdated) && !facts.terminating.contains(pod);
     let may_heal = |report: &Report| matches!(report.fault_kind, FaultKind::Unknown | FaultKind::Undecodable);
-    let mut halted = facts.halted().filter(|_| facts.restart_outdated);
+    let mut halted = facts.halted(role).filter(|_| facts.restart_outdated);
     let found = halted.find(|(pod, report)| outdated(pod) && may_heal(report));
     found.map(|(pod, _)| Decision::Act(Step::RestartPod { pod }))
 }
@@ -82,15 +87,15 @@ pub(super) fn halted_and_outdated(facts: &Facts) -> Option<Decision> {
 /// Restarts one outdated pod, once all others are well.
 pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
     let is_removed =
-        |pod: Ordinal| pod.0 < live.facts.pods_wanted && !live.members().any(|member| member == pod);
+        |pod: PodId| pod.votes() && live.facts.is_in_set(pod) && !live.members().any(|member| member == pod);
     if live.facts.pods.keys().any(|pod| is_removed(*pod)) {
         // Such a pod only waits for its deletion. It needs no update, and proves nothing about a template.
         let mut facts = live.facts.clone();
         facts.pods.retain(|pod, _| !is_removed(*pod));
-        return outdated(&Live { facts: &facts, voting: &facts, ..*live });
+        return outdated(&Live { facts: &facts, ..*live });
     }
-    let outdated: Vec<Ordinal> =
-        live.facts.pods.iter().filter(|(_, pod)| pod.outdated).map(|(pod, _)| *pod).collect();
+    let outdated: Vec<PodId> =
+        live.facts.voter_pods().filter(|(_, pod)| pod.outdated).map(|(pod, _)| pod).collect();
     if outdated.is_empty() {
         return None;
     }
@@ -99,7 +104,7 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
         return Some(Decision::Wait(Wait::RestartByHand { pods }));
     }
     // A restart takes one member away, so all others have to be well.
-    let others_unwell = |pod: Ordinal| -> Vec<String> {
+    let others_unwell = |pod: PodId| -> Vec<String> {
         let name = live.facts.name.pod(pod);
         live.unwell().into_iter().filter(|other| *other != name).collect()
     };
@@ -128,42 +133,45 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
 }
 
 /// The outdated pod whose turn it is.
-fn next(live: &Live<'_>, outdated: &[Ordinal]) -> Option<Ordinal> {
+fn next(live: &Live<'_>, outdated: &[PodId]) -> Option<PodId> {
     let facts = live.facts;
-    let standbys = || outdated.iter().copied().filter(|pod| !protect::leads(facts, facts, *pod));
+    let standbys = || outdated.iter().copied().filter(|pod| !protect::leads(facts, *pod));
     let unhealthy = standbys().find(|pod| !live.is_well(*pod));
-    let is_ready = |pod: &Ordinal| {
+    let is_ready = |pod: &PodId| {
         facts.pods.get(pod).is_some_and(|pod| pod.containers_ready) && !replicas::is_unready(facts, *pod)
     };
-    let is_urgent = |pod: &Ordinal| protect::may_bring_back_leader(live, *pod);
+    let is_urgent = |pod: &PodId| protect::may_bring_back_leader(live, *pod);
     let in_order =
         || standbys().min_by_key(|pod| (!is_urgent(pod), *pod == live.pod, is_ready(pod), Reverse(*pod)));
     unhealthy.or_else(in_order).or(outdated.first().copied())
 }
 
 /// The reason not to restart `next`, if the new template could take the application down.
-fn protect_application(live: &Live<'_>, next: Ordinal) -> Option<Wait> {
+fn protect_application(live: &Live<'_>, next: PodId) -> Option<Wait> {
     let facts = live.facts;
     // Such a member passes its readiness probe, but may reject every TLS client.
-    let is_updated = |pod: &Ordinal| facts.pods.get(pod).is_some_and(|fact| !fact.outdated);
+    let is_updated = |pod: &PodId| pod.votes() && facts.pods.get(pod).is_some_and(|fact| !fact.outdated);
     let without_tls =
         facts.reports().filter(|(pod, report)| is_updated(pod) && !report.tls_problem.is_empty());
     let pods: Vec<String> = without_tls.map(|(pod, _)| facts.name.pod(pod)).collect();
     if !pods.is_empty() {
         return Some(Wait::RestartedNotReady { pods });
     }
-    let is_proven = facts.pods.iter().any(|(pod, fact)| !fact.outdated && readiness::works(facts, *pod));
+    let is_proven =
+        facts.pods_in(Pool::Main).any(|(pod, fact)| !fact.outdated && readiness::works(facts, pod));
     if (is_proven && !readiness::works(facts, next)) || protect::may_bring_back_leader(live, next) {
         // A failing pod loses nothing by a template that works elsewhere. This lets a revert through.
         return None;
     }
     let failing = readiness::failing_updated_pods(facts);
-    if !failing.is_empty() {
+    // If only the arbiter is left, the application has nothing more to lose.
+    let is_left = facts.pods_in(Pool::Main).any(|(_, fact)| fact.outdated);
+    if is_left && !failing.is_empty() {
         return Some(Wait::RestartedNotReady { pods: failing });
     }
     // A stalled member may still look in sync. Only its readiness probe tells.
-    let unready = facts.pods.iter().filter(|(_, fact)| !fact.outdated && !fact.serves);
-    let pods: Vec<String> = unready.map(|(pod, _)| facts.name.pod(*pod)).collect();
+    let unready = facts.voter_pods().filter(|(_, fact)| !fact.outdated && !fact.serves);
+    let pods: Vec<String> = unready.map(|(pod, _)| facts.name.pod(pod)).collect();
     if !pods.is_empty() && facts.pods.get(&next).is_some_and(|fact| fact.serves) {
         return Some(Wait::MembersUnwell { pods });
     }
@@ -176,22 +184,26 @@ fn protect_application(live: &Live<'_>, next: Ordinal) -> Option<Wait> {
         return Some(Wait::ObservingReadiness);
     }
     // Only a member that is out of sync goes before the pods that are not ready. A single pod has no other way to be updated.
-    let is_last_ready = facts.pods.iter().all(|(pod, fact)| {
-        if *pod == next { fact.serves && fact.containers_ready } else { !fact.containers_ready }
+    let is_last_ready = facts.pods_in(Pool::Main).all(|(pod, fact)| {
+        if pod == next { fact.serves && fact.containers_ready } else { !fact.containers_ready }
     });
-    let is_protected = facts.replicas > 1 && readiness::active_standby(facts) != Some(true);
+    let is_protected = !next.is_arbiter()
+        && facts.pools[Pool::Main].replicas > 1
+        && readiness::active_standby(facts) != Some(true);
     (is_last_ready && is_protected).then(|| Wait::MembersUnwell { pods: vec![facts.name.pod(next)] })
 }
 
-/// The follower that is least behind, preferring free disk space and then a live replica. The leader refuses to hand over to drained members.
+/// The follower that is least behind, preferring free disk space and then a live replica. The leader refuses to hand over to drained members,
+/// and an arbiter would hand back.
 ///
 /// `None` also if that follower would hand the leadership back because only the leader's replica is live. The leader then hands over when it stops.
-pub(super) fn successor(live: &Live<'_>) -> Option<Ordinal> {
-    let others = live.voters().filter(|(pod, report)| *pod != live.pod && !report.draining);
+pub(super) fn successor(live: &Live<'_>) -> Option<PodId> {
+    let others =
+        live.voters().filter(|(pod, report)| *pod != live.pod && !pod.is_arbiter() && !report.draining);
     // The application's leader restarts last, so it would have to transfer the leadership again.
-    let is_standby = |pod: Ordinal| !protect::leads(live.voting, live.voting, pod);
+    let is_standby = |pod: PodId| !protect::leads(live.facts, pod);
     others
-        .max_by_key(|(pod, report): &(Ordinal, &Report)| {
+        .max_by_key(|(pod, report): &(PodId, &Report)| {
             (!report.disk_full, report.has_live_replica(), is_standby(*pod), report.applied)
         })
         .filter(|(_, report)| report.has_live_replica() || !live.leader.has_live_replica())

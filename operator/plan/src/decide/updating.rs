@@ -6,20 +6,20 @@ use super::fixture::*;
 use super::tests::{act, wait};
 use super::*;
 use crate::facts::RaftRole;
-use crate::ids::{ConfigurationIndex, Index, Ordinal};
+use crate::ids::{ConfigurationIndex, Index, PodId, Pool};
 use crate::readiness::ACTIVE_STANDBY_AFTER;
 use crate::rollout::Down;
 
 fn unhealthy(facts: &mut Facts, ordinal: u8) {
-    facts.pods.get_mut(&Ordinal(ordinal)).unwrap().unhealthy_for = Duration::from_secs(5);
+    facts.pods.get_mut(&PodId::main(ordinal)).unwrap().unhealthy_for = Duration::from_secs(5);
 }
 
 fn outdated(ordinals: &[u8]) -> Facts {
     let mut facts = healthy(3);
     for ordinal in ordinals {
-        facts.pods.get_mut(&Ordinal(*ordinal)).unwrap().outdated = true;
+        facts.pods.get_mut(&PodId::main(*ordinal)).unwrap().outdated = true;
     }
-    facts.rollout.mixed_templates = (1..3).contains(&ordinals.len());
+    facts.pools[Pool::Main].mixed_templates = (1..3).contains(&ordinals.len());
     facts
 }
 
@@ -36,18 +36,21 @@ fn stopped_at(ordinals: &[u8]) -> Wait {
 
 #[test]
 fn outdated_pods_restart_one_at_a_time_and_the_leader_last() {
-    assert_eq!(act(&outdated(&[0, 1, 2])), Step::RestartPod { pod: Ordinal(2) });
-    assert_eq!(act(&outdated(&[0, 1])), Step::RestartPod { pod: Ordinal(0) });
-    assert_eq!(act(&outdated(&[1])), Step::Transfer { pod: Ordinal(1), cluster: cluster(A), to: Ordinal(2) });
+    assert_eq!(act(&outdated(&[0, 1, 2])), Step::RestartPod { pod: PodId::main(2) });
+    assert_eq!(act(&outdated(&[0, 1])), Step::RestartPod { pod: PodId::main(0) });
+    assert_eq!(
+        act(&outdated(&[1])),
+        Step::Transfer { pod: PodId::main(1), cluster: cluster(A), to: PodId::main(2) }
+    );
 }
 
 #[test]
 fn only_updated_pods_must_have_been_ready_for_min_ready_seconds() {
     let mut facts = outdated(&[0, 1]);
-    facts.rollout.not_available = [Ordinal(0), Ordinal(2)].into();
+    facts.rollout.not_available = [PodId::main(0), PodId::main(2)].into();
     assert_eq!(wait(&facts), Wait::MinReadySeconds { pods: vec!["orders-2".to_owned()] });
-    facts.rollout.not_available = [Ordinal(0)].into();
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+    facts.rollout.not_available = [PodId::main(0)].into();
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) });
 }
 
 #[test]
@@ -64,7 +67,7 @@ fn a_dead_outdated_pod_restarts_first_even_without_a_leader() {
     edit(&mut facts, 1, |report| report.role = RaftRole::Follower);
     assert!(matches!(plan(&facts), Decision::Wait(_)), "one answer that did not come in time is no death");
     unhealthy(&mut facts, 0);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) });
 }
 
 #[test]
@@ -75,13 +78,17 @@ fn a_pod_that_was_dead_for_a_moment_comes_back_with_its_old_configuration_while_
         silence(&mut facts, ordinal);
         unhealthy(&mut facts, ordinal);
     }
-    facts.pods.get_mut(&Ordinal(0)).unwrap().unhealthy_for = Duration::from_secs(60);
+    facts.pods.get_mut(&PodId::main(0)).unwrap().unhealthy_for = Duration::from_secs(60);
     assert!(matches!(wait(&facts), Wait::MembersUnwell { .. }));
-    facts.pods.get_mut(&Ordinal(0)).unwrap().unhealthy_for = Duration::from_secs(300);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) }, "both configurations may be deadly");
-    facts.pods.get_mut(&Ordinal(0)).unwrap().unhealthy_for = Duration::from_secs(60);
-    facts.pods.get_mut(&Ordinal(2)).unwrap().lost_node = Some("b".to_owned());
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) }, "its node is what killed the other one");
+    facts.pods.get_mut(&PodId::main(0)).unwrap().unhealthy_for = Duration::from_secs(300);
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) }, "both configurations may be deadly");
+    facts.pods.get_mut(&PodId::main(0)).unwrap().unhealthy_for = Duration::from_secs(60);
+    facts.pods.get_mut(&PodId::main(2)).unwrap().lost_node = Some("b".to_owned());
+    assert_eq!(
+        act(&facts),
+        Step::RestartPod { pod: PodId::main(0) },
+        "its node is what killed the other one"
+    );
 }
 
 #[test]
@@ -107,14 +114,14 @@ fn a_stopped_update_stays_stopped_whatever_happens_to_the_other_pods() {
 #[test]
 fn an_update_waits_for_an_updated_member_that_is_in_sync_but_unready() {
     let mut facts = outdated(&[0, 1]);
-    facts.pods.get_mut(&Ordinal(2)).unwrap().serves = false;
+    facts.pods.get_mut(&PodId::main(2)).unwrap().serves = false;
     assert_eq!(wait(&facts), Wait::MembersUnwell { pods: vec!["orders-2".to_owned()] });
 }
 
 #[test]
 fn a_fix_or_a_revert_replaces_the_failing_pod_first() {
-    assert_eq!(act(&rolling(&[0, 1, 2], &[1, 2])), Step::RestartPod { pod: Ordinal(0) });
-    assert_eq!(act(&rolling(&[2], &[1])), Step::RestartPod { pod: Ordinal(2) }, "while orders-0 is busy");
+    assert_eq!(act(&rolling(&[0, 1, 2], &[1, 2])), Step::RestartPod { pod: PodId::main(0) });
+    assert_eq!(act(&rolling(&[2], &[1])), Step::RestartPod { pod: PodId::main(2) }, "while orders-0 is busy");
 }
 
 #[test]
@@ -125,11 +132,11 @@ fn an_active_standby_application_is_updated_while_its_updated_pods_run() {
             (facts.rollout.active_standby, facts.rollout.observed_active_standby) = (spec, observed);
             facts
         };
-        assert_eq!(act(&standby(&[0, 1])), Step::RestartPod { pod: Ordinal(0) });
+        assert_eq!(act(&standby(&[0, 1])), Step::RestartPod { pod: PodId::main(0) });
         assert!(matches!(act(&standby(&[1])), Step::Transfer { .. }));
         for down in [Down::Starting, Down::Crashing] {
             let mut facts = standby(&[0, 1]);
-            facts.rollout.down.insert(Ordinal(2), down);
+            facts.rollout.down.insert(PodId::main(2), down);
             assert_eq!(wait(&facts), stopped_at(&[2]), "{down:?}");
         }
     }
@@ -144,7 +151,7 @@ fn an_update_does_not_begin_until_a_single_ready_pod_is_explained() {
     let mut facts = rolling(&[0, 1, 2], &[1]);
     assert_eq!(wait(&facts), Wait::ObservingReadiness);
     facts.rollout.one_ready_for = ACTIVE_STANDBY_AFTER;
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(2) });
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(2) });
 }
 
 #[test]
@@ -166,29 +173,29 @@ fn a_sidecar_restart_does_not_cost_a_pod_its_working_template() {
 #[test]
 fn a_sole_member_whose_volume_goes_with_its_pod_is_not_restarted() {
     let mut facts = healthy(1);
-    facts.pods.get_mut(&Ordinal(0)).unwrap().outdated = true;
-    facts.terminating.insert(Ordinal(0));
+    facts.pods.get_mut(&PodId::main(0)).unwrap().outdated = true;
+    facts.terminating.insert(PodId::main(0));
     assert_eq!(wait(&facts), Wait::VolumesTerminating { pods: vec!["orders-0".to_owned()] });
     silence(&mut facts, 0);
     unhealthy(&mut facts, 0);
     assert!(matches!(wait(&facts), Wait::QuorumSilent { .. }), "its volume is still there while its pod is");
     let mut facts = outdated(&[0]);
-    facts.terminating.insert(Ordinal(0));
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) }, "two others have everything");
+    facts.terminating.insert(PodId::main(0));
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) }, "two others have everything");
 }
 
 #[test]
 fn voters_beyond_the_wanted_pods_are_started_one_by_one_until_somebody_leads() {
     let mut facts = healthy(3);
-    (facts.replicas, facts.pods_wanted) = (1, 1);
-    facts.pods.retain(|pod, _| pod.0 < 1);
-    assert_eq!(act(&facts), Step::SetPods { from: 1, to: 2 });
+    (facts.pools[Pool::Main].replicas, facts.pools[Pool::Main].pods_wanted) = (1, 1);
+    facts.pods.retain(|pod, _| pod.ordinal < 1);
+    assert_eq!(act(&facts), Step::SetPods { pool: Pool::Main, from: 1, to: 2 });
     // Without the first one's word nobody knows who votes now.
     silence(&mut facts, 0);
     assert!(matches!(wait(&facts), Wait::QuorumSilent { .. }));
     let mut facts = healthy(3);
-    (facts.replicas, facts.pods_wanted) = (1, 2);
-    facts.pods.retain(|pod, _| pod.0 < 2);
+    (facts.pools[Pool::Main].replicas, facts.pools[Pool::Main].pods_wanted) = (1, 2);
+    facts.pods.retain(|pod, _| pod.ordinal < 2);
     edit_all(&mut facts, |report| report.role = RaftRole::Follower);
     // This one has missed that the cluster shrank.
     edit(&mut facts, 0, |report| {
@@ -202,8 +209,8 @@ fn voters_beyond_the_wanted_pods_are_started_one_by_one_until_somebody_leads() {
 #[test]
 fn a_sole_member_is_restarted_without_a_successor() {
     let mut facts = healthy(1);
-    facts.pods.get_mut(&Ordinal(0)).unwrap().outdated = true;
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+    facts.pods.get_mut(&PodId::main(0)).unwrap().outdated = true;
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) });
 }
 
 #[test]
@@ -212,11 +219,11 @@ fn a_silent_pod_that_serves_is_out_of_reach_and_not_restarted() {
     for ordinal in 0..3 {
         silence(&mut facts, ordinal);
         unhealthy(&mut facts, ordinal);
-        facts.pods.get_mut(&Ordinal(ordinal)).unwrap().serves = true;
+        facts.pods.get_mut(&PodId::main(ordinal)).unwrap().serves = true;
     }
     assert!(matches!(plan(&facts), Decision::Wait(Wait::QuorumSilent { .. })), "{:?}", plan(&facts));
-    facts.pods.get_mut(&Ordinal(1)).unwrap().serves = false;
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(1) });
+    facts.pods.get_mut(&PodId::main(1)).unwrap().serves = false;
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(1) });
 }
 
 #[test]
@@ -226,7 +233,7 @@ fn a_roll_waits_for_its_turn_and_a_dead_pod_does_not() {
     assert_eq!(wait(&facts), Wait::RollQueued);
     silence(&mut facts, 0);
     unhealthy(&mut facts, 0);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(0) });
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) });
 }
 
 #[test]
@@ -240,16 +247,16 @@ fn outdated_pods_are_a_persons_under_on_delete() {
 fn a_drained_member_is_offered_no_leadership() {
     let mut facts = outdated(&[1]);
     edit(&mut facts, 2, |report| report.draining = true);
-    assert_eq!(act(&facts), Step::Transfer { pod: Ordinal(1), cluster: cluster(A), to: Ordinal(0) });
+    assert_eq!(act(&facts), Step::Transfer { pod: PodId::main(1), cluster: cluster(A), to: PodId::main(0) });
     edit(&mut facts, 0, |report| report.draining = true);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(1) });
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(1) });
 }
 
 #[test]
 fn an_update_stops_at_an_updated_pod_that_cannot_load_its_certificate() {
     let without_tls = |left: &[u8]| {
         let mut facts = outdated(left);
-        let crate::facts::Answer::Report(report) = &mut facts.pods.get_mut(&Ordinal(2)).unwrap().answer
+        let crate::facts::Answer::Report(report) = &mut facts.pods.get_mut(&PodId::main(2)).unwrap().answer
         else {
             panic!("pod 2 is healthy")
         };
@@ -257,5 +264,5 @@ fn an_update_stops_at_an_updated_pod_that_cannot_load_its_certificate() {
         facts
     };
     assert_eq!(wait(&without_tls(&[0, 1])), stopped_at(&[2]));
-    assert_eq!(act(&without_tls(&[2])), Step::RestartPod { pod: Ordinal(2) }, "a revert goes through");
+    assert_eq!(act(&without_tls(&[2])), Step::RestartPod { pod: PodId::main(2) }, "a revert goes through");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Configuration, MemberPhase, Pod, Report};
-use crate::ids::{ClusterId, Index, MemberId, Ordinal, Term};
+use crate::ids::{ClusterId, Index, MemberId, PodId, Term};
 
 /// What a volume holds of the cluster that was retired last.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,9 +31,12 @@ pub struct Survivor {
     pub has_halted: bool,
 }
 
-/// The pod that a backup is staged on: the first with an empty data directory.
+/// The pod that a backup is staged on: the first voter with an empty data directory.
 #[must_use]
-pub fn backup_founder(pods: &BTreeMap<Ordinal, Pod>) -> Option<(Ordinal, &Report)> {
-    let mut reports = pods.iter().filter_map(|(ordinal, pod)| Some((*ordinal, pod.report()?)));
+pub fn backup_founder(pods: &BTreeMap<PodId, Pod>) -> Option<(PodId, &Report)> {
+    let mut reports = pods
+        .iter()
+        .filter(|(pod, _)| pod.votes())
+        .filter_map(|(ordinal, pod)| Some((*ordinal, pod.report()?)));
     reports.find(|(_, report)| report.phase == MemberPhase::Empty && report.previous.is_some())
 }

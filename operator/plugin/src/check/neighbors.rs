@@ -8,6 +8,7 @@ use outrigger_resources::cluster::build::{
     self, Blueprint, Budget, CLUSTER_LABEL, Children, Defaults, Exposure, Settings,
 };
 use outrigger_resources::cluster::headless;
+use outrigger_resources::cluster::ids::Pool;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::{AccessScope, RaftClusterSpec};
 use serde::Deserialize as _;
@@ -70,21 +71,33 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
     if children.allows_own_headless
         && let Some(own) = foreign("Service", &name)
     {
-        let labels =
-            children.stateful_set.pointer("/spec/template/metadata/labels").and_then(Value::as_object);
-        let labels = labels
-            .into_iter()
-            .flatten()
-            .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
-        let found = match Service::deserialize(&own.value) {
-            Ok(service) => headless::problems(&service, &labels.collect()),
-            Err(error) => vec![error.to_string()],
-        };
         problems.extend(
-            found
+            headless_problems(own, blueprint, &children)
                 .iter()
                 .map(|problem| format!("spec.serviceName: Service {name} in {}: {problem}", own.source)),
         );
+    }
+    problems
+}
+
+/// What keeps the user's Service from giving each voter a DNS record.
+fn headless_problems(own: &Object, blueprint: Blueprint<'_>, children: &Children) -> Vec<String> {
+    let service = match Service::deserialize(&own.value) {
+        Ok(service) => service,
+        Err(error) => return vec![error.to_string()],
+    };
+    let labels = children.stateful_set.pointer("/spec/template/metadata/labels").and_then(Value::as_object);
+    let labels = labels
+        .into_iter()
+        .flatten()
+        .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
+    let mut problems = headless::problems(&service, &labels.collect());
+    if blueprint.spec.arbiter.is_some() {
+        problems.extend(headless::arbiter_problem(
+            &service,
+            &build::arbiter_set(blueprint),
+            &blueprint.wanted.name,
+        ));
     }
     problems
 }
@@ -113,9 +126,11 @@ fn generated(blueprint: Blueprint<'_>, children: &Children) -> Vec<(&'static str
     if blueprint.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some()) {
         objects.extend(["Deployment", "Secret"].map(|kind| (kind, build::archiver::name(name))));
     }
-    if blueprint.wanted.learners > 0 {
-        let learners = build::learner_children(Blueprint { pods: blueprint.wanted.learners, ..blueprint });
-        objects.push(("StatefulSet", name.learners().0));
+    objects.extend(blueprint.spec.arbiter.as_ref().map(|_| ("StatefulSet", name.set(Pool::Arbiter))));
+    if blueprint.wanted.sizes[Pool::Learners] > 0 {
+        let learners =
+            build::learner_children(Blueprint { pods: blueprint.wanted.sizes[Pool::Learners], ..blueprint });
+        objects.push(("StatefulSet", name.set(Pool::Learners)));
         objects.extend(learners.services.iter().map(|service| ("Service", service.name_any())));
         objects.extend(learners.budget.iter().map(|budget| ("PodDisruptionBudget", budget.name_any())));
         objects.extend(learners.policy.iter().map(|policy| ("NetworkPolicy", policy.name_any())));

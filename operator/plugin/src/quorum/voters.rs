@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use outrigger_proto::status_json::StatusJson;
+use outrigger_resources::cluster::ids::{ClusterName, PerPool, PodId};
 use outrigger_resources::crd::{MemberRole, RaftClusterStatus};
 
 use super::{Volumes, Voter};
@@ -12,11 +13,12 @@ use super::{Volumes, Voter};
 /// the RaftCluster was created anew, or its status was edited.
 pub(super) fn expected(
     name: &str,
-    replicas: i32,
+    sizes: PerPool<u8>,
     status: &RaftClusterStatus,
     volumes: &Volumes,
 ) -> BTreeSet<String> {
-    let wanted = (0..replicas).map(|pod| format!("{name}-{pod}"));
+    let name = ClusterName(name.to_owned());
+    let wanted = sizes.pods().filter(|pod| pod.votes()).map(|pod| name.pod(pod));
     if status.cluster_id.is_none() {
         let found = volumes.keys().cloned();
         return if volumes.is_empty() { BTreeSet::new() } else { wanted.chain(found).collect() };
@@ -24,8 +26,7 @@ pub(super) fn expected(
     let votes = |role: MemberRole| !matches!(role, MemberRole::Learner | MemberRole::None);
     let seen = status.members.iter().filter(|member| votes(member.role)).map(|member| member.name.clone());
     // The role of a silent learner is unknown, but its name tells.
-    let learners = outrigger_resources::cluster::ids::ClusterName(name.to_owned()).learners();
-    wanted.chain(seen.filter(|pod| learners.ordinal_of(pod).is_none())).collect()
+    wanted.chain(seen.filter(|pod| name.pod_id(pod).is_none_or(PodId::votes))).collect()
 }
 
 /// The cluster's id: what most of the members say, whatever became of the status (`in_status`); then the status, then the volumes.
@@ -166,16 +167,16 @@ mod tests {
             ],
         }))
         .unwrap();
-        assert_eq!(expected("orders", 3, &status, &Volumes::new()), names(&[0, 1, 2, 4]));
+        assert_eq!(expected("orders", PerPool::voters(3, 0), &status, &Volumes::new()), names(&[0, 1, 2, 4]));
     }
 
     #[test]
     fn without_an_identity_in_the_status_volumes_with_data_are_a_cluster() {
         let nothing = RaftClusterStatus::default();
-        assert_eq!(expected("orders", 3, &nothing, &Volumes::new()), names(&[]));
+        assert_eq!(expected("orders", PerPool::voters(3, 0), &nothing, &Volumes::new()), names(&[]));
         let volume = Volume { cluster: "c1".to_owned(), ..Volume::default() };
         let volumes = Volumes::from([("orders-3".to_owned(), volume)]);
-        assert_eq!(expected("orders", 3, &nothing, &volumes), names(&[0, 1, 2, 3]));
+        assert_eq!(expected("orders", PerPool::voters(3, 0), &nothing, &volumes), names(&[0, 1, 2, 3]));
         assert_eq!(identity(&[silent("orders-0", true)], None, &volumes).as_deref(), Some("c1"));
     }
 

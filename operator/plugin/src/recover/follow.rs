@@ -134,7 +134,9 @@ fn summary(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> String {
     if let Some(ready) = condition(cluster, conditions::READY).filter(|ready| ready.status != "True") {
         lines.push(format!(
             "It has {} of {} voters and is not ready yet: {}.",
-            status.voters, cluster.spec.replicas, ready.message
+            status.voters,
+            cluster.spec.voters(),
+            ready.message
         ));
     }
     lines.push(format!(

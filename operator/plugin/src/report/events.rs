@@ -58,7 +58,8 @@ fn belongs_to(cluster: &str, kind: &str, name: &str) -> bool {
         _ => None,
     };
     pod.and_then(|pod| pod.rsplit_once('-')).is_some_and(|(set, ordinal)| {
-        matches!(set.strip_prefix(cluster), Some("" | "-learners")) && ordinal.parse::<u8>().is_ok()
+        matches!(set.strip_prefix(cluster), Some("" | "-arbiter" | "-learners"))
+            && ordinal.parse::<u8>().is_ok()
     })
 }
 

@@ -27,7 +27,7 @@ pub fn needed(facts: &Facts) -> Needed {
         configuration.voters.len(),
         configuration.voters_outgoing.len(),
         rostered,
-        usize::from(facts.replicas),
+        facts.wanted(RosterRole::Voter).count(),
     ];
     let voters = counts.into_iter().max().unwrap_or_default();
     match u8::try_from(voters / 2 + 1) {
@@ -40,6 +40,7 @@ pub fn needed(facts: &Facts) -> Needed {
 mod tests {
     use super::*;
     use crate::cluster::facts::RaftRole;
+    use crate::cluster::ids::Pool;
     use outrigger_plan::decide::fixture::*;
 
     #[test]
@@ -48,13 +49,13 @@ mod tests {
         assert_eq!(needed(&healthy(3)), Needed::AtLeast(2));
         assert_eq!(needed(&healthy(5)), Needed::AtLeast(3));
         let mut growing = healthy(3);
-        growing.replicas = 5;
+        growing.pools[Pool::Main].replicas = 5;
         assert_eq!(needed(&growing), Needed::AtLeast(3), "raised before a name is written");
         let mut reverted = healthy(3);
         edit_all(&mut reverted, |report| report.roster = roster(5));
         assert_eq!(needed(&reverted), Needed::AtLeast(3), "the leader may still promote them");
         let mut shrinking = healthy(3);
-        shrinking.replicas = 1;
+        shrinking.pools[Pool::Main].replicas = 1;
         assert_eq!(needed(&shrinking), Needed::AtLeast(2), "lowered only when they are gone");
     }
 

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
+use serde_json::Value;
 
-use super::build::PEER_PORT;
+use super::build::{MEMBER_LABEL, PEER_PORT};
+use super::ids::ClusterName;
 
 /// Whether another field manager has set the selector: the user's manifest was applied after the operator had created the Service.
 #[must_use]
@@ -50,6 +52,18 @@ pub fn problems(service: &Service, pod_labels: &BTreeMap<String, String>) -> Vec
         ));
     }
     problems
+}
+
+/// The problem and its remedy if the Service does not select the pod of the arbiter's StatefulSet.
+#[must_use]
+pub fn arbiter_problem(service: &Service, set: &Value, cluster: &ClusterName) -> Option<String> {
+    let labels = set.pointer("/spec/template/metadata/labels")?;
+    let mut selector = service.spec.as_ref()?.selector.iter().flatten();
+    let (key, value) =
+        selector.find(|(key, value)| labels.get(key).and_then(Value::as_str) != Some(value))?;
+    Some(format!(
+        "the arbiter lacks the label {key}={value}, so it gets no DNS record: select `{MEMBER_LABEL}: {cluster}` instead"
+    ))
 }
 
 #[cfg(test)]

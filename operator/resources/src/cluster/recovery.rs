@@ -12,7 +12,7 @@ pub use outrigger_plan::recovery::{Record, Recovery, Request, Stage, Verificatio
 use outrigger_settings::flags::{RESUMED_CLUSTER, RETIRED_CLUSTERS};
 
 use super::founding::Founding;
-use super::ids::ClusterId;
+use super::ids::{ClusterId, PerPool, Pool};
 use super::register::{self, RegisterError};
 use crate::crd::RaftCluster;
 use crate::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, RecoveryStatus};
@@ -132,7 +132,8 @@ pub fn to_status(record: Record, now: Time) -> RecoveryStatus {
         backup,
         lost: lost.into_iter().collect(),
         on_restore: exclude.as_ref().map(to_choice),
-        pods: i32::from(pods),
+        pods: i32::from(pods[Pool::Main]),
+        arbiters: register::unless_zero(pods[Pool::Arbiter]),
         founding: permit.map(|permit| register::to_status(&Founding::Permitted(permit))),
         revision,
         retired_clusters: retired.iter().map(ToString::to_string).collect(),
@@ -160,7 +161,10 @@ fn from_status(status: &RecoveryStatus) -> Result<Record, RegisterError> {
         backup: status.backup.clone(),
         lost: status.lost.iter().cloned().collect(),
         exclude: status.on_restore.as_ref().map(OnRestore::exclusions),
-        pods: u8::try_from(status.pods).map_err(|_| wrong("pods"))?,
+        pods: PerPool::voters(
+            u8::try_from(status.pods).map_err(|_| wrong("pods"))?,
+            u8::try_from(status.arbiters.unwrap_or(0)).map_err(|_| wrong("arbiters"))?,
+        ),
         permit,
         revision: status.revision,
         retired: retired.map_err(|_| wrong("retiredClusters"))?,

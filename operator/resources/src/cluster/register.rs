@@ -1,7 +1,7 @@
 //! Converts the founding register to and from its form in the status.
 
 use super::founding::{Founding, Permit};
-use super::ids::{ClusterId, NotASha256, NotAnId};
+use super::ids::{ClusterId, NotASha256, NotAnId, PerPool, Pool};
 use crate::crd::{FoundingState, FoundingStatus};
 
 /// Why a status does not hold a register.
@@ -36,7 +36,9 @@ pub enum RegisterError {
         field: &'static str,
     },
     /// The size is not one that a cluster can have.
-    #[error("status.founding.size is {found}; 1, 3, 5, 7 or 9 is expected")]
+    #[error(
+        "status.founding.size is {found}; 1, 3, 5, 7 or 9 is expected, of which at most one is in status.founding.arbiters"
+    )]
     Size {
         /// The size in the status.
         found: i32,
@@ -51,7 +53,8 @@ pub fn to_status(founding: &Founding) -> FoundingStatus {
         cluster_id: Some(permit.cluster.to_string()),
         founder: Some(permit.founder.clone()),
         founder_member_id: Some(permit.founder_member.to_string()),
-        size: Some(i32::from(permit.size)),
+        size: Some(i32::from(permit.size.voter_count())),
+        arbiters: unless_zero(permit.size[Pool::Arbiter]),
         staged_sha256: permit.staged.map(|staged| staged.to_string()),
     };
     // A permit with a file has states of its own: an older operator, which would pass over the digest, cannot read them.
@@ -81,7 +84,8 @@ pub fn to_status(founding: &Founding) -> FoundingStatus {
 /// A field that the state needs is missing or malformed. Such a register is never read as an empty one, which would permit a second
 /// cluster.
 pub fn from_status(status: &FoundingStatus) -> Result<Founding, RegisterError> {
-    let FoundingStatus { state, cluster_id, founder, founder_member_id, size, staged_sha256 } = status;
+    let FoundingStatus { state, cluster_id, founder, founder_member_id, size, arbiters, staged_sha256 } =
+        status;
     let state = *state;
     let missing = |field| RegisterError::Missing { state, field };
     let cluster = || -> Result<ClusterId, RegisterError> {
@@ -97,9 +101,10 @@ pub fn from_status(status: &FoundingStatus) -> Result<Founding, RegisterError> {
             founder_member: member
                 .parse()
                 .map_err(|source| RegisterError::NotAnId { field: "founderMemberID", source })?,
-            size: match u8::try_from(found) {
-                Ok(size @ (1 | 3 | 5 | 7 | 9)) => size,
-                Ok(_) | Err(_) => return Err(RegisterError::Size { found }),
+            size: match (u8::try_from(found), arbiters.unwrap_or(0)) {
+                (Ok(size @ (1 | 3 | 5 | 7 | 9)), 0) => PerPool::voters(size, 0),
+                (Ok(size @ (3 | 5 | 7 | 9)), 1) => PerPool::voters(size - 1, 1),
+                _ => return Err(RegisterError::Size { found }),
             },
             staged: None,
         })
@@ -119,6 +124,11 @@ pub fn from_status(status: &FoundingStatus) -> Result<Founding, RegisterError> {
     }
 }
 
+/// A count for an optional field of the status.
+pub(super) fn unless_zero(count: u8) -> Option<i32> {
+    (count > 0).then_some(count.into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::ids::{MemberId, Sha256};
@@ -129,7 +139,7 @@ mod tests {
             cluster: ClusterId::from_wire(cluster).unwrap(),
             founder: "orders-0".to_owned(),
             founder_member: MemberId::from_wire(7).unwrap(),
-            size: 3,
+            size: PerPool::voters(3, 0),
             staged: None,
         }
     }

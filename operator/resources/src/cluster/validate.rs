@@ -3,6 +3,7 @@
 //! Pure. CEL has checked the ranges already. The template has no schema that CEL could check, so it is checked here.
 
 mod application;
+mod arbiter;
 mod clients;
 mod env;
 mod parts;
@@ -18,7 +19,7 @@ pub use self::parts::{Part, describe, disables};
 pub use self::singleton::{Action, Probe, Singleton};
 pub use self::volumes::WantedVolumes;
 use super::facts::Repair;
-use super::ids::ClusterName;
+use super::ids::{ClusterName, PerPool, Pool};
 use super::schedule::{Schedule, ScheduleError};
 use crate::crd::quantity;
 use crate::crd::{
@@ -36,16 +37,18 @@ pub struct Wanted {
     pub name: ClusterName,
     /// The resource's namespace; `default` when it has none.
     pub namespace: String,
-    /// How many voters.
+    /// The StatefulSet that this describes; see [`Self::of_pool`].
+    pub pool: Pool,
+    /// How many pods that pool has.
     pub replicas: u8,
-    /// How many learners.
-    pub learners: u8,
+    /// How many pods each pool has.
+    pub sizes: PerPool<u8>,
     /// Whether nothing may be changed.
     pub paused: bool,
     /// Whether no pods may run.
     pub hibernated: bool,
     /// How many pods ran before a hibernation; 0 without one.
-    pub hibernated_pods: u8,
+    pub hibernated_pods: PerPool<u8>,
     /// The environment variables that a recovery gives the sidecar.
     pub recovery_variables: Vec<(&'static str, String)>,
     /// Whether the cluster shall have begun with a snapshot.
@@ -97,10 +100,16 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// The same spec for the learners' StatefulSet, with its name and its number of pods.
+    /// The same spec for one pool's StatefulSet, with its number of pods and its volumes.
     #[must_use]
-    pub fn of_learners(&self) -> Self {
-        Self { name: self.name.learners(), replicas: self.learners, learners: 0, ..self.clone() }
+    pub fn of_pool(&self, pool: Pool) -> Self {
+        let mut wanted = Self { pool, replicas: self.sizes[pool], ..self.clone() };
+        if pool == Pool::Arbiter {
+            wanted.singleton = None;
+            wanted.volumes.templates.clear();
+            wanted.volumes.sidecar_class.clone_from(&self.volumes.arbiter_class);
+        }
+        wanted
     }
 
     /// The revision at which a restore or recovery starts, given the Unix time in microseconds.
@@ -130,6 +139,7 @@ impl Wanted {
             arguments.extend([flags::LISTEN_APP.with(listen_app), flags::APP_LIMIT_BYTES.with(bytes)]);
         }
         arguments.extend(self.raise_version_flag.clone());
+        arguments.extend((self.pool == Pool::Arbiter).then(|| flags::ARBITER.switch()));
         arguments.extend(self.client_flags.iter().cloned());
         arguments
     }
@@ -153,7 +163,7 @@ pub enum Invalid {
     #[error("metadata.name is missing: give the cluster a name")]
     NoName,
     /// A number of replicas that no cluster can have.
-    #[error("spec.replicas: must be 1, 3, 5, 7 or 9 (found {found})")]
+    #[error("spec.replicas: must be 1, 3, 5, 7 or 9, or else 2, 4, 6 or 8 with spec.arbiter (found {found})")]
     Replicas {
         /// The value in the spec.
         found: i32,
@@ -248,6 +258,14 @@ pub enum Invalid {
         /// What is wrong, with the remedy.
         problem: String,
     },
+    /// The arbiter's pod template has a field that it cannot have.
+    #[error("spec.arbiter.template.{field}: {problem}")]
+    ArbiterTemplate {
+        /// The field.
+        field: String,
+        /// What is wrong, with the remedy.
+        problem: &'static str,
+    },
     /// The pods would share their nodes' names and ports.
     #[error(
         "spec.template.spec.hostNetwork: must not be true: members find each other by their pods' names and listen on ports 2379 to 2382, which \
@@ -270,8 +288,8 @@ pub fn validate(cluster: &RaftCluster) -> Result<Wanted, Vec<Invalid>> {
 /// A fallback is for observing the cluster. The [`Part`] that an error disables must not be changed.
 #[must_use]
 pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
-    let spec = &cluster.spec;
-    let mut wrong = template(&cluster.spec.template);
+    let (spec, name) = (&cluster.spec, cluster.metadata.name.as_deref().unwrap_or_default());
+    let mut wrong = [template(&spec.template), arbiter::errors(spec.arbiter.as_ref())].concat();
     let mut time = |field: &'static str, text: &str, default: &str| {
         duration(field, text).unwrap_or_else(|invalid| {
             wrong.push(invalid);
@@ -295,12 +313,13 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
     wrong.extend(verification.and_then(Result::err).map(Invalid::VerifySchedule));
     let quota_bytes = size("spec.consensus.quota", (&consensus.quota, &usual.quota), &mut wrong);
     let application_bytes = spec.application.as_ref().map(|spec| application::limit_bytes(spec, &mut wrong));
-    let (replicas, learners) = (replicas(cluster, &mut wrong), learners(cluster, &mut wrong));
+    let sizes = sizes(cluster, &mut wrong);
     let wanted = Wanted {
-        name: ClusterName(cluster.metadata.name.clone().unwrap_or_default()),
+        name: ClusterName(name.to_owned()),
         namespace: cluster.metadata.namespace.clone().unwrap_or_else(|| "default".to_owned()),
-        replicas,
-        learners,
+        pool: Pool::Main,
+        replicas: sizes[Pool::Main],
+        sizes,
         paused: spec.paused,
         hibernated: spec.hibernated,
         hibernated_pods: hibernated_pods(cluster),
@@ -329,9 +348,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         access: spec.access.clone(),
         tls: spec.tls.clone(),
         auth: spec.auth.clone(),
-        leader_service: spec
-            .effective_leader_service()
-            .map(|service| service.service_name(cluster.metadata.name.as_deref().unwrap_or_default())),
+        leader_service: spec.effective_leader_service().map(|service| service.service_name(name)),
         singleton: singleton::read(spec, election_timeout)
             .map_err(|error| wrong.push(error))
             .unwrap_or_default(),
@@ -373,10 +390,19 @@ fn service_name(cluster: &RaftCluster) -> Option<String> {
     given.filter(|given| given.strip_suffix("-peers") != cluster.metadata.name.as_deref())
 }
 
-/// The number of voters; a wrong one is noted, and the present one taken.
+fn sizes(cluster: &RaftCluster, wrong: &mut Vec<Invalid>) -> PerPool<u8> {
+    let replicas = replicas(cluster, wrong);
+    let mut sizes = PerPool::voters(replicas, u8::from(cluster.spec.voters() > cluster.spec.replicas));
+    sizes[Pool::Learners] = learners(cluster, wrong);
+    sizes
+}
+
+/// `spec.replicas`; a wrong one is noted, and the present one taken.
 fn replicas(cluster: &RaftCluster, wrong: &mut Vec<Invalid>) -> u8 {
     let found = cluster.spec.replicas;
-    let replicas = u8::try_from(found).ok().filter(|count| count % 2 == 1 && *count <= 9);
+    let replicas = u8::try_from(found)
+        .ok()
+        .filter(|count| (1..=9).contains(count) && (count % 2 == 1 || cluster.spec.arbiter.is_some()));
     replicas.unwrap_or_else(|| {
         wrong.push(Invalid::Replicas { found });
         let voters = cluster.status.as_ref().and_then(|status| u8::try_from(status.voters).ok());
@@ -401,9 +427,13 @@ fn size(field: &'static str, (text, usual): (&str, &str), wrong: &mut Vec<Invali
     })
 }
 
-fn hibernated_pods(cluster: &RaftCluster) -> u8 {
-    let pods = cluster.status.as_ref().and_then(|status| status.hibernated_pods);
-    pods.and_then(|pods| u8::try_from(pods).ok()).unwrap_or(0)
+fn hibernated_pods(cluster: &RaftCluster) -> PerPool<u8> {
+    let count = |pods: Option<i32>| pods.and_then(|pods| u8::try_from(pods).ok()).unwrap_or(0);
+    cluster
+        .status
+        .as_ref()
+        .map(|status| PerPool::voters(count(status.hibernated_pods), count(status.hibernated_arbiters)))
+        .unwrap_or_default()
 }
 
 /// What is wrong with the schedule of backups, if there is one.

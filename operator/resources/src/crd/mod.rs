@@ -5,6 +5,7 @@
 
 pub mod access;
 mod application;
+mod arbiter;
 pub mod archive;
 pub mod backup;
 pub mod bootstrap;
@@ -32,6 +33,7 @@ pub mod volume_claims;
 
 pub use access::{AccessScope, AccessSpec};
 pub use application::{ApplicationSpec, ApplicationVersionStatus, VersionRange};
+pub use arbiter::ArbiterSpec;
 pub use backup::{BackupSpec, RaftBackup};
 pub use bootstrap::BootstrapSpec;
 pub use clients::ClientsSpec;

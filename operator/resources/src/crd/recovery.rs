@@ -101,6 +101,9 @@ pub struct RecoveryStatus {
     pub on_restore: Option<OnRestore>,
     /// How many pods have their volumes checked.
     pub pods: i32,
+    /// How many arbiters have their volumes checked, in addition to `pods`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arbiters: Option<i32>,
     /// The permit to bootstrap the new cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founding: Option<FoundingStatus>,

@@ -124,6 +124,10 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .reason(Reason::FieldValueForbidden)
 )]
 #[x_kube(
+    validation = Rule::new("self.replicas >= 1 && self.replicas <= 9 && (self.replicas % 2 == 1 || has(self.arbiter))")
+        .message("spec.replicas must be 1, 3, 5, 7 or 9: an even number of voters tolerates no more failures than the odd number below it. For 2, 4, 6 or 8, add `arbiter: {}` to the spec")
+        .field_path(".replicas")
+        .reason(Reason::FieldValueInvalid),
     validation = Rule::new(quantity::rule_at_least("self.storage.size", &[(4, "self.consensus.quota")], 512 << 20))
         .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the WAL, two snapshots and one being received share the volume")
         .field_path(".storage.size")
@@ -155,13 +159,13 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
 )]
 #[serde(rename_all = "camelCase")]
 pub struct RaftClusterSpec {
-    /// How many members vote: 1, 3, 5, 7 or 9. An even number costs a member and tolerates no more failures.
+    /// The number of pods of `template` whose members vote: 1, 3, 5, 7 or 9. With `arbiter`, also 2, 4, 6 or 8.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 1, max = 9))]
-    #[x_kube(validation = Rule::new("self % 2 == 1 && self >= 1 && self <= 9")
-        .message("spec.replicas must be 1, 3, 5, 7 or 9: an even number of voters tolerates no more failures than the odd number below it")
-        .reason(Reason::FieldValueInvalid))]
     pub replicas: i32,
+    /// Adds a voter that runs only the sidecar, while `replicas` is even. With `arbiter: {}`, two replicas survive the loss of any one pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arbiter: Option<super::ArbiterSpec>,
 
     /// The number of additional pods whose members do not vote: 0 to 20. They have the same template, and no write waits for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -292,6 +296,12 @@ pub struct RaftClusterSpec {
 }
 
 impl RaftClusterSpec {
+    /// The number of voters: `replicas`, and the arbiter if it runs.
+    #[must_use]
+    pub fn voters(&self) -> i32 {
+        self.replicas + i32::from(self.replicas % 2 == 0 && self.arbiter.is_some())
+    }
+
     /// `spec.leaderService`, with what `spec.singleton` implies.
     #[must_use]
     pub fn effective_leader_service(&self) -> Option<LeaderServiceSpec> {

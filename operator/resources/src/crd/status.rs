@@ -42,7 +42,7 @@ pub struct RaftClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(transform = super::meta_schema::keep_field_description)]
     pub phase: Option<Phase>,
-    /// The voters' pods that exist.
+    /// The voters' pods that exist, without the arbiter.
     #[serde(default)]
     pub replicas: i32,
     /// Voters that are caught up and serve.
@@ -99,6 +99,9 @@ pub struct RaftClusterStatus {
     /// While it is hibernated: how many pods ran before, all of which come back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hibernated_pods: Option<i32>,
+    /// The same for the arbiter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hibernated_arbiters: Option<i32>,
     /// When the pods were started after hibernation. Removed once there is a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
@@ -162,6 +165,9 @@ pub struct FoundingStatus {
     /// The number of initial voters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<i32>,
+    /// How many of them are arbiters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arbiters: Option<i32>,
     /// The SHA-256 of the snapshot to restore, as 64 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged_sha256: Option<String>,

@@ -2,7 +2,7 @@
 
 use crate::admin_client::{AdminClients, AdminError, Callee};
 use crate::cluster::founding::Permit;
-use crate::cluster::ids::{ClusterName, Ordinal};
+use crate::cluster::ids::{ClusterName, PodId};
 use crate::cluster::plan::Step;
 use crate::cluster::{facts, report};
 use outrigger_proto::v1;
@@ -23,10 +23,10 @@ pub enum Work {
 pub async fn call(
     step: Step,
     name: &ClusterName,
-    at: impl Fn(Ordinal) -> String,
+    at: impl Fn(PodId) -> String,
     clients: &AdminClients,
 ) -> Result<Work, AdminError> {
-    let at = |pod: Ordinal| Callee { pod: name.pod(pod), address: at(pod) };
+    let at = |pod: PodId| Callee { pod: name.pod(pod), address: at(pod) };
     match step {
         Step::Found { pod, permit, roster, seeds, revision_bump, exclude } => {
             let request = v1::RestoreRequest {
@@ -61,7 +61,6 @@ pub async fn call(
         step @ (Step::SetPods { .. }
         | Step::WriteFounding { .. }
         | Step::Stage { .. }
-        | Step::Learners(_)
         | Step::Recover(_)
         | Step::ReplaceVolume { .. }
         | Step::RestartPod { .. }) => return Ok(Work::Ours(step)),

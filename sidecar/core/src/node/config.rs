@@ -51,6 +51,8 @@ pub struct NodeConfig {
     pub trailing_bytes: usize,
     /// How many bytes of entries may be in memory.
     pub buffers: Buffers,
+    /// Whether this member has no application beside it, and so leads only while no other voter can.
+    pub is_arbiter: bool,
 }
 
 /// The state that recovery hands to the node.

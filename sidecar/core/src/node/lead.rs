@@ -18,7 +18,7 @@ use crate::membership::{Liveness, level};
 use crate::types::{Index, MemberId, Term};
 use crate::wire::{self, MembershipCommand, MembershipOp, PeerOp, RaiseWire, RouteWire};
 
-/// A learner counts as caught up if it lacks at most this many entries: with 256 clients, some proposals are always in flight.
+/// A member counts as caught up if it lacks at most this many entries: with 256 clients, some proposals are always in flight.
 const CAUGHT_UP_ENTRIES: u64 = 1024;
 
 impl Node {
@@ -109,12 +109,15 @@ impl Node {
     }
 
     fn note_caught_up(&mut self) {
-        let last = self.raw.raft.raft_log.last_index();
         for learner in &self.members.conf_state().learners {
-            let matched = self.raw.raft.prs().get(learner.0).map_or(0, |progress| progress.matched);
-            let is_close = matched > 0 && matched + CAUGHT_UP_ENTRIES >= last;
-            self.peers.learner_is_close(*learner, is_close, self.elections.now());
+            self.peers.learner_is_close(*learner, self.is_caught_up(*learner), self.elections.now());
         }
+    }
+
+    /// On the leader, whether a member lacks only entries that may be in flight.
+    pub(super) fn is_caught_up(&self, id: MemberId) -> bool {
+        let matched = self.raw.raft.prs().get(id.0).map_or(0, |progress| progress.matched);
+        matched > 0 && matched + CAUGHT_UP_ENTRIES >= self.raw.raft.raft_log.last_index()
     }
 
     /// Whether a majority of the voters has the newest configuration applied and its commit durable.
@@ -136,6 +139,7 @@ impl Node {
             slow: self.stalls.is_slow(),
             memory: self.space.shortage().memory,
             replica: self.replica,
+            arbiter: self.config.is_arbiter,
         }
     }
 
@@ -201,9 +205,7 @@ impl Node {
     /// election timeout. It does not disturb a live leader: members that hear the leader refuse the pre-vote.
     pub(super) fn campaign_soon(&mut self) {
         if self.is_candidate() {
-            let (own, leader) = (self.config.own.id, self.leader());
-            let voters = &self.members.conf_state().voters;
-            self.out.campaign_after = Some(self.elections.prepare_campaign(own, leader, voters));
+            self.out.campaign_after = Some(self.elections.prepare_campaign(self.rank()));
         }
     }
 

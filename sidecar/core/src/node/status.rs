@@ -92,6 +92,7 @@ fn members(node: &Node) -> Vec<MemberStatus> {
     let members = node.membership().routes.values().map(|route| MemberStatus {
         voter: conf.is_voter(route.id),
         learner: conf.learners.contains(&route.id) || conf.learners_next.contains(&route.id),
+        arbiter: node.is_arbiter(route.id),
         progress: progress(node, route.id),
         route: route.clone(),
     });

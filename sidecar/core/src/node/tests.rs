@@ -3,6 +3,7 @@
 //!
 //! The large simulator is elsewhere; these tests check single rules.
 
+mod arbiters;
 mod candidates;
 mod divergence;
 mod hostile;
@@ -202,6 +203,7 @@ fn config(own: Route, boot: u64) -> NodeConfig {
         tick: std::time::Duration::from_millis(100),
         raise_level_after_ticks: 100,
         trailing_bytes: 1 << 10,
+        is_arbiter: false,
         buffers: Buffers::FULL,
     }
 }

@@ -345,6 +345,8 @@ pub(crate) struct ReportWire {
     pub(crate) replica_health: i32,
     #[prost(uint32, optional, tag = "7")]
     pub(crate) replica_version: Option<u32>,
+    #[prost(bool, tag = "8")]
+    pub(crate) arbiter: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -81,6 +81,7 @@ pub fn leader_status() -> NodeStatus {
         },
         voter: true,
         learner: false,
+        arbiter: false,
         progress: (id != 1).then_some(ProgressStatus {
             matched: Index(90),
             committed: Index(89),

@@ -43,6 +43,10 @@ pub struct Config {
     pub listen_http: SocketAddr,
     /// The application's port, on loopback; `None` if there is none.
     pub listen_app: Option<SocketAddr>,
+    /// Whether the cluster has an application with its own state machine, although this member may have no replica.
+    pub has_app: bool,
+    /// Whether this member leads only while no other voter can.
+    pub is_arbiter: bool,
     /// `host:port` under which peers reach this member.
     pub advertise_peer: String,
     /// URL under which clients reach this member.

@@ -133,6 +133,7 @@ impl Config {
         let (log_level, log_format) = logging(&mut reader);
         let worker_threads = worker_threads(&mut reader);
         let app_detect_divergence = reader.with("app-detect-divergence", true, parse::switch);
+        let is_arbiter = reader.with("arbiter", false, parse::switch);
         let exit_with_stdin = reader.with("exit-with-stdin", false, parse::switch);
         let (Some(name), Some(data_dir), true) = (name, data_dir, reader.errors.is_empty()) else {
             return Err(ConfigErrors(reader.errors));
@@ -143,7 +144,9 @@ impl Config {
             listen_client: ports.client,
             listen_peer: ports.peer,
             listen_http: ports.http,
-            listen_app: ports.app,
+            listen_app: ports.app.filter(|_| !is_arbiter),
+            has_app: ports.app.is_some(),
+            is_arbiter,
             advertise_peer: addresses.peer,
             advertise_client: addresses.client,
             peers_dns: seeds.dns_name,

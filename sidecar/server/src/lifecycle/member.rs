@@ -173,6 +173,7 @@ impl Lifecycle {
             raise_level_after_ticks: self.config.raise_level_after_ticks,
             trailing_bytes: TRAILING_BYTES,
             buffers: self.config.memory.node,
+            is_arbiter: self.config.is_arbiter,
         };
         let (fs, path, values) = (Arc::clone(&self.fs), self.path(), self.value_options());
         Ok(tokio::task::spawn_blocking(move || recovery::recover(fs, &path, options, config, values)).await?)

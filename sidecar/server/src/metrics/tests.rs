@@ -15,6 +15,7 @@ fn member(id: u64, name: &str, matched: Option<u64>) -> MemberStatus {
         route: Route { id: MemberId(id), name: name.to_owned(), ..Route::default() },
         voter: true,
         learner: false,
+        arbiter: false,
         progress: matched.map(|index| ProgressStatus {
             matched: Index(index),
             last_contact_ticks: Some(3),

@@ -55,10 +55,13 @@ pub enum When {
     Now,
 }
 
-/// The replica of each member, and of each name that is yet to join.
+/// The replica of each member but the arbiters, and of each name that is yet to join.
 fn replicas(status: &NodeStatus) -> impl Iterator<Item = (&String, ReplicaReport)> {
-    let members =
-        status.members.iter().map(|member| (&member.route.name, member.progress.unwrap_or_default().replica));
+    let members = status
+        .members
+        .iter()
+        .filter(|member| !member.arbiter || mutant!(ArbiterBlocksRise))
+        .map(|member| (&member.route.name, member.progress.unwrap_or_default().replica));
     let joining = status
         .roster
         .iter()

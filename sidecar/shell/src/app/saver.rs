@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use outrigger_core::app_log::{AppLog, SaveProgress};
 use outrigger_core::status::{NodeStatus, Role};
+use outrigger_core::types::MemberId;
 
 /// How long a save may stand still before the next member has its turn.
 const TURN: Duration = Duration::from_secs(10);
@@ -31,7 +32,7 @@ pub struct AppSaver {
     early_at: Option<u64>,
 }
 
-/// This member's turn in saving: 0 for the leader, then the other voters, then the learners. No two members share a turn.
+/// This member's turn in saving: 0 for the leader, then the other voters, then the learners. No two members share a turn, and an arbiter has none.
 #[must_use]
 pub fn turn(status: &NodeStatus) -> u32 {
     if status.role == Role::Leader {
@@ -39,8 +40,13 @@ pub fn turn(status: &NodeStatus) -> u32 {
     }
     let conf_state = &status.conf_state;
     let rank = |id| (!conf_state.voters.contains(&id), id);
-    let others =
-        conf_state.voters.iter().chain(&conf_state.learners).filter(|id| Some(**id) != status.leader);
+    let is_arbiter =
+        |id: MemberId| status.members.iter().any(|member| member.route.id == id && member.arbiter);
+    let others = conf_state
+        .voters
+        .iter()
+        .chain(&conf_state.learners)
+        .filter(|id| Some(**id) != status.leader && !is_arbiter(**id));
     let before = others.filter(|id| rank(**id) < rank(status.member)).count();
     u32::try_from(before + 1).unwrap_or(u32::MAX)
 }

@@ -25,6 +25,8 @@ struct Network {
     round_trip: Duration,
     voters: u8,
     learners: u8,
+    /// Whether the last voter is an arbiter.
+    has_arbiter: bool,
 }
 
 /// The member whose clients are measured.
@@ -37,11 +39,17 @@ struct Seat {
 }
 
 pub(super) async fn round_trips(run: &mut Run, side: &Side, folder: &Path, place: usize) -> Result<()> {
-    let far =
-        Network { round_trip: Duration::from_millis(20), voters: MEMBERS, learners: 0, clients: &[1, 8] };
+    let far = Network {
+        round_trip: Duration::from_millis(20),
+        voters: MEMBERS,
+        learners: 0,
+        has_arbiter: false,
+        clients: &[1, 8],
+    };
     let mut networks = vec![Network { round_trip: Duration::from_millis(2), clients: &[8], ..far }, far];
     if side.kind == Kind::Outrigger {
         networks.push(Network { voters: 5, learners: 1, clients: &[8], ..far });
+        networks.push(Network { has_arbiter: true, clients: &[8], ..far });
     }
     for (number, network) in networks.into_iter().enumerate() {
         let (system, _relays) = start(side, &folder.join(number.to_string()), network).await?;
@@ -66,6 +74,7 @@ async fn start(side: &Side, folder: &Path, network: Network) -> Result<(System, 
     }
     let mut cluster = Cluster::prepare_on(range, &side.program, folder, network.voters).await?;
     cluster.is_relayed = true;
+    cluster.members.last_mut().context("no member")?.is_arbiter = network.has_arbiter;
     cluster.spawn_all()?;
     cluster.found_and_form().await?;
     cluster.add_learners(network.learners).await?;
@@ -76,7 +85,9 @@ async fn seats(system: &System, network: Network) -> Result<Vec<Seat>> {
     let (leader, voters) = (system.leader().await?, usize::from(network.voters));
     let endpoint = |ordinal: usize| system.endpoints().get(ordinal).copied().context("a member's address");
     let (follower, writers) = ((leader + 1) % voters, endpoint((leader + 2) % voters)?);
-    let roles = if network.learners == 0 {
+    let roles = if network.has_arbiter {
+        [("leader with arbiter", leader), ("follower with arbiter", usize::from(leader == 0))]
+    } else if network.learners == 0 {
         [("leader", leader), ("follower", follower)]
     } else {
         [("follower of five", follower), ("learner", voters)]

@@ -1,6 +1,7 @@
 //! The scenarios. Those that run alone do so in the order of [`ALL`].
 
 mod application;
+mod arbiter;
 mod archive_pvc;
 mod backup;
 mod bad_input;
@@ -171,6 +172,13 @@ pub(crate) const ALL: &[Scenario] = &[
         100,
         Alone("kills the operator's pods and times a Service to 2 s"),
         "a Service follows the raft leader, a key and an election within 2 s"
+    ),
+    scenario!(
+        arbiter,
+        "arbiter",
+        300,
+        Alone("expects the scheduler to spread the pods"),
+        "an arbiter replaces a pod and the reverse, and its volume alone recovers the cluster"
     ),
     scenario!(
         singleton,

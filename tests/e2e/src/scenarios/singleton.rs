@@ -35,7 +35,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let runs = Runs::start();
     let web = create(kubectl).await?;
     let first = serves(&web, &runs).await?;
-    let before = Containers::of(kubectl, "web").await?;
+    let before = Containers::selected(kubectl, "outrigger.dev/cluster=web,!outrigger.dev/arbiter-of").await?;
     web.patch(&json!({"sidecar": {"image": OTHER_IMAGE}})).await?;
     ensure!(serves(&web, &runs).await?.number == first.number, "a sidecar update stopped the program");
     Containers::of(kubectl, "web").await?.ensure_updated_in_place(&before, OTHER_IMAGE)?;

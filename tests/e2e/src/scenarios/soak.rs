@@ -100,7 +100,7 @@ async fn prepare(world: &World, pg: &Postgres, outside: &Kubectl) -> Result<Mute
 
 /// Checks a round whose last step has just ended.
 async fn check(pg: &mut Postgres, round: &Round) -> Result<()> {
-    if !round.may_stop_the_database() {
+    if !round.may_stop_the_database(pg.cluster.cluster().await?.spec.replicas) {
         return pg.check_within(&round.to_string(), FAILOVER).await;
     }
     let ended = now();

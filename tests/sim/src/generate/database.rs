@@ -46,6 +46,7 @@ pub(super) fn schedule(seed: u64, shape: Shape) -> Schedule {
         seed,
         replicas: shape.replicas.unwrap_or(drawn),
         learners,
+        arbiter: false,
         clients: 1,
         seconds: shape.seconds,
         mutant: None,
@@ -55,6 +56,9 @@ pub(super) fn schedule(seed: u64, shape: Shape) -> Schedule {
         database: true,
         faults,
     };
+    if shape.replicas.is_none() {
+        super::arbiter::convert(&mut schedule);
+    }
     schedule.drop_late_faults();
     schedule
 }

@@ -9,7 +9,6 @@ pub const REPLICAS: [u8; 4] = [1, 3, 5, 7];
 /// Lengths of a safety phase, in simulated seconds.
 pub const SECONDS: RangeInclusive<u32> = 1..=100_000;
 
-const LEARNERS: RangeInclusive<u64> = 0..=MOST_LEARNERS as u64;
 const CLIENTS: RangeInclusive<u64> = 1..=16;
 /// The ordinals of the largest cluster.
 const PODS: RangeInclusive<u64> = 0..=6;
@@ -29,7 +28,7 @@ impl Schedule {
     /// The first thing that is wrong, as the file calls it, with what is allowed.
     pub fn validate(&self) -> Result<(), String> {
         self.check_voters(self.replicas)?;
-        check("learners", self.learners.into(), &LEARNERS)?;
+        check("learners", self.learners.into(), &self.allowed_learners())?;
         check("clients", self.clients.into(), &CLIENTS)?;
         let seconds = u64::from(*SECONDS.start())..=u64::from(*SECONDS.end());
         check("seconds", self.seconds.into(), &seconds)?;
@@ -61,7 +60,11 @@ impl Schedule {
         if self.learners > 0 && replicas > FIRST_LEARNER {
             return Err(format!("replicas is {replicas}: with learners, 1 or 3 is allowed"));
         }
-        check_replicas(replicas)
+        if self.arbiter { check("replicas", replicas.into(), &(1..=5)) } else { check_replicas(replicas) }
+    }
+
+    fn allowed_learners(&self) -> RangeInclusive<u64> {
+        0..=u64::from(MOST_LEARNERS - u8::from(self.arbiter))
     }
 
     /// Drops the faults after the end, which change nothing; in a shortened run they may be too late to be valid.
@@ -138,7 +141,9 @@ impl Kind {
             Self::ScaleLearners { .. } if schedule.learners == 0 => {
                 Err("the run begins without learners: set its learners to 1 or more".to_owned())
             }
-            Self::ScaleLearners { learners } => check("learners", u64::from(*learners), &LEARNERS),
+            Self::ScaleLearners { learners } => {
+                check("learners", u64::from(*learners), &schedule.allowed_learners())
+            }
             Self::SlowOperator { delay_ms, ms } => {
                 check("delayMs", u64::from(*delay_ms), &DELAY_MS)?;
                 duration(ms)

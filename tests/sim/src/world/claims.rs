@@ -6,22 +6,18 @@ use outrigger_core::types as core;
 use outrigger_plan::decide::{Decision, Step, plan};
 use outrigger_plan::facts::{Answer, Facts, FaultKind};
 use outrigger_plan::founding::Founding;
+use outrigger_plan::ids::PodId;
 use outrigger_plan::keep;
 
 use super::World;
-use crate::schedule::FIRST_LEARNER;
 
 impl World {
     /// Checks a volume that the operator replaces without a person: nothing on it can be anybody's only copy.
     pub(super) fn see_replaced(&mut self, facts: &Facts, decision: &Decision) {
-        let Some(pod) = replaced(decision) else { return };
-        let name = self.name_of(pod);
-        let is_moved = |set: &Facts| {
-            set.name.ordinal_of(&name).is_some_and(|pod| set.volumes.other_class.contains(&pod))
-        };
-        if facts.sets().any(is_moved) {
+        let Some(pod) = replaced(decision).filter(|pod| !facts.volumes.other_class.contains(pod)) else {
             return;
-        }
+        };
+        let (name, pod) = (facts.name.pod(pod), self.number_of(pod));
         let kind = facts.all_reports().find(|(other, _)| *other == name).map(|(_, report)| report.fault_kind);
         if kind != Some(FaultKind::Damaged) || self.pod(pod).is_some_and(|pod| pod.volume.has_diverged) {
             let what = format!("{name}'s volume is replaced, its fault is {kind:?}");
@@ -29,10 +25,10 @@ impl World {
         }
     }
 
-    /// Updates the marks on volumes that may be the only copy of the data. The StatefulSet of `facts` begins at the pod `first`.
-    pub(super) fn keep_claims(&mut self, first: u8, changes: keep::Changes, facts: &mut Facts) {
+    /// Updates the marks on volumes that may be the only copy of the data.
+    pub(super) fn keep_claims(&mut self, changes: keep::Changes, facts: &mut Facts) {
         for (pod, mark) in changes {
-            if let Some(there) = self.pod_mut(first + pod.0) {
+            if let Some(there) = self.pod_mut(self.number_of(pod)) {
                 there.volume.is_kept = mark.is_some();
             }
             if mark.is_some() {
@@ -44,12 +40,13 @@ impl World {
     }
 
     /// Writes the cluster's id on the claims of members that report it.
-    pub(super) fn mark_claims(&mut self, first: u8, facts: &Facts) {
+    pub(super) fn mark_claims(&mut self, facts: &Facts) {
         let Founding::Latched(cluster) = &facts.founding else { return };
         let marked: Vec<u8> = facts
-            .reports()
-            .filter(|(_, report)| report.cluster == Some(*cluster))
-            .map(|(ordinal, _)| first + ordinal.0)
+            .pods
+            .keys()
+            .filter(|pod| facts.report(**pod).is_some_and(|report| report.cluster == Some(*cluster)))
+            .map(|pod| self.number_of(*pod))
             .collect();
         for pod in marked {
             if let Some(there) = self.pod_mut(pod) {
@@ -67,8 +64,7 @@ pub(super) fn by_hand(facts: &Facts) -> Option<Decision> {
 }
 
 fn as_damaged(facts: &Facts) -> Facts {
-    let learners = facts.learners.as_deref().map(as_damaged).map(Box::new);
-    let mut saved = Facts { kept: BTreeSet::new(), learners, ..facts.clone() };
+    let mut saved = Facts { kept: BTreeSet::new(), ..facts.clone() };
     for pod in saved.pods.values_mut() {
         if let Answer::Report(report) = &mut pod.answer {
             report.fault_kind = FaultKind::Damaged;
@@ -78,8 +74,6 @@ fn as_damaged(facts: &Facts) -> Facts {
 }
 
 /// The pod whose volume the decision replaces.
-fn replaced(decision: &Decision) -> Option<u8> {
-    let Decision::Act(step) = decision else { return None };
-    let (first, step) = if let Step::Learners(step) = step { (FIRST_LEARNER, &**step) } else { (0, step) };
-    if let Step::ReplaceVolume { pod, .. } = step { Some(first + pod.0) } else { None }
+fn replaced(decision: &Decision) -> Option<PodId> {
+    if let Decision::Act(Step::ReplaceVolume { pod, .. }) = decision { Some(*pod) } else { None }
 }

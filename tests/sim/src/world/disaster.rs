@@ -108,11 +108,12 @@ impl World {
 
     /// Takes voters away, each with its volume or with its node, and returns them. Only a rollback leaves a quorum.
     fn strike(&mut self, from_backup: bool, random: &mut Random) -> Vec<u8> {
-        let voters = u64::from(self.operator.replicas);
+        let all = self.operator.voters();
+        let voters = all.len() as u64;
         let count =
             if from_backup { random.within(0, voters) } else { random.within(voters / 2 + 1, voters) };
         let first = random.within(0, voters);
-        let lost: Vec<u8> = (first..first + count).map(|pod| (pod % voters) as u8).collect();
+        let lost: Vec<u8> = all.into_iter().cycle().skip(first as usize).take(count as usize).collect();
         for pod in &lost {
             if random.chance(500) {
                 self.replace_volume(*pod);
@@ -201,6 +202,10 @@ impl World {
             self.run_until(self.now + 10 * SECOND);
             return self.judge();
         }
+        let founder =
+            self.recoveries.record.as_ref().and_then(|record| Some(&record.permit.as_ref()?.founder));
+        self.coverage
+            .add("recovered on the arbiter", founder.is_some_and(|pod| pod.contains("arbiter")).into());
         self.coverage.note(if request.backup.is_some() { "rolled back" } else { "recovered from a member" });
         if self.expected.as_ref().is_some_and(|expected| !expected.is_checked) {
             self.broken("a recovered cluster serves", self.all_shown());

@@ -55,9 +55,10 @@ const FAULTS: [Fault; LASTING.len()] = [
 impl World {
     /// Injects the seed's lasting fault, and checks the cluster until the fault ends. Returns false if the cluster is too small.
     pub(super) fn check_lasting_fault(&mut self) -> bool {
-        let replicas = self.operator.replicas;
+        let voters = self.operator.voters();
         let leads = |pod: &u8| self.status_of(*pod).is_some_and(|status| status.role == Role::Leader);
-        let Some(leader) = (0..replicas).find(leads).filter(|_| replicas >= 3 && self.violation.is_none())
+        let Some(leader) =
+            voters.iter().copied().find(leads).filter(|_| voters.len() >= 3 && self.violation.is_none())
         else {
             return false;
         };
@@ -65,7 +66,8 @@ impl World {
         let Some((fault, name)) = FAULTS.into_iter().zip(LASTING).nth(random.below(FAULTS.len())) else {
             return false;
         };
-        let follower = (leader + 1 + random.below(usize::from(replicas) - 1) as u8) % replicas;
+        let mut from_leader = voters.iter().copied().cycle().skip_while(|pod| *pod != leader);
+        let follower = from_leader.nth(1 + random.below(voters.len() - 1)).unwrap_or(leader);
         let spares_leader = matches!(fault, Fault::OneLink | Fault::FollowerDisksHung);
         let victim = if !spares_leader && random.chance(750) { leader } else { follower };
         let healthy: Vec<u8> = self
@@ -192,7 +194,7 @@ impl World {
             Fault::AllDisksSlow | Fault::FollowerDisksHung => status.stall.wal,
             Fault::Distant => true,
             Fault::NothingArrives | Fault::NothingLeaves | Fault::OneLink => {
-                let others = (0..self.operator.replicas).filter_map(|pod| self.status_of(pod));
+                let others = self.operator.voters().into_iter().filter_map(|pod| self.status_of(pod));
                 others.map(|other| other.commit).max() > Some(status.commit)
             }
         })

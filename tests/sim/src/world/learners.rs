@@ -5,7 +5,6 @@ use outrigger_core::types::MemberId;
 
 use super::probes::{Probes, Service};
 use super::{MS, SECOND, Time, World};
-use crate::schedule::FIRST_LEARNER;
 
 const LEARNER_PREFIX: &str = "orders-learners-";
 /// How long each of the two partitions lasts: several election timeouts.
@@ -23,14 +22,7 @@ pub(super) fn permanent(status: &NodeStatus) -> Vec<MemberId> {
 impl World {
     /// The pod's ordinal in the learners' StatefulSet, if it belongs to that.
     pub(super) fn learner_ordinal(&self, pod: u8) -> Option<u8> {
-        pod.checked_sub(FIRST_LEARNER).filter(|_| self.schedule.learners > 0)
-    }
-
-    pub(super) fn name_of(&self, pod: u8) -> String {
-        match self.learner_ordinal(pod) {
-            Some(ordinal) => format!("{LEARNER_PREFIX}{ordinal}"),
-            None => format!("orders-{pod}"),
-        }
+        Some(self.id_of(pod)).filter(|pod| !pod.votes()).map(|pod| pod.ordinal)
     }
 
     /// Notes for the coverage whether the newest configuration has gained or lost a learner.

@@ -158,7 +158,7 @@ impl World {
         let status = running.node().status();
         match () {
             () if status.conf_state.is_joint() => Some("is in a joint configuration"),
-            () if status.conf_state.voters.len() != usize::from(self.operator.replicas) => {
+            () if status.conf_state.voters.len() != self.operator.voters().len() => {
                 Some("knows another number of voters")
             }
             () if learners::permanent(&status).len() != usize::from(self.operator.learners) => {
@@ -168,6 +168,9 @@ impl World {
                 != self.learner_ordinal(pod).is_none() =>
             {
                 Some("has another role than its pod")
+            }
+            () if status.leader == Some(status.member) && self.is_arbiter(pod) => {
+                Some("is an arbiter, and leads")
             }
             () if status.leader.is_none() => Some("knows no leader"),
             () if running.view_index < committed => Some("has not caught up"),

@@ -49,7 +49,7 @@ impl World {
             // A cluster with one voter settles at once. Its only disk may be lost before the operator records the cluster, and
             // then only a person can help.
             if let Founding::Permitted(permit) = &self.operator.register
-                && permit.size == 1
+                && permit.size.voter_count() == 1
                 && self.disk_of(pod, ClusterId(permit.cluster.get())).is_some()
             {
                 return false;
@@ -60,7 +60,9 @@ impl World {
         let stays = |other: &u8| *other != pod && !self.has_rotten(*other);
         let (kept, named): (Vec<MemberId>, Vec<bool>) = (0..self.pods.len() as u8)
             .filter(stays)
-            .filter_map(|other| self.disk_of(other, cluster).map(|id| (id, other < self.operator.replicas)))
+            .filter_map(|other| {
+                self.disk_of(other, cluster).map(|id| (id, self.operator.voters().contains(&other)))
+            })
             .unzip();
         let is_kept = |of: &[MemberId]| {
             of.is_empty() || of.iter().filter(|id| kept.contains(id)).count() > of.len() / 2
@@ -74,7 +76,7 @@ impl World {
         is_settled
             && is_kept(&conf.voters)
             && is_kept(&conf.voters_outgoing)
-            && named > usize::from(self.operator.replicas) / 2
+            && named > self.operator.voters().len() / 2
     }
 
     /// The member that a pod's disk belongs to, if it is one of this cluster; its process need not run.

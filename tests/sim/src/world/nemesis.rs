@@ -219,9 +219,9 @@ impl World {
     fn of_the_cluster(&mut self, kind: &Kind) -> bool {
         match kind {
             // The operator cannot wait for damage that nobody has noticed yet.
-            Kind::Scale { replicas } if self.is_guardian(*replicas) => return false,
+            Kind::Scale { replicas } if self.is_guardian(self.first_without_vote(*replicas)) => return false,
             Kind::Scale { replicas } => {
-                if self.operator.replicas == 1 {
+                if self.first_without_vote(self.operator.replicas) < 3 {
                     self.damage.grown_at = Some(self.now);
                 }
                 return std::mem::replace(&mut self.operator.replicas, *replicas) != *replicas;

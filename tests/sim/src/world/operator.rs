@@ -9,12 +9,12 @@ use std::time::Duration;
 use outrigger_core::admin::AdminRequest;
 use outrigger_core::roster::{self, RosterEntry, Route};
 use outrigger_core::types as core;
-use outrigger_plan::decide::{Decision, Step, plan};
+use outrigger_plan::decide::{Decision, Step, hibernated_pods, plan};
 use outrigger_plan::facts::{
-    Answer, Facts, MemberPhase, Peer, Pod, Repair, Restore, Roster, RosterRole, Volumes,
+    Answer, Facts, MemberPhase, Peer, Pod, PoolFacts, Repair, Restore, Roster, RosterRole, Volumes,
 };
 use outrigger_plan::founding::Founding;
-use outrigger_plan::ids::{ClusterId, ClusterName, Ordinal};
+use outrigger_plan::ids::{ClusterId, ClusterName, PerPool, Pool};
 use outrigger_plan::keep;
 use outrigger_plan::trackers::{Stuck, Topology, Unwell};
 use outrigger_shell::founding::Founding as FoundingRequest;
@@ -28,7 +28,7 @@ use super::restores;
 use super::streams::OPERATOR;
 use super::{MS, SECOND, Time, World};
 use crate::random::Random;
-use crate::schedule::{FIRST_LEARNER, Schedule, WHOLE};
+use crate::schedule::{Numbering, Schedule, WHOLE};
 
 const PURPOSE: u64 = 4;
 /// The volume of a halted member is replaced after this time.
@@ -47,8 +47,11 @@ pub(super) struct Cluster {
     /// The register and its version: written by compare-and-set only.
     pub(super) register: Founding,
     pub(super) version: u64,
-    pods_wanted: u8,
-    learner_pods_wanted: u8,
+    has_arbiter: bool,
+    numbering: Numbering,
+    pods_wanted: PerPool<u8>,
+    /// The sizes before a hibernation or a recovery, as the status has them.
+    hibernated_pods: PerPool<u8>,
     operators: [Operator; 2],
     /// Until when a second operator is at work.
     pub(super) second_until: Time,
@@ -57,7 +60,7 @@ pub(super) struct Cluster {
     pub(super) last: Option<Decision>,
     /// What a new cluster begins with.
     restore: Option<Restore>,
-    /// The second operator is an older version, which knows neither restores nor learners.
+    /// The second operator is an older version, which knows neither restores nor learners. It would refuse a spec with an arbiter.
     second_is_old: bool,
 }
 
@@ -104,14 +107,16 @@ impl Cluster {
         let Schedule { seed, replicas, learners, restores, .. } = *schedule;
         Self {
             restore: restores.then(restores::wanted),
-            second_is_old: restores && seed.is_multiple_of(2),
+            second_is_old: restores && seed.is_multiple_of(2) && !schedule.arbiter,
             random: Random::new(seed, PURPOSE),
             replicas,
             learners,
             register: Founding::None,
             version: 1,
-            pods_wanted: 0,
-            learner_pods_wanted: 0,
+            has_arbiter: schedule.arbiter,
+            numbering: Numbering::of(schedule),
+            pods_wanted: PerPool::default(),
+            hibernated_pods: PerPool::default(),
             operators: [Operator::default(), Operator::default()],
             second_until: 0,
             slow: (0, 0),
@@ -121,41 +126,47 @@ impl Cluster {
 
     /// The pods that the spec asks for: voters, then learners.
     pub(super) fn pods(&self) -> Vec<u8> {
-        (0..self.replicas).chain(FIRST_LEARNER..FIRST_LEARNER + self.learners).collect()
+        self.sizes().pods().map(|pod| self.numbering.number(pod)).collect()
     }
 
-    /// `has_learner_volumes`: the learners' facts are needed even if none is wanted.
-    fn empty_facts(&mut self, has_learner_volumes: bool) -> Facts {
+    pub(super) fn voters(&self) -> Vec<u8> {
+        self.pods().into_iter().filter(|pod| self.numbering.id(*pod).votes()).collect()
+    }
+
+    fn sizes(&self) -> PerPool<u8> {
+        let mut sizes =
+            PerPool::voters(self.replicas, (self.has_arbiter && self.replicas.is_multiple_of(2)).into());
+        sizes[Pool::Learners] = self.learners;
+        sizes
+    }
+
+    fn empty_facts(&mut self) -> Facts {
         let fresh = std::iter::repeat_with(|| ClusterId::from_wire(self.random.id())).flatten().next();
-        let mut facts = Facts {
+        Facts {
             name: ClusterName("orders".to_owned()),
-            replicas: self.replicas,
+            pools: PerPool::from_fn(|pool| PoolFacts {
+                replicas: self.sizes()[pool],
+                pods_wanted: self.pods_wanted[pool],
+                hibernated_pods: self.hibernated_pods[pool],
+                ..PoolFacts::default()
+            }),
             paused: false,
             hibernated: false,
-            hibernated_pods: 0,
             restore: self.restore.clone(),
             repair: Repair::After(UNHEALTHY_AFTER),
             restart_outdated: true,
             may_roll: true,
             rollout: Default::default(),
             founding: self.register.clone(),
-            pods_wanted: self.pods_wanted,
             pods: BTreeMap::new(),
             volume_clusters: BTreeMap::new(),
             kept: BTreeSet::new(),
             terminating: BTreeSet::new(),
-            learners: None,
             recovery: Default::default(),
             volumes: Volumes::default(),
             revision_floor: 0,
             fresh_cluster: fresh.unwrap_or_else(|| unreachable!("an id is never 0")),
-        };
-        if self.learners > 0 || self.learner_pods_wanted > 0 || has_learner_volumes {
-            let (name, replicas, pods_wanted) =
-                (facts.name.learners(), self.learners, self.learner_pods_wanted);
-            facts.learners = Some(Box::new(Facts { name, replicas, pods_wanted, ..facts.clone() }));
         }
-        facts
     }
 }
 
@@ -216,22 +227,21 @@ impl World {
     }
 
     fn begin_pass(&mut self, operator: usize) {
-        let mut facts = self.operator.empty_facts(self.schedule.database && self.schedule.learners > 0);
+        let mut facts = self.operator.empty_facts();
         self.add_recovery(&mut facts);
         if operator == 1 && self.operator.second_is_old {
             if !restores::is_read_by_old_operators(&facts.founding) {
                 self.operator_event(operator, What::Pass, SECOND);
                 return;
             }
-            (facts.restore, facts.learners) = (None, None);
+            (facts.restore, facts.pools[Pool::Learners]) = (None, PoolFacts::default());
         }
         let version = self.operator.version;
-        let learner_pods = facts.learners.as_ref().map_or(0, |set| set.pods_wanted);
         let mut longest = 0;
-        for pod in (0..facts.pods_wanted).chain(FIRST_LEARNER..FIRST_LEARNER + learner_pods) {
+        for pod in PerPool::from_fn(|pool| facts.pools[pool].pods_wanted).pods() {
             let delay = self.delay(50 * MS);
             longest = longest.max(delay);
-            self.operator_event(operator, What::Look(pod), delay);
+            self.operator_event(operator, What::Look(self.number_of(pod)), delay);
         }
         if let Some(this) = self.operator.operators.get_mut(operator) {
             this.pass = Some(Pass { facts, version, seen: BTreeMap::new() });
@@ -260,13 +270,11 @@ impl World {
             None => Answer::Silent("timed out".to_owned()),
         };
         let now = Duration::from_micros(self.now);
-        let (learner, lost_node) = (self.learner_ordinal(pod), self.lost_node(pod));
+        let (ordinal, lost_node) = (self.id_of(pod), self.lost_node(pod));
         let Some(this) = self.operator.operators.get_mut(operator) else { return };
-        let unhealthy_for = this.unwell.note(Ordinal(pod), &answer, now);
+        let unhealthy_for = this.unwell.note(ordinal, &answer, now);
         let Some(pass) = &mut this.pass else { return };
-        let set = if learner.is_some() { pass.facts.learners.as_deref_mut() } else { Some(&mut pass.facts) };
-        let Some(set) = set else { return };
-        let (ordinal, stuck_for) = (Ordinal(learner.unwrap_or(pod)), Duration::ZERO);
+        let (set, stuck_for) = (&mut pass.facts, Duration::ZERO);
         set.pods.insert(
             ordinal,
             Pod { answer, outdated, unhealthy_for, stuck_for, serves, containers_ready: true, lost_node },
@@ -288,11 +296,7 @@ impl World {
         if let Some(this) = self.operator.operators.get_mut(operator) {
             this.topology.note(&mut pass.facts, now);
         }
-        let (of_voters, of_learners) = (keep::changes(&pass.facts), keep::learner_changes(&pass.facts));
-        self.keep_claims(0, of_voters, &mut pass.facts);
-        if let Some(set) = &mut pass.facts.learners {
-            self.keep_claims(FIRST_LEARNER, of_learners, set);
-        }
+        self.keep_claims(keep::changes(&pass.facts), &mut pass.facts);
         let planned = plan(&pass.facts);
         self.see_replaced(&pass.facts, &planned);
         let decision = match planned {
@@ -301,9 +305,29 @@ impl World {
             }
             decision @ (Decision::Act(_) | Decision::Wait(_) | Decision::Settled) => decision,
         };
-        for (first, set) in [0, FIRST_LEARNER].into_iter().zip(pass.facts.sets()) {
-            self.mark_claims(first, set);
+        self.mark_claims(&pass.facts);
+        if self.operator.version == pass.version {
+            for pool in Pool::voting() {
+                self.operator.hibernated_pods[pool] = hibernated_pods(&pass.facts, &decision, pool);
+            }
         }
+        if let Decision::Act(Step::Admit { pod, expected, roster, .. }) = &decision {
+            self.check_swap(
+                self.number_of(*pod),
+                core::Index(expected.0),
+                roster,
+                pass.facts.wanted_voters().voter_count(),
+            );
+        }
+        self.coverage.add(
+            "arbiter led",
+            pass.facts
+                .founding
+                .cluster()
+                .and_then(|id| pass.facts.leader_of(id))
+                .is_some_and(|(pod, _)| pod.is_arbiter())
+                .into(),
+        );
         if self.schedule.database {
             self.reconcile_database(&pass.facts, &decision);
         }
@@ -329,11 +353,14 @@ impl World {
     }
 
     fn act(&mut self, step: Step, version: u64, seen: &Seen) {
+        self.check_learner_step(&step);
+        let numbering = self.operator.numbering;
+        let at = |pod| numbering.number(pod);
         match step {
-            Step::SetPods { to, .. } => {
-                self.operator.pods_wanted = to;
-                self.check_size(0, to);
-                self.set_pods(0, to);
+            Step::SetPods { pool, to, .. } => {
+                self.operator.pods_wanted[pool] = to;
+                self.check_size(pool, to);
+                self.set_pods(pool, to);
             }
             Step::WriteFounding { expected, next } => {
                 let cluster = &mut self.operator;
@@ -347,11 +374,11 @@ impl World {
             }
             Step::Stage { pod, member } => {
                 let member = core::MemberId(member.get());
-                self.call_process(pod.0, |world, process| world.stage(process, member, true));
+                self.call_process(at(pod), |world, process| world.stage(process, member, true));
             }
             Step::Unstage { pod, member } => {
                 let member = core::MemberId(member.get());
-                self.call_process(pod.0, |world, process| world.stage(process, member, false));
+                self.call_process(at(pod), |world, process| world.stage(process, member, false));
             }
             Step::Recover(step) => self.take_recovery_step(step, version),
             Step::Found { pod, permit, roster, seeds, revision_bump, exclude: _ } => {
@@ -362,39 +389,54 @@ impl World {
                     roster: entries(&roster),
                     seeds: seeds.into_iter().map(route).collect(),
                 };
-                self.call_process(pod.0, |world, process| world.found(process, &founding, permit.staged));
+                self.call_process(at(pod), |world, process| world.found(process, &founding, permit.staged));
             }
             Step::Abandon { pod, cluster } => {
                 let cluster = core::ClusterId(cluster.get());
-                self.call_process(pod.0, |world, process| world.abandon(process, cluster));
+                self.call_process(at(pod), |world, process| world.abandon(process, cluster));
             }
             Step::Form { pod, cluster } => {
                 let cluster = core::ClusterId(cluster.get());
-                self.admin_call(OPERATOR, pod.0, AdminRequest::Form { cluster }, AdminCaller::Operator);
+                self.admin_call(OPERATOR, at(pod), AdminRequest::Form { cluster }, AdminCaller::Operator);
             }
             Step::Admit { pod, cluster, expected, roster } => {
                 self.check_roster(&roster);
                 let cluster = core::ClusterId(cluster.get());
                 let expected = Some(core::Index(expected.0));
                 let request = AdminRequest::Admit { cluster, expected, roster: entries(&roster) };
-                self.admin_call(OPERATOR, pod.0, request, AdminCaller::Operator);
+                self.admin_call(OPERATOR, at(pod), request, AdminCaller::Operator);
             }
             Step::Transfer { pod, to, .. } => {
-                let to = Some(self.name_of(to.0));
-                self.call_process(pod.0, |world, process| world.transfer(process, to, AdminCaller::Operator));
+                let to = Some(self.name_of(at(to)));
+                self.call_process(at(pod), |world, process| {
+                    world.transfer(process, to, AdminCaller::Operator)
+                });
             }
-            Step::ReplaceVolume { pod, .. } => {
-                let is_same =
-                    self.pod(pod.0).map(|pod| pod.volume.number) == seen.get(&pod.0).map(|seen| seen.0);
-                if is_same {
-                    self.coverage.note("volume replaced by the operator");
-                    self.restart_database(pod.0, Restart::StorageClass);
-                    self.replace_volume(pod.0);
-                }
-            }
+            Step::ReplaceVolume { pod, .. } => self.replace_seen_volume(at(pod), seen),
             Step::Scrub { pod } => self.broken("only a failing volume causes a scrub", format!("pod {pod}")),
-            Step::Learners(step) => self.act_on_learners(*step, version, seen),
-            Step::RestartPod { pod } => self.restart_pod(pod.0, seen),
+            Step::RestartPod { pod } => self.restart_pod(at(pod), seen),
+        }
+    }
+
+    /// Replaces a pod's volume, unless it is not the one that the operator saw.
+    fn replace_seen_volume(&mut self, pod: u8, seen: &Seen) {
+        if self.pod(pod).map(|pod| pod.volume.number) == seen.get(&pod).map(|seen| seen.0) {
+            self.coverage.note("volume replaced by the operator");
+            self.restart_database(pod, Restart::StorageClass);
+            self.replace_volume(pod);
+        }
+    }
+
+    fn check_learner_step(&mut self, step: &Step) {
+        let is_allowed = matches!(
+            step,
+            Step::SetPods { .. }
+                | Step::Abandon { .. }
+                | Step::ReplaceVolume { .. }
+                | Step::RestartPod { .. }
+        );
+        if step.pool() == Pool::Learners && !is_allowed {
+            self.broken("learners take no part in bootstrap or leadership", format!("{step:?}"));
         }
     }
 
@@ -408,22 +450,6 @@ impl World {
             self.coverage.note("pod restarted in order");
             self.restart_database(pod, Restart::Template);
             self.stop_softly(pod);
-        }
-    }
-
-    #[allow(clippy::wildcard_enum_match_arm, reason = "any other step is a violation")]
-    fn act_on_learners(&mut self, mut step: Step, version: u64, seen: &Seen) {
-        match &mut step {
-            Step::SetPods { to, .. } => {
-                self.operator.learner_pods_wanted = *to;
-                self.check_size(FIRST_LEARNER, *to);
-                self.set_pods(FIRST_LEARNER, *to);
-            }
-            Step::Abandon { pod, .. } | Step::ReplaceVolume { pod, .. } | Step::RestartPod { pod } => {
-                pod.0 += FIRST_LEARNER;
-                self.act(step, version, seen);
-            }
-            _ => self.broken("learners take no part in bootstrap or leadership", format!("{step:?}")),
         }
     }
 

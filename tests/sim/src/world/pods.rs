@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use outrigger_core::roster::Route;
 use outrigger_core::types::{ClusterId, MemberId};
+use outrigger_plan::ids::Pool;
 use outrigger_shell::fault;
 use outrigger_storage::dump::{self, Item};
 use outrigger_storage::identity::{DataDir, Fault, FaultKind, IDENTITY, IdentityError};
@@ -145,9 +146,10 @@ impl World {
         }
     }
 
-    /// Makes the StatefulSet that begins at the pod `first` ask for `count` pods.
-    pub(super) fn set_pods(&mut self, first: u8, count: u8) {
-        while self.pods.len() < usize::from(first + count) {
+    /// Makes a pool's StatefulSet ask for `count` pods.
+    pub(super) fn set_pods(&mut self, pool: Pool, count: u8) {
+        let last = pool.pods(count).last().map(|pod| usize::from(self.number_of(pod)));
+        while Some(self.pods.len()) <= last {
             let volume = self.new_volume();
             let address = self.addresses.fresh();
             self.pods.push(Pod {
@@ -168,11 +170,10 @@ impl World {
                 clock: Clock::default(),
             });
         }
-        let is_learner = |pod| self.learner_ordinal(pod).is_some();
-        let of_set = |pod: &u8| is_learner(*pod) == is_learner(first);
+        let of_set = |pod: &u8| self.id_of(*pod).pool == pool;
         let all: Vec<u8> = (0..self.pods.len() as u8).filter(of_set).collect();
         for pod in all {
-            let wanted = pod < first + count;
+            let wanted = self.id_of(pod).ordinal < count;
             let Some(there) = self.pod_mut(pod) else { continue };
             if there.wanted == wanted {
                 continue;

@@ -246,6 +246,7 @@ impl World {
             raise_level_after_ticks: 100,
             trailing_bytes: TRAILING_BYTES,
             buffers: Buffers::FULL,
+            is_arbiter: self.is_arbiter(process.at.pod),
         };
         let options = process.options(cluster);
         let values = Keeper::new(self, process, snapshot_every_bytes);

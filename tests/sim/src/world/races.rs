@@ -50,7 +50,7 @@ impl World {
         ] {
             self.run_until(self.now + 2 * LONGEST_FAULT);
             let leads = |pod: &u8| self.status_of(*pod).is_some_and(|status| status.role == Role::Leader);
-            if let Some(leader) = (0..3).find(leads).filter(|_| self.operator.replicas == 3) {
+            if let Some(leader) = (0..3).find(leads).filter(|_| self.operator.voters() == [0, 1, 2]) {
                 let follower = (leader + 1 + random.below(2) as u8) % 3;
                 stage(self, Cast { leader, follower, third: 3 - leader - follower });
             }
@@ -76,8 +76,12 @@ impl World {
     /// In half of the runs with three voters, the operator scales to four, five and three while followers commit by themselves.
     fn race_with_scaling(&mut self) {
         let mut random = Random::new(self.schedule.seed, OF_SCALING);
-        // Learners have the numbers of the pods that would be added.
-        if self.operator.replicas != 3 || self.schedule.learners > 0 || !random.chance(500) {
+        // Learners and the arbiter have the numbers of the pods that would be added.
+        if self.operator.replicas != 3
+            || self.schedule.learners > 0
+            || self.schedule.arbiter
+            || !random.chance(500)
+        {
             return;
         }
         let reached = SIZES.map(|replicas| self.scale_under_load(replicas, &mut random));

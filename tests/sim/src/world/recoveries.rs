@@ -10,7 +10,7 @@ use outrigger_core::snapshot::SavedState;
 use outrigger_core::types as core;
 use outrigger_plan::decide::RecoveryStep;
 use outrigger_plan::facts::{Answer, Configuration, Facts, Pod, Previous, Survivor};
-use outrigger_plan::ids::{ClusterId, Index, MemberId, Ordinal, Term};
+use outrigger_plan::ids::{ClusterId, Index, MemberId, Term};
 use outrigger_plan::recovery::{Record, Recovery, Request, Verification};
 use outrigger_shell::retired::{self, Retired};
 use outrigger_storage::identity::{DataDir, IdentityError, Retirement, Sha256, Staged};
@@ -111,7 +111,7 @@ impl World {
                 containers_ready: false,
                 lost_node: self.lost_node(*pod),
             };
-            facts.pods.insert(Ordinal(*pod), lost);
+            facts.pods.insert(self.id_of(*pod), lost);
         }
     }
 
@@ -137,10 +137,12 @@ impl World {
             }
             RecoveryStep::ForceDelete { pod } => {
                 self.coverage.note("pod force-deleted");
-                self.recoveries.terminating.remove(&pod.0);
+                self.recoveries.terminating.remove(&self.number_of(pod));
             }
             RecoveryStep::StagePrevious { pod, member, source } => {
-                self.call_process(pod.0, |world, process| world.stage_previous(process, member, source));
+                self.call_process(self.number_of(pod), |world, process| {
+                    world.stage_previous(process, member, source)
+                });
             }
         }
     }

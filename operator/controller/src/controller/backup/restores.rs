@@ -12,7 +12,7 @@ use outrigger_resources::cluster::build::Settings;
 use outrigger_resources::cluster::build::job::addresses;
 use outrigger_resources::cluster::facts::{Facts, Pod, Restore, Staging};
 use outrigger_resources::cluster::founding::Founding;
-use outrigger_resources::cluster::ids::{MemberId, Ordinal};
+use outrigger_resources::cluster::ids::{MemberId, PodId};
 use outrigger_resources::cluster::recovery;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::RaftCluster;
@@ -47,7 +47,7 @@ pub(crate) async fn wanted(
     client: &Client,
     (live, wanted): (&RaftCluster, &Wanted),
     founding: &Founding,
-    pods: &BTreeMap<Ordinal, Pod>,
+    pods: &BTreeMap<PodId, Pod>,
 ) -> Result<Option<Restore>, PassError> {
     let is_recovery = recovery::active(live).is_some();
     let Some(bootstrap) = bootstrap(live).filter(|_| is_recovery || !founding.is_latched()) else {
@@ -276,7 +276,7 @@ pub(crate) async fn permitted_snapshot(
 pub(crate) async fn stage(
     (client, settings): (&Client, &Settings),
     (live, wanted): (&RaftCluster, &Wanted),
-    (pod, member): (Ordinal, MemberId),
+    (pod, member): (PodId, MemberId),
 ) -> Result<Option<String>, PassError> {
     let Some(bootstrap) = bootstrap(live) else { return Ok(None) };
     let Ok(found) = find(client, &wanted.namespace, &bootstrap).await? else { return Ok(None) };

@@ -18,7 +18,7 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use outrigger_resources::cluster::build::{self, Budget, Children};
 use outrigger_resources::cluster::headless;
-use outrigger_resources::cluster::ids::ClusterName;
+use outrigger_resources::cluster::ids::{ClusterName, Pool};
 use outrigger_resources::cluster::validate::Wanted;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -142,6 +142,32 @@ impl<'a> Applier<'a> {
             Budget::AsItIs => {}
         }
         self.stateful_set(&children.stateful_set, reach).await
+    }
+
+    /// Writes the arbiter's StatefulSet, which shares the headless Service and the NetworkPolicy of the `voters`.
+    pub(crate) async fn arbiter(
+        &mut self,
+        voters: &Children,
+        set: &Value,
+        reach: Reach,
+    ) -> Result<(), PassError> {
+        if voters.allows_own_headless
+            && let Some(own) = self.users_service(&voters.headless.name_any()).await?
+        {
+            let problem = headless::arbiter_problem(&own, set, self.cluster);
+            let named = format!("Service {}/{}", self.namespace, own.name_any());
+            self.add_obstacles(
+                problem.map(|problem| Obstacle::Headless(format!("{named} (spec.serviceName): {problem}"))),
+            );
+        }
+        let reach = self.policy(voters.policy.as_ref(), &build::policy_name(self.cluster), reach).await?;
+        self.stateful_set(set, reach).await
+    }
+
+    /// Deletes a pool's StatefulSet, once it has no pods.
+    pub(crate) async fn remove_set(&mut self, pool: Pool) -> Result<(), PassError> {
+        self.applied.is_set_stale = true;
+        self.gone::<StatefulSet>(&self.cluster.set(pool)).await
     }
 
     /// Applies or deletes a NetworkPolicy. Returns `reach`, without the StatefulSet if its pods would start unprotected.

@@ -16,7 +16,7 @@ use outrigger_resources::certificates::{
     BUNDLE, Certificates, Files, Lifetimes, Subjects, operators_ends, renew,
 };
 use outrigger_resources::cluster::build::{self, Settings};
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PerPool;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::KIND;
 use outrigger_tls::{Cluster, Issued};
@@ -56,10 +56,8 @@ pub(crate) struct CertificateRequest<'a> {
     pub(crate) owner: &'a OwnerReference,
     pub(crate) settings: &'a Settings,
     pub(crate) lifetimes: Lifetimes,
-    /// How many voters need certificates.
-    pub(crate) pods: u8,
-    /// How many learners need certificates.
-    pub(crate) learners: u8,
+    /// How many pods need certificates.
+    pub(crate) pods: PerPool<u8>,
 }
 
 /// The result of [`CertificateCache::keep`].
@@ -96,9 +94,7 @@ impl CertificateCache {
             return Ok(Certified { clients: self.clients(), obstacles: foreign });
         }
         let versions = live.each_ref().map(|live| live.as_ref().and_then(Secret::resource_version));
-        let voters = (0..request.pods).map(|pod| wanted.name.pod(Ordinal(pod)));
-        let learners = (0..request.learners).map(|pod| wanted.name.learners().pod(Ordinal(pod)));
-        let pods: Vec<String> = voters.chain(learners).collect();
+        let pods: Vec<String> = request.pods.pods().map(|pod| wanted.name.pod(pod)).collect();
         let judged = Judged { versions, pods };
         if let Some(good) = &self.0
             && good.judged.as_ref() == Some(&judged)
@@ -261,8 +257,7 @@ mod tests {
             owner: &owner,
             settings: &settings,
             lifetimes,
-            pods: 3,
-            learners: 0,
+            pods: PerPool::voters(3, 0),
         };
         CertificateCache::default().keep(&api.client(), request).await.unwrap();
         let made = api.get(PATH).unwrap();

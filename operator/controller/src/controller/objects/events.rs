@@ -148,7 +148,6 @@ pub(crate) fn taken(step: &Step) -> Note {
         Step::Scrub { .. } => Note::normal("ScrubStarted", said),
         Step::ReplaceVolume { .. } => Note::warning("VolumeReplaced", said),
         Step::Recover(step) => recovery(step, said),
-        Step::Learners(step) => Note { text: said, ..taken(step) },
         Step::RestartPod { .. } => Note::normal("PodRestarted", said),
     }
 }
@@ -390,6 +389,7 @@ mod tests {
     use k8s_openapi::jiff::Timestamp;
     use outrigger_kube::FakeApi;
     use outrigger_resources::cluster::facts::Facts;
+    use outrigger_resources::cluster::ids::Pool;
     use outrigger_resources::cluster::plan::fixture::*;
     use outrigger_resources::cluster::plan::plan;
     use outrigger_resources::cluster::status::{Context, status};
@@ -466,7 +466,7 @@ mod tests {
     fn an_operation_is_told_when_it_begins_and_when_it_ends() {
         let before = of(&healthy(3), &RaftClusterStatus::default());
         let mut facts = healthy(3);
-        facts.replicas = 5;
+        facts.pools[Pool::Main].replicas = 5;
         let scaling = of(&facts, &before);
         assert_eq!(reasons(&turned(&before, &scaling)), ["ScaleUpBegun"]);
         assert_eq!(reasons(&turned(&scaling, &before)), ["ScaleUpEnded", "Ready"]);
@@ -474,9 +474,9 @@ mod tests {
 
     #[test]
     fn an_interrupted_operation_is_not_over() {
-        let scaling = Facts { replicas: 5, ..healthy(3) };
+        let scaling = with_replicas(healthy(3), 5);
         let begun = of(&scaling, &RaftClusterStatus::default());
-        let mut leaderless = Facts { pods_wanted: 5, ..scaling.clone() };
+        let mut leaderless = with_pods_wanted(scaling.clone(), 5);
         silence(&mut leaderless, 1);
         for facts in [Facts { paused: true, ..scaling }, leaderless] {
             let notes = turned(&begun, &of(&facts, &begun));

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use outrigger_resources::cluster::build::SIDECAR;
-use outrigger_resources::cluster::facts::Facts;
-use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::facts::{Facts, PoolFacts};
+use outrigger_resources::cluster::ids::{ClusterName, PodId, Pool};
 use outrigger_resources::cluster::in_place::REVISION_LABEL;
 use outrigger_resources::cluster::leader_service::labels::is_selected;
 use outrigger_resources::cluster::leader_service::reports::Leader as Reported;
@@ -23,46 +23,47 @@ use outrigger_resources::crd::conditions::LEADER_SERVICE_READY;
 use super::observe::Observed;
 use super::pod_status::app_down;
 
+/// What the RaftCluster says about a rolling update.
+pub(crate) fn rollout(live: &RaftCluster) -> Rollout {
+    let min_ready = live.spec.min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+    Rollout {
+        min_ready: Duration::from_secs(min_ready.unwrap_or(0)),
+        active_standby: live.spec.update_strategy.active_standby,
+        observed_active_standby: live.status.as_ref().and_then(|status| status.observed_active_standby),
+        generation: live.metadata.generation.unwrap_or_default(),
+        spec_pending: live.status.as_ref().and_then(|status| status.observed_generation)
+            != live.metadata.generation,
+        ..Rollout::default()
+    }
+}
+
 impl Observed {
-    /// The facts that a rolling update depends on, except `one_ready_for` and those of [`note_leader`].
-    pub(crate) fn rollout(&self, live: &RaftCluster, now: Timestamp) -> Rollout {
+    /// Adds what the StatefulSet, its pods and its PVCs say. The members are asked separately.
+    pub(crate) fn add_facts(&self, pool: Pool, facts: &mut Facts, now: Timestamp) {
         let revisions: BTreeSet<_> = self.pods.values().map(|pod| pod.labels().get(REVISION_LABEL)).collect();
-        let min_ready = live.spec.min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        let min_ready = Duration::from_secs(min_ready.unwrap_or(0));
-        let not_ready_for = |time| {
-            self.pods
-                .iter()
-                .filter(|(_, pod)| !is_available(pod, time, now))
-                .map(|(ordinal, _)| *ordinal)
-                .collect()
+        facts.pools[pool] = PoolFacts {
+            pods_wanted: self.pods_wanted(),
+            mixed_templates: revisions.len() > 1,
+            template_pending: self.set.is_none() || !self.is_set_taken_up(),
+            has_application: pool != Pool::Arbiter && self.has_application(),
+            ..facts.pools[pool]
         };
+        facts.volume_clusters.extend(self.volume_clusters());
+        facts.kept.extend(self.kept());
+        facts.terminating.extend(self.terminating());
+        let not_ready_for =
+            |time| self.pods.iter().filter(move |(_, pod)| !is_available(pod, time, now)).map(|(id, _)| *id);
         let claims = self.storage.application.iter().filter(|found| {
             is_scaled_down(&found.claim)
                 && !is_kept(&found.claim)
                 && found.claim.metadata.deletion_timestamp.is_none()
         });
-        Rollout {
-            min_ready,
-            not_available: not_ready_for(min_ready),
-            active_standby: live.spec.update_strategy.active_standby,
-            observed_active_standby: live.status.as_ref().and_then(|status| status.observed_active_standby),
-            one_ready_for: Duration::ZERO,
-            mixed_templates: revisions.len() > 1,
-            template_pending: self.set.is_none() || !self.is_set_taken_up(),
-            down: self
-                .pods
-                .iter()
-                .filter_map(|(ordinal, pod)| Some((*ordinal, app_down(pod, now)?)))
-                .collect(),
-            has_application: self.has_application(),
-            just_ready: not_ready_for(STANDBY_READY_FOR),
-            may_connect: not_ready_for(REPLICA_CONNECTS_WITHIN),
-            scaled_down_claims: claims.map(|found| found.pod).collect(),
-            generation: live.metadata.generation.unwrap_or_default(),
-            spec_pending: live.status.as_ref().and_then(|status| status.observed_generation)
-                != live.metadata.generation,
-            ..Rollout::default()
-        }
+        let rollout = &mut facts.rollout;
+        rollout.not_available.extend(not_ready_for(rollout.min_ready));
+        rollout.just_ready.extend(not_ready_for(STANDBY_READY_FOR));
+        rollout.may_connect.extend(not_ready_for(REPLICA_CONNECTS_WITHIN));
+        rollout.down.extend(self.pods.iter().filter_map(|(id, pod)| Some((*id, app_down(pod, now)?))));
+        rollout.scaled_down_claims.extend(claims.map(|found| found.pod));
     }
 
     /// The template is asked first, because a container that a webhook injects is no application.
@@ -86,9 +87,7 @@ pub(crate) fn note_leader(
     now: Timestamp,
 ) {
     facts.rollout.disruption_allowed = disruption_allowed(live, &facts.name);
-    if let Some(learners) = &mut facts.learners {
-        learners.rollout.disruption_allowed = disruption_allowed(live, &learners.name);
-    }
+
     let Some(status) = &live.status else { return };
     let Some(service) = &status.leader_service else { return };
     let selected = pods.iter().copied().find(|pod| is_selected(pod, &facts.name));
@@ -101,7 +100,7 @@ pub(crate) fn note_leader(
         _ if service.key.is_none() && service.election.is_none() => Leader::Untracked,
         Reported::Unsupported => Leader::Untracked,
         Reported::Pending => Leader::Pending,
-        Reported::Nobody | Reported::Unknown => Leader::Nobody,
+        Reported::Nobody | Reported::Unknown | Reported::Arbiter => Leader::Nobody,
         Reported::Pod(name) => named(name.clone()),
         Reported::Unconfirmed => selected.map_or(Leader::Nobody, |pod| named(pod.name_any())),
     };
@@ -123,13 +122,13 @@ pub(crate) fn is_endpoint(pod: &Pod) -> bool {
         && conditions.any(|found| found.type_ == "Ready" && found.status == "True")
 }
 
-/// The pods of the StatefulSet `set` that the annotation names for the current generation.
-fn disruption_allowed(live: &RaftCluster, set: &ClusterName) -> BTreeSet<Ordinal> {
+/// The pods that the annotation names for the current generation.
+fn disruption_allowed(live: &RaftCluster, name: &ClusterName) -> BTreeSet<PodId> {
     let entries =
         live.annotations().get(ALLOW_DISRUPTION_ANNOTATION).into_iter().flat_map(|value| value.split(','));
     let pod = |entry: &str| {
         let (pod, generation) = entry.trim().split_once('@')?;
-        set.ordinal_of(pod).filter(|_| generation.parse().ok() == live.metadata.generation)
+        name.pod_id(pod).filter(|_| generation.parse().ok() == live.metadata.generation)
     };
     entries.filter_map(pod).collect()
 }
@@ -155,7 +154,7 @@ fn since(pod: &Pod) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use outrigger_plan::decide::fixture::{healthy, learners, with_learners};
+    use outrigger_plan::decide::fixture::{healthy, with_learners};
     use outrigger_resources::cluster::build::LEADER_LABEL;
     use serde_json::{Value, json};
 
@@ -208,9 +207,8 @@ mod tests {
     fn the_override_ends_with_the_generation_that_it_names() {
         let value = "orders-2@7, orders-learners-0@7,orders-1@6,orders-0,true";
         let metadata = json!({"generation": 7, "annotations": {ALLOW_DISRUPTION_ANNOTATION: value}});
-        let mut facts = noted(&metadata, &Value::Null, &Reported::Pending);
-        assert_eq!(facts.rollout.disruption_allowed, [Ordinal(2)].into());
-        assert_eq!(learners(&mut facts).rollout.disruption_allowed, [Ordinal(0)].into());
+        let facts = noted(&metadata, &Value::Null, &Reported::Pending);
+        assert_eq!(facts.rollout.disruption_allowed, [PodId::main(2), Pool::Learners.pod(0)].into());
     }
 
     #[test]

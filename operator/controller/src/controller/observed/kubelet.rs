@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{Api, Client};
 use outrigger_resources::cluster::build::SIDECAR;
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 
 const AFFECTED: [&str; 4] = ["v1.35.0", "v1.35.1", "v1.35.2", "v1.35.3"];
 
 /// A warning for each pod whose application has exited under such a kubelet. Only the nodes of pods with an exited container are read.
 pub(super) async fn restart_warnings(
     client: &Client,
-    pods: &BTreeMap<Ordinal, Pod>,
-) -> BTreeMap<Ordinal, String> {
+    pods: &BTreeMap<PodId, Pod>,
+) -> BTreeMap<PodId, String> {
     let mut warnings = BTreeMap::new();
     for (ordinal, pod) in pods {
         if let Some(text) = warning(client, pod).await {
@@ -74,9 +74,9 @@ mod tests {
             api.put("/api/v1/nodes/a", json!({"metadata": {"name": "a"}, "status": {"nodeInfo": info}}));
             let status = json!({"name": container, "ready": false, "image": "", "imageID": "", "restartCount": 0, "state": state});
             let pod = json!({"metadata": {}, "spec": {"nodeName": "a", "containers": []}, "status": {"containerStatuses": [status]}});
-            let pods = BTreeMap::from([(Ordinal(0), serde_json::from_value(pod).unwrap())]);
+            let pods = BTreeMap::from([(PodId::main(0), serde_json::from_value(pod).unwrap())]);
             let warnings = restart_warnings(&api.client(), &pods).await;
-            assert_eq!(warnings.contains_key(&Ordinal(0)), expected, "{version} {container} {state}");
+            assert_eq!(warnings.contains_key(&PodId::main(0)), expected, "{version} {container} {state}");
         }
     }
 }

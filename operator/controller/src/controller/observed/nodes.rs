@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{
 use kube::api::ListParams;
 use kube::{Api, Client};
 use outrigger_resources::cluster::facts::{Answer, Pod};
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::placement::is_ready;
 
 use super::observe::Observed;
@@ -35,7 +35,7 @@ const NAME_FIELD: &str = "metadata.name";
 pub(crate) async fn note_lost(
     client: &Client,
     observed: &Observed,
-    pods: &mut BTreeMap<Ordinal, Pod>,
+    pods: &mut BTreeMap<PodId, Pod>,
 ) -> Result<(), PassError> {
     let silent = pods.iter_mut().filter(|(_, pod)| matches!(pod.answer, Answer::Silent(_)));
     let asked = silent.map(|(ordinal, pod)| async move {
@@ -71,7 +71,7 @@ async fn note_node(client: &Client, node: &str, pod: &mut Pod) -> Result<(), Pas
 async fn lost_with_its_volume(
     client: &Client,
     observed: &Observed,
-    (ordinal, pod): (Ordinal, &KubePod),
+    (ordinal, pod): (PodId, &KubePod),
 ) -> Option<String> {
     if pod.metadata.deletion_timestamp.is_some() {
         return None;

@@ -13,11 +13,11 @@ use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::admin_client::{AdminClients, Callee};
 use outrigger_resources::cluster::build::{self, CLUSTER_ANNOTATION, PEER_PORT};
 use outrigger_resources::cluster::facts::{Answer, Pod};
-use outrigger_resources::cluster::ids::{ClusterId, ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterId, ClusterName, PodId, Pool};
 use outrigger_resources::cluster::in_place::{REVISION_LABEL, Restart};
 use outrigger_resources::cluster::rollout::Rollout;
 use outrigger_resources::cluster::volumes::is_kept;
-use outrigger_resources::members::{Unwell, ask, now};
+use outrigger_resources::members::ask;
 
 #[cfg(test)]
 use super::fake_member::scripted_answer;
@@ -25,17 +25,39 @@ use super::kubelet::restart_warnings;
 use super::pod_status::{are_containers_ready, is_sidecar_ready, kubelet_messages, waiting, why_no_address};
 use crate::controller::objects::errors::{Doing as _, PassError};
 
-/// The live objects of both StatefulSets.
+/// The live objects of all StatefulSets.
 #[derive(Debug)]
 pub(crate) struct Objects {
-    pub(crate) voters: Observed,
-    /// `None` once no learner is wanted or left.
-    pub(crate) learners: Option<Observed>,
+    pub(crate) main: Observed,
+    /// The other pools, while they are wanted or have objects left.
+    pub(crate) others: BTreeMap<Pool, Observed>,
 }
 
 impl Objects {
+    pub(crate) fn pools(&self) -> impl Iterator<Item = (Pool, &Observed)> {
+        std::iter::once((Pool::Main, &self.main)).chain(self.others.iter().map(|(pool, set)| (*pool, set)))
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Observed> {
-        std::iter::once(&self.voters).chain(&self.learners)
+        self.pools().map(|(_, set)| set)
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Observed> {
+        std::iter::once(&mut self.main).chain(self.others.values_mut())
+    }
+
+    pub(crate) fn voter_pods(&self) -> impl Iterator<Item = (&PodId, &KubePod)> {
+        self.iter().flat_map(|set| &set.pods).filter(|(pod, _)| pod.votes())
+    }
+
+    /// The PVCs of the voters' sidecars.
+    pub(crate) fn voter_claims(&self) -> impl Iterator<Item = &PersistentVolumeClaim> {
+        self.iter().flat_map(|set| &set.claims).filter(|(pod, _)| pod.votes()).map(|(_, claim)| claim)
+    }
+
+    /// The address of a pod's member; `None` while the pod has none.
+    pub(crate) fn address(&self, pod: PodId) -> Option<String> {
+        self.iter().find_map(|set| set.address(pod))
     }
 
     pub(crate) fn pods(&self) -> impl Iterator<Item = &KubePod> {
@@ -48,16 +70,16 @@ impl Objects {
 pub(crate) struct Observed {
     /// The set, if it exists.
     pub(crate) set: Option<StatefulSet>,
-    pub(crate) pods: BTreeMap<Ordinal, KubePod>,
+    pub(crate) pods: BTreeMap<PodId, KubePod>,
     /// The names of the terminating pods that the set does not control, such as those of its predecessor.
     pub(crate) foreign_pods: Vec<String>,
     /// The sidecars' PVCs.
-    pub(crate) claims: BTreeMap<Ordinal, PersistentVolumeClaim>,
+    pub(crate) claims: BTreeMap<PodId, PersistentVolumeClaim>,
     pub(crate) storage: Storage,
     /// The kubelet's message for each pod with a container that was killed by a probe or cannot be restarted.
-    pub(crate) kubelet_messages: BTreeMap<Ordinal, String>,
+    pub(crate) kubelet_messages: BTreeMap<PodId, String>,
     /// A warning for each pod whose kubelet may not restart an application that has exited.
-    pub(crate) restart_warnings: BTreeMap<Ordinal, String>,
+    pub(crate) restart_warnings: BTreeMap<PodId, String>,
 }
 
 /// What is known about volumes, beside the sidecars' PVCs. `storage::complete` fills in what a list by label does not find.
@@ -74,43 +96,35 @@ pub(crate) struct Storage {
 #[derive(Debug)]
 pub(crate) struct ApplicationClaim {
     pub(crate) template: String,
-    pub(crate) pod: Ordinal,
+    pub(crate) pod: PodId,
     pub(crate) claim: PersistentVolumeClaim,
 }
 
 impl Storage {
-    /// Picks the application's PVCs of the StatefulSet `name`.
-    fn listed(name: &ClusterName, claims: &[PersistentVolumeClaim]) -> Self {
+    /// Picks the application's PVCs of the pods that `pod_id` knows.
+    fn listed(pod_id: impl Fn(&str) -> Option<PodId>, claims: &[PersistentVolumeClaim]) -> Self {
         let application = claims.iter().filter_map(|claim| {
             let template = claim.labels().get(build::TEMPLATE_LABEL)?.clone();
-            let pod = name.ordinal_of(claim.name_any().strip_prefix(&format!("{template}-"))?)?;
+            let pod = pod_id(claim.name_any().strip_prefix(&format!("{template}-"))?)?;
             Some(ApplicationClaim { template, pod, claim: claim.clone() })
         });
         Self { application: application.collect(), ..Self::default() }
     }
 }
 
-/// Reads the voters' objects from the API server, not from a cache.
+/// Reads a pool's StatefulSet, pods and PVCs from the API server, not from a cache.
 pub(crate) async fn observe(
     client: &Client,
     namespace: &str,
     name: &ClusterName,
+    pool: Pool,
 ) -> Result<Observed, PassError> {
-    selected(client, namespace, name, &build::selector(name)).await
-}
-
-/// Reads the StatefulSet `name`, and its pods and PVCs among those that `selector` matches.
-pub(crate) async fn selected(
-    client: &Client,
-    namespace: &str,
-    name: &ClusterName,
-    selector: &str,
-) -> Result<Observed, PassError> {
-    let selected = ListParams::default().labels(selector);
+    let selected = ListParams::default().labels(&build::pool_selector(name, pool));
+    let pod_id = |pod: &str| name.pod_id(pod).filter(|pod| pod.pool == pool);
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let pods: Api<KubePod> = Api::namespaced(client.clone(), namespace);
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
-    let set_name = build::stateful_set_name(name);
+    let set_name = name.set(pool);
     let set =
         sets.get_opt(&set_name).await.doing(|| format!("reading StatefulSet {namespace}/{set_name}"))?;
     let pods = pods.list(&selected).await.doing(|| format!("listing the pods of {namespace}/{name}"))?;
@@ -130,25 +144,23 @@ pub(crate) async fn selected(
         _ => is_owned(pod),
     };
     let foreign = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_some() && !is_owned(pod));
-    let foreign_pods = foreign.map(KubePod::name_any).collect();
-    let pods = by_ordinal(pods.items.into_iter().filter(is_ours), |pod| name.ordinal_of(pod));
+    let foreign_pods = foreign.map(KubePod::name_any).filter(|pod| pod_id(pod).is_some()).collect();
+    let pods = by_ordinal(pods.items.into_iter().filter(is_ours), pod_id);
     Ok(Observed {
         kubelet_messages: kubelet_messages(client, namespace, &pods).await,
         restart_warnings: restart_warnings(client, &pods).await,
         pods,
         foreign_pods,
-        storage: Storage::listed(name, &claims.items),
-        claims: by_ordinal(claims.items, |claim| {
-            name.ordinal_of(claim.strip_prefix(&build::claim_name(""))?)
-        }),
+        storage: Storage::listed(pod_id, &claims.items),
+        claims: by_ordinal(claims.items, |claim| pod_id(claim.strip_prefix(&build::claim_name(""))?)),
         set,
     })
 }
 
 fn by_ordinal<K: kube::Resource>(
     items: impl IntoIterator<Item = K>,
-    ordinal: impl Fn(&str) -> Option<Ordinal>,
-) -> BTreeMap<Ordinal, K> {
+    ordinal: impl Fn(&str) -> Option<PodId>,
+) -> BTreeMap<PodId, K> {
     items.into_iter().filter_map(|item| Some((ordinal(item.meta().name.as_deref()?)?, item))).collect()
 }
 
@@ -170,13 +182,8 @@ impl Observed {
                 let replicas = set.spec.as_ref().and_then(|spec| spec.replicas);
                 replicas.and_then(|replicas| u8::try_from(replicas).ok()).unwrap_or(0)
             }
-            None => self.pods.keys().next_back().map_or(0, |last| last.0.saturating_add(1)),
+            None => self.pods.keys().next_back().map_or(0, |last| last.ordinal.saturating_add(1)),
         }
-    }
-
-    /// The defaults that the cluster was created with.
-    pub(crate) fn defaults(&self) -> build::Defaults {
-        build::Defaults::observed(self.set.as_ref(), self.claims.values())
     }
 
     /// Whether the StatefulSet is being deleted; it is recreated only once it is gone.
@@ -192,14 +199,14 @@ impl Observed {
     }
 
     /// The address of a pod's member; `None` while the pod has none.
-    pub(crate) fn address(&self, pod: Ordinal) -> Option<String> {
+    pub(crate) fn address(&self, pod: PodId) -> Option<String> {
         let ip = self.pods.get(&pod)?.status.as_ref()?.pod_ip.as_deref()?;
         // An IPv6 address is bracketed.
         Some(if ip.contains(':') { format!("[{ip}]:{PEER_PORT}") } else { format!("{ip}:{PEER_PORT}") })
     }
 
     /// The cluster ids on the claims.
-    pub(crate) fn volume_clusters(&self) -> BTreeMap<Ordinal, ClusterId> {
+    pub(crate) fn volume_clusters(&self) -> BTreeMap<PodId, ClusterId> {
         let marked = self.claims.iter().filter_map(|(ordinal, claim)| {
             Some((*ordinal, claim.annotations().get(CLUSTER_ANNOTATION)?.parse().ok()?))
         });
@@ -207,15 +214,15 @@ impl Observed {
     }
 
     /// The pods whose claims are marked as the possible only copy of data.
-    pub(crate) fn kept(&self) -> BTreeSet<Ordinal> {
+    pub(crate) fn kept(&self) -> BTreeSet<PodId> {
         let kept = self.claims.iter().filter(|(_, claim)| is_kept(claim));
         kept.map(|(ordinal, _)| *ordinal).collect()
     }
 
     /// The running pods whose claims are being deleted.
-    pub(crate) fn terminating(&self) -> BTreeSet<Ordinal> {
+    pub(crate) fn terminating(&self) -> BTreeSet<PodId> {
         let runs =
-            |pod: &Ordinal| self.pods.get(pod).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none());
+            |pod: &PodId| self.pods.get(pod).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none());
         let going = self.claims.iter().filter(|(_, claim)| claim.metadata.deletion_timestamp.is_some());
         going.map(|(pod, _)| *pod).filter(runs).collect()
     }
@@ -232,14 +239,13 @@ impl Observed {
         }
     }
 
-    /// Asks all members at the same time, so that several silent ones cost only one deadline.
+    /// Asks all members at the same time, so that several silent ones cost only one deadline. The caller tracks the durations.
     pub(crate) async fn ask(
         &self,
         name: &ClusterName,
         clients: Option<&AdminClients>,
         rollout: &Rollout,
-        unwell: &mut Unwell,
-    ) -> BTreeMap<Ordinal, Pod> {
+    ) -> BTreeMap<PodId, Pod> {
         let asked = self.pods.iter().map(|(ordinal, pod)| async move {
             if pod.metadata.deletion_timestamp.is_some() {
                 // Its member may still answer, but the answer is soon out of date. It does not count as outdated, because it is being
@@ -258,7 +264,7 @@ impl Observed {
                 );
             }
             #[cfg(test)]
-            if let Some(answer) = scripted_answer(pod, ordinal.0) {
+            if let Some(answer) = scripted_answer(pod, ordinal.ordinal) {
                 return (*ordinal, answer, self.is_outdated(pod));
             }
             let answer = match self.address(*ordinal).zip(clients) {
@@ -277,7 +283,7 @@ impl Observed {
         let answers = join_all(asked).await.into_iter();
         answers
             .map(|(ordinal, answer, outdated)| {
-                let unhealthy_for = unwell.note(ordinal, &answer, now());
+                let unhealthy_for = Duration::ZERO;
                 let pod = self.pods.get(&ordinal);
                 let serves = pod.is_some_and(is_sidecar_ready);
                 let containers_ready =

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{Client, ResourceExt as _};
 use outrigger_resources::cluster::facts::{Answer, Pod};
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 
 use super::nodes::lost_nodes_of;
 use super::observe::Observed;
@@ -18,8 +18,8 @@ pub(super) async fn find(
     client: &Client,
     namespace: &str,
     observed: &Observed,
-    pods: &mut BTreeMap<Ordinal, Pod>,
-) -> BTreeMap<Ordinal, String> {
+    pods: &mut BTreeMap<PodId, Pod>,
+) -> BTreeMap<PodId, String> {
     let mut pinned = BTreeMap::new();
     for (ordinal, pod) in pods.iter_mut().filter(|(_, pod)| matches!(pod.answer, Answer::Silent(_))) {
         let Some(live) = observed.pods.get(ordinal) else { continue };
@@ -87,17 +87,17 @@ mod tests {
         let claim = json!({"metadata": {"name": "data-db-2", "deletionTimestamp": deleted}, "spec": {"volumeName": volume}});
         let claim = serde_json::from_value(claim).unwrap();
         let mut observed = Observed::default();
-        observed.pods.insert(Ordinal(2), serde_json::from_value(pod).unwrap());
+        observed.pods.insert(PodId::main(2), serde_json::from_value(pod).unwrap());
         observed.storage.application.push(ApplicationClaim {
             template: "data".to_owned(),
-            pod: Ordinal(2),
+            pod: PodId::main(2),
             claim,
         });
         let mut facts = healthy(3);
         silence(&mut facts, 2);
-        facts.pods.get_mut(&Ordinal(2)).unwrap().lost_node = node.map(str::to_owned);
+        facts.pods.get_mut(&PodId::main(2)).unwrap().lost_node = node.map(str::to_owned);
         let mut pinned = find(&api.client(), "shop", &observed, &mut facts.pods).await;
-        (pinned.remove(&Ordinal(2)), facts.pods[&Ordinal(2)].lost_node.clone())
+        (pinned.remove(&PodId::main(2)), facts.pods[&PodId::main(2)].lost_node.clone())
     }
 
     #[tokio::test]

@@ -6,11 +6,12 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{Node, PodSpec};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
+use outrigger_resources::cluster::ids::PerPool;
 use outrigger_resources::cluster::placement::{Majority, Topology, ZONE_LABEL};
 use outrigger_resources::crd::conditions::{Reason, Verdict};
 use tokio::time::Instant;
 
-use super::observe::Observed;
+use super::observe::Objects;
 
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
 /// Nodes are listed in pages, because all nodes of a large cluster do not fit in the operator's memory.
@@ -29,14 +30,15 @@ pub(crate) struct Placement {
 
 impl Placement {
     /// Checks the placement again. An error is only logged, because nothing else depends on the result.
-    pub(crate) async fn refresh(&mut self, client: &Client, observed: &Observed, replicas: u8) {
-        let voters = observed.pods.iter().filter(|(pod, _)| pod.0 < replicas);
+    pub(crate) async fn refresh(&mut self, client: &Client, objects: &Objects, sizes: PerPool<u8>) {
+        let replicas = sizes.voter_count();
+        let voters = objects.voter_pods().filter(|(pod, _)| pod.ordinal < sizes[pod.pool]);
         let specs: Vec<&PodSpec> = voters.filter_map(|(_, pod)| pod.spec.as_ref()).collect();
         let nodes: Vec<String> = specs.iter().filter_map(|spec| spec.node_name.clone()).collect();
-        let Some(pod) = specs.first().filter(|_| replicas > 1) else {
+        if specs.is_empty() || replicas == 1 {
             *self = Self::default();
             return;
-        };
+        }
         let is_recent = |at: &Instant| at.elapsed() < RECHECK_AFTER;
         if self
             .checked
@@ -45,7 +47,7 @@ impl Placement {
         {
             return;
         }
-        match self.check(&Api::all(client.clone()), &nodes, replicas, pod).await {
+        match self.check(&Api::all(client.clone()), &nodes, replicas, &specs).await {
             Ok(avoidable) => self.avoidable = avoidable,
             Err(error) => tracing::warn!(%error, "cannot read nodes to check the placement of the voters"),
         }
@@ -57,10 +59,16 @@ impl Placement {
         api: &Api<Node>,
         nodes: &[String],
         replicas: u8,
-        pod: &PodSpec,
+        pods: &[&PodSpec],
     ) -> Result<Option<Majority>, kube::Error> {
         if let Some(majority) = Majority::of(Topology::Node, nodes.iter().map(String::as_str), replicas)
-            && has_other_node(api, ListParams::default(), &majority, pod).await?
+            && has_other_node(
+                api,
+                ListParams::default(),
+                &majority,
+                &running_on(pods, |node| *node == majority.domain),
+            )
+            .await?
         {
             return Ok(Some(majority));
         }
@@ -76,7 +84,9 @@ impl Placement {
         // With one or two zones there is always a majority in one. The selector then makes the list empty.
         let full = Vec::from_iter(majority.full_domains()).join(",");
         let others = ListParams::default().labels(&format!("{ZONE_LABEL},{ZONE_LABEL} notin ({full})"));
-        Ok(has_other_node(api, others, &majority, pod).await?.then_some(majority))
+        let pods =
+            running_on(pods, |node| self.zones.get(node).and_then(Option::as_ref) == Some(&majority.domain));
+        Ok(has_other_node(api, others, &majority, &pods).await?.then_some(majority))
     }
 
     /// The condition, if it is true.
@@ -101,16 +111,21 @@ impl Placement {
     }
 }
 
+/// The pods on these nodes. The arbiter may be able to move where the others cannot.
+fn running_on<'a>(pods: &[&'a PodSpec], nodes: impl Fn(&String) -> bool) -> Vec<&'a PodSpec> {
+    pods.iter().copied().filter(|pod| pod.node_name.as_ref().is_some_and(&nodes)).collect()
+}
+
 async fn has_other_node(
     api: &Api<Node>,
     params: ListParams,
     majority: &Majority,
-    pod: &PodSpec,
+    pods: &[&PodSpec],
 ) -> Result<bool, kube::Error> {
     let mut params = params.limit(NODES_PER_PAGE);
     loop {
         let page = api.list(&params).await?;
-        if page.items.iter().any(|node| majority.can_move_to(pod, node)) {
+        if page.items.iter().any(|node| pods.iter().any(|pod| majority.can_move_to(pod, node))) {
             return Ok(true);
         }
         params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());

@@ -10,7 +10,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::cluster::build::{GATES_READINESS_ANNOTATION, SIDECAR, SIDECAR_READY_LABEL};
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{self, Restart};
 use outrigger_resources::cluster::rollout::Down;
 
@@ -130,8 +130,8 @@ pub(crate) fn statuses(pod: &KubePod) -> impl Iterator<Item = &ContainerStatus> 
 pub(crate) async fn kubelet_messages(
     client: &Client,
     namespace: &str,
-    pods: &BTreeMap<Ordinal, KubePod>,
-) -> BTreeMap<Ordinal, String> {
+    pods: &BTreeMap<PodId, KubePod>,
+) -> BTreeMap<PodId, String> {
     let now = Timestamp::now();
     let by_signal = |pod: &KubePod| {
         let mut ends = statuses(pod).filter_map(|status| ended(status, now));

@@ -11,7 +11,7 @@ use outrigger_resources::cluster::claim_templates::{
     Drift, drift, has_other_class, is_generated, requests_class,
 };
 use outrigger_resources::cluster::facts::{Pod, Volumes};
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::{PodId, Pool};
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::cluster::volumes::{is_unbound, templates};
 use outrigger_resources::crd::KIND;
@@ -30,9 +30,16 @@ pub(crate) async fn complete(
     let mut names: Vec<&str> =
         wanted.volumes.templates.iter().map(|template| template.metadata.name.as_str()).collect();
     // The learners of a cluster db have the same pod names as a cluster db-learners, whose PVCs may be retained.
-    names.extend(wanted.name.0.ends_with("-learners").then_some(DATA_VOLUME));
+    let set = wanted.name.set(wanted.pool);
+    names.extend(
+        Pool::ALL
+            .into_iter()
+            .filter_map(Pool::suffix)
+            .any(|suffix| set.ends_with(suffix))
+            .then_some(DATA_VOLUME),
+    );
     for template in names {
-        for pod in (0..wanted.replicas).map(Ordinal) {
+        for pod in wanted.pool.pods(wanted.replicas) {
             let mut application = observed.storage.application.iter();
             let is_listed = application.any(|found| found.pod == pod && found.template == template);
             if is_listed || (template == DATA_VOLUME && observed.claims.contains_key(&pod)) {
@@ -81,15 +88,15 @@ pub(crate) async fn facts(
     client: &Client,
     wanted: &Wanted,
     observed: &Observed,
-    pods: &mut BTreeMap<Ordinal, Pod>,
+    pods: &mut BTreeMap<PodId, Pod>,
 ) -> Volumes {
     let is_prepared = observed.requests_class(wanted) == Some(true)
         && observed.is_set_taken_up()
         && observed.storage.class_problem.is_none();
     let stays =
-        |pod: &Ordinal| observed.pods.get(pod).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none());
+        |pod: &PodId| observed.pods.get(pod).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none());
     // An unbound PVC is recreated under its pending pod, which takes no step of the plan.
-    let is_bound = |pod: &Ordinal| observed.claims.get(pod).is_some_and(|claim| !is_unbound(claim));
+    let is_bound = |pod: &PodId| observed.claims.get(pod).is_some_and(|claim| !is_unbound(claim));
     Volumes {
         pinned: pinned::find(client, &wanted.namespace, observed, pods).await,
         other_class: observed
@@ -143,9 +150,9 @@ impl Observed {
     }
 
     /// The wanted pods whose sidecar volume has another storage class than the spec names.
-    pub(crate) fn other_class<'a>(&'a self, wanted: &'a Wanted) -> impl Iterator<Item = Ordinal> + 'a {
+    pub(crate) fn other_class<'a>(&'a self, wanted: &'a Wanted) -> impl Iterator<Item = PodId> + 'a {
         let other = self.claims.iter().filter(|(_, claim)| self.has_other_class(wanted, claim));
-        other.map(|(pod, _)| *pod).filter(|pod| pod.0 < wanted.replicas)
+        other.map(|(pod, _)| *pod).filter(|pod| pod.ordinal < wanted.replicas)
     }
 
     /// Whether the claim template or a volume has yet to get the spec's storage class.

@@ -18,6 +18,7 @@ use outrigger_resources::backup::archive::BASE_LABEL;
 use outrigger_resources::backup::{Admission, admission, is_scheduled, slot};
 use outrigger_resources::cluster::build::JOB_LABEL;
 use outrigger_resources::cluster::build::job::{addresses, recipients};
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::schedule::Schedule;
 use outrigger_resources::cluster::validate;
 use outrigger_resources::crd::RaftCluster;
@@ -241,7 +242,7 @@ async fn begin(
     let (wanted, _) = validate::read(cluster);
     let members = cluster.status.iter().flat_map(|status| &status.members).map(|member| member.name.clone());
     // Only voters are asked: learners have another DNS domain.
-    let pods: Vec<String> = members.filter(|pod| wanted.name.ordinal_of(pod).is_some()).collect();
+    let pods: Vec<String> = members.filter(|pod| wanted.name.pod_id(pod).is_some_and(PodId::votes)).collect();
     let mut command = Command::new(Verb::Save);
     command.flag(Flag::MEMBERS, addresses(&wanted, &tools.settings, &pods));
     command.flag(Flag::NAME, format!("{}/{}", wanted.namespace, wanted.name));

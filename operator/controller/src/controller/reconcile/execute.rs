@@ -10,7 +10,7 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use outrigger_resources::cluster::build::{self, CLUSTER_ANNOTATION, KEEP_ANNOTATION};
 use outrigger_resources::cluster::facts::Facts;
 use outrigger_resources::cluster::founding::Founding;
-use outrigger_resources::cluster::ids::{ClusterId, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterId, PodId};
 use outrigger_resources::cluster::keep;
 use outrigger_resources::cluster::volumes::is_kept;
 use serde_json::json;
@@ -30,13 +30,13 @@ pub(crate) struct Executor<'a> {
 
 impl Executor<'_> {
     /// Deletes a pod; the StatefulSet recreates it from the present template.
-    pub(crate) async fn restart(&self, pod: Ordinal) -> Result<(), PassError> {
+    pub(crate) async fn restart(&self, pod: PodId) -> Result<(), PassError> {
         let Some(live) = self.observed.pods.get(&pod) else { return Ok(()) };
         self.end(live, None).await
     }
 
     /// Deletes a pod without waiting for its kubelet.
-    pub(super) async fn force_delete(&self, pod: Ordinal) -> Result<(), PassError> {
+    pub(super) async fn force_delete(&self, pod: PodId) -> Result<(), PassError> {
         let Some(live) = self.observed.pods.get(&pod) else { return Ok(()) };
         self.end(live, Some(0)).await
     }
@@ -45,7 +45,7 @@ impl Executor<'_> {
     ///
     /// On a lost node nothing can confirm the pod's end, so the pod is deleted without a grace period. If the old member still runs there,
     /// the others reject it, because the new member has joined under another id.
-    pub(crate) async fn replace_volume(&self, pod: Ordinal, lost_node: bool) -> Result<(), PassError> {
+    pub(crate) async fn replace_volume(&self, pod: PodId, lost_node: bool) -> Result<(), PassError> {
         let claim = self.observed.claims.get(&pod);
         // A claim that is already being deleted waits for its pod: an operator died between the two deletions, and this one goes on.
         if let Some(claim) = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none()) {
@@ -87,9 +87,9 @@ impl Executor<'_> {
     /// without the resource.
     pub(crate) async fn mark_claims(&self, facts: &Facts) -> Result<(), PassError> {
         let Founding::Latched(cluster) = facts.founding else { return Ok(()) };
-        for (pod, report) in facts.reports() {
+        for (pod, report) in self.observed.claims.keys().filter_map(|pod| Some((*pod, facts.report(*pod)?))) {
             let is_marked = facts.volume_clusters.get(&pod) == Some(&cluster);
-            if report.cluster == Some(cluster) && !is_marked && self.observed.claims.contains_key(&pod) {
+            if report.cluster == Some(cluster) && !is_marked {
                 self.mark(&build::claim_name(&facts.name.pod(pod)), cluster).await?;
             }
         }
@@ -113,7 +113,7 @@ pub(crate) async fn keep_claims(
     namespace: &str,
     changes: keep::Changes,
     facts: &mut Facts,
-    claims: &mut BTreeMap<Ordinal, PersistentVolumeClaim>,
+    claims: &mut BTreeMap<PodId, PersistentVolumeClaim>,
 ) -> Result<(), PassError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     for (pod, mark) in changes {

@@ -20,6 +20,7 @@ use kube::{Api, Resource as _};
 use outrigger_resources::backup::archive;
 use outrigger_resources::cluster::facts::{Archive, Facts};
 use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::ids::PerPool;
 use outrigger_resources::cluster::plan::{Decision, Wait, plan};
 use outrigger_resources::cluster::readiness::OneReady;
 use outrigger_resources::cluster::recovery;
@@ -59,10 +60,7 @@ const FOR_A_PERSON: Duration = Duration::from_secs(15);
 /// What is remembered of one cluster between passes; a restart of the operator may lose all of it.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    voters: Trackers,
-    learners: Trackers,
-    /// No learner is wanted, and none of their objects is left, so they need not be read.
-    has_no_learners: bool,
+    pools: PerPool<Trackers>,
     /// When this operator first observed the cluster.
     observed_since: Option<Instant>,
     stuck: Stuck,
@@ -93,8 +91,8 @@ struct Request<'a> {
     owner: OwnerReference,
     now: Time,
     wanted: Wanted,
-    /// The same spec, as the learners' StatefulSet sees it.
-    of_learners: Wanted,
+    /// The same spec, as each StatefulSet sees it.
+    of_pools: PerPool<Wanted>,
     /// The errors in the spec. Each disables its own part.
     errors: Vec<Invalid>,
     previous: RaftClusterStatus,
@@ -120,13 +118,11 @@ struct Snapshot<'a> {
     readiness_unknown: Option<Verdict>,
 }
 
-/// One StatefulSet: the voters' or the learners'.
+/// One pool's StatefulSet.
 #[derive(Clone, Copy)]
-struct Pool<'a> {
-    is_learners: bool,
+struct PoolView<'a> {
     wanted: &'a Wanted,
     observed: &'a Observed,
-    facts: &'a Facts,
     executor: Executor<'a>,
 }
 
@@ -145,16 +141,14 @@ impl Snapshot<'_> {
         )
     }
 
-    /// The voters, and then the learners if any are wanted or left.
-    fn pools(&self) -> impl Iterator<Item = Pool<'_>> {
-        let Request { tools, wanted, of_learners, .. } = self.request;
-        let specs = [(false, wanted), (true, of_learners)].into_iter();
-        specs.zip(self.objects.iter()).zip(self.facts.sets()).map(
-            |(((is_learners, wanted), observed), facts)| {
-                let executor = Executor { client: &tools.client, namespace: &wanted.namespace, observed };
-                Pool { is_learners, wanted, observed, facts, executor }
-            },
-        )
+    /// The pools that are wanted or have objects left.
+    fn pools(&self) -> impl Iterator<Item = PoolView<'_>> {
+        self.objects.pools().map(|(pool, observed)| {
+            let wanted = &self.request.of_pools[pool];
+            let executor =
+                Executor { client: &self.request.tools.client, namespace: &wanted.namespace, observed };
+            PoolView { wanted, observed, executor }
+        })
     }
 }
 
@@ -186,7 +180,7 @@ pub(crate) async fn pass(
         live: &live,
         owner: live.controller_owner_ref(&()).unwrap_or_default(),
         now: Time(Timestamp::now()),
-        of_learners: wanted.of_learners(),
+        of_pools: PerPool::from_fn(|pool| wanted.of_pool(pool)),
         wanted,
         errors,
         previous: live.status.clone().unwrap_or_default(),
@@ -251,7 +245,7 @@ async fn reconcile(request: &Request<'_>, memory: &mut Memory) -> Result<Duratio
     }
 
     for (pool, due) in snapshot.pools().zip(&changes.due) {
-        pool.executor.mark_claims(pool.facts).await?;
+        pool.executor.mark_claims(&snapshot.facts).await?;
         pool.executor.delete_due(due).await?;
     }
     Ok(match decision {
@@ -288,9 +282,11 @@ async fn invalid_status(
 ) -> Result<(), PassError> {
     let Request { tools: Tools { client, .. }, wanted, .. } = request;
     let protected = async {
-        let objects = Objects { voters: observe::voters(request).await?, learners: None };
-        let executor = Executor { client, namespace: &wanted.namespace, observed: &objects.voters };
-        executor.own_claims(wanted, &request.owner, false).await?;
+        let objects = observe::objects(request, &mut memory.pools).await?;
+        for (pool, observed) in objects.pools() {
+            let executor = Executor { client, namespace: &wanted.namespace, observed };
+            executor.own_claims(&request.of_pools[pool], &request.owner, false).await?;
+        }
         Security::read(request, &objects, &mut memory.certificates).await.map(drop)
     }
     .await;

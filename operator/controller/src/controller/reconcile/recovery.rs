@@ -18,17 +18,17 @@ use crate::controller::backup::verification;
 use crate::controller::objects::apply::Obstacle;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::{events, status};
-use crate::controller::observed::observe::Observed;
+use crate::controller::observed::observe::Objects;
 
 /// The request and the record, with what the PVCs and the verification Job add to them.
 pub(crate) async fn observe(
     client: &Client,
     live: &RaftCluster,
-    observed: &Observed,
+    objects: &Objects,
     now: &Time,
 ) -> Result<Recovery, PassError> {
     let mut found = recovery::read(live, now)?;
-    found.retired = observed.claims.values().filter_map(recovery::retired_on).collect();
+    found.retired = objects.voter_claims().filter_map(recovery::retired_on).collect();
     let backup = found.request.as_ref().and_then(|request| request.backup.as_deref());
     if let Some(backup) = backup.filter(|_| !found.is_active() && found.verification == Verification::Idle) {
         found.verification = verification::state(client, live, backup).await?;

@@ -40,7 +40,7 @@ enum Probe {
 /// They must during a rolling update in either direction, as long as one pod has no readiness probe.
 pub(crate) fn ready_voters(wanted: &Wanted, objects: &Objects) -> Option<u8> {
     let is_ready = |pod: &&Pod| pod.metadata.deletion_timestamp.is_none() && is_sidecar_ready(pod);
-    let ready = objects.voters.pods.values().filter(is_ready).count();
+    let ready = objects.voter_pods().map(|(_, pod)| pod).filter(is_ready).count();
     selects_by_label(wanted, objects).then(|| u8::try_from(ready).unwrap_or(u8::MAX))
 }
 
@@ -60,12 +60,9 @@ pub(crate) async fn label_pods(
     let labels_all = selects_by_label(wanted, objects);
     // A label that is left over from an earlier setting stays correct until its pod is replaced.
     let has_label = |pod: &Pod| labels_all || pod.labels().contains_key(SIDECAR_READY_LABEL);
-    let learners = objects.learners.iter_mut().flat_map(|set| set.pods.values_mut());
     let mut pods: Vec<&mut Pod> = objects
-        .voters
-        .pods
-        .values_mut()
-        .chain(learners)
+        .iter_mut()
+        .flat_map(|set| set.pods.values_mut())
         .filter(|pod| pod.metadata.deletion_timestamp.is_none() && has_label(pod))
         .collect();
     let probes = join_all(pods.iter().map(|pod| probe(pod))).await;

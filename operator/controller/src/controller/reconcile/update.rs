@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
-use outrigger_resources::cluster::ids::{ClusterName, Ordinal};
+use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::cluster::in_place::{
     self, ImageChange, PodPatch, REVISION_LABEL, Recreate, Restart,
 };
@@ -28,7 +28,7 @@ enum NotPatched {
 
 impl Executor<'_> {
     /// Updates an outdated pod. Returns the Event to send, unless it was an ordinary restart.
-    pub(crate) async fn update(&self, name: &ClusterName, pod: Ordinal) -> Result<Option<Note>, PassError> {
+    pub(crate) async fn update(&self, name: &ClusterName, pod: PodId) -> Result<Option<Note>, PassError> {
         let Some(live) = self.observed.pods.get(&pod) else { return Ok(None) };
         let reason = match self.update_in_place(name, live).await {
             Ok(text) => return Ok(Some(events::updated_in_place(text))),

@@ -12,7 +12,7 @@ use kube::{Api, ResourceExt as _};
 use outrigger_resources::cluster::build::{DATA_VOLUME, INSTANCE_LABEL};
 use outrigger_resources::cluster::claim_metadata;
 use outrigger_resources::cluster::claim_templates::Drift;
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::cluster::volumes::{
     Growth, growth, is_kept, is_prunable, is_scaled_down, is_unbound, owners, still_growing, template_size,
@@ -73,9 +73,9 @@ struct Family<'a> {
     size: &'a str,
     metadata: Metadata,
     when_scaled: DeletionPolicy,
-    current: Vec<(Ordinal, &'a PersistentVolumeClaim)>,
+    current: Vec<(PodId, &'a PersistentVolumeClaim)>,
     /// Those that are going to be replaced. They are not resized, which their storage class may not allow.
-    outdated: Vec<(Ordinal, &'a PersistentVolumeClaim)>,
+    outdated: Vec<(PodId, &'a PersistentVolumeClaim)>,
 }
 
 impl<'a> Executor<'a> {
@@ -254,8 +254,8 @@ impl<'a> Executor<'a> {
     }
 
     /// Whether a scale-down has removed a PVC's pod, and nothing protects the PVC.
-    fn is_surplus(&self, wanted: &Wanted, pod: Ordinal, claim: &PersistentVolumeClaim) -> bool {
-        pod.0 >= wanted.replicas
+    fn is_surplus(&self, wanted: &Wanted, pod: PodId, claim: &PersistentVolumeClaim) -> bool {
+        pod.ordinal >= wanted.replicas
             && !self.observed.pods.contains_key(&pod)
             && !is_going(claim)
             && !is_kept(claim)

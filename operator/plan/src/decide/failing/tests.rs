@@ -2,13 +2,13 @@ use super::*;
 use crate::decide::fixture::*;
 use crate::decide::plan;
 use crate::facts::{Facts, FaultKind, Integrity, MemberPhase, Repair};
-use crate::ids::Index;
+use crate::ids::{Index, Pool};
 
 type Change = fn(&mut Facts);
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn integrity(facts: &mut Facts, pod: u8, change: impl FnOnce(&mut Integrity)) {
+fn integrity(facts: &mut Facts, pod: impl Into<PodId>, change: impl FnOnce(&mut Integrity)) {
     edit(facts, pod, |report| change(report.integrity.get_or_insert_default()));
 }
 
@@ -25,7 +25,7 @@ fn failing(size: u8, pods: &[u8]) -> Facts {
 }
 
 fn replaces(pod: u8) -> Step {
-    Step::ReplaceVolume { pod: Ordinal(pod), lost_node: false }
+    Step::ReplaceVolume { pod: PodId::main(pod), lost_node: false }
 }
 
 fn reason(facts: &Facts) -> Option<&'static str> {
@@ -39,7 +39,7 @@ fn a_failing_volume_is_replaced_after_a_recent_scrub_of_every_other_voter() {
         let mut facts = failing(3, &[2]);
         assert_eq!(plan(&facts), Decision::Act(replaces(2)));
         integrity(&mut facts, 0, |found| found.last_scrub = scrub);
-        assert_eq!(plan(&facts), Decision::Act(Step::Scrub { pod: Ordinal(0) }));
+        assert_eq!(plan(&facts), Decision::Act(Step::Scrub { pod: PodId::main(0) }));
         integrity(&mut facts, 0, |found| found.is_scrubbing = true);
         assert_eq!(reason(&facts), Some("Scrubbing"));
     }
@@ -47,10 +47,13 @@ fn a_failing_volume_is_replaced_after_a_recent_scrub_of_every_other_voter() {
 
 #[test]
 fn failing_volumes_go_one_at_a_time_and_the_leader_transfers_leadership() {
-    assert!(matches!(plan(&failing(3, &[1])), Decision::Act(Step::Transfer { pod: Ordinal(1), .. })));
+    assert!(matches!(
+        plan(&failing(3, &[1])),
+        Decision::Act(Step::Transfer { pod: PodId { pool: Pool::Main, ordinal: 1 }, .. })
+    ));
     assert_eq!(plan(&failing(3, &[1, 2])), Decision::Act(replaces(2)));
     let mut facts = failing(5, &[0, 2]);
-    facts.terminating = [Ordinal(2)].into();
+    facts.terminating = [PodId::main(2)].into();
     assert_eq!(plan(&facts), Decision::Act(replaces(2)));
     silence(&mut facts, 2);
     assert_eq!(reason(&facts), Some("MembersUnwell"));
@@ -60,13 +63,13 @@ fn failing_volumes_go_one_at_a_time_and_the_leader_transfers_leadership() {
 fn a_failing_volume_stays_while_its_deletion_could_cost_data_or_the_application() {
     let rows: [(&str, Change); 8] = [
         ("RepairByHand", |facts| facts.repair = Repair::ByHand),
-        ("RepairByHand", |facts| facts.kept = [Ordinal(2)].into()),
+        ("RepairByHand", |facts| facts.kept = [PodId::main(2)].into()),
         ("RepairByHand", |facts| edit(facts, 0, |report| report.integrity = None)),
         ("RepairLater", |facts| facts.repair = Repair::After(6 * HOUR)),
         ("MembersUnwell", |facts| seen_by_the_leader(facts, 0, |seen| seen.lag = 5_000)),
         ("OtherPodsNotReady", |facts| only_ready(facts, &[1, 2])),
         ("NoApplicationLeader", |facts| lose_leader(facts, Some(1))),
-        ("ApplicationLeaderLast", |facts| facts.rollout.just_ready = [Ordinal(0)].into()),
+        ("ApplicationLeaderLast", |facts| facts.rollout.just_ready = [PodId::main(0)].into()),
     ];
     for (expected, change) in rows {
         let mut facts = led_by(failing(3, &[2]), "orders-2");
@@ -81,10 +84,13 @@ fn a_failing_volume_stays_while_its_deletion_could_cost_data_or_the_application(
 #[test]
 fn the_voters_are_scrubbed_before_a_learner_loses_its_volume() {
     let mut facts = with_learners(failing(3, &[]), 1);
-    integrity(learners(&mut facts), 0, |found| found.failing_for = Some(HOUR));
-    assert_eq!(plan(&facts), Decision::Act(Step::Learners(Box::new(replaces(0)))));
+    integrity(&mut facts, Pool::Learners.pod(0), |found| found.failing_for = Some(HOUR));
+    assert_eq!(
+        plan(&facts),
+        Decision::Act(Step::ReplaceVolume { pod: Pool::Learners.pod(0), lost_node: false })
+    );
     integrity(&mut facts, 0, |found| found.last_scrub = None);
-    assert_eq!(plan(&facts), Decision::Act(Step::Scrub { pod: Ordinal(0) }));
+    assert_eq!(plan(&facts), Decision::Act(Step::Scrub { pod: PodId::main(0) }));
 }
 
 #[test]
@@ -100,12 +106,12 @@ fn no_copy_is_given_up_while_a_remaining_voter_needs_a_repair_but_lost_keys_bloc
         }),
         ("lost node", |facts| {
             silence(facts, 2);
-            facts.pods.get_mut(&Ordinal(2)).unwrap().lost_node = Some("node-3".to_owned());
+            facts.pods.get_mut(&PodId::main(2)).unwrap().lost_node = Some("node-3".to_owned());
         }),
-        ("scale-down", |facts| facts.replicas = 1),
-        ("storage class", |facts| facts.volumes.other_class = [Ordinal(2)].into()),
-        ("fewer learners", |facts| learners(facts).replicas = 0),
-        ("a learner's storage class", |facts| learners(facts).volumes.other_class = [Ordinal(0)].into()),
+        ("scale-down", |facts| facts.pools[Pool::Main].replicas = 1),
+        ("storage class", |facts| facts.volumes.other_class = [PodId::main(2)].into()),
+        ("fewer learners", |facts| facts.pools[Pool::Learners].replicas = 0),
+        ("a learner's storage class", |facts| facts.volumes.other_class = [Pool::Learners.pod(0)].into()),
     ];
     for (what, change) in rows {
         let mut facts = with_learners(failing(3, &[]), 1);
@@ -123,6 +129,6 @@ fn no_copy_is_given_up_while_a_remaining_voter_needs_a_repair_but_lost_keys_bloc
 #[test]
 fn a_failing_volume_stays_while_another_member_is_unready() {
     let mut facts = failing(3, &[2]);
-    facts.pods.get_mut(&Ordinal(0)).unwrap().serves = false;
+    facts.pods.get_mut(&PodId::main(0)).unwrap().serves = false;
     assert_ne!(plan(&facts), Decision::Act(replaces(2)));
 }

@@ -4,20 +4,20 @@ use super::*;
 use crate::decide::fixture::*;
 use crate::decide::tests::{act, wait};
 use crate::decide::{Decision, Step, plan};
-use crate::ids::Index;
+use crate::ids::{Index, Pool};
 use crate::rollout::Down;
 use crate::trackers::Topology;
 
 /// Three voters, of which pod 1 leads raft, with these pods outdated.
 fn updating(leader: &str, left: &[u8]) -> Facts {
     let mut facts = led_by(healthy(3), leader);
-    facts.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = left.contains(&pod.0));
-    facts.rollout.mixed_templates = left.len() < 3;
+    facts.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = left.contains(&pod.ordinal));
+    facts.pools[Pool::Main].mixed_templates = left.len() < 3;
     facts
 }
 
 fn restart(pod: u8) -> Step {
-    Step::RestartPod { pod: Ordinal(pod) }
+    Step::RestartPod { pod: PodId::main(pod) }
 }
 
 /// Takes the plan's steps until it is settled, and returns the disrupted pods in order.
@@ -25,15 +25,13 @@ fn disrupted(mut facts: Facts) -> Vec<String> {
     let mut names = Vec::new();
     while plan(&facts) != Decision::Settled {
         let step = act(&facts);
-        let (set, step) =
-            if let Step::Learners(step) = step { (learners(&mut facts), *step) } else { (&mut facts, step) };
         let (Step::RestartPod { pod } | Step::ReplaceVolume { pod, .. } | Step::Transfer { pod, .. }) = step
         else {
             panic!("{step:?}")
         };
-        set.pods.get_mut(&pod).unwrap().outdated = false;
-        set.volumes.other_class.remove(&pod);
-        names.push(set.name.pod(pod).replace("orders-", "").replace("learners-", "L"));
+        facts.pods.get_mut(&pod).unwrap().outdated = false;
+        facts.volumes.other_class.remove(&pod);
+        names.push(facts.name.pod(pod).replace("orders-", "").replace("learners-", "L"));
     }
     names
 }
@@ -48,7 +46,6 @@ fn updates_and_storage_moves_take_the_applications_leader_last() {
         let with = |change: fn(&mut Facts)| {
             let mut facts = led_by(with_learners(healthy(3), 2), leader);
             change(&mut facts);
-            change(learners(&mut facts));
             disrupted(facts).join(" ")
         };
         assert_eq!(with(|set| set.pods.values_mut().for_each(|pod| pod.outdated = true)), update);
@@ -68,7 +65,7 @@ fn the_applications_leader_waits_for_a_ready_learner_that_the_raft_leader_does_n
 
 #[test]
 fn the_raft_leader_hands_over_to_a_pod_that_is_not_restarted_next() {
-    let transfer = Step::Transfer { pod: Ordinal(1), cluster: cluster(A), to: Ordinal(0) };
+    let transfer = Step::Transfer { pod: PodId::main(1), cluster: cluster(A), to: PodId::main(0) };
     assert_eq!(act(&updating("orders-2", &[1, 2])), transfer);
 }
 
@@ -85,7 +82,7 @@ fn a_leader_whose_member_lags_does_not_go_first() {
     let mut facts = updating("orders-2", &[0, 1, 2]);
     edit(&mut facts, 2, |report| report.applied = Index(1));
     assert_eq!(wait(&facts), Wait::MembersUnwell { pods: vec!["orders-2".to_owned()] });
-    facts.rollout.disruption_allowed = [Ordinal(2)].into();
+    facts.rollout.disruption_allowed = [PodId::main(2)].into();
     assert_eq!(act(&facts), restart(2));
 }
 
@@ -111,24 +108,24 @@ fn the_leader_waits_after_a_failover_or_a_removal_although_its_standbys_stayed_r
 fn the_leader_waits_from_the_moment_that_a_standby_starts_to_terminate() {
     let (mut topology, mut facts) = (Topology::default(), with_learners(updating("orders-2", &[2]), 2));
     topology.note(&mut facts.clone(), Duration::ZERO);
-    learners(&mut facts).pods_wanted = 1;
+    facts.pools[Pool::Learners].pods_wanted = 1;
     topology.note(&mut facts, Duration::from_secs(100));
-    assert_eq!(facts.rollout.just_ready.len(), 3);
+    assert_eq!(facts.rollout.just_ready.len(), 5);
 }
 
 #[test]
 fn the_leader_waits_until_a_standby_can_take_over_with_a_template_that_was_tried() {
     type Change = fn(&mut Facts);
     let rows: [(&str, Change); 5] = [
-        ("a standby has just restarted", |facts| facts.rollout.just_ready = [Ordinal(0)].into()),
-        ("a learner has", |facts| learners(facts).rollout.just_ready = [Ordinal(0)].into()),
-        ("a learner is restarting", |facts| silence(learners(facts), 0)),
+        ("a standby has just restarted", |facts| facts.rollout.just_ready = [PodId::main(0)].into()),
+        ("a learner has", |facts| facts.rollout.just_ready = [Pool::Learners.pod(0)].into()),
+        ("a learner is restarting", |facts| silence(facts, Pool::Learners.pod(0))),
         ("the spec was edited again", |facts| facts.rollout.spec_pending = true),
-        ("the template was", |facts| learners(facts).rollout.template_pending = true),
+        ("the template was", |facts| facts.pools[Pool::Learners].template_pending = true),
     ];
     for (what, change) in rows {
         let mut facts = with_learners(updating("orders-2", &[2]), 1);
-        facts.rollout.just_ready = [Ordinal(2)].into();
+        facts.rollout.just_ready = [PodId::main(2)].into();
         assert_eq!(act(&facts), restart(2));
         change(&mut facts);
         assert!(!matches!(plan(&facts), Decision::Act(_)), "{what}");
@@ -148,7 +145,7 @@ fn an_update_waits_a_minute_for_a_failover_and_not_for_a_leader_that_never_was()
     }
     lose_leader(&mut facts, Some(0));
     only_ready(&mut facts, &[0, 1]);
-    facts.rollout.down = [(Ordinal(2), Down::Crashing)].into();
+    facts.rollout.down = [(PodId::main(2), Down::Crashing)].into();
     assert_eq!(act(&facts), restart(2), "a crashing pod is not being promoted");
 }
 
@@ -158,7 +155,7 @@ fn a_crashed_leader_is_not_restarted_while_it_may_resume() {
     lose_leader(&mut facts, Some(20));
     facts.rollout.leader = Leader::Pod { name: "orders-2".to_owned(), is_ready: false };
     only_ready(&mut facts, &[0, 1]);
-    facts.rollout.down = [(Ordinal(2), Down::Crashing)].into();
+    facts.rollout.down = [(PodId::main(2), Down::Crashing)].into();
     assert_eq!(wait(&facts), Wait::AwaitingFailover);
     facts.rollout.no_endpoint_for = Some(FAILOVER_WITHIN);
     assert_eq!(act(&facts), restart(2));
@@ -166,7 +163,7 @@ fn a_crashed_leader_is_not_restarted_while_it_may_resume() {
 
 #[test]
 fn a_revert_restores_the_quorum_although_the_application_is_not_ready_without_one() {
-    let dead_for = |seconds, down: &[(Ordinal, Down)]| {
+    let dead_for = |seconds, down: &[(PodId, Down)]| {
         let mut facts = updating("", &[0, 1]);
         lose_leader(&mut facts, None);
         only_ready(&mut facts, &[]);
@@ -174,13 +171,13 @@ fn a_revert_restores_the_quorum_although_the_application_is_not_ready_without_on
         edit(&mut facts, 2, |report| report.leader = None);
         for pod in [0, 1] {
             silence(&mut facts, pod);
-            facts.pods.get_mut(&Ordinal(pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
+            facts.pods.get_mut(&PodId::main(pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
         }
         plan(&facts)
     };
     assert!(matches!(dead_for(59, &[]), Decision::Wait(_)));
     assert_eq!(dead_for(60, &[]), Decision::Act(restart(0)));
-    assert!(matches!(dead_for(299, &[(Ordinal(2), Down::Crashing)]), Decision::Wait(_)));
+    assert!(matches!(dead_for(299, &[(PodId::main(2), Down::Crashing)]), Decision::Wait(_)));
 }
 
 #[test]
@@ -189,7 +186,7 @@ fn a_fix_reaches_every_pod_of_an_application_that_needs_a_leader_to_be_ready() {
     only_ready(&mut facts, &[]);
     lose_leader(&mut facts, Some(60));
     assert_eq!(disrupted(facts.clone()), ["0", "1"]);
-    facts.rollout.down = [(Ordinal(2), Down::Crashing)].into();
+    facts.rollout.down = [(PodId::main(2), Down::Crashing)].into();
     assert!(matches!(wait(&facts), Wait::RestartedNotReady { .. }), "this template is worse");
 }
 
@@ -199,7 +196,7 @@ fn the_leaders_dead_sidecar_gets_a_minute_unless_it_is_last_or_the_quorum_needs_
         let mut facts = updating("orders-0", left);
         for pod in dead {
             silence(&mut facts, *pod);
-            facts.pods.get_mut(&Ordinal(*pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
+            facts.pods.get_mut(&PodId::main(*pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
         }
         plan(&facts)
     };
@@ -213,23 +210,23 @@ fn the_leaders_dead_sidecar_gets_a_minute_unless_it_is_last_or_the_quorum_needs_
 fn the_leaders_dead_sidecar_keeps_its_minute_if_the_raft_leader_misses_one_request() {
     let mut facts = updating("orders-0", &[0, 1, 2]);
     silence(&mut facts, 0);
-    facts.pods.get_mut(&Ordinal(0)).unwrap().unhealthy_for = Duration::from_secs(10);
+    facts.pods.get_mut(&PodId::main(0)).unwrap().unhealthy_for = Duration::from_secs(10);
     silence(&mut facts, 1);
-    facts.pods.get_mut(&Ordinal(1)).unwrap().serves = true;
+    facts.pods.get_mut(&PodId::main(1)).unwrap().serves = true;
     assert!(matches!(plan(&facts), Decision::Wait(_)), "{:?}", plan(&facts));
 }
 
 #[test]
 fn a_storage_move_waits_for_the_application_unless_it_repairs_a_member() {
-    let replace = Step::ReplaceVolume { pod: Ordinal(2), lost_node: false };
+    let replace = Step::ReplaceVolume { pod: PodId::main(2), lost_node: false };
     let mut facts = led_by(healthy(3), "orders-0");
-    facts.volumes.other_class = [Ordinal(2)].into();
+    facts.volumes.other_class = [PodId::main(2)].into();
     only_ready(&mut facts, &[0, 2]);
     assert!(matches!(wait(&facts), Wait::OtherPodsNotReady { pods, .. } if pods == ["orders-1"]));
     lose_leader(&mut facts, None);
     assert!(matches!(wait(&facts), Wait::NoApplicationLeader { .. }));
     let mut allowed = facts.clone();
-    allowed.rollout.disruption_allowed = [Ordinal(2)].into();
+    allowed.rollout.disruption_allowed = [PodId::main(2)].into();
     assert_eq!(act(&allowed), replace);
     silence(&mut facts, 2);
     assert_eq!(act(&facts), replace);

@@ -9,7 +9,7 @@ use super::{PATIENCE, blocked, canceled, is_quorum, needs_consent, too_old, wait
 use crate::decide::step::{Decision, RecoveryStep, Step};
 use crate::facts::{Answer, Facts, MemberPhase, Report, Staged, Staging, Survivor, backup_founder};
 use crate::founding::Permit;
-use crate::ids::Ordinal;
+use crate::ids::{PerPool, PodId};
 use crate::recovery::{Record, Stage};
 
 /// How long a pod that was given up may take to start. If it does, its data counts.
@@ -27,7 +27,7 @@ enum Finding<'a> {
 
 /// The pod whose staged file the new cluster starts from.
 struct Source<'a> {
-    pod: Ordinal,
+    pod: PodId,
     report: &'a Report,
     staged: &'a Staged,
     name: String,
@@ -38,7 +38,7 @@ pub(super) fn check(facts: &Facts, record: &Record) -> Decision {
         return decision;
     }
     let (mut pending, mut missing, mut problems, mut survivors) = (vec![], vec![], vec![], vec![]);
-    for pod in (0..record.pods).map(Ordinal) {
+    for pod in record.pods.pods() {
         let name = facts.name.pod(pod);
         let is_expendable = record.backup.is_some() || record.lost.contains(&name);
         match finding(facts, record, pod, is_expendable) {
@@ -81,9 +81,9 @@ pub(super) fn check(facts: &Facts, record: &Record) -> Decision {
 
 /// Makes sure that every pod has the template that retires the old cluster, and runs no cluster.
 fn prepare(facts: &Facts, record: &Record) -> Option<Decision> {
-    for (pod, found) in facts.pods.iter().filter(|(_, found)| found.outdated) {
-        if found.lost_node.is_none() && !facts.terminating.contains(pod) {
-            return Some(Decision::Act(Step::RestartPod { pod: *pod }));
+    for (pod, found) in facts.voter_pods().filter(|(_, found)| found.outdated) {
+        if found.lost_node.is_none() && !facts.terminating.contains(&pod) {
+            return Some(Decision::Act(Step::RestartPod { pod }));
         }
     }
     if let Some((pod, _)) = facts.members_of(record.cluster).next() {
@@ -98,7 +98,7 @@ fn prepare(facts: &Facts, record: &Record) -> Option<Decision> {
     unformed.find_map(|(pod, report)| Some(Decision::Act(Step::Abandon { pod, cluster: report.cluster? })))
 }
 
-fn finding<'a>(facts: &'a Facts, record: &Record, pod: Ordinal, is_expendable: bool) -> Finding<'a> {
+fn finding<'a>(facts: &'a Facts, record: &Record, pod: PodId, is_expendable: bool) -> Finding<'a> {
     let is_late = facts.recovery.elapsed >= if is_expendable { GRACE } else { PATIENCE };
     let Some(found) = facts.pods.get(&pod) else {
         return if is_late { Finding::Missing("it has no pod".to_owned()) } else { Finding::Pending };
@@ -122,7 +122,7 @@ fn finding<'a>(facts: &'a Facts, record: &Record, pod: Ordinal, is_expendable: b
 }
 
 /// Whether the old cluster would have a quorum if these members ran again.
-fn can_elect(survivors: &[(Ordinal, &Survivor)]) -> bool {
+fn can_elect(survivors: &[(PodId, &Survivor)]) -> bool {
     let voting = || survivors.iter().map(|(_, survivor)| survivor).filter(|survivor| !survivor.has_halted);
     let newest = voting().max_by_key(|survivor| survivor.commit);
     newest.is_some_and(|newest| {
@@ -134,7 +134,7 @@ fn can_elect(survivors: &[(Ordinal, &Survivor)]) -> bool {
 fn stage_survivor<'a>(
     facts: &'a Facts,
     record: &Record,
-    survivors: &[(Ordinal, &Survivor)],
+    survivors: &[(PodId, &Survivor)],
 ) -> Result<Source<'a>, Box<Decision>> {
     let best = survivors.iter().max_by_key(|(pod, survivor)| (survivor.last, Reverse(*pod)));
     let Some((pod, survivor, report)) =
@@ -181,15 +181,10 @@ fn stage_backup<'a>(facts: &'a Facts, backup: &str) -> Result<Source<'a>, Box<De
     }))
 }
 
-fn permit(
-    facts: &Facts,
-    record: &Record,
-    survivors: &[(Ordinal, &Survivor)],
-    source: Source<'_>,
-) -> Decision {
+fn permit(facts: &Facts, record: &Record, survivors: &[(PodId, &Survivor)], source: Source<'_>) -> Decision {
     let Source { pod, report, staged, name } = source;
     let founder = facts.name.pod(pod);
-    if pod.0 >= facts.replicas {
+    if !facts.is_wanted(pod) && !pod.is_arbiter() {
         // The only voter could not hand over to anybody.
         return blocked(format!(
             "{founder} has the newest data, but spec.replicas excludes it: raise spec.replicas"
@@ -206,7 +201,7 @@ fn permit(
             cluster: facts.fresh_cluster,
             founder,
             founder_member: report.member,
-            size: 1,
+            size: PerPool::voters(1, 0),
             staged: Some(staged.sha256),
         }),
         // Adding the step to a revision near the floor would put this cluster above the floor of a later restore.

@@ -5,7 +5,7 @@ use crate::decide::plan;
 use crate::decide::step::{Decision, Step};
 use crate::facts::Facts;
 use crate::founding::Founding;
-use crate::ids::ClusterId;
+use crate::ids::{ClusterId, PerPool, PodId, Pool};
 use crate::recovery::{Record, Request, Stage, Verification};
 
 /// The decision on a request that is new and names the current cluster.
@@ -20,6 +20,9 @@ pub(super) fn decide(facts: &Facts) -> Option<Decision> {
     if let Some(active) = active.filter(|_| cancel) {
         return Some(write(Record { attempt, ..canceled(active, "canceled on request") }));
     }
+    // The spec may no longer have the arbiter that these members know.
+    let newest = facts.members_of(cluster).max_by_key(|(_, report)| report.configuration_index);
+    let has_arbiter = newest.is_some_and(|(_, report)| facts.voters_in(report).any(PodId::is_arbiter));
     let record = Record {
         attempt,
         stage: Stage::Refused,
@@ -27,7 +30,10 @@ pub(super) fn decide(facts: &Facts) -> Option<Decision> {
         backup,
         lost,
         exclude,
-        pods: facts.replicas.max(facts.pods_wanted).max(active.map_or(facts.hibernated_pods, |now| now.pods)),
+        pods: PerPool::voters(
+            checked_pods(facts, Pool::Main),
+            checked_pods(facts, Pool::Arbiter).max(has_arbiter.into()),
+        ),
         permit: active.and_then(|now| now.permit.clone()),
         revision: last.map_or(0, |last| last.revision),
         retired: last.map(|last| last.retired.clone()).unwrap_or_default(),
@@ -40,6 +46,14 @@ pub(super) fn decide(facts: &Facts) -> Option<Decision> {
         return is_valid.then(|| write(restarted(&record)));
     }
     Some(if cancel { put_back(facts, record) } else { start(facts, record) })
+}
+
+/// How many pods of a pool may have the cluster's data.
+fn checked_pods(facts: &Facts, pool: Pool) -> u8 {
+    let set = facts.pools[pool];
+    set.replicas
+        .max(set.pods_wanted)
+        .max(facts.recovery.active().map_or(set.hibernated_pods, |now| now.pods[pool]))
 }
 
 fn start(facts: &Facts, record: Record) -> Decision {
@@ -63,8 +77,8 @@ fn refusal(facts: &Facts, record: &Record) -> Option<String> {
         return Some("a quorum of the voters responds, so nothing is lost".to_owned());
     }
     // Without a quorum no rolling update runs, so an outdated pod gets the spec's image only in the recovery.
-    let mut current = facts.pods.iter().filter(|(_, pod)| has_quorum || !pod.outdated);
-    let too_old = current.find_map(|(ordinal, pod)| super::too_old(facts, record, *ordinal, pod.report()?));
+    let mut current = facts.voter_pods().filter(|(_, pod)| has_quorum || !pod.outdated);
+    let too_old = current.find_map(|(ordinal, pod)| super::too_old(facts, record, ordinal, pod.report()?));
     too_old.or_else(|| deleted_volumes(facts, record))
 }
 

@@ -10,7 +10,7 @@ use crate::decide::step::{Decision, Step};
 use crate::decide::wait::Wait;
 use crate::facts::Facts;
 use crate::founding::Founding;
-use crate::ids::{ClusterId, Ordinal};
+use crate::ids::{ClusterId, PodId};
 
 /// How long pods may take to start before their quorum is reported as lost.
 pub(super) const STARTS_WITHIN: Duration = Duration::from_secs(30);
@@ -20,7 +20,7 @@ pub(super) fn adopt(facts: &Facts) -> Option<Decision> {
     if !matches!(facts.founding, Founding::None | Founding::Staging) {
         return None;
     }
-    let marked: BTreeSet<ClusterId> = facts.volume_clusters.values().copied().collect();
+    let marked: BTreeSet<ClusterId> = facts.marked_volumes().map(|(_, cluster)| cluster).collect();
     let requested = facts.recovery.request.as_ref().map(|request| request.cluster);
     if let Some(cluster) = requested.filter(|cluster| marked.contains(cluster)) {
         return Some(commit(facts, cluster));
@@ -41,7 +41,7 @@ pub(super) fn adopt(facts: &Facts) -> Option<Decision> {
 /// Whether a PVC that stays has a member of this cluster, or has a pod that `spec.hibernated` has to stop.
 fn is_confirmed(facts: &Facts, cluster: ClusterId) -> bool {
     let is_starting =
-        facts.pods.values().any(|pod| pod.report().is_none() && pod.unhealthy_for < STARTS_WITHIN);
+        facts.voter_pods().any(|(_, pod)| pod.report().is_none() && pod.unhealthy_for < STARTS_WITHIN);
     let other_serves = facts.reports().any(|(_, report)| report.formed && report.cluster != Some(cluster));
     let staying = volumes(facts, cluster).filter(|pod| !facts.terminating.contains(pod));
     let mut pods = staying.filter_map(|pod| facts.pods.get(&pod));
@@ -51,8 +51,8 @@ fn is_confirmed(facts: &Facts, cluster: ClusterId) -> bool {
             .any(|pod| facts.hibernated || pod.report().is_some_and(|report| report.cluster == Some(cluster)))
 }
 
-fn volumes(facts: &Facts, cluster: ClusterId) -> impl Iterator<Item = Ordinal> {
-    facts.volume_clusters.iter().filter(move |(_, marked)| **marked == cluster).map(|(pod, _)| *pod)
+fn volumes(facts: &Facts, cluster: ClusterId) -> impl Iterator<Item = PodId> {
+    facts.marked_volumes().filter(move |(_, marked)| *marked == cluster).map(|(pod, _)| pod)
 }
 
 fn commit(facts: &Facts, cluster: ClusterId) -> Decision {

@@ -5,7 +5,7 @@ use crate::decide::plan;
 use crate::facts::{Exclusions, Previous, Survivor};
 use crate::facts::{Report, Restore, Staged, Staging};
 use crate::founding::Founding;
-use crate::ids::{Index, Ordinal, Sha256, Term};
+use crate::ids::{Index, PodId, Pool, Sha256, Term};
 use crate::keep;
 use crate::recovery::{Request, Verification};
 
@@ -66,16 +66,20 @@ impl World {
                 facts.recovery.record = Some(*record);
             }
             Step::Recover(RecoveryStep::Verify { .. }) => facts.recovery.verification = Verification::Passed,
-            Step::SetPods { to, .. } if to == facts.pods_wanted => {}
+            Step::SetPods { to, .. } if to == facts.pools[Pool::Main].pods_wanted => {}
             Step::SetPods { to, .. } => {
-                let start = |(at, last): (u8, &Option<_>)| (Ordinal(at), pod(restarted_pod(at, to, *last)));
-                (facts.pods_wanted, facts.pods) = (to, (0..to).zip(&self.volumes).map(start).collect());
+                let start =
+                    |(at, last): (u8, &Option<_>)| (PodId::main(at), pod(restarted_pod(at, to, *last)));
+                (facts.pools[Pool::Main].pods_wanted, facts.pods) =
+                    (to, (0..to).zip(&self.volumes).map(start).collect());
             }
             Step::Recover(RecoveryStep::StagePrevious { pod, source, .. }) => {
-                edit(facts, pod.0, |report| report.staged = Some(file(&source)));
+                edit(facts, pod.ordinal, |report| report.staged = Some(file(&source)));
             }
-            Step::Stage { pod, .. } => edit(facts, pod.0, |report| report.staged = Some(file("backup"))),
-            Step::Found { pod, permit, revision_bump, .. } => edit(facts, pod.0, |report| {
+            Step::Stage { pod, .. } => {
+                edit(facts, pod.ordinal, |report| report.staged = Some(file("backup")))
+            }
+            Step::Found { pod, permit, revision_bump, .. } => edit(facts, pod.ordinal, |report| {
                 if let Some(staged) = report.staged.take() {
                     assert_eq!(permit.staged, Some(staged.sha256));
                     self.first_revision = Some(staged.revision + revision_bump);
@@ -154,7 +158,7 @@ fn a_cancellation_at_any_step_keeps_the_old_cluster() {
         assert_eq!(world.finish(), Stage::Canceled, "after {steps} steps");
         assert_eq!(world.facts.founding, Founding::Latched(cluster(A)));
         assert_eq!((&world.record().retired, world.record().resumed), (&permitted, Some(cluster(A))));
-        assert_eq!(plan(&world.facts), Decision::Act(Step::SetPods { from: 0, to: 3 }));
+        assert_eq!(plan(&world.facts), Decision::Act(Step::SetPods { pool: Pool::Main, from: 0, to: 3 }));
     }
 }
 
@@ -173,10 +177,10 @@ fn a_request_is_refused_once_while_a_quorum_responds_or_the_survivor_would_vanis
     let mut healthy = World { facts: healthy(3), ..World::new(&ONE_LEFT) };
     healthy.facts.recovery.request = Some(request(&[0, 1]));
     let mut deleted = World::new(&ONE_LEFT);
-    deleted.facts.terminating.insert(Ordinal(2));
+    deleted.facts.terminating.insert(PodId::main(2));
     for mut world in [healthy, deleted] {
         assert_eq!(world.finish(), Stage::Refused);
-        assert!(world.facts.pods_wanted == 3 && world.record().retired.is_empty());
+        assert!(world.facts.pools[Pool::Main].pods_wanted == 3 && world.record().retired.is_empty());
         world.facts.terminating.clear();
         silence(&mut world.facts, 0);
         silence(&mut world.facts, 1);
@@ -248,15 +252,16 @@ fn only_pods_that_were_given_up_are_force_deleted() {
     let mut world = World { facts: with_learners(healthy(3), 1), ..World::new(&ONE_LEFT) };
     world.facts.recovery.request = Some(Request { backup: Some("nightly".to_owned()), ..request(&[0]) });
     world.run(2);
-    world.facts.pods_wanted = 0;
-    assert_eq!(plan(&world.facts), Decision::Act(Step::Learners(Box::new(Step::SetPods { from: 1, to: 0 }))));
-    world.facts.learners = None;
-    world.facts.pods.get_mut(&Ordinal(1)).unwrap().lost_node = Some("node-1".to_owned());
+    world.facts.pools[Pool::Main].pods_wanted = 0;
+    assert_eq!(plan(&world.facts), Decision::Act(Step::SetPods { pool: Pool::Learners, from: 1, to: 0 }));
+    world.facts.pools[Pool::Learners] = Default::default();
+    world.facts.pods.retain(|pod, _| pod.votes());
+    world.facts.pods.get_mut(&PodId::main(1)).unwrap().lost_node = Some("node-1".to_owned());
     assert!(world.blocked().contains("--lost orders-1"));
-    world.facts.pods.get_mut(&Ordinal(0)).unwrap().lost_node = Some("node-0".to_owned());
+    world.facts.pods.get_mut(&PodId::main(0)).unwrap().lost_node = Some("node-0".to_owned());
     assert_eq!(
         plan(&world.facts),
-        Decision::Act(Step::Recover(RecoveryStep::ForceDelete { pod: Ordinal(0) }))
+        Decision::Act(Step::Recover(RecoveryStep::ForceDelete { pod: PodId::main(0) }))
     );
 }
 
@@ -275,11 +280,9 @@ fn a_sidecar_that_ignores_the_recovery_blocks_it() {
 fn the_learners_start_again_after_a_cancellation_without_a_leader() {
     let mut world = World::new(&[None, Some((4, 80)), Some((4, 90))]);
     assert_eq!(world.finish(), Stage::Canceled);
-    world.facts.pods_wanted = 3;
-    world.facts.learners = with_learners(healthy(3), 2).learners;
-    let set = learners(&mut world.facts);
-    (set.pods_wanted, set.pods) = (0, Default::default());
-    assert_eq!(plan(&world.facts), Decision::Act(Step::Learners(Box::new(Step::SetPods { from: 0, to: 2 }))));
+    world.facts.pools[Pool::Main].pods_wanted = 3;
+    world.facts.pools[Pool::Learners].replicas = 2;
+    assert_eq!(plan(&world.facts), Decision::Act(Step::SetPods { pool: Pool::Learners, from: 0, to: 2 }));
 }
 
 #[test]
@@ -297,10 +300,13 @@ fn a_rollback_starts_beyond_every_earlier_revision() {
 #[test]
 fn the_old_volume_of_an_absent_pod_is_kept() {
     let mut world = World::new(&ONE_LEFT);
-    world.facts.volume_clusters = [(Ordinal(0), cluster(A)), (Ordinal(2), cluster(A))].into();
+    world.facts.volume_clusters = [(PodId::main(0), cluster(A)), (PodId::main(2), cluster(A))].into();
     world.finish();
     silence(&mut world.facts, 0);
-    assert_eq!(keep::changes(&world.facts), [(Ordinal(0), Some(format!("RETIRED/{}", cluster(A))))].into());
+    assert_eq!(
+        keep::changes(&world.facts),
+        [(PodId::main(0), Some(format!("RETIRED/{}", cluster(A))))].into()
+    );
 }
 
 fn rollback(exclude: Option<Exclusions>) -> World {
@@ -318,7 +324,7 @@ fn nothing_is_recorded_or_stopped_until_the_backup_is_verified() {
     world.facts.recovery.verification = Verification::Running;
     assert!(matches!(plan(&world.facts), Decision::Wait(Wait::Recovering { .. })));
     let mut scaled = world.facts.clone();
-    scaled.replicas = 5;
+    scaled.pools[Pool::Main].replicas = 5;
     assert!(matches!(plan(&scaled), Decision::Act(Step::Admit { .. })), "the old cluster is still managed");
     world.facts.recovery.verification = Verification::Failed("no such file".to_owned());
     assert_eq!((world.finish(), world.record().message.as_str()), (Stage::Refused, "no such file"));
@@ -366,6 +372,6 @@ fn a_cancellation_without_a_recovery_restarts_nothing_unless_a_pod_lacks_its_dat
     for facts in [healthy(3), silent] {
         let mut world = World { facts, ..World::new(&ONE_LEFT) };
         world.facts.recovery.request = Some(Request { cancel: true, ..request(&[]) });
-        assert_eq!((world.finish(), world.facts.pods_wanted), (Stage::Refused, 3));
+        assert_eq!((world.finish(), world.facts.pools[Pool::Main].pods_wanted), (Stage::Refused, 3));
     }
 }

@@ -4,26 +4,26 @@ use super::*;
 use crate::decide::fixture::*;
 use crate::decide::tests::{act, wait};
 use crate::decide::{Decision, Step, are_voters_settled, plan};
+use crate::facts::Facts;
+use crate::ids::Pool;
 use crate::rollout::{Down, Leader};
 
 fn shrinking(from: u8, to: u8, leader: &str) -> Facts {
-    Facts { replicas: to, ..led_by(healthy(from), leader) }
+    with_replicas(led_by(healthy(from), leader), to)
 }
 
 /// Takes the plan's steps until it has none, and returns them: `-N` for a member, and `=N` for a number of pods.
 fn steps(facts: &mut Facts) -> String {
     let mut taken = Vec::new();
     while let Decision::Act(step) = plan(facts) {
-        let (set, step) =
-            if let Step::Learners(step) = step { (learners(facts), *step) } else { (&mut *facts, step) };
-        if let Step::SetPods { to, .. } = step {
-            set.pods_wanted = to;
-            set.pods.retain(|pod, _| pod.0 < to);
+        if let Step::SetPods { pool, to, .. } = step {
+            facts.pools[pool].pods_wanted = to;
+            facts.pods.retain(|pod, _| pod.pool != pool || pod.ordinal < to);
             taken.push(format!("={to}"));
             continue;
         }
         let Step::Admit { roster, .. } = step else { panic!("{step:?}") };
-        let before = facts.report(Ordinal(0)).unwrap().roster.keys();
+        let before = facts.report(PodId::main(0)).unwrap().roster.keys();
         let dropped = before.filter(|name| !roster.contains_key(*name));
         taken.push(dropped.map(|name| &name[name.rfind('-').unwrap()..]).collect());
         edit_all(facts, |report| {
@@ -39,15 +39,15 @@ fn steps(facts: &mut Facts) -> String {
 
 fn kill(facts: &mut Facts, pod: u8, seconds: u64) {
     silence(facts, pod);
-    facts.pods.get_mut(&Ordinal(pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
+    facts.pods.get_mut(&PodId::main(pod)).unwrap().unhealthy_for = Duration::from_secs(seconds);
 }
 
 #[test]
 fn pods_go_one_at_a_time_with_an_application_and_together_without() {
     assert_eq!(steps(&mut shrinking(5, 3, "orders-0")), "-4 =4 -3 =3");
-    assert_eq!(steps(&mut Facts { replicas: 3, ..healthy(5) }), "-3-4 =3");
+    assert_eq!(steps(&mut with_replicas(healthy(5), 3)), "-3-4 =3");
     let mut facts = with_learners(healthy(3), 2);
-    learners(&mut facts).replicas = 0;
+    facts.pools[Pool::Learners].replicas = 0;
     assert_eq!(steps(&mut led_by(facts.clone(), "orders-0")), "-1 =1 -0 =0");
     assert_eq!(steps(&mut facts), "-0-1 =0");
 }
@@ -59,10 +59,10 @@ fn nothing_goes_while_the_leader_is_on_a_pod_that_would() {
     let reason = wait(&facts);
     assert!(reason.needs_a_person() && reason.reason() == "RemovesApplicationLeader");
     assert!(reason.to_string().ends_with("outrigger.dev/allow-disruption=orders-4@7"), "{reason}");
-    facts.rollout.disruption_allowed = [Ordinal(4)].into();
+    facts.rollout.disruption_allowed = [PodId::main(4)].into();
     assert_eq!(steps(&mut facts), "-4 =4", "the override covers only the pod that it names");
     let mut facts = led_by(with_learners(healthy(3), 2), "orders-learners-1");
-    learners(&mut facts).replicas = 1;
+    facts.pools[Pool::Learners].replicas = 1;
     assert!(matches!(wait(&facts), Wait::RemovesApplicationLeader { .. }));
 }
 
@@ -73,14 +73,14 @@ fn each_step_needs_a_leader_and_the_remaining_pods() {
         (|facts| lose_leader(facts, Some(600)), "NoApplicationLeader"),
         (|facts| facts.rollout.leader = Leader::Pending, "NoApplicationLeader"),
         (|facts| only_ready(facts, &[0, 1, 3, 4]), "OtherPodsNotReady"),
-        (|facts| facts.rollout.not_available = [Ordinal(2)].into(), "OtherPodsNotReady"),
-        (|facts| facts.pods.extend([(Ordinal(5), pod(empty(5)))]), "PodTerminating"),
+        (|facts| facts.rollout.not_available = [PodId::main(2)].into(), "OtherPodsNotReady"),
+        (|facts| facts.pods.extend([(PodId::main(5), pod(empty(5)))]), "PodTerminating"),
     ];
     for (change, reason) in rows {
         let mut facts = shrinking(5, 3, "orders-0");
         change(&mut facts);
         assert_eq!(wait(&facts).reason(), reason);
-        let mut dropped = Facts { pods_wanted: 5, ..shrinking(4, 3, "orders-0") };
+        let mut dropped = with_pods_wanted(shrinking(4, 3, "orders-0"), 5);
         change(&mut dropped);
         assert_eq!(wait(&dropped).reason(), reason, "the roster has shrunk");
     }
@@ -130,9 +130,12 @@ fn a_waiting_scale_down_delays_no_update_and_no_hibernation() {
     let mut facts = shrinking(5, 3, "orders-4");
     kill(&mut facts, 3, 30);
     assert_eq!(steps(&mut facts), "-3");
-    assert_eq!(act(&Facts { hibernated: true, ..facts.clone() }), Step::SetPods { from: 5, to: 0 });
-    facts.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = pod.0 != 3);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(2) });
+    assert_eq!(
+        act(&Facts { hibernated: true, ..facts.clone() }),
+        Step::SetPods { pool: Pool::Main, from: 5, to: 0 }
+    );
+    facts.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = pod.ordinal != 3);
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(2) });
     facts.restart_outdated = false;
     assert_eq!(wait(&facts).reason(), "RemovesApplicationLeader");
 }
@@ -141,25 +144,24 @@ fn a_waiting_scale_down_delays_no_update_and_no_hibernation() {
 fn stopped_learners_that_may_have_led_start_again_before_they_are_removed() {
     let mut facts = with_learners(healthy(3), 2);
     lose_leader(&mut facts, None);
-    let set = learners(&mut facts);
-    (set.replicas, set.pods_wanted) = (0, 0);
-    set.pods.clear();
+    facts.pools[Pool::Learners] = Default::default();
+    facts.pods.retain(|pod, _| pod.votes());
     assert_eq!(steps(&mut facts), "=2");
 }
 
 #[test]
 fn pods_that_may_have_led_rejoin_while_the_application_has_no_leader() {
-    let mut recovered = Facts { pods_wanted: 5, ..led_by(healthy(3), "orders-0") };
-    recovered.pods.extend([3, 4].map(|ordinal| (Ordinal(ordinal), pod(empty(ordinal)))));
-    assert_eq!(act(&recovered), Step::SetPods { from: 5, to: 4 });
+    let mut recovered = with_pods_wanted(led_by(healthy(3), "orders-0"), 5);
+    recovered.pods.extend([3, 4].map(|ordinal| (PodId::main(ordinal), pod(empty(ordinal)))));
+    assert_eq!(act(&recovered), Step::SetPods { pool: Pool::Main, from: 5, to: 4 });
     lose_leader(&mut recovered, Some(0));
     assert!(matches!(act(&recovered), Step::Admit { roster, .. } if roster.len() == 5));
     edit_all(&mut recovered, |report| report.roster = roster(5));
     assert!(matches!(plan(&recovered), Decision::Wait(_)), "they stay in the roster while they join");
 
-    let mut recreated = Facts { pods_wanted: 3, ..shrinking(5, 3, "") };
+    let mut recreated = with_pods_wanted(shrinking(5, 3, ""), 3);
     lose_leader(&mut recreated, None);
-    recreated.pods.retain(|pod, _| pod.0 < 3);
+    recreated.pods.retain(|pod, _| pod.ordinal < 3);
     seen_by_the_leader(&mut recreated, 4, |seen| seen.last_contact = None);
     assert_eq!(steps(&mut recreated), "=5");
 }
@@ -167,14 +169,14 @@ fn pods_that_may_have_led_rejoin_while_the_application_has_no_leader() {
 #[test]
 fn the_plan_is_not_settled_while_a_pvc_that_is_due_may_be_needed() {
     let mut facts = led_by(with_learners(healthy(3), 1), "orders-0");
-    facts.rollout.scaled_down_claims = [Ordinal(3)].into();
+    facts.rollout.scaled_down_claims = [PodId::main(3)].into();
     assert_eq!(plan(&facts), Decision::Settled);
     lose_leader(&mut facts, Some(600));
-    facts.rollout.disruption_allowed = [Ordinal(3)].into();
+    facts.rollout.disruption_allowed = [PodId::main(3)].into();
     assert!(!are_voters_settled(&facts) && wait(&facts).to_string().contains("PVCs of orders-3"));
     facts.rollout.scaled_down_claims.clear();
     assert_eq!(plan(&facts), Decision::Settled);
-    learners(&mut facts).rollout.scaled_down_claims = [Ordinal(1)].into();
+    facts.rollout.scaled_down_claims = [Pool::Learners.pod(1)].into();
     assert_eq!(wait(&facts).reason(), "NoApplicationLeader");
 }
 
@@ -184,11 +186,11 @@ fn dead_pods_that_may_lead_get_a_reverted_template_while_the_application_is_down
     facts.rollout.leader = Leader::Nobody;
     facts.rollout.no_endpoint_for = Some(Duration::from_secs(70));
     for (pod, fact) in &mut facts.pods {
-        (fact.outdated, fact.containers_ready) = (pod.0 >= 3, false);
+        (fact.outdated, fact.containers_ready) = (pod.ordinal >= 3, false);
     }
     kill(&mut facts, 3, 70);
     kill(&mut facts, 4, 70);
-    assert_eq!(act(&facts), Step::RestartPod { pod: Ordinal(3) });
-    facts.rollout.down.insert(Ordinal(0), Down::Crashing);
+    assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(3) });
+    facts.rollout.down.insert(PodId::main(0), Down::Crashing);
     assert!(!matches!(plan(&facts), Decision::Act(Step::RestartPod { .. })), "this template may be worse");
 }

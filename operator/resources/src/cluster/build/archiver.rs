@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::job::{self, JobBlueprint, WORK_PATH, addresses, recipients};
 pub use super::labels::ARCHIVER_LABEL;
 use super::{Settings, job_metadata, job_store, labels};
-use crate::cluster::ids::{ClusterName, Ordinal};
+use crate::cluster::ids::ClusterName;
 use crate::cluster::validate::Wanted;
 use crate::crd::RaftCluster;
 use crate::crd::backup::BackupSpec;
@@ -31,7 +31,8 @@ pub fn deployment(
     site: Option<String>,
 ) -> Value {
     let (name, owner) = (name(&wanted.name), cluster.controller_owner_ref(&()).unwrap_or_default());
-    let pods: Vec<String> = (0..wanted.replicas).map(|pod| wanted.name.pod(Ordinal(pod))).collect();
+    let pods: Vec<String> =
+        wanted.sizes.pods().filter(|pod| pod.votes()).map(|pod| wanted.name.pod(pod)).collect();
     let mut command = Command::new(Verb::Archive);
     command.flag(Flag::MEMBERS, addresses(wanted, settings, &pods));
     command.flags(Flag::ENCRYPT_TO, recipients(backup));

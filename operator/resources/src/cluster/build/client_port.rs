@@ -12,6 +12,7 @@ use super::{
     Blueprint, CLIENT_PORT, Settings, client_certs_name, client_name, headless_name, learner_headless_name,
     read_name,
 };
+use crate::cluster::ids::Pool;
 use crate::cluster::validate::{MAX_LEARNERS, Wanted};
 use crate::crd::{AccessScope, AccessSpec, ClientCertificates, TlsMode, TlsSpec};
 
@@ -215,7 +216,12 @@ pub fn server_names(wanted: &Wanted, settings: &Settings) -> Vec<String> {
     // TLS libraries do not match a wildcard that is followed by a single label, so `POD.NAME-peers` is listed for each possible pod.
     names.retain(|name| *name != format!("*.{peers}"));
     names.extend((0..9).map(|ordinal| format!("{}-{ordinal}.{peers}", wanted.name)));
-    if wanted.learners > 0 {
+    names.extend(
+        Pool::Arbiter
+            .pods(wanted.sizes[Pool::Arbiter])
+            .map(|pod| format!("{}.{peers}", wanted.name.pod(pod))),
+    );
+    if wanted.sizes[Pool::Learners] > 0 {
         let (read, headless) = (read_name(&wanted.name), learner_headless_name(wanted));
         let own = [headless.clone(), format!("*.{headless}")].into_iter().filter(|_| headless != peers);
         for service in own.chain([read]) {
@@ -223,7 +229,8 @@ pub fn server_names(wanted: &Wanted, settings: &Settings) -> Vec<String> {
         }
         names.retain(|name| *name != format!("*.{headless}"));
         names.extend(
-            (0..MAX_LEARNERS).map(|ordinal| format!("{}-{ordinal}.{headless}", wanted.name.learners())),
+            (0..MAX_LEARNERS)
+                .map(|ordinal| format!("{}-{ordinal}.{headless}", wanted.name.set(Pool::Learners))),
         );
     }
     names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::ids::ClusterName;
+use crate::cluster::ids::{ClusterName, Pool};
 use crate::cluster::validate::Wanted;
 use crate::crd::AccessScope;
 
@@ -10,8 +10,10 @@ use crate::crd::AccessScope;
 pub const CLUSTER_LABEL: &str = "outrigger.dev/cluster";
 /// On learners' pods, instead of [`CLUSTER_LABEL`]: their cluster. No selector of the voters may match a learner.
 pub const LEARNER_LABEL: &str = "outrigger.dev/learner-of";
+/// On the arbiter's pod and PVC, in addition to [`CLUSTER_LABEL`]: their cluster.
+pub const ARBITER_LABEL: &str = "outrigger.dev/arbiter-of";
 /// On the pods of voters and learners, if they share the headless Service of `spec.serviceName`: their cluster.
-const MEMBER_LABEL: &str = "outrigger.dev/member-of";
+pub(crate) const MEMBER_LABEL: &str = "outrigger.dev/member-of";
 /// On a Job and its pods: the cluster that they work for. They may reach its members' peer port, and are no members.
 pub const JOB_LABEL: &str = "outrigger.dev/job-of";
 /// On the archiver's pod: its cluster.
@@ -45,10 +47,14 @@ pub fn selector(name: &ClusterName) -> String {
     format!("{CLUSTER_LABEL}={name}")
 }
 
-/// The selector of the learners' pods and PVCs.
+/// A selector that matches a pool's pods and PVCs. That of the main pool matches the arbiter's too.
 #[must_use]
-pub fn learner_selector(name: &ClusterName) -> String {
-    format!("{LEARNER_LABEL}={name}")
+pub fn pool_selector(name: &ClusterName, pool: Pool) -> String {
+    match pool {
+        Pool::Main => selector(name),
+        Pool::Arbiter => format!("{ARBITER_LABEL}={name}"),
+        Pool::Learners => format!("{LEARNER_LABEL}={name}"),
+    }
 }
 
 /// Two selectors that together match every object except those that the operator generated for other clusters.

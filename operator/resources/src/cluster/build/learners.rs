@@ -17,9 +17,9 @@ use super::{
     Blueprint, SIDECAR, headless_name, learner_headless_name, network_policy, read_name, services,
     stateful_set,
 };
-use crate::cluster::ids::ClusterName;
+use crate::cluster::ids::{ClusterName, Pool};
 
-/// The learners' objects. The StatefulSet, the budget and the policy are named [`ClusterName::learners`].
+/// The learners' objects. The StatefulSet, the budget and the policy are named `NAME-learners`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LearnerChildren {
     /// The StatefulSet, as raw JSON.
@@ -35,7 +35,7 @@ pub struct LearnerChildren {
 /// Renders the objects. The blueprint's `pods`, claim templates and `ready_voters` are those of the learners' StatefulSet.
 #[must_use]
 pub fn learner_children(blueprint: Blueprint<'_>) -> LearnerChildren {
-    let name = blueprint.name().learners().0;
+    let name = blueprint.name().set(Pool::Learners);
     let mut read = service(blueprint, services::client(blueprint), read_name(blueprint.name()));
     // A second load balancer would cost money that nobody has asked to spend.
     read.spec.get_or_insert_default().type_ = Some("ClusterIP".to_owned());
@@ -70,8 +70,8 @@ fn service(blueprint: Blueprint<'_>, mut service: Service, name: String) -> Serv
 
 fn budget(blueprint: Blueprint<'_>) -> Option<PodDisruptionBudget> {
     let is_enabled = blueprint.spec.pod_disruption_budget.is_none_or(|budget| budget.enabled);
-    (is_enabled && blueprint.wanted.learners > 1).then(|| PodDisruptionBudget {
-        metadata: blueprint.meta(blueprint.name().learners().0),
+    (is_enabled && blueprint.wanted.sizes[Pool::Learners] > 1).then(|| PodDisruptionBudget {
+        metadata: blueprint.meta(blueprint.name().set(Pool::Learners)),
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(1)),
             selector: Some(selector(blueprint.name())),
@@ -88,7 +88,7 @@ fn learner_set(blueprint: Blueprint<'_>) -> Value {
     let mut set = stateful_set::stateful_set(blueprint);
     let mut edit =
         |path: &str, change: &dyn Fn(&mut Value)| set.pointer_mut(path).into_iter().for_each(change);
-    edit("/metadata/name", &|value| *value = json!(name.learners().0));
+    edit("/metadata/name", &|value| *value = json!(name.set(Pool::Learners)));
     edit("/spec/serviceName", &|value| *value = json!(headless));
     edit("/spec/template/metadata/labels", &|labels| relabel(labels, name));
     for path in [

@@ -4,6 +4,7 @@
 //! Pure: the same input gives the same objects, byte for byte, so that an unchanged cluster is never written to. Each object has its own
 //! file.
 
+mod arbiter;
 pub mod archiver;
 pub mod claims;
 mod client_port;
@@ -31,12 +32,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 pub use outrigger_settings::{APP_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
 use serde_json::Value;
 
+pub use self::arbiter::arbiter_set;
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
 pub use self::defaults::Defaults;
+pub(super) use self::labels::MEMBER_LABEL;
 pub use self::labels::{
-    CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL, GATES_READINESS_ANNOTATION,
-    INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL, SIDECAR_READY_LABEL, TEMPLATE_LABEL,
-    all as labels_of, learner_selector, selector, without_other_clusters,
+    ARBITER_LABEL, CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL,
+    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL,
+    SIDECAR_READY_LABEL, TEMPLATE_LABEL, all as labels_of, pool_selector, selector, without_other_clusters,
 };
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
@@ -44,7 +47,7 @@ pub(super) use self::pod::upgrade_default_spread;
 pub use self::pod::{DATA as DATA_VOLUME, SIDECAR};
 pub use self::secrets::secret;
 use super::budget::Needed;
-use super::ids::{ClusterId, ClusterName};
+use super::ids::{ClusterId, ClusterName, Pool};
 use super::validate::Wanted;
 use crate::crd::{AccessScope, RaftClusterSpec};
 
@@ -212,7 +215,7 @@ fn read_name(name: &ClusterName) -> String {
 
 /// The name of the headless Service that gives the learners their DNS names.
 fn learner_headless_name(wanted: &Wanted) -> String {
-    wanted.service_name.clone().unwrap_or_else(|| wanted.name.learners().0)
+    wanted.service_name.clone().unwrap_or_else(|| wanted.name.set(Pool::Learners))
 }
 
 /// The budget's name.

@@ -13,6 +13,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::Value;
 
 use super::{Blueprint, CLIENT_PORT, HTTP_PORT, PEER_PORT, labels, policy_name};
+use crate::cluster::ids::Pool;
 use crate::crd::AccessScope;
 use crate::crd::access::{AccessPeer, Selector};
 
@@ -58,7 +59,8 @@ fn peer_port(blueprint: Blueprint<'_>) -> NetworkPolicyIngressRule {
 
 /// The pods of the voters, and of the learners if there are any.
 fn members(blueprint: Blueprint<'_>) -> Vec<NetworkPolicyPeer> {
-    let learners = (blueprint.wanted.learners > 0).then(|| labels::of_learners(blueprint.name()));
+    let learners =
+        (blueprint.wanted.sizes[Pool::Learners] > 0).then(|| labels::of_learners(blueprint.name()));
     [labels::matching(blueprint.name())].into_iter().chain(learners).map(pods).collect()
 }
 

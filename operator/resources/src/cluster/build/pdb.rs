@@ -8,16 +8,18 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{Blueprint, Budget, Defaults, budget_name, labels};
 use crate::cluster::budget::Needed;
+use crate::cluster::ids::Pool;
 
 pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
     let Blueprint { wanted, spec, pods, needed, ready_voters, .. } = blueprint;
     if spec.pod_disruption_budget.is_some_and(|budget| !budget.enabled) {
         return Budget::Unwanted;
     }
+    let pods = pods.saturating_add(wanted.sizes[Pool::Arbiter]);
     let quorum = match needed {
         Needed::AtLeast(quorum) => quorum,
         Needed::None => return Budget::Unwanted,
-        Needed::AsBefore => wanted.replicas / 2 + 1,
+        Needed::AsBefore => wanted.sizes.voter_count() / 2 + 1,
     };
     // A budget that selects ready sidecars does not protect the other pods. Without a quorum of ready sidecars, none of them may go either.
     let (minimum, by_label) = match ready_voters {

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::cluster::ids::ClusterName;
 use crate::cluster::memory::pinned_client_limits;
+use crate::cluster::placement::ZONE_LABEL;
 
 /// The sidecar's container.
 pub const SIDECAR: &str = "outrigger-sidecar";
@@ -27,6 +28,7 @@ pub const DATA: &str = "outrigger-data";
 const NO_TOKEN: &str = "outrigger-no-token";
 /// The volume of the members' certificates.
 const PEER_TLS: &str = "outrigger-peer-tls";
+const NODE_LABEL: &str = "kubernetes.io/hostname";
 const PEER_TLS_PATH: &str = "/etc/outrigger/peer-tls";
 const DATA_PATH: &str = "/var/lib/outrigger";
 /// Not the volume's root, where file systems keep a `lost+found`.
@@ -126,14 +128,16 @@ fn spread(spec: &mut Value, name: &ClusterName) {
     {
         return;
     }
-    let (node, zone) = ("kubernetes.io/hostname", "topology.kubernetes.io/zone");
     let members = json!({"matchLabels": labels::matching(name)});
-    let constraint = json!({"maxSkew": 1, "topologyKey": node, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": members});
+    let constraint = json!({"maxSkew": 1, "topologyKey": NODE_LABEL, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": members});
     set(spec, "topologySpreadConstraints", json!([constraint]));
-    let apart = |key: &str, weight: u8| json!({"weight": weight, "podAffinityTerm": {"topologyKey": key, "labelSelector": members}});
-    let preferred =
-        json!({"preferredDuringSchedulingIgnoredDuringExecution": [apart(node, 100), apart(zone, 50)]});
-    set(object(spec, "affinity"), "podAntiAffinity", preferred);
+    set(object(spec, "affinity"), "podAntiAffinity", prefer_apart(&members));
+}
+
+/// A `podAntiAffinity` that prefers another node, and then another zone, than the selected pods have.
+pub(super) fn prefer_apart(selector: &Value) -> Value {
+    let apart = |key: &str, weight: u8| json!({"weight": weight, "podAffinityTerm": {"topologyKey": key, "labelSelector": selector}});
+    json!({"preferredDuringSchedulingIgnoredDuringExecution": [apart(NODE_LABEL, 100), apart(ZONE_LABEL, 50)]})
 }
 
 /// Replaces the default spread of release 696bd0b with today's.
@@ -268,7 +272,7 @@ fn first_container(template: &Value) -> Value {
 }
 
 /// The object under `key`, created if absent; a value of another type is kept, for the API server to reject.
-fn object<'a>(of: &'a mut Value, key: &str) -> &'a mut Value {
+pub(super) fn object<'a>(of: &'a mut Value, key: &str) -> &'a mut Value {
     if of.is_null() {
         *of = Value::Object(Map::new());
     }
@@ -291,13 +295,13 @@ fn with(mut of: Value, key: &str, value: Value) -> Value {
     of
 }
 
-fn set(of: &mut Value, key: &str, value: Value) {
+pub(super) fn set(of: &mut Value, key: &str, value: Value) {
     if let Value::Object(map) = of {
         map.insert(key.to_owned(), value);
     }
 }
 
-fn default(of: &mut Value, key: &str, value: Value) {
+pub(super) fn default(of: &mut Value, key: &str, value: Value) {
     if let Value::Object(map) = of {
         map.entry(key).or_insert(value);
     }

@@ -1,5 +1,6 @@
 //! What the objects must hold, whatever else is in them.
 
+mod arbiter;
 mod budget;
 mod learners;
 mod mesh;

@@ -38,9 +38,15 @@ pub fn verdict(routing: Routing<'_>) -> Option<Verdict> {
                 "the sidecars are too old for spec.leaderService: update or remove spec.sidecar.image; {unchanged}"
             ),
         ),
-        (Leader::Pod(_) | Leader::Nobody | Leader::Unknown, Some(error)) => {
+        (Leader::Pod(_) | Leader::Arbiter | Leader::Nobody | Leader::Unknown, Some(error)) => {
             Verdict::no(Reason::LabelFailed, format!("{error}; {unchanged}"))
         }
+        (Leader::Arbiter, None) => Verdict::no(
+            Reason::LeaderNotReady,
+            format!(
+                "Service {name} has no endpoint: it follows {source}, which is the arbiter until another voter can lead"
+            ),
+        ),
         (Leader::Nobody, None) => Verdict::no(
             Reason::NoLeaderKey,
             format!("Service {name} has no endpoint: {source} does not exist"),

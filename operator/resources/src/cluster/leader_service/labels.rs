@@ -43,11 +43,13 @@ pub fn patches(cluster: &ClusterName, pods: &[Pod], roles: Roles<'_>) -> Vec<Pod
     for pod in pods {
         let name = pod.name_any();
         let label = |key: &str| pod.labels().get(key).map(String::as_str);
-        let is_member = cluster.ordinal_of(&name).or(cluster.learners().ordinal_of(&name)).is_some();
+        let is_member = cluster.pod_id(&name).is_some_and(|pod| !pod.is_arbiter());
         let (role, leader_of) = match roles {
-            // Somebody else's pod with the cluster's label is only taken out of the Service.
+            // The arbiter, or somebody else's pod with the cluster's label, is only taken out of the Service.
             _ if !is_member && !is_selected(pod, cluster) => continue,
-            Roles::Leader(leader) if leader == name => (Some("leader"), Some(cluster.0.as_str())),
+            Roles::Leader(leader) if leader == name && is_member => {
+                (Some("leader"), Some(cluster.0.as_str()))
+            }
             Roles::Leader(_) | Roles::NoLeader => (is_member.then_some("follower"), None),
             Roles::Unlabeled => (None, None),
         };
@@ -114,5 +116,13 @@ mod tests {
     fn a_foreign_pod_is_only_taken_out_of_the_service() {
         let pods = [pod("pg-0", Some("leader")), pod("copy", Some("leader")), pod("debug", None)];
         assert_eq!(changes(&pods, Roles::Leader("pg-0")), ["copy="]);
+    }
+
+    #[test]
+    fn the_arbiter_gets_no_role_even_while_it_leads() {
+        let pods = [serde_json::from_value(json!({"metadata": {"name": "orders-arbiter-0"}})).unwrap()];
+        for roles in [Roles::Leader("orders-arbiter-0"), Roles::NoLeader] {
+            assert_eq!(patches(&ClusterName("orders".to_owned()), &pods, roles), []);
+        }
     }
 }

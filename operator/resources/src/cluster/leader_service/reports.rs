@@ -14,6 +14,8 @@ pub enum Leader {
     Pending,
     /// This pod leads.
     Pod(String),
+    /// The arbiter leads. It has no application to route to.
+    Arbiter,
     /// The key does not exist, or the election has no candidate.
     Nobody,
     /// The value names no pod of the cluster.

@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 
 use crate::cluster::build::{self, CLIENT_PORT, CLIENT_PORT_NAME};
-use crate::cluster::ids::ClusterName;
+use crate::cluster::ids::{ClusterName, Pool};
 
 type Labels = BTreeMap<String, String>;
 
@@ -37,8 +37,9 @@ impl Policies {
             policy.name_any() == expected && policy.labels().get(build::CLUSTER_LABEL) == Some(&name.0)
         };
         let is_generated = |policy: &NetworkPolicy| is_ours(policy, &generated);
-        let mut others =
-            policies.iter().filter(|policy| !is_generated(policy) && !is_ours(policy, &name.learners().0));
+        let mut others = policies
+            .iter()
+            .filter(|policy| !is_generated(policy) && !is_ours(policy, &name.set(Pool::Learners)));
         let is_restricted = |pod: &Labels| {
             let selecting: Vec<_> = policies.iter().filter_map(|policy| isolating(policy, pod)).collect();
             let mut rules = selecting.iter().flat_map(|spec| spec.ingress.iter().flatten());

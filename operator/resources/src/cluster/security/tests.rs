@@ -11,7 +11,7 @@ use crate::certificates::provided::Problem;
 use crate::cluster::budget::Needed;
 use crate::cluster::build::{Blueprint, Children, DEFAULT_ACCESS_LABEL, children, server_names};
 use crate::cluster::facts::Answer;
-use crate::cluster::ids::Ordinal;
+use crate::cluster::ids::PodId;
 use crate::cluster::plan::fixture::healthy;
 use crate::cluster::validate::validate;
 use crate::cluster::volumes::templates;
@@ -60,7 +60,7 @@ impl World {
 
     fn posture(&self) -> Posture {
         let workload = Workload {
-            learners: Vec::new(),
+            others: Vec::new(),
             set: self.set.as_ref(),
             pods: self.pods.iter().collect(),
             claims: self.claims.iter().collect(),
@@ -415,7 +415,7 @@ fn the_tls_condition_names_the_most_serious_problem() {
     world.restart(3);
     let (posture, expiring) = (world.posture(), Problem::Expiring(String::new()));
     assert_eq!(posture.tls_ready(Some(&expiring), &facts).reason.as_str(), "CertificateExpiring");
-    if let Answer::Report(report) = &mut facts.pods.get_mut(&Ordinal(1)).unwrap().answer {
+    if let Answer::Report(report) = &mut facts.pods.get_mut(&PodId::main(1)).unwrap().answer {
         report.tls_problem = "no key".to_owned();
     }
     assert_eq!(posture.tls_ready(Some(&expiring), &facts).message, "orders-1: no key");

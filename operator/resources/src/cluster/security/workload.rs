@@ -19,8 +19,8 @@ pub struct Workload<'a> {
     pub set: Option<&'a StatefulSet>,
     /// Its pods.
     pub pods: Vec<&'a Pod>,
-    /// The learners' pods, whose client ports count like the voters'.
-    pub learners: Vec<&'a Pod>,
+    /// The pods of the arbiter and the learners, whose client ports count too.
+    pub others: Vec<&'a Pod>,
     /// Its PVCs.
     pub claims: Vec<&'a PersistentVolumeClaim>,
 }
@@ -52,7 +52,7 @@ impl Workload<'_> {
         let template = self.set.and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
         template
             .into_iter()
-            .chain(self.pods.iter().chain(&self.learners).filter_map(|pod| pod.spec.as_ref()))
+            .chain(self.pods.iter().chain(&self.others).filter_map(|pod| pod.spec.as_ref()))
             .map(PodPort::of)
             .collect()
     }
@@ -97,7 +97,7 @@ impl Workload<'_> {
         if self.pods.is_empty() {
             vec![template]
         } else {
-            self.pods.iter().chain(&self.learners).map(|pod| pod.labels().clone()).collect()
+            self.pods.iter().chain(&self.others).map(|pod| pod.labels().clone()).collect()
         }
     }
 }

@@ -49,6 +49,7 @@ mod tests {
     use crate::cluster::facts::Application::{UnsupportedVersion, Well};
     use crate::cluster::facts::NextVersion;
     use crate::cluster::founding::Founding;
+    use crate::cluster::ids::Pool;
     use crate::cluster::plan::fixture::*;
     use crate::crd::Phase;
 
@@ -88,8 +89,12 @@ mod tests {
     fn a_refused_learner_degrades_the_cluster_with_its_members_message() {
         let mut facts = with_learners(healthy(3), 1);
         run_replicas(&mut facts, 2, &[Well; 3]);
-        run_replicas(learners(&mut facts), 2, &[UnsupportedVersion]);
-        edit(learners(&mut facts), 0, |report| report.application_failure = "1 is not 2".to_owned());
+        edit_machine(&mut facts, Pool::Learners.pod(0), |machine| {
+            (machine.version, machine.state) = (2, UnsupportedVersion)
+        });
+        edit(&mut facts, Pool::Learners.pod(0), |report| {
+            report.application_failure = "1 is not 2".to_owned()
+        });
         let status = status(&facts, &RaftClusterStatus::default());
         assert_eq!(status.phase, Some(Phase::Degraded));
         let found = status.conditions.iter().find(|found| found.reason == "UnsupportedVersion").unwrap();

@@ -1,7 +1,7 @@
 //! The numbers behind the status: voters, voters in step with the leader, and how many of them can be lost.
 
-use crate::cluster::facts::{Configuration, Facts, Report};
-use crate::cluster::ids::{Ordinal, quorum};
+use crate::cluster::facts::{Configuration, Facts, Report, RosterRole};
+use crate::cluster::ids::{PodId, quorum};
 use crate::cluster::standing::Standing;
 
 /// What is counted in one snapshot.
@@ -22,7 +22,7 @@ pub(super) struct Counts<'a> {
     drained: Vec<String>,
     /// Pods of the target set that are not in step, and why.
     pub(super) unwell: Vec<(String, Standing)>,
-    /// A pod below `spec.replicas` that answers and does not vote: it is joining, for the first time or again.
+    /// A wanted voter that answers and does not vote: it is joining, for the first time or again.
     pub(super) outside: Option<String>,
 }
 
@@ -34,18 +34,18 @@ impl<'a> Counts<'a> {
         let voters = configuration.map_or(0, |found| found.voters.len());
         let votes =
             |report: &Report| configuration.is_some_and(|found| found.voters.contains(&report.member));
-        let well: Vec<(Ordinal, &Report)> = facts
+        let well: Vec<(PodId, &Report)> = facts
             .reports()
             .filter(|(pod, report)| votes(report) && Standing::of(facts, *pod, leader) == Standing::InStep)
             .collect();
         let drained = well.iter().filter(|(_, report)| report.draining);
         let drained: Vec<String> = drained.map(|(pod, _)| facts.name.pod(*pod)).collect();
         // Pods that are not created yet do not count as silent.
-        let wanted = (0..facts.replicas).map(Ordinal);
-        let wanted = wanted.filter(|pod| pod.0 < facts.pods_wanted || facts.pods.contains_key(pod));
+        let wanted = facts.wanted(RosterRole::Voter);
+        let wanted = wanted.filter(|pod| facts.is_in_set(*pod) || facts.pods.contains_key(pod));
         let standings = wanted.map(|pod| (facts.name.pod(pod), Standing::of(facts, pod, leader)));
         let unwell = standings.filter(|(_, standing)| *standing != Standing::InStep);
-        let outside = facts.reports().find(|(pod, report)| pod.0 < facts.replicas && !votes(report));
+        let outside = facts.reports().find(|(pod, report)| facts.is_wanted(*pod) && !votes(report));
         Self {
             configuration,
             leader,

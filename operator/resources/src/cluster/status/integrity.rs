@@ -13,7 +13,7 @@ pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
         (!pods.is_empty()).then(|| pods.join(", "))
     };
     let lost_keys = reports().map(|(_, found)| found.lost_keys).max().filter(|keys| *keys > 0);
-    let replacement = if facts.replicas < 3 {
+    let replacement = if facts.wanted_voters().voter_count() < 3 {
         "set spec.replicas to 3, so that it can be replaced"
     } else {
         "it is replaced according to spec.repair while all other members are healthy"

@@ -2,7 +2,7 @@
 
 use super::{Context, app_version};
 use crate::cluster::facts::{Answer, Application, Facts, MemberPhase, RaftRole, Report, Side};
-use crate::cluster::ids::Ordinal;
+use crate::cluster::ids::PodId;
 use crate::cluster::standing::{CAUGHT_UP_ENTRIES, Standing};
 use crate::crd::{ApplicationState, Health, Lag, LeaderStatus, MemberRole, MemberStatus};
 
@@ -22,7 +22,7 @@ pub(super) fn leader(facts: &Facts, leader: &Report, context: Context<'_>) -> Le
     }
 }
 
-pub(super) fn member(facts: &Facts, pod: Ordinal, leader: Option<&Report>) -> MemberStatus {
+pub(super) fn member(facts: &Facts, pod: PodId, leader: Option<&Report>) -> MemberStatus {
     let name = facts.name.pod(pod);
     let Some(report) = facts.report(pod) else {
         let message = facts.pods.get(&pod).and_then(|fact| match &fact.answer {

@@ -28,8 +28,9 @@ use self::outage::Outage;
 use self::quorum::Quorum;
 use super::facts::Facts;
 use super::founding::Founding;
-use super::plan::{Decision, Step, plan};
+use super::plan::{Decision, Step, hibernated_pods, plan};
 use super::{readiness, register};
+use crate::cluster::ids::Pool;
 use crate::crd::{RaftClusterStatus, conditions};
 
 /// What the status is made of, beside the facts.
@@ -74,8 +75,7 @@ pub fn draft(
     let leader =
         facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster)).map(|(_, report)| report);
     let counts = Counts::of(facts, leader);
-    let rows = facts.sets().flat_map(|set| set.pods.keys().map(|pod| members::member(set, *pod, leader)));
-    let members: Vec<_> = rows.collect();
+    let members = Vec::from_iter(facts.pods.keys().map(|pod| members::member(facts, *pod, leader)));
     let quorum = Quorum::of(facts, decision, &counts, context);
     let operation = operation::operation(facts, decision, &counts, context);
     let status = RaftClusterStatus {
@@ -87,7 +87,7 @@ pub fn draft(
         founding: register::to_status(&facts.founding),
         operator: previous.operator.clone(),
         phase: Some(phase::phase(facts, decision, &counts, quorum)),
-        replicas: count(facts.pods.len()),
+        replicas: count(facts.pods_in(Pool::Main).count()),
         ready_replicas: count(counts.well),
         ready_applications: members::ready_applications(&members).map(count),
         application_version: app_version::of_cluster(facts, leader, previous),
@@ -106,11 +106,8 @@ pub fn draft(
             .and_then(|leader| i32::try_from(leader.level).ok().filter(|level| *level > 0))
             .or(previous.feature_level),
         members,
-        hibernated_pods: match decision {
-            Decision::Act(Step::SetPods { from, to: 0 }) => Some(i32::from(*from)),
-            _ if facts.pods_wanted == 0 => previous.hibernated_pods,
-            Decision::Settled | Decision::Wait(_) | Decision::Act(_) => None,
-        },
+        hibernated_pods: register::unless_zero(hibernated_pods(facts, decision, Pool::Main)),
+        hibernated_arbiters: register::unless_zero(hibernated_pods(facts, decision, Pool::Arbiter)),
         waking_since: quorum::waking_since(facts, &counts, context),
         observed_active_standby: readiness::observed_active_standby(facts),
         rollout: progress::rollout(facts, decision, &counts, operation.as_ref(), context),
@@ -144,26 +141,32 @@ pub fn text(decision: &Decision) -> String {
     match decision {
         Decision::Settled => "the cluster matches the spec".to_owned(),
         Decision::Wait(wait) => wait.to_string(),
-        Decision::Act(step) => match step {
-            Step::SetPods { from, to } => format!("pods: {from} → {to}"),
-            Step::WriteFounding { next, .. } => format!("bootstrap state: {next}"),
-            Step::Stage { pod, .. } => format!("pod {pod} receives the snapshot to restore"),
-            Step::Unstage { pod, .. } => format!("pod {pod} discards a snapshot that is no longer needed"),
-            Step::Found { permit, .. } => format!("{} bootstraps cluster {}", permit.founder, permit.cluster),
-            Step::Abandon { pod, cluster } => format!("pod {pod} abandons cluster {cluster}"),
-            Step::Form { cluster, .. } => format!("cluster {cluster} begins to serve"),
-            Step::Admit { roster, .. } => {
-                format!("desired membership: {}", roster.keys().cloned().collect::<Vec<_>>().join(", "))
-            }
-            Step::Transfer { to, .. } => format!("transferring leadership to pod {to}"),
-            Step::Scrub { pod } => {
-                format!("pod {pod} verifies its files before a failing volume is replaced")
-            }
-            Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
-            Step::Recover(step) => recovery::text(step),
-            Step::Learners(step) => format!("learners: {}", text(&Decision::Act((**step).clone()))),
-            Step::RestartPod { pod } => format!("pod {pod} is updated to the new template"),
+        Decision::Act(step) => match step.pool().suffix() {
+            Some(pool) => format!("{pool}: {}", step_text(step)),
+            None => step_text(step),
         },
+    }
+}
+
+fn step_text(step: &Step) -> String {
+    match step {
+        Step::SetPods { from, to, .. } => format!("pods: {from} → {to}"),
+        Step::WriteFounding { next, .. } => format!("bootstrap state: {next}"),
+        Step::Stage { pod, .. } => format!("pod {pod} receives the snapshot to restore"),
+        Step::Unstage { pod, .. } => format!("pod {pod} discards a snapshot that is no longer needed"),
+        Step::Found { permit, .. } => format!("{} bootstraps cluster {}", permit.founder, permit.cluster),
+        Step::Abandon { pod, cluster } => format!("pod {pod} abandons cluster {cluster}"),
+        Step::Form { cluster, .. } => format!("cluster {cluster} begins to serve"),
+        Step::Admit { roster, .. } => {
+            format!("desired membership: {}", roster.keys().cloned().collect::<Vec<_>>().join(", "))
+        }
+        Step::Transfer { to, .. } => format!("transferring leadership to pod {to}"),
+        Step::Scrub { pod } => {
+            format!("pod {pod} verifies its files before a failing volume is replaced")
+        }
+        Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
+        Step::Recover(step) => recovery::text(step),
+        Step::RestartPod { pod } => format!("pod {pod} is updated to the new template"),
     }
 }
 

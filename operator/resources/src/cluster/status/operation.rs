@@ -7,8 +7,9 @@ use std::cmp::Ordering;
 
 use super::counts::Counts;
 use super::{Context, learners, text};
-use crate::cluster::facts::{Facts, RosterRole};
+use crate::cluster::facts::{Facts, Report, RosterRole};
 use crate::cluster::founding::Founding;
+use crate::cluster::ids::Pool;
 use crate::cluster::plan::{Decision, Step, Wait};
 use crate::crd::{OperationStatus, OperationType, RaftClusterStatus};
 
@@ -79,7 +80,7 @@ fn of_roll(facts: &Facts, wait: &Wait, previous: &RaftClusterStatus) -> Option<A
     let pod = if let Wait::MembersUnwell { pods } = wait {
         pods.first().cloned()
     } else if let Wait::QuorumSilent { silent, .. } = wait
-        && facts.replicas == 1
+        && facts.pools[Pool::Main].replicas == 1
     {
         // The restart of a single member takes the quorum away, which is part of the update.
         rolled.and(silent.first().cloned())
@@ -99,9 +100,8 @@ type About = (OperationType, Option<String>);
 
 fn of_step(facts: &Facts, step: &Step, counts: &Counts<'_>) -> About {
     match step {
-        Step::SetPods { from, to } => (scale(from.cmp(to)).unwrap_or(OperationType::ScaleUp), None),
+        Step::SetPods { from, to, .. } => (scale(from.cmp(to)).unwrap_or(OperationType::ScaleUp), None),
         Step::Recover(_) => (OperationType::Recover, None),
-        Step::Learners(step) => of_step(facts.learners.as_deref().unwrap_or(facts), step, counts),
         Step::Admit { .. } => (direction(facts, counts).unwrap_or(OperationType::ScaleUp), None),
         Step::Scrub { .. } => (OperationType::Repair, None),
         Step::ReplaceVolume { pod, .. } => (OperationType::Repair, Some(facts.name.pod(*pod))),
@@ -162,11 +162,19 @@ fn direction(facts: &Facts, counts: &Counts<'_>) -> Option<OperationType> {
     if let Some(joint) = joint {
         return scale(joint.voters_outgoing.len().cmp(&joint.voters.len()));
     }
-    let wanted = usize::from(facts.replicas);
+    // When an arbiter takes a pod's place or the reverse, the cluster grows first, although the number of voters is right.
+    let lacks_voter = |leader: &Report| {
+        facts.wanted(RosterRole::Voter).any(|pod| facts.voters_in(leader).all(|voter| voter != pod))
+    };
+    if counts.leader.is_some_and(lacks_voter) {
+        return Some(OperationType::ScaleUp);
+    }
+    let wanted = facts.wanted(RosterRole::Voter).count();
+    let pods = Pool::voting().map(|pool| usize::from(facts.pools[pool].pods_wanted)).sum();
     let rostered = counts
         .leader
         .map_or(wanted, |leader| leader.roster.values().filter(|role| **role == RosterRole::Voter).count());
-    let compared = [counts.voters, usize::from(facts.pods_wanted), rostered];
+    let compared = [counts.voters, pods, rostered];
     let voters = compared.into_iter().find_map(|present| scale(present.cmp(&wanted)));
     voters.or_else(|| scale(learners::present_to_wanted(facts, counts.leader)))
 }

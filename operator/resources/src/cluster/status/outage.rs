@@ -1,6 +1,7 @@
 //! Whether the application is down in every pod while the members serve.
 
 use crate::cluster::facts::{Application, Facts};
+use crate::cluster::ids::Pool;
 use crate::cluster::rollout::Down;
 use crate::crd::conditions::{Reason, Verdict};
 
@@ -20,14 +21,16 @@ pub(super) enum Outage {
 impl Outage {
     pub(super) fn of(facts: &Facts) -> Option<Self> {
         // A sidecar without an application is the pod's only container, so such a cluster never has an outage.
-        let serves = facts.pods.values().any(|pod| pod.serves && pod.report().is_some());
-        if !serves || facts.all_pods().any(|pod| pod.containers_ready) {
+        let serves = facts.pods_in(Pool::Main).any(|(_, pod)| pod.serves && pod.report().is_some());
+        if !serves || facts.all_application_pods().any(|(_, pod)| pod.containers_ready) {
             return state_machines_fail(facts).then_some(Self::StateMachines);
         }
-        let count = |wanted: Down| facts.rollout.down.values().filter(|down| **down == wanted).count();
+        let count = |wanted: Down| {
+            facts.rollout.down.iter().filter(|(pod, down)| pod.pool == Pool::Main && **down == wanted).count()
+        };
         Some(if count(Down::Starting) > 0 {
             Self::Starting
-        } else if count(Down::Crashing) == facts.pods.len() {
+        } else if count(Down::Crashing) == facts.pods_in(Pool::Main).count() {
             Self::Crashing
         } else {
             Self::NotReady

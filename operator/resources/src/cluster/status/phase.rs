@@ -7,6 +7,7 @@ use super::outage::Outage;
 use super::quorum::Quorum;
 use crate::cluster::facts::{Application, Facts};
 use crate::cluster::founding::Founding;
+use crate::cluster::ids::Pool;
 use crate::cluster::plan::{Decision, Step, Wait};
 use crate::crd::Phase;
 
@@ -36,7 +37,7 @@ pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>, quo
     match Outage::of(facts) {
         Some(Outage::NotReady | Outage::Crashing | Outage::StateMachines) => Phase::Degraded,
         Some(Outage::Starting) => Phase::Reconciling,
-        None if facts.rollout.template_pending => Phase::Reconciling,
+        None if facts.pools[Pool::Main].template_pending => Phase::Reconciling,
         None => Phase::Healthy,
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn rollout(
     let outdated_pods = count(facts.all_pods().filter(|pod| pod.outdated).count());
     let begins = outdated_pods > 0 && operation.is_some_and(|found| found.kind == OperationType::Update);
     let is_complete = outdated_pods == 0
-        && facts.pods_wanted > 0
+        && !facts.is_stopped()
         && counts.leader.is_some()
         && counts.unwell.is_empty()
         && failing_updated_pods(facts).is_empty();

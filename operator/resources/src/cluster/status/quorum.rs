@@ -8,6 +8,7 @@ use super::counts::Counts;
 use super::{Context, has_elapsed};
 use crate::cluster::facts::Facts;
 use crate::cluster::founding::Founding;
+use crate::cluster::ids::Pool;
 use crate::cluster::plan::{Decision, Wait};
 use crate::crd::Phase;
 use crate::crd::conditions::{Reason, Verdict, WaitReason};
@@ -30,12 +31,12 @@ pub(super) enum Quorum {
 
 impl Quorum {
     pub(super) fn of(facts: &Facts, decision: &Decision, counts: &Counts<'_>, context: Context<'_>) -> Self {
-        let stays_asleep = facts.hibernated || (facts.paused && facts.hibernated_pods > 0);
+        let stays_asleep = facts.hibernated || (facts.paused && facts.pools[Pool::Main].hibernated_pods > 0);
         let is_hopeless = matches!(decision, Decision::Wait(wait) if wait.needs_a_person());
         let is_in_time = |since: Time| !has_elapsed(&since, WAKE_UP_WITHIN, context);
         if !matches!(facts.founding, Founding::Latched(_)) {
             Self::NotLost
-        } else if facts.pods_wanted == 0 && stays_asleep && !facts.recovery.is_active() {
+        } else if facts.is_stopped() && stays_asleep && !facts.recovery.is_active() {
             Self::Hibernated
         } else if counts.leader.is_some() || counts.responding >= counts.quorum.max(1) {
             Self::NotLost
@@ -71,12 +72,13 @@ impl Quorum {
 /// The next value of `status.wakingSince`.
 pub(super) fn waking_since(facts: &Facts, counts: &Counts<'_>, context: Context<'_>) -> Option<Time> {
     let since = context.previous.waking_since.clone();
-    if facts.pods_wanted > 0 {
+    if !facts.is_stopped() {
         return since.filter(|_| counts.leader.is_none());
     }
     if facts.hibernated || facts.paused || facts.recovery.is_active() {
         return None;
     }
-    let was_hibernated = facts.hibernated_pods > 0 || context.previous.phase == Some(Phase::Hibernated);
+    let was_hibernated =
+        facts.pools[Pool::Main].hibernated_pods > 0 || context.previous.phase == Some(Phase::Hibernated);
     since.or_else(|| was_hibernated.then(|| context.now.clone()))
 }

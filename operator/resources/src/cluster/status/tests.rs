@@ -3,7 +3,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::*;
 use crate::cluster::facts::{Answer, Application, Restore, Staging};
 use crate::cluster::founding::Founding;
-use crate::cluster::ids::{ConfigurationIndex, Index, Ordinal};
+use crate::cluster::ids::{ConfigurationIndex, Index, PodId, Pool};
 use crate::cluster::plan::fixture::*;
 use crate::cluster::plan::plan;
 use crate::cluster::rollout::Down;
@@ -34,7 +34,7 @@ fn the_version_is_the_members_and_shows_a_roll() {
     let mut facts = healthy(3);
     let version = |facts: &Facts| of(facts, &RaftClusterStatus::default(), 1).version;
     assert_eq!(version(&facts).as_deref(), Some("0.1.0"));
-    if let Answer::Report(report) = &mut facts.pods.get_mut(&Ordinal(2)).unwrap().answer {
+    if let Answer::Report(report) = &mut facts.pods.get_mut(&PodId::main(2)).unwrap().answer {
         report.version = "0.2.0".to_owned();
     }
     assert_eq!(version(&facts).as_deref(), Some("0.1.0, 0.2.0"));
@@ -137,7 +137,7 @@ fn a_full_disk_is_named_with_its_pod_while_writes_go_on() {
     edit(&mut facts, 2, |report| report.disk_full = true);
     let full = of(&facts, &RaftClusterStatus::default(), 1);
     assert!(holds(&full, "SpaceLow") && holds(&full, "Available"));
-    assert!(condition(&full, "SpaceLow").contains(&facts.name.pod(Ordinal(2))));
+    assert!(condition(&full, "SpaceLow").contains(&facts.name.pod(PodId::main(2))));
     edit(&mut facts, 2, |report| report.disk_full = false);
     assert!(condition(&of(&facts, &full, 1), "SpaceLow").starts_with("keys and history take"));
     edit(&mut facts, 1, |report| report.space = (76, 100));
@@ -184,7 +184,7 @@ fn an_error_that_all_applications_report_is_quoted_once() {
 #[test]
 fn a_scale_up_is_an_operation_that_keeps_its_start() {
     let mut facts = healthy(3);
-    facts.replicas = 5;
+    facts.pools[Pool::Main].replicas = 5;
     let first = of(&facts, &RaftClusterStatus::default(), 1);
     edit_all(&mut facts, |report| report.roster = roster(5));
     let second = of(&facts, &first, 9);
@@ -206,7 +206,7 @@ fn a_wiped_member_on_its_way_back_is_a_repair() {
 #[test]
 fn what_only_a_person_can_end_is_stalled() {
     let mut facts = facts(3, Founding::None, empty);
-    facts.volume_clusters.insert(Ordinal(0), cluster(A));
+    facts.volume_clusters.insert(PodId::main(0), cluster(A));
     let status = of(&facts, &RaftClusterStatus::default(), 1);
     assert!(holds(&status, "Stalled") && !holds(&status, "Reconciling"));
     assert_eq!(status.phase, Some(Phase::Stalled));
@@ -259,7 +259,7 @@ fn a_log_that_stands_still_is_out_of_step_however_little_it_lacks() {
     let mut facts = healthy(3);
     seen_by_the_leader(&mut facts, 0, |seen| seen.lag = 1);
     assert_eq!(of(&facts, &RaftClusterStatus::default(), 1).phase, Some(Phase::Healthy));
-    facts.pods.get_mut(&Ordinal(0)).unwrap().stuck_for = std::time::Duration::from_secs(2);
+    facts.pods.get_mut(&PodId::main(0)).unwrap().stuck_for = std::time::Duration::from_secs(2);
     let status = of(&facts, &RaftClusterStatus::default(), 1);
     assert_eq!((status.phase, status.fault_tolerance), (Some(Phase::Degraded), 0));
     assert_eq!((status.members[0].health, status.members[0].lag), (Health::OutOfStep, Lag::Small));
@@ -318,7 +318,7 @@ fn a_drained_member_is_shown_and_is_nobody_to_fail_over_to() {
 /// Facts with these voters, these voters of the outgoing half, and this many pods.
 fn between(replicas: u8, pods: u8, voters: std::ops::Range<u8>, outgoing: std::ops::Range<u8>) -> Facts {
     let mut facts = facts(pods, Founding::Latched(cluster(A)), |ordinal| serving(ordinal, pods));
-    facts.replicas = replicas;
+    facts.pools[Pool::Main].replicas = replicas;
     edit_all(&mut facts, |report| {
         report.roster = roster(replicas);
         report.configuration.voters = voters.clone().map(member).collect();
@@ -331,16 +331,16 @@ fn between(replicas: u8, pods: u8, voters: std::ops::Range<u8>, outgoing: std::o
 fn a_change_is_named_by_what_the_configuration_goes_from_and_to() {
     use OperationType::{Repair, ScaleDown, ScaleUp, Update};
     let mut not_admitted = healthy(3);
-    not_admitted.replicas = 5;
+    not_admitted.pools[Pool::Main].replicas = 5;
     let mut admitted = between(5, 3, 0..3, 0..0);
-    admitted.pods_wanted = 3;
+    admitted.pools[Pool::Main].pods_wanted = 3;
     let mut swap = between(3, 3, 0..3, 1..4);
     edit(&mut swap, 1, |leader| leader.peers.retain(|peer| peer.id != member(3)));
     let mut outdated = healthy(3);
-    outdated.pods.get_mut(&Ordinal(0)).unwrap().outdated = true;
+    outdated.pods.get_mut(&PodId::main(0)).unwrap().outdated = true;
     edit_all(&mut outdated, |report| report.durable_configuration_index = ConfigurationIndex(0));
     let mut dropped = between(3, 5, 0..5, 0..0);
-    dropped.pods_wanted = 5;
+    dropped.pools[Pool::Main].pods_wanted = 5;
     let rows = [
         ("3 → 5, not admitted yet", not_admitted, Some(ScaleUp)),
         ("3 → 5, no pods yet", admitted, Some(ScaleUp)),
@@ -368,7 +368,7 @@ fn a_paused_cluster_is_ready_only_if_nothing_is_left_to_do_and_calls_nobody_sile
     let status = of(&facts, &RaftClusterStatus::default(), 1);
     assert_eq!(status.phase, Some(Phase::Paused));
     assert!(holds(&status, "Ready"), "as the spec says");
-    facts.replicas = 5;
+    facts.pools[Pool::Main].replicas = 5;
     let status = of(&facts, &RaftClusterStatus::default(), 1);
     assert!(!holds(&status, "Ready") && holds(&status, "Available"), "the scale is not done");
     let available = status.conditions.iter().find(|condition| condition.type_ == "Available").unwrap();
@@ -379,7 +379,7 @@ fn a_paused_cluster_is_ready_only_if_nothing_is_left_to_do_and_calls_nobody_sile
 fn without_any_pod_the_quorum_is_lost_though_pods_are_asked_for_again() {
     let mut facts = healthy(3);
     facts.pods.clear();
-    facts.pods_wanted = 0;
+    facts.pools[Pool::Main].pods_wanted = 0;
     let status = of(&facts, &RaftClusterStatus::default(), 1);
     assert_eq!(status.phase, Some(Phase::QuorumLost));
     assert!(holds(&status, "QuorumLost") && !holds(&status, "Available"));
@@ -390,7 +390,7 @@ fn a_roll_is_one_operation_from_its_first_pod_to_its_last() {
     let outdated = |pods: &[u8]| {
         let mut facts = healthy(3);
         for pod in pods {
-            facts.pods.get_mut(&Ordinal(*pod)).unwrap().outdated = true;
+            facts.pods.get_mut(&PodId::main(*pod)).unwrap().outdated = true;
         }
         facts
     };
@@ -414,7 +414,7 @@ fn a_roll_is_one_operation_from_its_first_pod_to_its_last() {
 
 #[test]
 fn a_cluster_without_a_working_application_is_not_healthy() {
-    let down = |down: Down| (0..3).map(|pod| (Ordinal(pod), down)).collect();
+    let down = |down: Down| (0..3).map(|pod| (PodId::main(pod), down)).collect();
     let rows = [
         ("standbys", &[1_u8][..], Default::default(), Phase::Healthy, true),
         ("failing probes", &[], Default::default(), Phase::Degraded, true),

@@ -6,7 +6,7 @@ use outrigger_plan::outage::{NO_LEADER_AFTER, has_lost_leader};
 use super::counts::Counts;
 use super::quorum::Quorum;
 use super::{Context, Findings, Severity, integrity, text};
-use crate::cluster::facts::{Application, Facts};
+use crate::cluster::facts::{Application, Facts, RosterRole};
 use crate::cluster::founding::Founding;
 use crate::cluster::plan::{Decision, Step, Wait, plan};
 use crate::crd::RaftClusterStatus;
@@ -14,10 +14,10 @@ use crate::crd::conditions::{self, Reason, Verdict, WaitReason};
 
 /// The condition `Diverged`, whatever else is decided or waited for, because it must not be overlooked.
 pub(super) fn diverged(facts: &Facts) -> Option<Verdict> {
-    let (set, (pod, report)) = facts.sets().find_map(|set| Some((set, set.diverged()?)))?;
+    let (pod, report) = facts.diverged(RosterRole::Voter).or(facts.diverged(RosterRole::Learner))?;
     let said = format!(
         "{} may have the only copy of acknowledged writes; save it before anything is deleted: {}",
-        set.name.pod(pod),
+        facts.name.pod(pod),
         report.fault
     );
     Some(Verdict::yes(Reason::Wait(WaitReason::Diverged), said))
@@ -25,7 +25,7 @@ pub(super) fn diverged(facts: &Facts) -> Option<Verdict> {
 
 /// The condition `VolumesTerminating`: nothing shows otherwise that a healthy cluster loses its data with its pods.
 pub(super) fn volumes_terminating(facts: &Facts) -> Option<Verdict> {
-    let pods = Vec::from_iter(facts.terminating.iter().map(|pod| facts.name.pod(*pod)));
+    let pods = facts.terminating_volumes();
     (!pods.is_empty())
         .then(|| Verdict::yes(Reason::ClaimsDeleted, Wait::VolumesTerminating { pods }.to_string()))
 }
@@ -148,7 +148,7 @@ fn is_retried(decision: &Decision, context: Context<'_>) -> bool {
 
 /// The condition `Degraded`, if clients of the leader Service cannot reach the application.
 fn no_leader_endpoint(facts: &Facts, tolerance: &str) -> Option<Verdict> {
-    (facts.pods_wanted > 0 && has_lost_leader(facts)).then(|| {
+    (!facts.is_stopped() && has_lost_leader(facts)).then(|| {
         let seconds = NO_LEADER_AFTER.as_secs();
         let message = format!(
             "the leader Service has had no endpoint for over {seconds} s, see the condition LeaderServiceReady; {tolerance}"

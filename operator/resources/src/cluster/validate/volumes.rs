@@ -13,6 +13,8 @@ pub struct WantedVolumes {
     pub cluster: String,
     /// The StorageClass of the sidecars' volumes.
     pub sidecar_class: Option<String>,
+    /// The StorageClass of the arbiter's volume.
+    pub arbiter_class: Option<String>,
     /// The application's claim templates.
     pub templates: Vec<ClaimTemplate>,
     /// What happens to the application's PVCs when the RaftCluster is deleted.
@@ -37,9 +39,11 @@ pub(super) fn read(cluster: &RaftCluster, wrong: &mut Vec<Invalid>) -> WantedVol
         Retention::Retain => DeletionPolicy::Retain,
         Retention::Delete => DeletionPolicy::Delete,
     };
+    let arbiter_class = spec.arbiter.as_ref().and_then(|arbiter| arbiter.storage_class_name.as_ref());
     let wanted = WantedVolumes {
         cluster: cluster.metadata.name.clone().unwrap_or_default(),
         sidecar_class: spec.storage.storage_class_name.clone(),
+        arbiter_class: arbiter_class.or(spec.storage.storage_class_name.as_ref()).cloned(),
         templates: spec.volume_claim_templates.clone(),
         when_deleted: retention.when_deleted.map_or(spec.deletion_policy, policy),
         when_scaled: policy(retention.when_scaled),

@@ -16,13 +16,21 @@ use crate::types::MemberId;
 const RANK_TICKS: usize = 2;
 
 impl Node {
+    /// Whether a member is an arbiter. It says so to all others at each election timeout, and that holds until it restarts.
+    pub(in crate::node) fn is_arbiter(&self, id: MemberId) -> bool {
+        self.report_of(id).arbiter
+    }
+
+    pub(in crate::node) fn rank(&self) -> usize {
+        rank(self.config.own.id, self.leader(), &self.members.conf_state().voters, |id| self.is_arbiter(id))
+    }
+
     /// The ticks without a message from a leader after which this member campaigns.
     pub(in crate::node) fn campaign_timeout(&self) -> usize {
         let election_ticks = self.config.election_ticks;
-        if let Some(leader) = self.leader().filter(|_| !self.is_leader()) {
-            let rank = rank(self.config.own.id, Some(leader), &self.members.conf_state().voters);
+        if self.leader().is_some() && !self.is_leader() {
             // One more tick lets the other voters' leases expire. Until then they ignore pre-votes.
-            let ranked = election_ticks as usize + 1 + RANK_TICKS * rank;
+            let ranked = election_ticks as usize + 1 + RANK_TICKS * self.rank();
             return ranked.min(2 * election_ticks as usize - 1);
         }
         // raft-rs draws its timeout from the thread's randomness, which core must not use. The nonce of this boot and the
@@ -44,7 +52,8 @@ impl Node {
         let is_pre_candidate = raft.state == StateRole::PreCandidate;
         let lost_its_leader =
             self.leader().is_some() && raft.election_elapsed >= self.config.election_ticks as usize;
-        if (rivals_log, Reverse(rival)) > (own_log, Reverse(self.config.own.id)) {
+        let precedence = |id: MemberId| Reverse((self.is_arbiter(id), id));
+        if (rivals_log, precedence(rival)) > (own_log, precedence(self.config.own.id)) {
             if is_pre_candidate && self.elections.may_withdraw() {
                 self.raw.raft.become_follower(self.term().0, raft::INVALID_ID);
             }

@@ -31,10 +31,15 @@ pub(in crate::node) fn election_timeout(election_ticks: u32, seed: u64, term: Te
     (election_ticks + mixed % election_ticks.max(1)) as usize
 }
 
-/// A voter's place in the order of candidates, from 0. The leader is left out, and a member that does not vote comes last.
-pub(in crate::node) fn rank(own: MemberId, leader: Option<MemberId>, voters: &[MemberId]) -> usize {
-    let others = || voters.iter().filter(|id| Some(**id) != leader);
-    if voters.contains(&own) { others().filter(|id| **id < own).count() } else { others().count() }
+/// A voter's place in the order of candidates, from 0. The leader is left out. Arbiters come after the other voters, and a member that does not vote last.
+pub(in crate::node) fn rank(
+    own: MemberId,
+    leader: Option<MemberId>,
+    voters: &[MemberId],
+    is_arbiter: impl Fn(MemberId) -> bool,
+) -> usize {
+    let others = voters.iter().copied().filter(|id| Some(*id) != leader);
+    others.filter(|id| !voters.contains(&own) || (is_arbiter(*id), *id) < (is_arbiter(own), own)).count()
 }
 
 /// See the module.
@@ -177,14 +182,9 @@ impl Elections {
     /// Plans a campaign to replace a leader that is gone or was never known.
     ///
     /// The delay depends on this voter's place among the others, so that they do not campaign together.
-    pub(in crate::node) fn prepare_campaign(
-        &mut self,
-        own: MemberId,
-        leader: Option<MemberId>,
-        voters: &[MemberId],
-    ) -> CampaignDelay {
+    pub(in crate::node) fn prepare_campaign(&mut self, rank: usize) -> CampaignDelay {
         (self.gone, self.tries) = (Some(self.term), 0);
-        CampaignDelay { term: self.term, rank: u32::try_from(rank(own, leader, voters)).unwrap_or(u32::MAX) }
+        CampaignDelay { term: self.term, rank: u32::try_from(rank).unwrap_or(u32::MAX) }
     }
 
     /// Counts a campaign that raft-rs began at its election timeout.
@@ -332,7 +332,7 @@ mod tests {
             (THREE, None, 2),
             (MemberId(9), None, 3),
         ] {
-            let delay = following().prepare_campaign(own, leader, &[THREE, ONE, TWO]);
+            let delay = following().prepare_campaign(super::rank(own, leader, &[THREE, ONE, TWO], |_| false));
             assert_eq!(delay, CampaignDelay { term: TERM, rank }, "{own} after {leader:?}");
         }
     }
@@ -341,7 +341,7 @@ mod tests {
     fn a_campaign_is_dropped_when_a_leader_speaks_or_the_term_goes_on_or_the_member_may_not() {
         let asked = || {
             let mut elections = following();
-            elections.prepare_campaign(TWO, Some(ONE), &[ONE, TWO, THREE]);
+            elections.prepare_campaign(0);
             elections
         };
         assert!(asked().is_campaign_due(TERM, true));
@@ -359,7 +359,7 @@ mod tests {
     #[test]
     fn a_member_without_a_majority_stops_campaigning_after_a_while() {
         let mut elections = following();
-        elections.prepare_campaign(TWO, Some(ONE), &[ONE, TWO, THREE]);
+        elections.prepare_campaign(0);
         let tries = (1..100).find(|_| {
             assert!(elections.is_campaign_due(TERM, true));
             elections.next_try(TERM, 3).is_none()

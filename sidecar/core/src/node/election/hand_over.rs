@@ -1,4 +1,4 @@
-//! How a leader hands over the leadership: when it drains, when it is stalled, when its disk is full, when its replica is down, and when it is told to.
+//! How a leader hands over the leadership: when it drains, when it is stalled, when its disk is full, when its replica is down, when it is an arbiter, and when it is told to.
 
 use std::cmp::Reverse;
 
@@ -20,7 +20,7 @@ impl Node {
         }
     }
 
-    /// Offers the leadership if this leader is stalled or drains, or if another voter has the disk space or the live replica that it lacks.
+    /// Offers the leadership if this leader is stalled, drains or is an arbiter, or if another voter has the disk space or the live replica that it lacks.
     pub(in crate::node) fn hand_over_if_due(&mut self) {
         if self.should_step_aside() && !mutant!(StalledLeaderStays) {
             return self.step_aside();
@@ -36,15 +36,18 @@ impl Node {
             && has_reports
             && !mutant!(LeaderWithoutReplicaStays)
         {
-            self.follow_live_replica();
+            self.offer_to_better(Self::has_live_replica);
+        } else if self.config.is_arbiter && !mutant!(ArbiterKeepsLeadership) {
+            // A transfer stops proposals until its target has caught up.
+            self.offer_to_better(|node, id| !node.is_arbiter(id) && node.is_caught_up(id));
         }
     }
 
-    /// Offers the leadership to a voter whose replica is live, and which has no reason to hand it back.
-    fn follow_live_replica(&mut self) {
+    /// Offers the leadership to a voter that `is_better`, and which has no reason to hand it back.
+    fn offer_to_better(&mut self, is_better: fn(&Self, MemberId) -> bool) {
         let mut successors = self.successors();
         successors.retain(|id| {
-            self.has_live_replica(*id) && self.is_healthy_peer(*id) && !self.peers.report(*id).disk_full
+            is_better(self, *id) && self.is_healthy_peer(*id) && !self.peers.report(*id).disk_full
         });
         if !successors.is_empty() {
             self.offer_to(successors);
@@ -91,7 +94,7 @@ impl Node {
         }
     }
 
-    /// The voters that are alive, admitted and not draining, best first: not slow, with room on the disk, with a live replica, with the longest log.
+    /// The voters that are alive, admitted and not draining, best first: not slow, with room on the disk, no arbiter, with a live replica, with the longest log.
     pub(in crate::node) fn successors(&self) -> Vec<MemberId> {
         let (liveness, membership) = (self.liveness(), self.members.membership());
         let is_admitted = |id| membership.role_of(id) == Some(RosterRole::Voter);
@@ -104,7 +107,13 @@ impl Node {
             self.members.conf_state().voters.iter().copied().filter(is_fit).collect();
         successors.sort_by_key(|id| {
             let report = self.peers.report(*id);
-            (report.slow, report.disk_full, !self.has_live_replica(*id), Reverse((matched(id), *id)))
+            (
+                report.slow,
+                report.disk_full,
+                report.arbiter,
+                !self.has_live_replica(*id),
+                Reverse((matched(id), *id)),
+            )
         });
         successors
     }

@@ -38,6 +38,7 @@ pub(in crate::node) struct Report {
     /// How close the state is to what the member's memory limit holds.
     pub(in crate::node) memory: Pressure,
     pub(in crate::node) replica: ReplicaReport,
+    pub(in crate::node) arbiter: bool,
 }
 
 impl From<Report> for ReportWire {
@@ -47,6 +48,7 @@ impl From<Report> for ReportWire {
             disk_full: report.disk_full,
             draining: report.draining,
             slow: report.slow,
+            arbiter: report.arbiter,
             memory_percent: report.memory.percent().into(),
             replica_health: report.replica.health.into(),
             replica_version: report.replica.version,
@@ -61,6 +63,7 @@ impl From<ReportWire> for Report {
             disk_full: wire.disk_full,
             draining: wire.draining,
             slow: wire.slow,
+            arbiter: wire.arbiter,
             memory: Pressure::from_percent(wire.memory_percent.into()),
             replica: ReplicaReport { health: wire.replica_health(), version: wire.replica_version },
         }
@@ -132,7 +135,7 @@ impl Peers {
         if has_restarted {
             peer.caught_up_since = None;
             (peer.report.configuration, peer.report.draining) = (Index(0), false);
-            peer.report.replica = ReplicaReport::default();
+            (peer.report.replica, peer.report.arbiter) = (ReplicaReport::default(), false);
             // It may run an older build now, and has not said so yet.
             self.next_level = None;
         }
@@ -280,7 +283,8 @@ impl Peers {
     pub(in crate::node) fn lead(&mut self) {
         for peer in self.known.values_mut() {
             let Peer { boot, newest_forward, .. } = *peer;
-            *peer = Peer { boot, newest_forward, ..Peer::default() };
+            let report = Report { arbiter: peer.report.arbiter, ..Report::default() };
+            *peer = Peer { boot, newest_forward, report, ..Peer::default() };
         }
         self.next_level = None;
     }
@@ -304,6 +308,8 @@ impl Peers {
         }
         (self.told, self.told_at) = ((leader, report), now);
         match leader {
+            // Followers rank the candidates, and take turns in saving, without the leader.
+            _ if report.arbiter => Some(Audience::Everyone),
             Some(leader) => Some(Audience::Leader(leader)),
             None => is_stale.then_some(Audience::Everyone),
         }

@@ -100,6 +100,7 @@ async fn ask_all(context: &AdminContext, status: &NodeStatus, hold: Hold) -> Vec
             Ok(v1::ConfirmSkipResponse { applied, reason, .. }) => {
                 Some(v1::Unconfirmed { name, applied, reason })
             }
+            Err(_) if context.node().is_ok_and(|node| is_proven_arbiter(&node.status(), member)) => None,
             Err(error) => {
                 let reason =
                     format!("the member cannot be asked ({error}): start it, or remove it from the cluster");
@@ -110,6 +111,14 @@ async fn ask_all(context: &AdminContext, status: &NodeStatus, hold: Hold) -> Vec
     let mut unconfirmed: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     unconfirmed.sort_by(|one, other| one.name.cmp(&other.name));
     unconfirmed
+}
+
+/// Whether this member leads, and the other was an arbiter when it was last heard in this term.
+///
+/// It could feed a replica only after a restart and a ReadIndex, which this leader would have noticed.
+fn is_proven_arbiter(status: &NodeStatus, id: MemberId) -> bool {
+    let arbiter = status.members.iter().find(|member| member.route.id == id && member.arbiter);
+    arbiter.and_then(|member| member.progress?.last_contact_ticks).is_some()
 }
 
 async fn ask(

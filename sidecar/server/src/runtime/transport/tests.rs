@@ -504,7 +504,7 @@ async fn an_id_belongs_to_the_certificate_whose_name_the_address_map_has() {
     };
     assert_eq!((speaks("orders-4"), speaks("orders-5")), (Ok(MemberId(9)), Ok(MemberId(9))));
     let route = Route { id: MemberId(9), name: "orders-5".into(), ..Route::default() };
-    let known = MemberStatus { route, voter: false, learner: true, progress: None };
+    let known = MemberStatus { route, voter: false, learner: true, arbiter: false, progress: None };
     member.status.send_replace(Arc::new(NodeStatus { members: vec![known], ..NodeStatus::default() }));
     assert_eq!((speaks("orders-4"), speaks("orders-5")), (Err(Code::PermissionDenied), Ok(MemberId(9))));
 }

@@ -12,7 +12,7 @@ use outrigger_core::status::NodeStatus;
 pub struct ClusterView {
     /// Whether this member is a voter.
     pub is_voter: bool,
-    /// The other voters.
+    /// The other voters, except arbiters, which have no replica.
     pub peers: BTreeSet<String>,
     /// The last command in the saved state; 0 without one.
     pub saved_command: u64,
@@ -22,7 +22,9 @@ impl ClusterView {
     /// Reads it from the node's status and the application's log.
     #[must_use]
     pub fn of(status: &NodeStatus, log: &AppLog) -> Self {
-        let voters = || status.members.iter().filter(|member| member.voter).map(|member| &member.route);
+        let voters = || {
+            status.members.iter().filter(|member| member.voter && !member.arbiter).map(|member| &member.route)
+        };
         Self {
             is_voter: voters().any(|route| route.id == status.member),
             peers: voters()

@@ -65,7 +65,12 @@ impl Runner<'_> {
 
     async fn perform(&self, action: Action, targets: &Targets) -> Result<()> {
         match action {
-            Action::Scale { replicas } => self.edit(|_| json!({"replicas": replicas})).await,
+            Action::Scale { replicas } => {
+                self.edit(
+                    |_| json!({"replicas": replicas, "arbiter": (replicas % 2 == 0).then(|| json!({}))}),
+                )
+                .await
+            }
             Action::Learners { count } => self.edit(|_| json!({"learners": count})).await,
             Action::Image => self.edit(|choices| image(toggle(&mut choices.has_other_image))).await,
             Action::BadImage { seconds } => {
@@ -209,9 +214,11 @@ impl Runner<'_> {
         Ok(match role {
             Role::Primary => &topology.primary,
             Role::Synchronous => &topology.synchronous,
-            Role::Asynchronous => {
-                topology.asynchronous.first().context("there is no asynchronous standby")?
-            }
+            Role::Asynchronous => topology
+                .asynchronous
+                .iter()
+                .find(|pod| targets.voters.0.contains_key(*pod))
+                .map_or("pg-arbiter-0", String::as_str),
             Role::RaftLeader => &targets.raft_leader,
         })
     }

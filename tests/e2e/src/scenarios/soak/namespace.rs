@@ -5,8 +5,13 @@ use serde_json::{Map, Value, json};
 
 use crate::kubectl::Kubectl;
 
-const MANIFESTS: [&str; 4] =
-    ["secret/pg-passwords", "configmap/pg-patroni", "secret/store-keys", "configmap/store-ca"];
+const MANIFESTS: [&str; 5] = [
+    "service/pg-databases",
+    "secret/pg-passwords",
+    "configmap/pg-patroni",
+    "secret/store-keys",
+    "configmap/store-ca",
+];
 
 pub(super) async fn lose(kubectl: &Kubectl) -> Result<()> {
     let namespace = format!("namespace/{}", kubectl.namespace());

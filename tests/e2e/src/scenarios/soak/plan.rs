@@ -9,6 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 pub(crate) enum Role {
     Primary,
     Synchronous,
+    /// With two databases, the arbiter.
     Asynchronous,
     RaftLeader,
 }
@@ -104,9 +105,20 @@ pub(crate) struct Generator {
     random: StdRng,
     deck: Vec<Action>,
     learners: u8,
+    /// An odd seed runs mostly on two databases and an arbiter.
+    has_arbiter: bool,
 }
 
 impl Action {
+    /// Whether the fault can hit the primary or the synchronous standby.
+    fn may_hit_a_pair(self) -> bool {
+        if let Self::KillPod { role } | Self::KillSidecar { role } | Self::FreezeSidecar { role, .. } = self {
+            role != Role::Asynchronous
+        } else {
+            matches!(self, Self::CutNode { .. })
+        }
+    }
+
     fn class(self) -> Class {
         match self {
             Self::Scale { .. }
@@ -135,20 +147,25 @@ impl Action {
 
 impl Round {
     /// Whether the database may be down until the last step ends: a step stops all pods, or a fault can hit one pod while the
-    /// operator restarts another.
-    pub(crate) fn may_stop_the_database(&self) -> bool {
+    /// operator restarts another. With only two databases, a commit needs both.
+    pub(crate) fn may_stop_the_database(&self, databases: i32) -> bool {
         self.0.iter().any(|step| match step.action.class() {
             Class::Free => false,
             Class::Alone => step.action != Action::RefusePods,
             Class::WholeCluster => step.action != Action::Backup,
-            Class::Fault => self.0.len() > 1,
+            Class::Fault => self.0.len() > 1 || (databases == 2 && step.action.may_hit_a_pair()),
         })
     }
 }
 
 impl Generator {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { random: StdRng::seed_from_u64(seed), deck: Vec::new(), learners: 0 }
+        Self {
+            random: StdRng::seed_from_u64(seed),
+            deck: Vec::new(),
+            learners: 0,
+            has_arbiter: seed % 2 == 1,
+        }
     }
 
     fn shuffle(&mut self) {
@@ -181,6 +198,18 @@ impl Generator {
         // A short run sees one deck, so each deck scales up and then down.
         if let Some(first) = self.deck.iter_mut().find(|action| matches!(action, Action::Scale { .. })) {
             *first = Action::Scale { replicas: 5 };
+        }
+        if self.has_arbiter {
+            self.scale_with_arbiter();
+        }
+    }
+
+    /// Begins the deck with two replicas, and returns to two soon after another size.
+    fn scale_with_arbiter(&mut self) {
+        self.deck.retain(|action| !matches!(action, Action::Scale { .. }));
+        let (place, other) = (self.random.random_range(6..16), self.random.random_range(3..=4));
+        for (place, replicas) in [(0, 2), (place, other), (place + 5, 2)] {
+            self.deck.insert(place, Action::Scale { replicas });
         }
     }
 
@@ -245,7 +274,7 @@ mod tests {
                      rollback-to-time lose-namespace kill-pod kill-sidecar freeze-sidecar cut-node kill-operator stop-operator refuse-pods lag-standby";
         let expected: HashSet<_> = kinds.split(' ').map(str::to_owned).collect();
         for seed in 0..50 {
-            let steps = rounds(seed).into_iter().flat_map(|round| round.0).take(22);
+            let steps = rounds(seed).into_iter().flat_map(|round| round.0).take(23);
             let found = steps.map(|step| step.to_string().split(':').nth(1).unwrap().to_owned());
             assert_eq!(found.collect::<HashSet<_>>(), expected, "seed {seed}");
         }
@@ -281,7 +310,7 @@ mod tests {
             ("0:template 5:kill-pod:primary", true),
             ("0:rollback", true),
         ] {
-            assert_eq!(round.parse::<Round>().unwrap().may_stop_the_database(), expected, "{round}");
+            assert_eq!(round.parse::<Round>().unwrap().may_stop_the_database(3), expected, "{round}");
         }
     }
 }

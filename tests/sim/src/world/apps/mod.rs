@@ -140,7 +140,7 @@ impl World {
         self.after(pause, Happening::Apps);
         self.observe_replicas();
         let pod = self.apps.random.below(self.pods.len()) as u8;
-        if !self.nemesis.is_over && self.disturb_app(pod) {
+        if self.is_arbiter(pod) || (!self.nemesis.is_over && self.disturb_app(pod)) {
             return;
         }
         let mut app = self.apps.all.remove(&pod).unwrap_or_default();
@@ -379,11 +379,12 @@ impl World {
     pub(super) fn check_apps(&mut self) {
         let end = self.now + HAS_ALL_WITHIN;
         while self.schedule.apps && self.violation.is_none() {
-            let behind = self.operator.pods().into_iter().find_map(|pod| {
-                let last = self.process(pod)?.running()?.view.app_log().last().number;
-                let has = self.apps.all.get(&pod).map_or(0, |app| app.position.number);
-                (has < last).then(|| format!("that of orders-{pod} has {has} of {last} commands"))
-            });
+            let behind =
+                self.operator.pods().into_iter().filter(|pod| !self.is_arbiter(*pod)).find_map(|pod| {
+                    let last = self.process(pod)?.running()?.view.app_log().last().number;
+                    let has = self.apps.all.get(&pod).map_or(0, |app| app.position.number);
+                    (has < last).then(|| format!("that of orders-{pod} has {has} of {last} commands"))
+                });
             let Some(behind) = behind else { break };
             if self.now >= end {
                 self.broken("every application gets everything", behind);

@@ -166,9 +166,11 @@ impl World {
             let report = ReplicaReport { health: member.meter.observe(now, silent_for), version };
             let next = member.timer.observe(now, &status, current);
             upgrades.members.insert(pod, member);
-            self.with_process(pod, |world, process| {
-                world.node_inputs(process, [NodeInput::Event(Event::Replica(report))])
-            });
+            if !self.is_arbiter(pod) {
+                self.with_process(pod, |world, process| {
+                    world.node_inputs(process, [NodeInput::Event(Event::Replica(report))])
+                });
+            }
             if let Some(next) = next {
                 self.raise_app_version(pod, &status, &next);
             }
@@ -180,7 +182,11 @@ impl World {
         if next.when == When::Now {
             // Reports may be arbitrarily stale, so only the first support is certain.
             let since = |name: &String| self.apps.upgrades.supported_at.get(&(name.clone(), version));
-            let mut names = status.members.iter().map(|member| &member.route.name);
+            let mut names = status
+                .members
+                .iter()
+                .map(|member| &member.route.name)
+                .filter(|name| !name.contains("arbiter"));
             if let Some(name) = names.find(|name| since(name).is_none_or(|since| self.now < since + DELAY)) {
                 self.broken(
                     "the version rises after all replicas have supported it",

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use outrigger_plan::decide::Decision;
 use outrigger_plan::facts::{Facts, Roster};
-use outrigger_plan::ids::quorum;
+use outrigger_plan::ids::{PodId, Pool, quorum};
 use outrigger_plan::outage::has_lost_leader;
 use outrigger_plan::standing::STUCK_AFTER;
 
@@ -19,6 +19,7 @@ use crate::world::{SECOND, Time, World};
 const KEEPS_WRITES: &str = "the database keeps its acknowledged writes";
 const KEEPS_LEADER: &str = "no step leaves the database without a leader";
 const KEEPS_QUORUM: &str = "no step takes the quorum that a fault has left";
+const KEEPS_ARBITER: &str = "the arbiter stays while a scale-down waits for the database";
 const ONE_FAILOVER: &str = "a rollout causes at most one failover";
 const STOPS_AT_STANDBY: &str = "a broken template stops at a standby";
 const ONE_AT_A_TIME: &str = "a scale-down removes one pod at a time";
@@ -70,7 +71,7 @@ impl History {
     }
 
     pub(super) fn follow_spec(&mut self, before: Spec, after: Spec, facts: &Facts) {
-        let sizes = (facts.replicas, facts.learners.as_ref().map_or(0, |set| set.replicas));
+        let sizes = (facts.pools[Pool::Main].replicas, facts.pools[Pool::Learners].replicas);
         let [for_template, for_class] = &mut self.failovers;
         if before.template != after.template {
             *for_template = 0;
@@ -176,16 +177,22 @@ impl World {
         }
     }
 
-    /// Checks that the StatefulSet which begins at the pod `first` may shrink to `count` pods.
-    pub(in crate::world) fn check_size(&mut self, first: u8, count: u8) {
-        let is_of_set = |pod: &u8| self.learner_ordinal(*pod).is_some() == (first > 0);
-        let pods: Vec<u8> =
-            self.database.pods.range(first + count..).map(|(pod, _)| *pod).filter(is_of_set).collect();
-        if pods.is_empty() || (count == 0 && self.database.history.is_hibernating) {
+    /// Checks that a pool's StatefulSet may shrink to `count` pods.
+    pub(in crate::world) fn check_size(&mut self, pool: Pool, count: u8) {
+        let leaves = |pod: &u8| self.id_of(*pod).pool == pool && self.id_of(*pod).ordinal >= count;
+        let pods: Vec<u8> = self.database.pods.keys().copied().filter(leaves).collect();
+        if pods.is_empty() || pool == Pool::Arbiter || (count == 0 && self.database.history.is_hibernating) {
             return;
         }
         self.coverage.note("database pod removed");
-        let going: Vec<u8> = self.database.terminating.keys().chain(&pods).copied().collect();
+        let going: Vec<u8> = self
+            .database
+            .terminating
+            .keys()
+            .chain(&pods)
+            .copied()
+            .filter(|pod| !self.is_arbiter(*pod))
+            .collect();
         if going.len() > 1 {
             self.blame(ONE_AT_A_TIME, format!("the pods {going:?} go together"));
         }
@@ -218,6 +225,15 @@ impl World {
 
     fn check_removal(&mut self, pods: &[u8]) {
         let Some(pod) = pods.first().filter(|_| self.is_accountable()) else { return };
+        if pods.iter().all(|pod| self.is_arbiter(*pod)) {
+            let is_surplus = |pod: &PodId| pod.votes() && pod.ordinal >= self.database.history.sizes.0;
+            if let Some(primary) =
+                self.database.patroni.primary().map(|pod| self.id_of(pod)).filter(is_surplus)
+            {
+                self.blame(KEEPS_ARBITER, format!("pod {primary} stays, because it is the primary"));
+            }
+            return;
+        }
         if self.is_impaired() {
             self.coverage.note("removal judged during a fault");
         }
@@ -239,7 +255,9 @@ impl World {
         let is_down = |pod: &u8| patroni.node(*pod).role == Role::Stopped;
         if history.served_at + NOTICED_WITHIN < self.now {
             self.blame(WHILE_SERVING, format!("{step} while no primary serves"));
-        } else if let Some(pod) = (0..history.sizes.0).find(is_down) {
+        } else if let Some(pod) =
+            Pool::Main.pods(history.sizes.0).map(|pod| self.number_of(pod)).find(is_down)
+        {
             self.blame(WHILE_SERVING, format!("{step} while the database of pod {pod} is down"));
         }
     }
@@ -269,7 +287,9 @@ impl World {
                 .is_none_or(|writes| writes + 1 < database.patroni.acknowledged)
         };
         let unready = database.pods.iter().find(|(pod, there)| {
-            !there.is_ready || there.template != database.spec.template || is_lagging(pod)
+            !there.is_ready
+                || there.template != database.template_of(**pod, database.spec)
+                || (!self.is_arbiter(**pod) && is_lagging(pod))
         });
         let missing = match unready {
             Some((pod, _)) => format!("the database of pod {pod} is not ready and up to date"),

@@ -3,19 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use outrigger_plan::decide::{Decision, Step, are_voters_settled};
+use outrigger_plan::decide::{Decision, are_voters_settled};
 use outrigger_plan::facts::{Answer, Facts, Pod};
-use outrigger_plan::ids::Ordinal;
+use outrigger_plan::ids::Pool;
 use outrigger_plan::rollout::{Down, Leader, STANDBY_READY_FOR};
 
 use super::patroni::{PODS, Role};
-use crate::schedule::FIRST_LEARNER;
 use crate::world::{Time, World};
 
 /// What the API server stores between reconciles.
 #[derive(Debug, Default)]
 pub(super) struct Status {
-    hibernated_pods: u8,
     had_leader: bool,
     no_endpoint_since: Option<Time>,
     /// The pods whose database volume is marked for deletion.
@@ -28,12 +26,8 @@ impl World {
     /// Adds the database to the facts. `is_first`: the operator has just started, and no member has reported the leader yet.
     pub(in crate::world) fn add_database(&mut self, facts: &mut Facts, is_first: bool) {
         facts.hibernated = self.now < self.database.hibernated_until;
-        facts.hibernated_pods = self.database.status.hibernated_pods;
         facts.rollout.spec_pending = self.database.spec != self.database.applied;
-        self.add_pods(0, facts);
-        if let Some(set) = &mut facts.learners {
-            self.add_pods(FIRST_LEARNER, set);
-        }
+        self.add_pods(facts);
         let leader = self.database.patroni.leader_key();
         let is_ready = leader.and_then(|pod| self.database.pods.get(&pod)).is_some_and(|pod| pod.is_ready);
         facts.rollout.leader = match leader {
@@ -43,18 +37,18 @@ impl World {
         };
         let status = &mut self.database.status;
         status.had_leader |= is_ready;
-        let since = status.no_endpoint_since.filter(|_| facts.pods_wanted > 0).unwrap_or(self.now);
+        let since = status.no_endpoint_since.filter(|_| !facts.is_stopped()).unwrap_or(self.now);
         status.no_endpoint_since = (status.had_leader && !is_ready).then_some(since);
         facts.rollout.no_endpoint_for =
             status.no_endpoint_since.map(|since| Duration::from_micros(self.now - since));
     }
 
-    /// The StatefulSet of `set` begins at the pod `first`.
-    fn add_pods(&mut self, first: u8, set: &mut Facts) {
+    fn add_pods(&mut self, set: &mut Facts) {
         // All pods of a database are ready together, which the operator soon observes.
-        (set.rollout.has_application, set.rollout.observed_active_standby) = (true, Some(false));
-        for pod in self.pods_of(first) {
-            let (ordinal, volume) = (Ordinal(pod - first), self.disk_number(pod));
+        set.rollout.observed_active_standby = Some(false);
+        [Pool::Main, Pool::Learners].into_iter().for_each(|pool| set.pools[pool].has_application = true);
+        for pod in 0..PODS {
+            let (ordinal, volume) = (self.id_of(pod), self.disk_number(pod));
             let is_stopping = self.process(pod).is_some_and(|process| process.is_stopping);
             let fails_probe = self.is_impaired() && !self.database.requests.is_ready(pod);
             let shortage = self.is_impaired().then(|| self.status_of(pod)).flatten().map(|it| it.shortage);
@@ -69,7 +63,7 @@ impl World {
             let Some((there, fact)) = database.pods.get(&pod).zip(set.pods.get_mut(&ordinal)) else {
                 continue;
             };
-            fact.outdated = there.template != database.applied.template && !is_stopping;
+            fact.outdated = there.template != database.template_of(pod, database.applied) && !is_stopping;
             fact.serves &= !fails_probe;
             if let (Answer::Report(report), Some(shortage)) = (&mut fact.answer, shortage) {
                 report.disk_full = shortage.disk;
@@ -77,7 +71,8 @@ impl World {
                     .writes_refused
                     .extend(shortage.log.then_some("the disk and the log's reserve are full"));
             }
-            fact.containers_ready = database.patroni.is_ready(pod, self.now);
+            fact.containers_ready =
+                if ordinal.is_arbiter() { fact.serves } else { database.patroni.is_ready(pod, self.now) };
             if !there.is_ready || Duration::from_micros(self.now - there.changed_at) < STANDBY_READY_FOR {
                 set.rollout.just_ready.insert(ordinal);
             }
@@ -86,7 +81,7 @@ impl World {
             let hangs = image.is_broken
                 && (image.version / 1_000).is_multiple_of(2)
                 && there.database_starts_at <= self.now;
-            if database.patroni.node(pod).role == Role::Stopped && !hangs {
+            if database.patroni.node(pod).role == Role::Stopped && !hangs && !ordinal.is_arbiter() {
                 let has_run = there.ran_at > 0 || image.is_broken;
                 set.rollout.down.insert(ordinal, if has_run { Down::Crashing } else { Down::Starting });
             }
@@ -103,29 +98,20 @@ impl World {
         let database = &mut self.database;
         let before = std::mem::replace(&mut database.applied, database.spec);
         database.history.follow_spec(before, database.spec, facts);
-        if let Decision::Act(Step::SetPods { from, to: 0 }) = decision {
-            database.status.hibernated_pods = *from;
-        } else if facts.pods_wanted > 0 {
-            database.status.hibernated_pods = 0;
-        }
-        for (first, set) in [0, FIRST_LEARNER].into_iter().zip(facts.sets()) {
-            let is_settled = *decision == Decision::Settled || (first == 0 && are_voters_settled(facts));
-            for pod in self.pods_of(first) {
-                let (ordinal, marks) = (Ordinal(pod - first), &mut self.database.status.scaled_down);
-                if ordinal.0 < set.replicas || !self.database.deletes_volumes {
-                    marks.remove(&pod);
-                } else if set.pods.contains_key(&ordinal) {
-                    marks.insert(pod);
-                } else if is_settled && marks.remove(&pod) {
-                    self.database.patroni.change(pod, |node| node.writes = None);
-                    self.check_deletion(pod);
-                }
+        let are_voters_settled = are_voters_settled(facts);
+        for pod in 0..PODS {
+            let id = self.id_of(pod);
+            let is_settled = *decision == Decision::Settled || (id.votes() && are_voters_settled);
+            let marks = &mut self.database.status.scaled_down;
+            if facts.is_wanted(id) || id.is_arbiter() || !self.database.deletes_volumes {
+                marks.remove(&pod);
+            } else if facts.pods.contains_key(&id) {
+                marks.insert(pod);
+            } else if is_settled && marks.remove(&pod) {
+                self.database.patroni.change(pod, |node| node.writes = None);
+                self.check_deletion(pod);
             }
         }
-    }
-
-    fn pods_of(&self, first: u8) -> std::ops::Range<u8> {
-        first..if first == 0 && self.schedule.learners > 0 { FIRST_LEARNER } else { PODS }
     }
 }
 

@@ -18,7 +18,7 @@ use self::patroni::{PODS, Patroni, Role};
 use super::event::Happening;
 use super::{MS, SECOND, Time, World};
 use crate::random::Random;
-use crate::schedule::{Container, DatabaseFault};
+use crate::schedule::{ARBITER, Container, DatabaseFault};
 
 const PURPOSE: u64 = 0xda7a;
 const TICK: Time = 500 * MS;
@@ -27,6 +27,7 @@ const TICK: Time = 500 * MS;
 pub(super) struct Database {
     random: Random,
     patroni: Patroni,
+    has_arbiter: bool,
     /// What the user asks for.
     spec: Spec,
     /// What the operator has written to the StatefulSets.
@@ -85,12 +86,13 @@ impl Template {
 }
 
 impl Database {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, has_arbiter: bool) -> Self {
         let mut random = Random::new(seed, PURPOSE);
         Self {
             patroni: Patroni::new(Random::new(random.bits(), PURPOSE)),
             deletes_volumes: random.chance(700),
             random,
+            has_arbiter,
             spec: Spec::default(),
             applied: Spec::default(),
             working: Template::default(),
@@ -101,6 +103,15 @@ impl Database {
             history: checks::History::default(),
             faults: faults::Faults::default(),
             requests: requests::Requests::default(),
+        }
+    }
+
+    /// The arbiter's template has no database.
+    fn template_of(&self, pod: u8, spec: Spec) -> Template {
+        if self.has_arbiter && pod == ARBITER {
+            Template { database: Image::default(), ..spec.template }
+        } else {
+            spec.template
         }
     }
 
@@ -122,7 +133,7 @@ impl Database {
     fn recreate(&mut self, pod: u8, now: Time) {
         self.patroni.stop(pod, now);
         let fresh = DatabasePod {
-            template: self.applied.template,
+            template: self.template_of(pod, self.applied),
             database_starts_at: now + self.random.within(3 * SECOND, 10 * SECOND),
             is_sidecar_held: self.pods.get(&pod).is_some_and(|old| old.is_sidecar_held),
             changed_at: now,
@@ -134,7 +145,7 @@ impl Database {
 
     /// Gives a pod the StatefulSet's template. Returns true if only its sidecar restarts.
     fn update(&mut self, pod: u8, now: Time) -> bool {
-        let template = self.applied.template;
+        let template = self.template_of(pod, self.applied);
         match self.pods.get_mut(&pod).filter(|there| there.template.database == template.database) {
             Some(there) => {
                 (there.template, there.sidecar_starts_at) = (template, 0);
@@ -191,7 +202,7 @@ impl World {
 
     /// Starts a pod's containers when they are due, and probes them.
     fn run_containers(&mut self, pod: u8) {
-        let now = self.now;
+        let (now, is_arbiter) = (self.now, self.is_arbiter(pod));
         let member = self.probe_member(pod);
         let has_sidecar = self.process(pod).is_some_and(|process| !process.is_stopping);
         let is_cut_off = |primary| !self.passes(pod, primary) || !self.passes(primary, pod);
@@ -204,10 +215,14 @@ impl World {
         let Some(there) = pods.get_mut(&pod) else { return };
         if patroni.node(pod).role != Role::Stopped {
             there.ran_at = now;
-        } else if has_sidecar && there.database_starts_at <= now && !there.template.database.is_broken {
+        } else if !is_arbiter
+            && has_sidecar
+            && there.database_starts_at <= now
+            && !there.template.database.is_broken
+        {
             patroni.start(pod, now);
         }
-        let is_ready = member.is_ready && patroni.is_ready(pod, now);
+        let is_ready = member.is_ready && (is_arbiter || patroni.is_ready(pod, now));
         if std::mem::replace(&mut there.is_ready, is_ready) != is_ready {
             there.changed_at = now;
         }

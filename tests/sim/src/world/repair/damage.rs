@@ -31,7 +31,7 @@ pub(in crate::world) struct ValueDamage {
     pub(in crate::world) guardians: u8,
     /// The number of the volume and the ID of each file that was damaged.
     pub(super) files: BTreeSet<(u64, u64)>,
-    /// When `spec.replicas` last rose from 1.
+    /// When `spec.replicas` last changed while one of the first three pods had no vote.
     pub(in crate::world) grown_at: Option<Time>,
     /// Whether [`LOST_KEY`] is in use.
     pub(in crate::world) may_lose: bool,
@@ -122,7 +122,7 @@ impl World {
                 && self.avoids(pod, |_, file| file == NO_FILE)
         };
         let is_ready = matches!(self.operator.register, Founding::Latched(_))
-            && self.operator.replicas >= count
+            && self.first_without_vote(self.operator.replicas) >= count
             && self.damage.grown_at.is_none_or(|at| at + SCALED_WITHIN < self.now)
             && (0..count).all(is_fit);
         if is_ready {

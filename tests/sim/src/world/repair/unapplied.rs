@@ -32,7 +32,7 @@ pub(in crate::world) enum UnappliedStep {
 
 impl World {
     pub(super) fn start_unapplied_scenario(&mut self) -> bool {
-        if self.operator.replicas < 3 || !self.choose_guardians(1) {
+        if self.first_without_vote(self.operator.replicas) < 3 || !self.choose_guardians(1) {
             return false;
         }
         if self.member_at(GUARDIAN).is_some_and(|it| it.told.leads.is_some()) {

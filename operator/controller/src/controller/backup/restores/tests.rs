@@ -38,7 +38,10 @@ async fn create_job(api: &FakeApi, live: &RaftCluster) -> String {
         network_policies: true,
         default_access: outrigger_resources::crd::AccessScope::Open,
     };
-    assert_eq!(stage((&api.client(), &settings), (live, &wanted), (Ordinal(0), member)).await.unwrap(), None);
+    assert_eq!(
+        stage((&api.client(), &settings), (live, &wanted), (PodId::main(0), member)).await.unwrap(),
+        None
+    );
     let found = source(&live.spec.bootstrap.as_ref().unwrap().restore_from, None).unwrap();
     format!("{JOBS}/{}", restore_name::current(&wanted.name, &found, member))
 }

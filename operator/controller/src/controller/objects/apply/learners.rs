@@ -1,11 +1,11 @@
 //! Applies and deletes the learners' objects.
 
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use outrigger_resources::cluster::build::LearnerChildren;
+use outrigger_resources::cluster::ids::Pool;
 
 use super::{Applier, Reach};
 use crate::controller::objects::errors::PassError;
@@ -18,7 +18,7 @@ impl Applier<'_> {
         service_name: Option<&str>,
         reach: Reach,
     ) -> Result<(), PassError> {
-        let name = self.cluster.learners().0;
+        let name = self.cluster.set(Pool::Learners);
         if let Some(service) = service_name
             && let Some(own) = self.users_service(service).await?
         {
@@ -37,9 +37,8 @@ impl Applier<'_> {
 
     /// Deletes the objects, once there are no pods.
     pub(crate) async fn remove_learners(&mut self, children: &LearnerChildren) -> Result<(), PassError> {
-        let name = self.cluster.learners().0;
-        self.applied.is_set_stale = true;
-        self.gone::<StatefulSet>(&name).await?;
+        let name = self.cluster.set(Pool::Learners);
+        self.remove_set(Pool::Learners).await?;
         for service in &children.services {
             self.gone::<Service>(&service.name_any()).await?;
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use outrigger_resources::cluster::facts::{Facts, RaftRole};
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::{PodId, Pool};
 use outrigger_resources::cluster::plan::fixture::{edit, healthy, in_step, silence};
 use outrigger_resources::cluster::rollout::Down;
 use outrigger_resources::cluster::status::{Context, decide};
@@ -122,12 +122,14 @@ impl Model {
 
     fn facts(&self) -> Facts {
         let mut facts = Facts { paused: self.paused, hibernated: self.hibernated, ..healthy(3) };
-        facts.hibernated_pods = u8::try_from(self.status.hibernated_pods.unwrap_or(0)).unwrap();
-        facts.pods_wanted = u8::try_from(self.pods.len()).unwrap();
-        facts.pods.retain(|pod, _| self.pods.contains_key(&pod.0));
+        facts.pools[Pool::Main].hibernated_pods =
+            u8::try_from(self.status.hibernated_pods.unwrap_or(0)).unwrap();
+        facts.pools[Pool::Main].pods_wanted = u8::try_from(self.pods.len()).unwrap();
+        facts.pods.retain(|pod, _| self.pods.contains_key(&pod.ordinal));
         facts.rollout.observed_active_standby = self.status.observed_active_standby;
-        facts.rollout.template_pending = self.is_edit_pending;
-        facts.rollout.mixed_templates = self.pods.values().any(|pod| pod.template != self.pods[&0].template);
+        facts.pools[Pool::Main].template_pending = self.is_edit_pending;
+        facts.pools[Pool::Main].mixed_templates =
+            self.pods.values().any(|pod| pod.template != self.pods[&0].template);
         for (&ordinal, pod) in &self.pods {
             edit(&mut facts, ordinal, |report| {
                 report.role =
@@ -136,11 +138,11 @@ impl Model {
             });
             if !pod.is_up {
                 silence(&mut facts, ordinal);
-                facts.rollout.down.insert(Ordinal(ordinal), Down::Starting);
+                facts.rollout.down.insert(PodId::main(ordinal), Down::Starting);
             } else if pod.template.app == App::Crashes {
-                facts.rollout.down.insert(Ordinal(ordinal), Down::Crashing);
+                facts.rollout.down.insert(PodId::main(ordinal), Down::Crashing);
             }
-            let fact = facts.pods.get_mut(&Ordinal(ordinal)).unwrap();
+            let fact = facts.pods.get_mut(&PodId::main(ordinal)).unwrap();
             fact.outdated = pod.template != self.template && !self.is_edit_pending;
             fact.containers_ready = pod.is_ready();
             fact.unhealthy_for = std::time::Duration::from_secs(if pod.is_up { 0 } else { 60 });
@@ -192,14 +194,15 @@ impl Model {
 
     fn execute(&mut self, step: Step) -> Result<(), TestCaseError> {
         if let Step::RestartPod { pod } = step {
-            let another_is_ready = self.pods.iter().any(|(other, found)| *other != pod.0 && found.is_ready());
+            let another_is_ready =
+                self.pods.iter().any(|(other, found)| *other != pod.ordinal && found.is_ready());
             prop_assert!(
-                another_is_ready || !self.pods[&pod.0].is_ready(),
+                another_is_ready || !self.pods[&pod.ordinal].is_ready(),
                 "the last ready pod is restarted"
             );
-            self.recreate(pod.0);
+            self.recreate(pod.ordinal);
         } else if let Step::Transfer { to, .. } = step {
-            self.preferred_leader = to.0;
+            self.preferred_leader = to.ordinal;
         } else if let Step::SetPods { to, .. } = step {
             self.woken_at = (to > 0).then_some(self.now);
             self.pods = (0..to)

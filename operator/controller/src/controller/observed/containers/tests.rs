@@ -1,5 +1,5 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
 use outrigger_resources::cluster::status::Context;
 use outrigger_resources::crd::{Health, Lag, MemberRole, MemberStatus, RaftClusterStatus};
@@ -80,8 +80,8 @@ fn the_kubelet_warning_is_part_of_containers_failing() {
         [(end(1, "Error", JUST_NOW), "(Error); warning"), (json!({"running": {}}), "orders-0: warning")]
     {
         let observed = Observed {
-            pods: [(Ordinal(0), pod("2Gi", &state, &json!({})))].into(),
-            restart_warnings: [(Ordinal(0), "warning".to_owned())].into(),
+            pods: [(PodId::main(0), pod("2Gi", &state, &json!({})))].into(),
+            restart_warnings: [(PodId::main(0), "warning".to_owned())].into(),
             ..Observed::default()
         };
         let (mut status, mut findings) = (previous.clone(), Findings::default());
@@ -173,7 +173,7 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     let previous = RaftClusterStatus::default();
     let context = Context { previous: &previous, generation: Some(1), now: &Time(now()) };
     let report = |status: &mut RaftClusterStatus, pod: KubePod| {
-        let observed = Observed { pods: [(Ordinal(0), pod)].into(), ..Observed::default() };
+        let observed = Observed { pods: [(PodId::main(0), pod)].into(), ..Observed::default() };
         let mut findings = Findings::default();
         find(&mut findings, &[&observed], None, now());
         findings.write(status, context);

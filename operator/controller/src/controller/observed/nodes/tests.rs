@@ -32,8 +32,8 @@ async fn lost(api: &FakeApi) -> Option<String> {
         serde_json::from_value(json!({"metadata": {"name": "orders-2"}, "spec": {"containers": []}}))
             .unwrap();
     let claim = json!({"metadata": {"name": "outrigger-data-orders-2"}, "spec": {"volumeName": "pv-2"}});
-    let claims = [(Ordinal(2), serde_json::from_value(claim).unwrap())].into();
-    let pods = [(Ordinal(2), pod)].into();
+    let claims = [(PodId::main(2), serde_json::from_value(claim).unwrap())].into();
+    let pods = [(PodId::main(2), pod)].into();
     let observed = Observed { pods, claims, ..Observed::default() };
     let silent = Pod {
         answer: Answer::Silent("no answer".to_owned()),
@@ -44,9 +44,9 @@ async fn lost(api: &FakeApi) -> Option<String> {
         containers_ready: false,
         lost_node: None,
     };
-    let mut facts = [(Ordinal(2), silent)].into();
+    let mut facts = [(PodId::main(2), silent)].into();
     note_lost(&api.client(), &observed, &mut facts).await.unwrap();
-    facts.remove(&Ordinal(2))?.lost_node
+    facts.remove(&PodId::main(2))?.lost_node
 }
 
 #[tokio::test]

@@ -1,12 +1,12 @@
 //! The last stage of a reconcile: carries out the step that was decided.
 
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::plan::{Decision, Step};
 use outrigger_resources::cluster::status::text;
 use outrigger_resources::crd::RaftCluster;
 use outrigger_resources::members::{self, Work};
 
-use super::{Pool, Request, Snapshot, apply, report};
+use super::{Request, Snapshot, apply, report};
 use crate::controller::backup::restores;
 use crate::controller::objects::apply::{Obstacle, Written};
 use crate::controller::objects::errors::PassError;
@@ -22,14 +22,14 @@ pub(super) async fn act(
     let Request { tools, wanted, .. } = snapshot.request;
     tracing::info!(namespace = wanted.namespace, name = %wanted.name, step = text(&Decision::Act(step.clone())), "acting");
     let mut event = events::taken(&step);
-    let (is_learners, step) = if let Step::Learners(step) = step { (true, *step) } else { (false, step) };
-    let Some(pool) = snapshot.pools().find(|pool| pool.is_learners == is_learners) else {
+    let Some(pool) = snapshot.pools().find(|pool| pool.wanted.pool == step.pool()) else {
         return Ok(Vec::new());
     };
-    let (Pool { facts, executor, .. }, clients) = (pool, snapshot.security.peer.clients.as_deref());
+    let (facts, executor, clients) =
+        (&snapshot.facts, pool.executor, snapshot.security.peer.clients.as_deref());
     fail_point::reached("status-written");
     // A pod without an address gets one at which nobody listens, so that the call fails.
-    let at = |pod: Ordinal| pool.observed.address(pod).unwrap_or_else(|| "0.0.0.0:0".to_owned());
+    let at = |pod: PodId| pool.observed.address(pod).unwrap_or_else(|| "0.0.0.0:0".to_owned());
     let work = match clients {
         Some(clients) => members::call(step, &facts.name, at, clients).await?,
         // Without clients no member was asked, so the step is not a call.
@@ -66,8 +66,7 @@ pub(super) async fn act(
             | Step::Abandon { .. }
             | Step::Admit { .. }
             | Step::Scrub { .. }
-            | Step::Transfer { .. }
-            | Step::Learners(_),
+            | Step::Transfer { .. },
         ) => {}
     }
     fail_point::reached("step-taken");

@@ -2,13 +2,14 @@
 
 use outrigger_resources::cluster::budget;
 use outrigger_resources::cluster::build::{self, Blueprint};
+use outrigger_resources::cluster::ids::Pool;
 use outrigger_resources::cluster::plan::{Decision, are_voters_settled};
 use outrigger_resources::cluster::security::{AuthState, Posture};
 use outrigger_resources::cluster::validate::{Part, disables};
 use outrigger_resources::cluster::volumes::{kept_cluster, templates};
 
 use super::leader_service::{self, LeaderService};
-use super::{Memory, Pool, Request, Snapshot, learners};
+use super::{Memory, PoolView, Request, Snapshot, learners};
 use crate::controller::objects::apply::{Applied, Applier, Obstacle, Reach, Written};
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::obstacles;
@@ -53,15 +54,18 @@ pub(super) async fn apply(
     let mut pools = Vec::new();
     // The learners get a new template first. If the operator dies in between, no voter is restarted before them.
     for pool in Vec::from_iter(snapshot.pools()).into_iter().rev() {
-        let settled = *decision == Decision::Settled || (!pool.is_learners && are_voters_settled(pool.facts));
+        let settled = *decision == Decision::Settled
+            || (pool.wanted.pool != Pool::Learners && are_voters_settled(&snapshot.facts));
         // The PVC of a removed member may have the only intact copy of a damaged value.
         let settled = settled && snapshot.facts.unrepaired().next().is_none();
         let tended = apply_pool(snapshot, pool, settled, memory).await?;
-        if pool.is_learners {
-            let is_gone = pool.wanted.replicas == 0 && !tended.differed && pool.observed.is_empty();
-            memory.has_no_learners = is_gone && !snapshot.is_stopped;
-        }
+        let is_gone = pool.wanted.replicas == 0 && !tended.differed && pool.observed.is_empty();
+        memory.pools[pool.wanted.pool].is_unused = is_gone && !snapshot.is_stopped;
         pools.push(tended);
+    }
+    if let Decision::Act(step) = decision {
+        // A member that the spec no longer has may be started again, for example by a recovery.
+        memory.pools[step.pool()].is_unused = false;
     }
     let (leader_service, applied) = leader_service::apply(snapshot, &mut memory.written).await?;
     let mut changes = Changes { leader_service, differed: applied.differed, ..Changes::default() };
@@ -78,11 +82,11 @@ pub(super) async fn apply(
 /// `settled`: nothing else is in progress.
 async fn apply_pool(
     snapshot: &Snapshot<'_>,
-    pool: Pool<'_>,
+    pool: PoolView<'_>,
     settled: bool,
     memory: &mut Memory,
 ) -> Result<Tended, PassError> {
-    let (request, Pool { wanted, observed, executor, .. }) = (snapshot.request, pool);
+    let (request, PoolView { wanted, observed, executor, .. }) = (snapshot.request, pool);
     executor.own_claims(wanted, &request.owner, snapshot.acts()).await?;
     let applied = objects(snapshot, pool, observed.pods_wanted(), &mut memory.written).await?;
     let mut tended =
@@ -90,7 +94,7 @@ async fn apply_pool(
     if applied.is_set_stale {
         tended.due.keep_set();
     }
-    let trackers = if pool.is_learners { &mut memory.learners } else { &mut memory.voters };
+    let trackers = &mut memory.pools[wanted.pool];
     let refused = obstacles::refused_pods(
         executor.client,
         &wanted.namespace,
@@ -108,7 +112,7 @@ async fn apply_pool(
 /// The StatefulSet is created by the first step that asks for pods, never before.
 pub(super) async fn objects(
     snapshot: &Snapshot<'_>,
-    pool: Pool<'_>,
+    pool: PoolView<'_>,
     pods: u8,
     written: &mut Written,
 ) -> Result<Applied, PassError> {
@@ -120,15 +124,24 @@ pub(super) async fn objects(
     let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
     applier.add_obstacles(snapshot.security.peer.obstacles.iter().cloned());
     applier.wait_for_pods(pool.observed.foreign_pods.clone());
-    if pool.is_learners {
-        learners::apply(&mut applier, snapshot.request, pool, blueprint, reach).await?;
-    } else {
-        applier.voters(&build::children(blueprint), reach).await?;
+    let is_unused = pool.wanted.replicas == 0 && pods == 0 && pool.observed.pods.is_empty();
+    match pool.wanted.pool {
+        Pool::Main => applier.voters(&build::children(blueprint), reach).await?,
+        Pool::Arbiter if is_unused => applier.remove_set(Pool::Arbiter).await?,
+        Pool::Arbiter => {
+            if reach.keeps_template && pool.observed.set.is_none() {
+                applier.add_obstacles([Obstacle::Refused(
+                    "spec.arbiter: it is not started until the pod templates are valid".to_owned(),
+                )]);
+            }
+            applier.arbiter(&build::children(blueprint), &build::arbiter_set(blueprint), reach).await?;
+        }
+        Pool::Learners => learners::apply(&mut applier, snapshot.request, pool, blueprint, reach).await?,
     }
     Ok(applier.finish())
 }
 
-fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: Pool<'a>, pods: u8) -> Blueprint<'a> {
+fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Blueprint<'a> {
     let Snapshot { request, objects, facts, security, .. } = snapshot;
     Blueprint {
         wanted: &request.wanted,
@@ -138,8 +151,8 @@ fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: Pool<'a>, pods: u8) -> Bluepr
         claim_templates: pool.observed.set.as_ref().and_then(templates),
         needed: budget::needed(facts),
         ready_voters: sidecar_readiness::ready_voters(&request.wanted, objects),
-        defaults: objects.voters.defaults(),
-        kept_cluster: kept_cluster(objects.voters.claims.values(), facts.founding.cluster()),
+        defaults: build::Defaults::observed(objects.main.set.as_ref(), objects.voter_claims()),
+        kept_cluster: kept_cluster(objects.voter_claims(), facts.founding.cluster()),
         exposure: security.posture.exposure,
         server_ca: security.tls.server_ca.as_deref(),
         settings: &request.tools.settings,
@@ -147,7 +160,7 @@ fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: Pool<'a>, pods: u8) -> Bluepr
 }
 
 /// What may be written for a StatefulSet with this number of pods.
-fn reach(snapshot: &Snapshot<'_>, Pool { wanted, observed, .. }: Pool<'_>, pods: u8) -> Reach {
+fn reach(snapshot: &Snapshot<'_>, PoolView { wanted, observed, .. }: PoolView<'_>, pods: u8) -> Reach {
     let security = &snapshot.security;
     // Without both Secrets the StatefulSet is not written: new pods would mount a missing one, or somebody else's.
     // Without pods there is none either, unless it made some that are to stop.
@@ -155,9 +168,13 @@ fn reach(snapshot: &Snapshot<'_>, Pool { wanted, observed, .. }: Pool<'_>, pods:
         && !observed.is_set_going()
         && !observed.blocks_set(wanted)
         && security.peer.obstacles.is_empty();
+    // An arbiter that is being removed keeps its placement. Only a recovery has to change its template.
+    let is_leaving = wanted.pool == Pool::Arbiter
+        && snapshot.request.live.spec.arbiter.is_none()
+        && !snapshot.facts.recovery.is_active();
     // The pods of a new cluster wait for their certificate, which cert-manager may still be issuing.
     let keeps_template = disables(&snapshot.request.errors, Part::PodTemplate)
-        || (security.lacks_certificate() && observed.set.is_some());
+        || ((is_leaving || security.lacks_certificate()) && observed.set.is_some());
     let Posture { keeps_policy, needs_policy, .. } = security.posture;
     Reach { with_set, keeps_template, keeps_policy, needs_policy }
 }

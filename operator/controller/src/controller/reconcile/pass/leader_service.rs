@@ -11,7 +11,7 @@ use outrigger_proto::v1::watch_leader_request::Source;
 use outrigger_resources::admin_client::{AdminClients, Callee};
 use outrigger_resources::cluster::build;
 use outrigger_resources::cluster::founding::Founding;
-use outrigger_resources::cluster::ids::Ordinal;
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::leader_service::condition::{Routing, verdict};
 use outrigger_resources::cluster::leader_service::labels::{Roles, is_selected};
 use outrigger_resources::cluster::leader_service::reports::Leader;
@@ -58,12 +58,11 @@ pub(super) fn follow(
     let key = record.key.map(|key| Source::Key(key.into()));
     let source = key.or_else(|| record.election.map(|name| Source::Election(name.into())));
     let watch = WatchLeaderRequest { cluster_id: cluster.get(), source };
-    let callee = |pod: &Ordinal| {
-        Some(Callee { pod: request.wanted.name.pod(*pod), address: objects.voters.address(*pod)? })
-    };
+    let callee =
+        |pod: &PodId| Some(Callee { pod: request.wanted.name.pod(*pod), address: objects.address(*pod)? });
     let voters = Voters {
         clients: clients?.clone(),
-        callees: objects.voters.pods.keys().filter_map(callee).collect(),
+        callees: objects.voter_pods().filter_map(|(pod, _)| callee(pod)).collect(),
     };
     let running = running.filter(|labeler| labeler.follows(&watch));
     let labeler = running.unwrap_or_else(|| RoleLabeler::start(cluster_pods(request), watch, voters.clone()));
@@ -132,7 +131,7 @@ pub(super) fn find(
     let service = LeaderServiceStatus {
         pod: selected.map(|pod| pod.name_any()),
         had_leader,
-        no_endpoint_since: (had_leader && !is_ready && facts.pods_wanted > 0).then(|| since.clone()),
+        no_endpoint_since: (had_leader && !is_ready && !facts.is_stopped()).then(|| since.clone()),
         ..service
     };
     let labeler = memory.role_labeler.as_ref().filter(|_| !is_new);

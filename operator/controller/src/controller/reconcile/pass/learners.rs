@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
 use outrigger_resources::cluster::build::{self, Blueprint};
 
-use super::{Pool, Request};
+use super::{PoolView, Request};
 use crate::controller::objects::apply::{Applier, Obstacle, Reach};
 use crate::controller::objects::errors::PassError;
 
@@ -12,7 +12,7 @@ use crate::controller::objects::errors::PassError;
 pub(super) async fn apply(
     applier: &mut Applier<'_>,
     request: &Request<'_>,
-    Pool { wanted, observed, .. }: Pool<'_>,
+    PoolView { wanted, observed, .. }: PoolView<'_>,
     blueprint: Blueprint<'_>,
     reach: Reach,
 ) -> Result<(), PassError> {

@@ -3,6 +3,7 @@
 use outrigger_resources::cluster::build;
 use outrigger_resources::cluster::facts::Archive;
 use outrigger_resources::cluster::founding::Founding;
+use outrigger_resources::cluster::ids::Pool;
 use outrigger_resources::cluster::plan::Decision;
 use outrigger_resources::cluster::status::{self as cluster_status, Findings, Severity};
 use outrigger_resources::cluster::validate::{Wanted, describe};
@@ -46,9 +47,11 @@ pub(super) fn draft(
     findings.set_and_raise(conditions::SPEC_INVALID, severity, invalid);
 
     let mut status = cluster_status::draft(facts, decision, findings, context);
-    status.selector = Some(build::selector(&wanted.name));
+    // An autoscaler must find only the pods of `spec.replicas`.
+    let without_arbiter = facts.has_pool(Pool::Arbiter).then(|| format!(",!{}", build::ARBITER_LABEL));
+    status.selector = Some(build::selector(&wanted.name) + &without_arbiter.unwrap_or_default());
     status.leader_service = leader_service;
-    storage::write_sizes(&mut status, wanted, &objects.voters);
+    storage::write_sizes(&mut status, wanted, &objects.main);
     let keyspace_bytes = facts.all_reports().map(|(_, report)| report.keyspace_memory_bytes).max();
     // Below level 2, all values are in memory, and a member may run an older sidecar without a memory budget.
     let keyspace_bytes = (status.feature_level >= Some(2)).then_some(keyspace_bytes.unwrap_or(0));

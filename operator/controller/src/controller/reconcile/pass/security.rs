@@ -17,7 +17,7 @@ use super::{Request, Snapshot};
 use crate::controller::objects::certificates::{CertificateCache, CertificateRequest, Certified};
 use crate::controller::objects::client_tls::{self, ClientTls};
 use crate::controller::objects::errors::{Doing as _, PassError};
-use crate::controller::observed::observe::{Objects, Observed};
+use crate::controller::observed::observe::Objects;
 use crate::controller::users::{self, AuthRequest, UsersMemory};
 
 /// What one reconcile knows about the peer and client ports.
@@ -33,26 +33,20 @@ impl Security {
     /// Evaluates the live objects and renews the certificates.
     pub(super) async fn read(
         Request { tools, live, wanted, owner, .. }: &Request<'_>,
-        Objects { voters: observed, learners }: &Objects,
+        objects: &Objects,
         cache: &mut CertificateCache,
     ) -> Result<Self, PassError> {
-        let settings = &tools.settings;
-        let request = CertificateRequest {
-            wanted,
-            owner,
-            settings,
-            lifetimes: tools.lifetimes,
-            // A new pod's certificate must exist before the pod does.
-            pods: observed.pods_wanted().max(wanted.replicas),
-            learners: learners.as_ref().map_or(0, Observed::pods_wanted).max(wanted.learners),
-        };
+        let (settings, observed, mut pods) = (&tools.settings, &objects.main, wanted.sizes);
+        // A new pod's certificate must exist before the pod does.
+        objects.pools().for_each(|(pool, set)| pods[pool] = pods[pool].max(set.pods_wanted()));
+        let request = CertificateRequest { wanted, owner, settings, lifetimes: tools.lifetimes, pods };
         let mut peer = cache.keep(&tools.client, request).await?;
         let policies = list_policies(&tools.client, wanted).await?;
         let workload = Workload {
-            learners: learners.iter().flat_map(|set| set.pods.values()).collect(),
+            others: objects.others.values().flat_map(|set| set.pods.values()).collect(),
             set: observed.set.as_ref(),
             pods: observed.pods.values().collect(),
-            claims: observed.claims.values().collect(),
+            claims: objects.voter_claims().collect(),
         };
         let posture = Posture::of(Inputs {
             cluster: live,
@@ -102,9 +96,8 @@ pub(super) async fn authenticate(snapshot: &Snapshot<'_>, memory: &mut UsersMemo
     let writes = snapshot.acts();
     let leader = facts.founding.cluster().and_then(|cluster| facts.leader_of(cluster));
     let leader = leader.filter(|(_, report)| report.formed);
-    let callee = leader.and_then(|(pod, _)| {
-        Some(Callee { pod: wanted.name.pod(pod), address: objects.voters.address(pod)? })
-    });
+    let callee = leader
+        .and_then(|(pod, _)| Some(Callee { pod: wanted.name.pod(pod), address: objects.address(pod)? }));
     let Security { peer, posture, tls } = security;
     let request = AuthRequest {
         client: &tools.client,

@@ -44,7 +44,7 @@ impl<'a> Executor<'a> {
         for found in &self.observed.storage.application {
             let is_marked = is_scaled_down(&found.claim);
             let needs_mark = wanted.volumes.when_scaled == DeletionPolicy::Delete
-                && found.pod.0 >= wanted.replicas
+                && found.pod.ordinal >= wanted.replicas
                 && (is_marked || self.observed.pods.contains_key(&found.pod));
             if needs_mark != is_marked {
                 let patch = json!({"metadata": {"annotations": {SCALED_DOWN_ANNOTATION: needs_mark.then_some("true")}}});

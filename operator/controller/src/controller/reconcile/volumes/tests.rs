@@ -3,6 +3,7 @@
 use outrigger_kube::FakeApi;
 use outrigger_resources::cluster::budget::Needed;
 use outrigger_resources::cluster::build::{self, Blueprint, Exposure, Settings, TEMPLATE_LABEL};
+use outrigger_resources::cluster::ids::Pool;
 use outrigger_resources::cluster::validate::validate;
 use outrigger_resources::crd::{AccessScope, RaftCluster};
 
@@ -89,7 +90,7 @@ async fn observed(api: &FakeApi, wanted: &Wanted) -> Observed {
     let listed: Vec<_> =
         all.iter().filter(|claim| claim["metadata"]["labels"][build::CLUSTER_LABEL] == "db").collect();
     api.put(CLAIMS, json!({"metadata": {}, "items": listed}));
-    let mut observed = observe(&api.client(), "shop", &wanted.name).await.unwrap();
+    let mut observed = observe(&api.client(), "shop", &wanted.name, wanted.pool).await.unwrap();
     storage::complete(&api.client(), wanted, &mut observed).await.unwrap();
     observed
 }
@@ -253,7 +254,7 @@ async fn learners_do_not_mount_the_sidecar_pvcs_of_a_cluster_with_their_name() {
         &format!("{CLAIMS}/{name}"),
         json!({"metadata": {"name": name, "labels": {build::CLUSTER_LABEL: "db-learners"}}}),
     );
-    let wanted = validate(&cluster(&json!({"learners": 1}))).unwrap().of_learners();
+    let wanted = validate(&cluster(&json!({"learners": 1}))).unwrap().of_pool(Pool::Learners);
     let mut observed = Observed::default();
     storage::complete(&api.client(), &wanted, &mut observed).await.unwrap();
     assert!(observed.blocks_set(&wanted));

@@ -6,7 +6,7 @@ use super::*;
 use crate::decide::fixture::*;
 use crate::decide::{RecoveryStep, plan};
 use crate::facts::{MemberPhase, Previous, RaftRole, Report, Restore, Staged, Survivor};
-use crate::ids::{Index, Sha256, Term, quorum};
+use crate::ids::{Index, Pool, Sha256, Term, quorum};
 use crate::keep;
 use crate::recovery::{Recovery, Request, Stage, Verification};
 
@@ -44,7 +44,7 @@ impl World {
         let volumes: Vec<Volume> = volumes.chars().map(volume).collect();
         let mut facts = healthy(u8::try_from(volumes.len()).unwrap());
         facts.volume_clusters =
-            (0..).zip(&volumes).filter_map(|(at, it)| Some((Ordinal(at), it.data?))).collect();
+            (0..).zip(&volumes).filter_map(|(at, it)| Some((PodId::main(at), it.data?))).collect();
         facts.pods.clear();
         let mut world = Self { facts, volumes, formed: [cluster(A)].into(), starting: u8::MAX };
         world.observe();
@@ -66,11 +66,11 @@ impl World {
             (volume.data, volume.staged) = (resumed, None);
         }
         volume.previous = retired.last().copied();
-        self.facts.pods.insert(Ordinal(at), pod(empty(at)));
+        self.facts.pods.insert(PodId::main(at), pod(empty(at)));
     }
 
     fn report(&self, at: u8) -> Report {
-        let (volume, size) = (&self.volumes[usize::from(at)], self.facts.replicas);
+        let (volume, size) = (&self.volumes[usize::from(at)], self.facts.pools[Pool::Main].replicas);
         let previous = volume.previous.map(|old| {
             let survivor = Survivor {
                 member: member(at),
@@ -102,28 +102,30 @@ impl World {
     }
 
     fn running(&self, cluster: ClusterId) -> Vec<u8> {
-        let pods = self.facts.pods.keys().map(|pod| pod.0);
+        let pods = self.facts.pods.keys().map(|pod| pod.ordinal);
         pods.filter(|at| self.volumes[usize::from(*at)].data == Some(cluster)).collect()
     }
 
     /// Starts the wanted pods, asks them, and annotates the PVCs as a reconcile does before its step.
     fn observe(&mut self) {
-        for at in 0..self.facts.pods_wanted {
+        for at in 0..self.facts.pools[Pool::Main].pods_wanted {
             let may_start = self.starting & (1 << at) != 0 && !self.volumes[usize::from(at)].is_absent;
-            if may_start && !self.facts.pods.contains_key(&Ordinal(at)) {
+            if may_start && !self.facts.pods.contains_key(&PodId::main(at)) {
                 self.start(at);
             }
         }
-        let pods: BTreeMap<_, _> = self.facts.pods.keys().map(|at| (*at, pod(self.report(at.0)))).collect();
+        let pods: BTreeMap<_, _> =
+            self.facts.pods.keys().map(|at| (*at, pod(self.report(at.ordinal)))).collect();
         self.facts.pods = pods;
         for (at, mark) in keep::changes(&self.facts) {
             let kept_for = mark.and_then(|mark| mark.strip_prefix("RETIRED/")?.parse().ok());
-            self.volumes[usize::from(at.0)].kept_for = kept_for;
+            self.volumes[usize::from(at.ordinal)].kept_for = kept_for;
         }
-        let kept = || (0..).zip(&self.volumes).filter_map(|(at, it)| Some((Ordinal(at), it.kept_for?)));
+        let kept = || (0..).zip(&self.volumes).filter_map(|(at, it)| Some((PodId::main(at), it.kept_for?)));
         (self.facts.kept, self.facts.recovery.retired) = kept().unzip();
         if let Founding::Latched(cluster) = self.facts.founding {
-            let marks: Vec<_> = self.running(cluster).into_iter().map(|at| (Ordinal(at), cluster)).collect();
+            let marks: Vec<_> =
+                self.running(cluster).into_iter().map(|at| (PodId::main(at), cluster)).collect();
             self.facts.volume_clusters.extend(marks);
         }
     }
@@ -152,21 +154,21 @@ impl World {
             }
             Step::Recover(RecoveryStep::Verify { .. }) => facts.recovery.verification = Verification::Passed,
             Step::Recover(RecoveryStep::StagePrevious { pod, source, .. }) => {
-                volumes[usize::from(pod.0)].staged = Some(file(&source));
+                volumes[usize::from(pod.ordinal)].staged = Some(file(&source));
             }
-            Step::Stage { pod, .. } => volumes[usize::from(pod.0)].staged = Some(file("backup")),
+            Step::Stage { pod, .. } => volumes[usize::from(pod.ordinal)].staged = Some(file("backup")),
             Step::SetPods { to, .. } => {
-                facts.pods_wanted = to;
-                facts.pods.retain(|pod, _| pod.0 < to);
+                facts.pools[Pool::Main].pods_wanted = to;
+                facts.pods.retain(|pod, _| pod.ordinal < to);
             }
             Step::Found { pod, permit, .. } => {
-                (volumes[usize::from(pod.0)].data, volumes[usize::from(pod.0)].staged) =
+                (volumes[usize::from(pod.ordinal)].data, volumes[usize::from(pod.ordinal)].staged) =
                     (Some(permit.cluster), None);
                 facts.fresh_cluster = cluster(permit.cluster.get() + 1);
             }
             Step::Abandon { pod, cluster } => {
                 assert!(!self.formed.contains(&cluster), "a cluster that has served is abandoned");
-                volumes[usize::from(pod.0)].data = None;
+                volumes[usize::from(pod.ordinal)].data = None;
             }
             Step::Form { cluster, .. } => drop(self.formed.insert(cluster)),
             _ => return false,
@@ -201,7 +203,7 @@ impl World {
     fn lose_status(&mut self) {
         let facts = &mut self.facts;
         facts.recovery = Recovery { retired: facts.recovery.retired.clone(), ..Recovery::default() };
-        (facts.founding, facts.pods_wanted, facts.restore) = (Founding::None, 0, None);
+        (facts.founding, facts.pools[Pool::Main].pods_wanted, facts.restore) = (Founding::None, 0, None);
         facts.pods.clear();
         self.starting = u8::MAX;
         self.settle();
@@ -280,7 +282,7 @@ fn every_command_works_wherever_the_status_is_lost() {
         if world.serves().is_some() || survivors == 0 {
             continue;
         }
-        assert_eq!(hibernated.facts.pods_wanted, 0, "{what}");
+        assert_eq!(hibernated.facts.pools[Pool::Main].pods_wanted, 0, "{what}");
         let canceled = world.after(|world| world.request(None, true));
         assert_eq!(canceled.facts.founding, Founding::Latched(cluster(A)), "{what}");
         assert_eq!(canceled.running(cluster(A)).len(), survivors, "{what}");
@@ -297,14 +299,14 @@ fn one_member_and_its_pvc_commit_the_cluster_once_the_other_pods_had_time_to_sta
     world.lose_status();
     assert!(matches!(plan(&world.facts), Decision::Wait(Wait::QuorumSilent { .. })));
     let mut facts = Facts { founding: Founding::None, ..world.facts };
-    facts.pods.insert(Ordinal(1), pod(empty(1)));
+    facts.pods.insert(PodId::main(1), pod(empty(1)));
     silence(&mut facts, 1);
     assert_eq!(adopt(&facts), None);
-    facts.pods.get_mut(&Ordinal(1)).unwrap().unhealthy_for = STARTS_WITHIN;
+    facts.pods.get_mut(&PodId::main(1)).unwrap().unhealthy_for = STARTS_WITHIN;
     assert_eq!(adopt(&facts), Some(commit(&facts, cluster(A))));
     let changes: [fn(&mut Facts); 3] = [
-        |facts| _ = facts.terminating.insert(Ordinal(0)),
-        |facts| _ = facts.volume_clusters.insert(Ordinal(2), cluster(B)),
+        |facts| _ = facts.terminating.insert(PodId::main(0)),
+        |facts| _ = facts.volume_clusters.insert(PodId::main(2), cluster(B)),
         |facts| _ = facts.recovery.retired.insert(cluster(A)),
     ];
     for change in changes {
