@@ -19,7 +19,7 @@ pub use crate::application::{Application, Divergence, NextVersion, Side, StateMa
 pub use crate::exclusions::Exclusions;
 use crate::founding::Founding;
 use crate::ids::{ClusterId, ClusterName, ConfigurationIndex, Index, MemberId, PerPool, PodId, Term};
-pub use crate::pools::PoolFacts;
+pub use crate::pools::{PoolFacts, RosterRole};
 use crate::recovery::Recovery;
 use crate::rollout::Rollout;
 pub use crate::volumes::Volumes;
@@ -177,15 +177,6 @@ pub enum RaftRole {
     /// It leads, as far as it knows.
     Leader,
     /// It does not vote.
-    Learner,
-}
-
-/// The role that the roster gives to a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RosterRole {
-    /// To become a voter.
-    Voter,
-    /// To stay a learner.
     Learner,
 }
 

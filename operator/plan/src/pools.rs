@@ -3,7 +3,14 @@
 use std::fmt;
 use std::ops::{Index, IndexMut};
 
-use crate::facts::RosterRole;
+/// The role that the roster gives to a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RosterRole {
+    /// To become a voter.
+    Voter,
+    /// To stay a learner.
+    Learner,
+}
 
 /// One StatefulSet of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

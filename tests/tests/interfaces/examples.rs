@@ -51,7 +51,7 @@ fn released_manifests_are_accepted() -> Result<()> {
 #[test]
 fn example_manifests_are_valid_and_closed() -> Result<()> {
     let mut clusters = 0;
-    for path in files(&Product::current()?.src.join("examples"), &["yaml"])? {
+    for path in manifests(&Product::current()?.src)? {
         for cluster in load(&fs::read_to_string(&path)?).with_context(|| path.display().to_string())? {
             let is_closed = cluster.spec.access.is_some_and(|access| access.scope() != AccessScope::Open);
             ensure!(is_closed, "{}: an example must restrict spec.access", path.display());
@@ -62,8 +62,14 @@ fn example_manifests_are_valid_and_closed() -> Result<()> {
     Ok(())
 }
 
+fn manifests(root: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths = files(&root.join("examples"), &["yaml"])?;
+    paths.retain(|path| !path.ends_with("kustomization.yaml"));
+    Ok(paths)
+}
+
 fn check_manifests(release: &Path) -> Result<()> {
-    let manifests = files(&release.join("examples"), &["yaml"])?;
+    let manifests = manifests(release)?;
     ensure!(!manifests.is_empty(), "{} has no manifest", release.display());
     manifests.iter().try_for_each(|path| check_manifest(path).with_context(|| path.display().to_string()))
 }

@@ -68,7 +68,7 @@ mod tests {
             assert_eq!(status(&facts).operation.map(|operation| operation.kind), Some(kind));
         }
         let mut facts = with_learners(healthy(3), 2);
-        facts.pods.values_mut().for_each(|pod| pod.outdated = true);
+        facts.pods.iter_mut().for_each(|(pod, fact)| fact.outdated = !pod.votes());
         let status = status(&facts);
         assert_eq!(status.operation.unwrap().member.as_deref(), Some("orders-learners-1"));
         assert_eq!(status.rollout.unwrap().outdated_pods, 2);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use kube::ResourceExt as _;
 use outrigger_resources::cluster::ids::{PerPool, Pool};
 use outrigger_resources::cluster::keep;
 use outrigger_resources::cluster::validate::{Part, disables};
