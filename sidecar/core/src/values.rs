@@ -152,6 +152,11 @@ pub trait ValueSource: Send + Sync + Debug {
         self.read_local(value.extent)
     }
 
+    /// Reads bytes past the cache without verifying them. Returns none if that would block or fail.
+    fn read_ahead(&self, _offset: u32, _len: u32) -> Vec<u8> {
+        Vec::new()
+    }
+
     /// Whether reads of this file are known to fail.
     fn is_suspect(&self) -> bool {
         false

@@ -87,7 +87,8 @@ struct StoredLease {
 
 /// A version's key in the bucket: revision and number in it, and a `t` if the version is a deletion.
 fn revision_key(revision: i64, sub: u32, is_deletion: bool) -> Vec<u8> {
-    let mut key = revision.to_be_bytes().to_vec();
+    let mut key = Vec::with_capacity(2 * size_of::<i64>() + 2);
+    key.extend(revision.to_be_bytes());
     key.push(b'_');
     key.extend(i64::from(sub).to_be_bytes());
     if is_deletion {

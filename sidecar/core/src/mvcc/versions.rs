@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::state::row::{Mark, Meta, Row};
 use super::state::size::cost_bytes;
 use super::state::view::{NEVER_COMPACTED, View};
+use super::values::read_ahead::with_values;
 use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
 use crate::types::LeaseId;
 use crate::values::{Unreadable, ValueFiles, ValueStore};
@@ -65,7 +66,8 @@ impl View {
         // The marks beside the rows, which are all over the memory.
         let mut before: Vec<_> = super::stored::rows_before(self).map(|row| (row.mark(), row)).collect();
         before.sort_unstable_by_key(|(mark, _)| *mark);
-        before.into_iter().map(|(_, row)| row).chain(super::stored::rows_since(self)).map(version)
+        with_values(before.into_iter().map(|(_, row)| row).chain(super::stored::rows_since(self)))
+            .map(|(row, value)| Ok(version(row, value?)))
     }
 
     /// A key space of living keys alone, whose past is compacted; it stands at `revision`, which no version may exceed.
@@ -219,11 +221,11 @@ fn invalid(version: &Version<'_>) -> ImportError {
     ImportError::Version { key, revision: version.revision }
 }
 
-fn version(row: &Row) -> Result<Version<'_>, Unreadable> {
+fn version<'a>(row: &'a Row, value: Cow<'a, [u8]>) -> Version<'a> {
     let (key, Meta { create_revision, version, lease }) = (row.key(), row.meta());
-    let content = Content { create_revision, version, lease, value: row.value_once()? };
+    let content = Content { create_revision, version, lease, value };
     let Mark { revision, sub } = row.mark();
-    Ok(Version { revision, sub, key, content: (!row.is_tombstone()).then_some(content) })
+    Version { revision, sub, key, content: (!row.is_tombstone()).then_some(content) }
 }
 
 /// As [`next_row`], for the history, which has deletions and names leases that have ended.

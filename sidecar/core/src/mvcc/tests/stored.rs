@@ -1,6 +1,6 @@
 //! A keyspace with its values in a file behaves like one that has them in memory.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -25,6 +25,9 @@ struct Contents {
     bytes: Mutex<Vec<u8>>,
     is_full: AtomicBool,
     is_cold: AtomicBool,
+    single_reads: AtomicUsize,
+    /// The offset that a read-ahead returns wrong.
+    damaged: Mutex<Option<u32>>,
 }
 
 impl Contents {
@@ -37,7 +40,14 @@ impl Contents {
 
 impl ValueSource for Contents {
     fn read_local(&self, extent: Extent) -> Result<Bytes, NoCopy> {
+        self.single_reads.fetch_add(1, Ordering::Relaxed);
         Ok(self.get(extent))
+    }
+
+    fn read_ahead(&self, offset: u32, len: u32) -> Vec<u8> {
+        assert!(len <= 64 << 10);
+        let (bytes, damaged) = (self.bytes.lock().unwrap(), *self.damaged.lock().unwrap());
+        (offset..offset + len).map(|at| bytes[at as usize] ^ u8::from(damaged == Some(at))).collect()
     }
 
     fn read(&self, value: ValueRef<'_>, _: &mut CacheSlot) -> Result<Bytes, NoCopy> {
@@ -88,6 +98,21 @@ fn empty(level: Level, values: &Values) -> KeySpace {
 fn is_all_stored(view: &View) -> bool {
     let with_value = view.versions().filter_map(|version| version.unwrap().content);
     with_value.filter(|content| !content.value.is_empty()).count() == view.stored_values().count()
+}
+
+#[test]
+fn versions_share_reads_and_a_damaged_value_is_read_again() {
+    let (contents, values) = disk();
+    let mut keyspace = empty(Level::SECOND, &values);
+    let written: Vec<_> = (0..200).map(|number| format!("{number:1000}")).collect();
+    for value in &written {
+        apply(&mut keyspace, &Command::new(KvOp::Put(put(value.trim(), value))));
+    }
+    *contents.damaged.lock().unwrap() = Some(70_500);
+    let view = keyspace.view();
+    let read = view.versions().map(|version| version.unwrap().content.unwrap().value.into_owned());
+    assert!(read.eq(written.into_iter().map(String::into_bytes)));
+    assert_eq!(contents.single_reads.load(Ordering::Relaxed), 1);
 }
 
 proptest! {

@@ -106,6 +106,10 @@ impl ValueSource for OpenFile {
         self.read_checked(value.extent).map(Bytes::from).or_else(|error| self.fetch(value, &error))
     }
 
+    fn read_ahead(&self, offset: u32, len: u32) -> Vec<u8> {
+        self.try_read_unchecked(Extent { offset, len, crc: 0 }).unwrap_or_default()
+    }
+
     fn is_suspect(&self) -> bool {
         self.is_damaged() || self.is_revoked() || self.id == NO_FILE
     }
