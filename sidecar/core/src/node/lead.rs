@@ -197,6 +197,7 @@ impl Node {
         // The lease is dropped even if this member cannot campaign, because its vote is needed.
         self.raw.raft.election_elapsed = self.config.election_ticks as usize;
         self.campaign_soon();
+        self.answer_early_pre_vote();
     }
 
     /// Asks the driver for a call after a delay, to campaign then.

@@ -38,6 +38,15 @@ impl Node {
         election_timeout(election_ticks, self.config.nonce ^ self.config.own.id.0, self.term())
     }
 
+    /// Responds to a rival that noticed the leader's end before this member. raft-rs ignored its request, and the next would come several syncs later.
+    pub(in crate::node) fn answer_early_pre_vote(&mut self) {
+        if let Some(request) = self.elections.take_early_pre_vote() {
+            self.meet_rival(MemberId(request.from), &request);
+            self.step_raft(request);
+            self.leader_may_have_changed();
+        }
+    }
+
     /// Handles a rival's pre-vote request, before raft-rs responds to it.
     ///
     /// Two pre-candidates would grant each other's requests and then both vote for themselves, so the lesser one withdraws. A rival
@@ -52,6 +61,9 @@ impl Node {
         let is_pre_candidate = raft.state == StateRole::PreCandidate;
         let lost_its_leader =
             self.leader().is_some() && raft.election_elapsed >= self.config.election_ticks as usize;
+        if self.leader().is_some() && !lost_its_leader {
+            self.elections.keep_early_pre_vote(request.clone());
+        }
         let precedence = |id: MemberId| Reverse((self.is_arbiter(id), id));
         if (rivals_log, precedence(rival)) > (own_log, precedence(self.config.own.id)) {
             if is_pre_candidate && self.elections.may_withdraw() {

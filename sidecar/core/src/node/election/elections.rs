@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use raft::eraftpb::Message;
+
 use super::divergence::{Contradiction, Suspicion};
 use crate::effects::CampaignDelay;
 use crate::error::Fatal;
@@ -62,6 +64,8 @@ pub(in crate::node) struct Elections {
     tries: u32,
     /// Whether this member has withdrawn for a rival since it last knew a leader.
     has_withdrawn: bool,
+    /// The last pre-vote request that came during the leader's lease, and its tick.
+    early_pre_vote: Option<(Message, u64)>,
     draining: bool,
     /// The voters to which this draining leader has offered the leadership, and the tick until which it makes no other offer.
     offered: BTreeSet<MemberId>,
@@ -89,6 +93,7 @@ impl Elections {
             gone: None,
             tries: 0,
             has_withdrawn: false,
+            early_pre_vote: None,
             draining: false,
             offered: BTreeSet::new(),
             offers_rest_until: 0,
@@ -214,9 +219,20 @@ impl Elections {
         !std::mem::replace(&mut self.has_withdrawn, true)
     }
 
+    pub(in crate::node) fn keep_early_pre_vote(&mut self, request: Message) {
+        self.early_pre_vote = Some((request, self.now));
+    }
+
+    /// The kept request, if it is of this tick or the last.
+    pub(in crate::node) fn take_early_pre_vote(&mut self) -> Option<Message> {
+        self.early_pre_vote.take().filter(|(_, at)| self.now <= at + 1).map(|(request, _)| request)
+    }
+
     /// From now on this member never campaigns.
     pub(in crate::node) fn drain(&mut self) {
-        self.draining = true;
+        if !std::mem::replace(&mut self.draining, true) {
+            self.forget_offers();
+        }
     }
 
     pub(in crate::node) fn is_draining(&self) -> bool {
@@ -247,6 +263,11 @@ impl Elections {
         next
     }
 
+    /// Ends a pause of the offers within three election timeouts, for an arbiter: while it leads, a leader Service has no endpoint.
+    pub(in crate::node) fn shorten_rest(&mut self) {
+        self.offers_rest_until = self.offers_rest_until.min(self.now + 3 * self.election_ticks);
+    }
+
     /// The voter to which a stalled leader transfers the leadership now, if any.
     ///
     /// A transfer that fails blocks proposals for one election timeout, so the next attempt leaves as much time for them.
@@ -263,6 +284,7 @@ impl Elections {
     /// Forgets the refused offers, because another member leads now.
     pub(in crate::node) fn forget_offers(&mut self) {
         self.offered.clear();
+        self.offers_rest_until = 0;
         (self.stall_transfers, self.next_stall_transfer_at) = (0, 0);
     }
 }

@@ -40,6 +40,7 @@ impl Node {
         } else if self.config.is_arbiter && !mutant!(ArbiterKeepsLeadership) {
             // A transfer stops proposals until its target has caught up.
             self.offer_to_better(|node, id| !node.is_arbiter(id) && node.is_caught_up(id));
+            self.elections.shorten_rest();
         }
     }
 

@@ -63,3 +63,14 @@ fn an_arbiter_leads_for_as_long_as_the_others_cannot() {
     cluster.event(MemberId(3), Event::Shortage(Shortage::default()));
     assert_eq!(leaders(&mut cluster).last(), Some(&3));
 }
+
+#[test]
+fn an_arbiter_soon_repeats_an_offer_that_was_lost() {
+    let mut cluster = Cluster::formed(&["a", "b", "c"]);
+    let node = &mut cluster.members.get_mut(&MemberId(1)).unwrap().node;
+    node.config.is_arbiter = true;
+    for id in [2, 3] {
+        node.elections.next_offer(|_| Some(MemberId(id)));
+    }
+    assert_eq!(leaders(&mut cluster), [1, 3]);
+}

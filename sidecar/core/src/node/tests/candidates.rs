@@ -84,3 +84,18 @@ fn a_rival_that_cannot_win_makes_a_voter_withdraw_only_once() {
     campaign_together(&mut cluster, &[2, 3]);
     assert_eq!(cluster.leader(), Some(MemberId(3)));
 }
+
+#[test]
+fn a_voter_that_notices_the_leaders_end_late_responds_without_a_second_request() {
+    for (is_first_behind, winner) in [(false, 2), (true, 3)] {
+        let mut cluster = Cluster::formed(&["a", "b", "c"]);
+        cluster.cut.extend(is_first_behind.then_some((MemberId(1), MemberId(2))));
+        cluster.put(1, "last").unwrap();
+        stop(&mut cluster, 1);
+        campaign_together(&mut cluster, &[2]);
+        assert_eq!(cluster.leader(), None);
+        cluster.event(MemberId(3), Event::LeaderGone { term: term(&cluster, 3) });
+        cluster.settle();
+        assert_eq!(cluster.leader(), Some(MemberId(winner)));
+    }
+}
