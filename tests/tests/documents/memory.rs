@@ -47,6 +47,7 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
         spec: &cluster.spec,
         owner: &Default::default(),
         pods: 3,
+        arbiters: 0,
         claim_templates: None,
         needed: Needed::None,
         ready_voters: None,

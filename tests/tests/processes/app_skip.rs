@@ -113,6 +113,7 @@ async fn an_arbiter_has_no_replica_and_blocks_no_skip_whether_it_runs_or_not() -
         cluster.spawn(2)?;
         cluster.serving().await?;
         ensure!(tokio::net::TcpStream::connect(cluster.member(2)?.app()).await.is_err());
+        prints(cluster.member(2)?.peer(), &["version"], &["0"]).await?;
         let _proposal = poison(&mut replicas).await?;
         for replica in &mut replicas {
             replica.report(Operation::Apply, 2, "bad byte").await?;

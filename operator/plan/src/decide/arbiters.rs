@@ -133,3 +133,40 @@ fn a_recovery_reads_the_volume_of_an_arbiter_that_only_the_members_know() {
         matches!(act(&facts), Step::Recover(RecoveryStep::Record(record)) if record.pods == PerPool::voters(3, 1))
     );
 }
+
+#[test]
+fn a_new_cluster_can_give_up_an_arbiter_that_never_started() {
+    let mut facts = facts(3, Founding::None, empty);
+    facts.pools[Pool::Arbiter].pods_wanted = 1;
+    let mut with_data = facts.clone();
+    with_data.volume_clusters.insert(ARBITER, cluster(A));
+    assert!(matches!(wait(&with_data), Wait::PodsSilent { .. }));
+    assert_eq!(resize(&mut facts), (Pool::Arbiter, 0));
+    assert!(matches!(next(&facts), Founding::Permitted(_)));
+}
+
+#[test]
+fn corrections_reach_an_arbiter_that_cannot_join() {
+    let mut facts = wanting(healthy(3), 2);
+    admit(&mut facts);
+    resize(&mut facts);
+    facts.pods.insert(ARBITER, pod(empty(50)));
+    assert!(matches!(wait(&facts), Wait::Joining { .. }));
+    facts.volumes.other_class.insert(ARBITER);
+    assert_eq!(act(&facts), Step::ReplaceVolume { pod: ARBITER, lost_node: false });
+    facts.pods.get_mut(&ARBITER).unwrap().outdated = true;
+    assert_eq!(act(&facts), Step::RestartPod { pod: ARBITER });
+}
+
+#[test]
+fn only_one_surplus_voter_waits_for_each_newcomer() {
+    assert_eq!(admit(&mut wanting(healthy(5), 2)), "0 1 2 arbiter-0");
+}
+
+#[test]
+fn a_stopped_arbiter_starts_before_a_scale_up() {
+    let mut facts = wanting(two_and_one(), 4);
+    facts.pools[Pool::Arbiter].pods_wanted = 0;
+    facts.pods.remove(&ARBITER);
+    assert_eq!(resize(&mut facts), (Pool::Arbiter, 1));
+}

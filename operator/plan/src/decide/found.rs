@@ -11,7 +11,7 @@ use super::step::{Decision, Step};
 use super::wait::Wait;
 use crate::facts::{Exclusions, Facts, MemberPhase, Peer, Report, Roster, RosterRole, Staging};
 use crate::founding::{Founding, Permit};
-use crate::ids::{ClusterId, PerPool, PodId, Sha256, quorum};
+use crate::ids::{ClusterId, PerPool, PodId, Pool, Sha256, quorum};
 
 /// Nothing is recorded: adopt what members report, or permit the founding of a new cluster.
 pub(super) fn unrecorded(facts: &Facts) -> Decision {
@@ -33,6 +33,13 @@ pub(super) fn unrecorded(facts: &Facts) -> Decision {
     }
     let silent = facts.silent();
     if !silent.is_empty() {
+        let arbiter = Pool::Arbiter.pod(0);
+        let is_new = facts.marked_volumes().next().is_none()
+            && facts.reports().all(|(_, report)| report.cluster.is_none());
+        if is_new && facts.is_in_set(arbiter) && !facts.is_wanted(arbiter) {
+            // It may have been given up because it cannot start.
+            return sizes::set(facts, Pool::Arbiter, 0);
+        }
         return Decision::Wait(Wait::PodsSilent { pods: silent });
     }
     let clusters: BTreeSet<ClusterId> = facts.reports().filter_map(|(_, report)| report.cluster).collect();

@@ -32,8 +32,10 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
     if facts.hibernated && leader.integrity.is_some_and(|found| found.awaited_value.is_some()) {
         return stop_all(&live);
     }
-    if let Some(decision) =
-        repair::repair(&live).or_else(|| scale::roster(&live)).or_else(|| scale::pods(&live))
+    if let Some(decision) = start_arbiter(&live)
+        .or_else(|| repair::repair(&live))
+        .or_else(|| scale::roster(&live))
+        .or_else(|| scale::pods(&live))
     {
         return decision;
     }
@@ -49,7 +51,7 @@ pub(super) fn latched(facts: &Facts, cluster: ClusterId) -> Decision {
 
 fn after_scaling(live: &Live<'_>) -> Decision {
     found::strays(live.facts, live.role, live.cluster)
-        .or_else(|| scale::joining(live).map(|joining| recover::kept_volume(live.facts).unwrap_or(joining)))
+        .or_else(|| scale::joining(live).map(|joining| help_joining(live).unwrap_or(joining)))
         .or_else(|| hibernate(live))
         .or_else(|| learners::before_voters(live))
         .or_else(|| update::outdated(live))
@@ -58,6 +60,22 @@ fn after_scaling(live: &Live<'_>) -> Decision {
         .or_else(|| failing::replace(live))
         .or_else(|| unwell(live))
         .unwrap_or(Decision::Settled)
+}
+
+/// What may keep a new voter out: a kept volume, or a template or storage class that has been corrected since.
+fn help_joining(live: &Live<'_>) -> Option<Decision> {
+    let is_newcomers = |decision: &Decision| matches!(decision, Decision::Act(Step::ReplaceVolume { pod, .. }) if live.future_voters().contains(pod));
+    recover::kept_volume(live.facts)
+        .or_else(|| update::unjoined_arbiter(live.facts))
+        .or_else(|| storage_class::voters(live).filter(is_newcomers))
+}
+
+/// Starts an arbiter that is still stopped after a hibernation. No change of the membership begins without it.
+fn start_arbiter(live: &Live<'_>) -> Option<Decision> {
+    let pod = live.facts.voters_in(live.leader).find(|pod| pod.is_arbiter())?;
+    let is_admitted = live.leader.roster.contains_key(&live.facts.name.pod(pod));
+    (is_admitted && live.facts.is_wanted(pod) && !live.facts.is_in_set(pod) && !live.facts.is_stopped())
+        .then(|| sizes::set(live.facts, pod.pool, 1))
 }
 
 /// Stops all pods, once every member has everything: whichever of the volumes comes back then, a quorum of them is complete.

@@ -53,8 +53,12 @@ pub fn plan(facts: &Facts) -> Decision {
         }
     };
     // The bootstrap needs every pod, and a corrected template may be what lets one start.
-    let awaits_pods = matches!(decision, Decision::Wait(Wait::PodsSilent { .. }));
-    update::dead_and_outdated(facts, RosterRole::Voter).filter(|_| awaits_pods).unwrap_or(decision)
+    let restart = if matches!(decision, Decision::Wait(Wait::PodsSilent { .. })) {
+        update::dead_and_outdated(facts, RosterRole::Voter)
+    } else {
+        update::unjoined_arbiter(facts).filter(|_| matches!(decision, Decision::Wait(Wait::Forming { .. })))
+    };
+    restart.unwrap_or(decision)
 }
 
 /// Whether a cluster with learners has nothing to do or to wait for, apart from them.

@@ -19,8 +19,12 @@ const LOST_AFTER: Duration = Duration::from_secs(30);
 pub(super) fn retained(live: &Live<'_>) -> Vec<PodId> {
     let mut pods = retained_for_application(live);
     // When an arbiter takes a pod's place or the reverse, the newcomer may never start. Two voters would tolerate no failure.
-    if live.is_about_voters() && !live.future_voters().is_empty() && !mutant!(ArbiterSwapUnordered) {
-        pods.extend(surplus(live).filter(|pod| live.facts.voters_in(live.leader).any(|voter| voter == *pod)));
+    if live.is_about_voters() && !mutant!(ArbiterSwapUnordered) {
+        let mut voters = Vec::from_iter(
+            surplus(live).filter(|pod| live.facts.voters_in(live.leader).any(|voter| voter == *pod)),
+        );
+        voters.sort_by_key(|pod| (is_lost(live, *pod), *pod));
+        pods.extend(voters.into_iter().take(live.future_voters().len()));
     }
     pods
 }

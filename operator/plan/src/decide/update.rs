@@ -10,7 +10,7 @@ use super::live::{Live, volumes_terminating};
 use super::protect;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::{Facts, FaultKind, Pod, Report, RosterRole};
+use crate::facts::{Facts, FaultKind, MemberPhase, Pod, Report, RosterRole};
 use crate::ids::{PodId, Pool};
 use crate::rollout::Down;
 use crate::{readiness, replicas};
@@ -70,6 +70,14 @@ pub(super) fn dead_and_outdated(facts: &Facts, role: RosterRole) -> Option<Decis
         facts.pods_of(role).filter(|(pod, fact)| fact.outdated && !facts.terminating.contains(pod));
     let found = outdated.filter(|(pod, fact)| silent(pod) && dead(fact, patience_for(pod)));
     found.map(|(pod, _)| pod).min_by_key(leads).map(|pod| Decision::Act(Step::RestartPod { pod }))
+}
+
+/// Restarts an outdated arbiter that has not joined. Its new template may have the labels that let it reach its peers.
+pub(super) fn unjoined_arbiter(facts: &Facts) -> Option<Decision> {
+    let (pod, fact) = facts.pods_in(Pool::Arbiter).next()?;
+    let is_outside = matches!(fact.report()?.phase, MemberPhase::Empty | MemberPhase::Joining);
+    (is_outside && fact.outdated && facts.restart_outdated && !facts.terminating.contains(&pod))
+        .then_some(Decision::Act(Step::RestartPod { pod }))
 }
 
 /// Restarts an outdated pod whose member halted on data that another sidecar may be able to read.

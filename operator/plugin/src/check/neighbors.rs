@@ -32,6 +32,7 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
         spec,
         owner: &OwnerReference::default(),
         pods: wanted.replicas,
+        arbiters: 0,
         claim_templates: None,
         needed: if wanted.replicas > 1 { Needed::AtLeast(wanted.replicas / 2 + 1) } else { Needed::None },
         ready_voters: None,

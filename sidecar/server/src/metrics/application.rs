@@ -255,7 +255,7 @@ impl ApplicationMetrics {
             next: seen.next(log),
             version,
             supported: supported.map(|Supported { min, max }| VersionRange { min, max }),
-            next_version: self.next_version.load().as_deref().filter(|next| next.version > version).cloned(),
+            next_version: self.version_after(version),
             // It is in the cluster's metadata, from where the admin service adds it.
             changed_result: String::new(),
             instance: seen.instance.unwrap_or_default(),
@@ -267,6 +267,11 @@ impl ApplicationMetrics {
             snapshot_command: log.snapshot().map_or(0, |saved| saved.at.number),
             snapshot_bytes: log.snapshot().map_or(0, |saved| saved.size_bytes()),
         })
+    }
+
+    /// The pending version, which only the leader knows.
+    pub fn version_after(&self, version: u32) -> Option<NextVersion> {
+        self.next_version.load().as_deref().filter(|next| next.version > version).cloned()
     }
 
     pub(super) fn refresh(&self, log: &AppLog) {

@@ -12,7 +12,7 @@ use kube::{Api, ResourceExt as _};
 use outrigger_resources::cluster::build::{DATA_VOLUME, INSTANCE_LABEL};
 use outrigger_resources::cluster::claim_metadata;
 use outrigger_resources::cluster::claim_templates::Drift;
-use outrigger_resources::cluster::ids::PodId;
+use outrigger_resources::cluster::ids::{PodId, Pool};
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::cluster::volumes::{
     Growth, growth, is_kept, is_prunable, is_scaled_down, is_unbound, owners, still_growing, template_size,
@@ -182,6 +182,10 @@ impl<'a> Executor<'a> {
         settled: bool,
         tended: &mut Tended,
     ) -> Result<(), PassError> {
+        if wanted.pool == Pool::Arbiter && wanted.replicas == 0 && self.observed.pods.is_empty() {
+            // A removed arbiter's class may not allow it. Its PVC grows when it is used again.
+            return Ok(());
+        }
         let size = family.size;
         let claims: Vec<&PersistentVolumeClaim> = family.current.iter().map(|(_, claim)| *claim).collect();
         let named = |names: &[String]| -> Vec<&PersistentVolumeClaim> {

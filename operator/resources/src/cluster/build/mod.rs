@@ -82,6 +82,8 @@ pub struct Blueprint<'a> {
     pub owner: &'a OwnerReference,
     /// How many pods the StatefulSet asks for.
     pub pods: u8,
+    /// How many pods the arbiter's StatefulSet asks for. It outlasts the spec's during a scale-down.
+    pub arbiters: u8,
     /// The claim templates of the StatefulSet, if it exists: they are immutable. Without them, those of the spec are rendered.
     pub claim_templates: Option<&'a [PersistentVolumeClaim]>,
     /// How many pods an eviction has to leave.

@@ -15,7 +15,7 @@ pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
     if spec.pod_disruption_budget.is_some_and(|budget| !budget.enabled) {
         return Budget::Unwanted;
     }
-    let pods = pods.saturating_add(wanted.sizes[Pool::Arbiter]);
+    let pods = pods.saturating_add(wanted.sizes[Pool::Arbiter].max(blueprint.arbiters));
     let quorum = match needed {
         Needed::AtLeast(quorum) => quorum,
         Needed::None => return Budget::Unwanted,

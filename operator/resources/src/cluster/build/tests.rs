@@ -66,6 +66,7 @@ fn changed(
         ready_voters: None,
         defaults: Defaults::Original,
         kept_cluster: None,
+        arbiters: 0,
         claim_templates: None,
         wanted: &wanted,
         spec: &cluster.spec,

@@ -83,6 +83,7 @@ impl World {
     fn apply(&mut self) -> Children {
         let posture = self.posture();
         let children = children(Blueprint {
+            arbiters: 0,
             ready_voters: None,
             defaults: crate::cluster::build::Defaults::Original,
             kept_cluster: None,

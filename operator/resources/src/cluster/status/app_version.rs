@@ -14,10 +14,11 @@ pub(super) fn of_cluster(
         let current = previous.application_version.as_ref().filter(|_| is_same)?.current;
         return Some(ApplicationVersionStatus { current, next: None, message: None });
     };
-    let machine = leader.application.as_ref()?;
-    let mut machines = facts.all_reports().filter_map(|(_, report)| report.application.as_ref());
+    let machines = || facts.all_reports().filter_map(|(_, report)| report.application.as_ref());
+    // An arbiter has none.
+    let machine = leader.application.as_ref().or_else(|| machines().max_by_key(|machine| machine.version))?;
     let next = machine.next_version.as_ref();
-    machines.any(has_versions).then(|| ApplicationVersionStatus {
+    machines().any(has_versions).then(|| ApplicationVersionStatus {
         current: machine.version.into(),
         next: next.map(|next| next.version.into()),
         message: next.map(|next| next.message.clone()).filter(|message| !message.is_empty()),
@@ -79,6 +80,8 @@ mod tests {
         let mut facts = healthy(3);
         run_replicas(&mut facts, 2, &[Well; 3]);
         let before = status(&facts, &RaftClusterStatus::default());
+        edit(&mut facts, 1, |leader| leader.application = None);
+        assert_eq!(status(&facts, &before).application_version, before.application_version);
         facts.pods.clear();
         assert_eq!(status(&facts, &before).application_version.unwrap().current, 2);
         facts.founding = Founding::Latched(cluster(B));

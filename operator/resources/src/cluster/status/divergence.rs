@@ -20,7 +20,8 @@ pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
 
 fn changed_result(facts: &Facts) -> Option<Verdict> {
     // A member that is behind may still report what has been cleared.
-    let members = facts.members_of(facts.founding.cluster()?);
+    let members =
+        facts.members_of(facts.founding.cluster()?).filter(|(_, report)| report.application.is_some());
     let (_, newest) = members.max_by_key(|(_, report)| report.applied)?;
     let (found, name) = (&newest.application.as_ref()?.changed_result, &facts.name);
     (!found.is_empty()).then(|| {
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
     use crate::cluster::facts::{Application, Divergence};
     use crate::cluster::ids::Index;
-    use crate::cluster::plan::fixture::{edit, edit_machine, healthy, run_replicas};
+    use crate::cluster::plan::fixture::{edit, edit_machine, healthy, run_replicas, with_arbiter};
     use crate::cluster::plan::{Decision, Step, plan};
     use crate::crd::{Phase, RaftClusterStatus};
 
@@ -128,6 +129,15 @@ mod tests {
         edit_machine(&mut facts, 1, |machine| machine.changed_result.clear());
         edit(&mut facts, 1, |report| report.applied = Index(10_001));
         assert_eq!(verdict(&facts), None);
+    }
+
+    #[test]
+    fn an_arbiter_does_not_hide_a_changed_result() {
+        let mut facts = with_arbiter(healthy(2));
+        for pod in 0..2 {
+            edit_machine(&mut facts, pod, |machine| machine.changed_result = "command 7".to_owned());
+        }
+        assert_eq!(verdict(&facts).unwrap().reason, Reason::ResultChanged);
     }
 
     #[test]

@@ -22,7 +22,11 @@ pub(super) async fn respond(
     request: v1::ApplicationVersionRequest,
 ) -> Result<v1::ApplicationVersionResponse, Status> {
     let node = context.node()?;
-    application::status(context, &node.app_log().borrow())?;
+    // An arbiter has no replica, but it may lead.
+    let own = node.status();
+    if !own.members.iter().any(|member| member.route.id == own.member && member.arbiter) {
+        application::status(context, &node.app_log().borrow())?;
+    }
     node.read_barrier().await.map_err(|refusal| context.refused(&refusal))?;
     let status = node.status();
     if status.role != Role::Leader {
@@ -42,7 +46,8 @@ pub(super) async fn respond(
         raise(context, &node, version, request.force).await?;
     }
     let log = node.app_log().borrow().clone();
-    let v1::ApplicationStatus { version, next_version, .. } = application::status(context, &log)?;
+    let version = log.versions().current();
+    let next_version = context.metrics.application().version_after(version);
     Ok(v1::ApplicationVersionResponse { version, oldest_needed: log.oldest_needed_version(), next_version })
 }
 

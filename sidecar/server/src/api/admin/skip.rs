@@ -102,8 +102,13 @@ async fn ask_all(context: &AdminContext, status: &NodeStatus, hold: Hold) -> Vec
             }
             Err(_) if context.node().is_ok_and(|node| is_proven_arbiter(&node.status(), member)) => None,
             Err(error) => {
-                let reason =
-                    format!("the member cannot be asked ({error}): start it, or remove it from the cluster");
+                let remedy =
+                    if known.is_some_and(|known| known.arbiter) && status.leader != Some(status.member) {
+                        "send the skip to the leader"
+                    } else {
+                        "remove it from the cluster"
+                    };
+                let reason = format!("the member cannot be asked ({error}): start it, or {remedy}");
                 Some(v1::Unconfirmed { name, applied: false, reason })
             }
         }

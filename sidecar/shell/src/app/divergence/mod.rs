@@ -349,7 +349,8 @@ impl Detector {
             self.first_open_dispute(peer).is_some()
                 || self.progress.get(peer).is_some_and(|peer| peer.results >= number || peer.is_empty)
         };
-        self.cluster.is_majority_with(agreeing) || self.cluster.peers.iter().all(is_done)
+        let is_one_of_two = self.cluster.is_voter && self.cluster.peers.len() == 1;
+        is_one_of_two || self.cluster.is_majority_with(agreeing) || self.cluster.peers.iter().all(is_done)
     }
 
     /// The last command up to which this replica was found equal to that of some voter.

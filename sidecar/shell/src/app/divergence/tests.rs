@@ -300,6 +300,7 @@ fn a_save_is_checked_once_a_majority_agrees_or_nobody_is_left_to_ask() {
     alone.apply(&[0], 1..=10, "ok");
     alone.reports();
     assert!(alone.all[0].is_checked(10));
+    assert!(Members::answering(&["ok", "odd"], 0).all[0].is_checked(10), "one of two cannot be outvoted");
 }
 
 #[test]

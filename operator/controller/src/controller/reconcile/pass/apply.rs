@@ -148,6 +148,7 @@ fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Bl
         spec: &request.live.spec,
         owner: &request.owner,
         pods,
+        arbiters: facts.pools[Pool::Arbiter].pods_wanted,
         claim_templates: pool.observed.set.as_ref().and_then(templates),
         needed: budget::needed(facts),
         ready_voters: sidecar_readiness::ready_voters(&request.wanted, objects),

@@ -48,6 +48,7 @@ fn running() -> FakeApi {
         spec: &cluster.spec,
         owner: &serde_json::from_value(owner()).unwrap(),
         pods: 1,
+        arbiters: 0,
         claim_templates: None,
         needed: Needed::None,
         ready_voters: None,

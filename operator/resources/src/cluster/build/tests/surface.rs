@@ -123,3 +123,12 @@ fn audit_prefixes_reach_the_sidecar_as_written() {
         ["--audit-log=stdout", "--audit-write-prefix=/a,b/", "--audit-write-prefix=$$(POD_NAME)"]
     );
 }
+
+#[test]
+fn the_budget_counts_an_arbiter_until_it_has_stopped() {
+    let children = rendered(json!({"sidecar": {"gatesReadiness": false}}), |blueprint| {
+        (blueprint.arbiters, blueprint.ready_voters) = (1, Some(0));
+    });
+    let Budget::Wanted(budget) = children.budget else { panic!("no budget") };
+    assert_eq!(json!(budget.spec)["minAvailable"], 4);
+}
