@@ -129,12 +129,9 @@ impl Config {
         let (auth, audit) = (auth::read(&mut reader), audit::read(&mut reader));
         let (memory, capacity) = memory::read(&mut reader, &sizes, ports.app.is_some());
         let gateway = gateway::read(&mut reader);
-        let token_file = reader.optional("http-token-file", |text| path(text, "/etc/outrigger/http-token"));
-        let (log_level, log_format) = logging(&mut reader);
-        let worker_threads = worker_threads(&mut reader);
+        let process = Process::read(&mut reader);
         let app_detect_divergence = reader.with("app-detect-divergence", true, parse::switch);
         let is_arbiter = reader.with("arbiter", false, parse::switch);
-        let exit_with_stdin = reader.with("exit-with-stdin", false, parse::switch);
         let (Some(name), Some(data_dir), true) = (name, data_dir, reader.errors.is_empty()) else {
             return Err(ConfigErrors(reader.errors));
         };
@@ -159,7 +156,7 @@ impl Config {
             capacity,
             memory,
             gateway,
-            http_token_file: token_file,
+            http_token_file: process.http_token_file,
             cluster_size: founding.cluster_size,
             found: founding.found,
             restore: founding.restore,
@@ -178,17 +175,34 @@ impl Config {
             app_save_after_commands: sizes.app_save_after,
             app_raise_version_after: times.app_raise_version_after,
             retention,
-            log_level,
-            log_format,
-            worker_threads,
-            exit_with_stdin,
+            log_level: process.log_level,
+            log_format: process.log_format,
+            worker_threads: process.worker_threads,
+            exit_with_stdin: process.exit_with_stdin,
         })
     }
 }
 
-fn logging(reader: &mut Reader<'_>) -> (String, parse::LogFormat) {
-    let level = reader.with("log-level", String::new(), parse::log_level);
-    (level, reader.with("log-format", parse::LogFormat::Text, parse::log_format))
+/// How the process runs and is monitored.
+struct Process {
+    http_token_file: Option<PathBuf>,
+    log_level: String,
+    log_format: parse::LogFormat,
+    worker_threads: usize,
+    exit_with_stdin: bool,
+}
+
+impl Process {
+    fn read(reader: &mut Reader<'_>) -> Self {
+        Self {
+            http_token_file: reader
+                .optional("http-token-file", |text| path(text, "/etc/outrigger/http-token")),
+            log_level: reader.with("log-level", String::new(), parse::log_level),
+            log_format: reader.with("log-format", parse::LogFormat::Text, parse::log_format),
+            worker_threads: worker_threads(reader),
+            exit_with_stdin: reader.with("exit-with-stdin", false, parse::switch),
+        }
+    }
 }
 
 fn worker_threads(reader: &mut Reader<'_>) -> usize {
