@@ -51,6 +51,8 @@ pub(crate) struct Reads {
     batches_per_round_trip: usize,
     /// Reads whose index is known, and which wait until the view reaches it.
     indexed: Vec<(Index, ReadId, u64)>,
+    /// How many of the reads are not of this member's clients.
+    for_others: usize,
     last_number: u64,
     max_pending: usize,
 }
@@ -71,6 +73,7 @@ impl Reads {
             flying: Vec::new(),
             batches_per_round_trip: 0,
             indexed: Vec::new(),
+            for_others: 0,
             last_number: nonce,
             max_pending,
         }
@@ -89,14 +92,17 @@ impl Reads {
         self.batches_per_round_trip = if time < FAST_NETWORK { 0 } else { batches as usize };
     }
 
-    /// Takes in a read.
+    /// Takes in a read. This member's clients have a bound of their own, so that they and the followers cannot starve each other.
     ///
     /// # Errors
     /// `TooManyRequests` at the bound.
     pub(crate) fn insert(&mut self, origin: Origin) -> Result<(), Refusal> {
-        if self.len() >= self.max_pending {
+        let is_local = matches!(origin, Origin::Local { .. });
+        let pending = if is_local { self.len() - self.for_others } else { self.for_others };
+        if pending >= self.max_pending {
             return Err(Refusal::TooManyRequests);
         }
+        self.for_others += usize::from(!is_local);
         self.waiting.push(origin);
         Ok(())
     }
@@ -149,6 +155,7 @@ impl Reads {
         let end = if mutant!(LaterBatchesAnswered) { self.flying.len() } else { at + 1 };
         let mut verdicts = Vec::new();
         for origin in self.flying.drain(first..end).flat_map(|batch| batch.origins) {
+            self.for_others -= usize::from(!matches!(origin, Origin::Local { .. }));
             match (origin, outcome) {
                 (Origin::Local { id, deadline }, Ok(index)) => self.indexed.push((*index, id, deadline)),
                 (Origin::Local { .. }, Err(Refusal::LeaderChanged)) => self.waiting.push(origin),
@@ -181,6 +188,7 @@ impl Reads {
     ///
     /// Local reads wait for the next leader. Followers are refused, and ask the next leader themselves.
     pub(crate) fn leader_changed(&mut self) -> Vec<Verdict> {
+        self.for_others = 0;
         let flying = self.flying.drain(..).flat_map(|batch| batch.origins);
         let mut verdicts = Vec::new();
         for origin in flying.chain(std::mem::take(&mut self.waiting)) {
@@ -250,6 +258,22 @@ mod tests {
 
     fn local(id: u64) -> Origin {
         Origin::Local { id: ReadId(id), deadline: 10 }
+    }
+
+    #[test]
+    fn followers_and_local_clients_do_not_starve_each_other() {
+        let (own, remote) =
+            (Origin::Local { id: ReadId(1), deadline: 9 }, Origin::Remote { from: MemberId(2), batch: 1 });
+        let mut reads = Reads::new(1, 0);
+        for order in [[own, remote], [remote, own]] {
+            assert_eq!(order.map(|origin| reads.insert(origin).is_ok()), [true; 2]);
+            assert_eq!(order.map(|origin| reads.insert(origin).is_ok()), [false; 2]);
+            let number = reads.issue(0, Index(1)).unwrap();
+            reads.answered(number, &Err(Refusal::Timeout));
+        }
+        reads.insert(remote).unwrap();
+        reads.leader_changed();
+        reads.insert(remote).unwrap();
     }
 
     #[test]
