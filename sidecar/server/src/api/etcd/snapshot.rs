@@ -19,10 +19,10 @@ use crate::api::refusals::unreadable_code;
 use crate::etcd_file::{CHECKSUM_BYTES, STORAGE_VERSION};
 use crate::handle::lifecycle_commands::{self, LifecycleCommand, LifecycleRefusal, SnapshotFile};
 
-/// Eight times etcd's, which saves the client system calls, and far below the 4 MiB that gRPC clients accept.
-const BLOB_BYTES: usize = 256 << 10;
+/// As etcd's.
+const BLOB_BYTES: usize = 32 << 10;
 /// Blobs that wait for the client: each one alone would be a hand-over between two threads.
-const BLOBS_AHEAD: usize = 2;
+const BLOBS_AHEAD: usize = 8;
 
 type Answer = Result<pb::SnapshotResponse, Status>;
 
