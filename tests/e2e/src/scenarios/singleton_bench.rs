@@ -33,6 +33,8 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let web = create(kubectl).await?;
     measure("outrigger", Settle::Cluster(&web)).await?;
     kubectl.run(&["delete", "raftcluster/web", "--cascade=foreground"]).await?;
+    // A pod can outlast the RaftCluster, and it does not take part in client-go's election.
+    kubectl.run(&["delete", "pods", "--all"]).await?;
     deploy_client_go(kubectl).await?;
     measure("client-go", Settle::Deployment).await?;
     Ok(Outcome { notes, ..Outcome::default() })
