@@ -37,7 +37,7 @@ pub(super) fn unrecorded(facts: &Facts) -> Decision {
         let is_new = facts.marked_volumes().next().is_none()
             && facts.reports().all(|(_, report)| report.cluster.is_none());
         if is_new && facts.is_in_set(arbiter) && !facts.is_wanted(arbiter) {
-            // It may have been given up because it cannot start.
+            // The user may have removed the arbiter from the spec because its pod cannot start.
             return sizes::set(facts, Pool::Arbiter, 0);
         }
         return Decision::Wait(Wait::PodsSilent { pods: silent });

@@ -183,7 +183,7 @@ impl<'a> Executor<'a> {
         tended: &mut Tended,
     ) -> Result<(), PassError> {
         if wanted.pool == Pool::Arbiter && wanted.replicas == 0 && self.observed.pods.is_empty() {
-            // A removed arbiter's class may not allow it. Its PVC grows when it is used again.
+            // A removed arbiter's storage class may not allow expansion. Its PVC grows when it is used again.
             return Ok(());
         }
         let size = family.size;

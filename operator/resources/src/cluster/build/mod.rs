@@ -82,7 +82,7 @@ pub struct Blueprint<'a> {
     pub owner: &'a OwnerReference,
     /// How many pods the StatefulSet asks for.
     pub pods: u8,
-    /// How many pods the arbiter's StatefulSet asks for. It outlasts the spec's during a scale-down.
+    /// How many pods the arbiter's StatefulSet asks for. During a scale-down this can exceed the spec.
     pub arbiters: u8,
     /// The claim templates of the StatefulSet, if it exists: they are immutable. Without them, those of the spec are rendered.
     pub claim_templates: Option<&'a [PersistentVolumeClaim]>,

@@ -15,7 +15,7 @@ pub(super) fn of_cluster(
         return Some(ApplicationVersionStatus { current, next: None, message: None });
     };
     let machines = || facts.all_reports().filter_map(|(_, report)| report.application.as_ref());
-    // An arbiter has none.
+    // The leader may be an arbiter, which reports no state machine.
     let machine = leader.application.as_ref().or_else(|| machines().max_by_key(|machine| machine.version))?;
     let next = machine.next_version.as_ref();
     machines().any(has_versions).then(|| ApplicationVersionStatus {
