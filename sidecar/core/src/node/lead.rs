@@ -100,6 +100,7 @@ impl Node {
             // The unapplied tail of the log may have a change; raft-rs assumes the same.
             self.members.change_proposed(Index(self.raw.raft.raft_log.last_index()));
         }
+        self.proposals.retry_deferred();
         self.reads.ask_again_beyond(self.commit());
         let verdicts = self.reads.leader_changed();
         self.tell_readers(verdicts);

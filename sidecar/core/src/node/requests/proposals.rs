@@ -67,7 +67,7 @@ pub(crate) struct Proposals {
     queued: Vec<u64>,
     /// Proposals that were refused for want of a leader.
     ///
-    /// They are queued again only at the next tick, so that two members do not keep sending them to each other.
+    /// They are queued again only at the next tick or for a new leader, so that two members do not keep sending them to each other.
     deferred: Vec<u64>,
     /// Proposals of followers, for the log at the next flush.
     forwarded: Vec<Forwarded>,
@@ -218,8 +218,14 @@ impl Proposals {
         }
     }
 
+    pub(crate) fn retry_deferred(&mut self) {
+        self.queued.append(&mut self.deferred);
+    }
+
     /// Queues the proposals of earlier terms again: an entry of `term` is applied, so they are lost.
     pub(crate) fn term_applied(&mut self, term: Term) {
+        // The former leader's refusal can arrive after the new leader is known.
+        self.retry_deferred();
         for (sequence, pending) in &mut self.by_sequence {
             if pending.sent.is_some_and(|sent| sent.term < term) {
                 self.sent_bytes -= pending.data.len();
@@ -256,7 +262,7 @@ impl Proposals {
 
     /// Queues the deferred proposals, and ends those that are past their deadline.
     pub(crate) fn tick(&mut self, now: u64) -> Vec<(ProposalId, Refusal)> {
-        self.queued.append(&mut self.deferred);
+        self.retry_deferred();
         let late: Vec<u64> = self
             .by_sequence
             .iter()

@@ -99,3 +99,16 @@ fn a_voter_that_notices_the_leaders_end_late_responds_without_a_second_request()
         assert_eq!(cluster.leader(), Some(MemberId(winner)));
     }
 }
+
+#[test]
+fn a_proposal_that_did_not_reach_the_old_leader_goes_to_the_new_one_without_a_tick() {
+    for at in [2, 3] {
+        let mut cluster = Cluster::formed(&["a", "b", "c"]);
+        stop(&mut cluster, 1);
+        let id = cluster.start_put(at, "during the failover");
+        cluster.settle();
+        cluster.event(MemberId(at), Event::ProposalsNotSent { attempt: 1 });
+        campaign_together(&mut cluster, &[2, 3]);
+        assert!(matches!(cluster.outcome(at, id), Some(Ok(_))), "proposed at {at}");
+    }
+}
