@@ -30,6 +30,14 @@ pub(crate) trait Guide<T>: Clone {
     /// Summarizes at most [`MAX_ENTRIES`] entries.
     fn of(entries: &[T]) -> Option<Self>;
 
+    /// Adds the entry that was just inserted at `i`, without reading the others. Returns `None` if that needs a new summary.
+    fn with_entry(self, _entries: &[T], _i: usize) -> Option<Self> {
+        None
+    }
+
+    /// What finds this entry.
+    fn sought(entry: &T) -> &Self::Sought;
+
     /// Compares an entry with what is sought.
     fn order(entry: &T, sought: &Self::Sought) -> Ordering;
 
@@ -43,6 +51,10 @@ impl<T: Ord> Guide<T> for () {
 
     fn of(_entries: &[T]) -> Option<Self> {
         None
+    }
+
+    fn sought(entry: &T) -> &T {
+        entry
     }
 
     fn order(entry: &T, sought: &T) -> Ordering {
@@ -67,7 +79,7 @@ struct Node<T, G> {
     children: Vec<Arc<Node<T, G>>>,
     /// Entries here and below.
     count: usize,
-    /// Dropped whenever `entries` changes, and made again by the insertion or by the next [`Tree::find_mut`].
+    /// An insertion keeps it current. A removal from `entries` drops it until the next [`Tree::find_mut`].
     ///
     /// Readers cannot make one, so keys that were restored or written only once depend on the insertion.
     guide: Option<G>,
@@ -264,7 +276,7 @@ impl<T: Clone + Ord, G: Guide<T>> Tree<T, G> {
 impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
     fn insert(this: &mut Arc<Self>, entry: T, is_last: bool) -> Inserted<T, G> {
         let node = Arc::make_mut(this);
-        let found = if is_last { Err(node.entries.len()) } else { node.entries.binary_search(&entry) };
+        let found = if is_last { Err(node.entries.len()) } else { node.search(G::sought(&entry)) };
         let i = match found {
             Ok(i) => match node.entries.get_mut(i) {
                 Some(slot) => return Inserted::Replaced(std::mem::replace(slot, entry)),
@@ -299,13 +311,13 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
     }
 
     fn add(&mut self, i: usize, entry: T) {
-        self.guide = None;
         insert_tight(&mut self.entries, i, entry);
+        self.guide = self.guide.take().and_then(|guide| guide.with_entry(&self.entries, i));
     }
 
     /// A node with too many entries gets its guide when it splits.
     fn make_guide(&mut self) {
-        if self.entries.len() <= MAX_ENTRIES {
+        if self.guide.is_none() && self.entries.len() <= MAX_ENTRIES {
             self.guide = G::of(&self.entries);
         }
     }
@@ -327,7 +339,7 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
         let Some(middle) = self.entries.pop() else { return Inserted::Fitted };
         self.entries.shrink_to_fit();
         self.children.shrink_to_fit();
-        self.make_guide();
+        self.guide = G::of(&self.entries);
         let right = Self::counted(entries, children);
         self.count -= right.count + 1;
         Inserted::Split(middle, Arc::new(right))
@@ -340,8 +352,12 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
 
     /// Removes an entry that is known to be here or below.
     fn remove(this: &mut Arc<Self>, order: &impl Fn(&T) -> Ordering) -> Option<T> {
-        let node = Self::edit(this);
-        let removed = match node.entries.binary_search_by(order) {
+        let node = Arc::make_mut(this);
+        let found = node.entries.binary_search_by(order);
+        if found.is_ok() {
+            node.guide = None;
+        }
+        let removed = match found {
             Ok(i) => match node.children.get_mut(i) {
                 None => Some(node.entries.remove(i)),
                 Some(child) => {
@@ -382,6 +398,7 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
         if self.children.get(i).is_none_or(|child| child.entries.len() >= MIN_ENTRIES) {
             return;
         }
+        self.guide = None;
         let left = i.saturating_sub(1);
         let (Some(a), Some(b)) = (self.children.get(left), self.children.get(left + 1)) else { return };
         let (a_len, b_len) = (a.entries.len(), b.entries.len());

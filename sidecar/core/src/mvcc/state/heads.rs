@@ -41,6 +41,23 @@ impl<T: Keyed> Guide<T> for Heads {
         Some(Self { prefix_len: shared.try_into().ok()?, prefix, heads })
     }
 
+    fn with_entry(mut self, entries: &[T], i: usize) -> Option<Self> {
+        let (prefix, rest) = entries.get(i)?.key().split_at_checked(self.prefix_len as usize)?;
+        // A key between two others has their common prefix.
+        let is_between = i > 0 && i + 1 < entries.len();
+        if !is_between && self.prefix.get(..prefix.len())? != prefix {
+            return None;
+        }
+        let moved = self.heads.get_mut(i..entries.len())?;
+        moved.rotate_right(1);
+        *moved.first_mut()? = head_of(rest);
+        Some(self)
+    }
+
+    fn sought(entry: &T) -> &[u8] {
+        entry.key()
+    }
+
     fn order(entry: &T, key: &[u8]) -> Ordering {
         entry.key().cmp(key)
     }
