@@ -139,6 +139,38 @@ async fn cancelled_proposals_free_their_slots_and_large_results_are_split() -> R
 }
 
 #[tokio::test]
+async fn the_rest_of_a_shared_entry_keeps_its_own_outcomes_after_cancellations_and_a_reconnect() -> Result<()>
+{
+    let folder = tempfile::tempdir()?;
+    let (cluster, replica, channel) = start(&folder).await?;
+    let mut batches = Batches::open(&channel).await?;
+    batches.send(1..7, b"shared", 0..0).await?;
+    until(&cluster, 0, |status| status.last_command == 6).await?;
+    let (position_term, cluster_id) = (cluster.status(0).await?.term, replica.cluster_id);
+    // The refusal of the empty command shows that the cancellation has arrived.
+    batches.send(9..10, b"", 1..3).await?;
+    batches.next().await?;
+    drop(replica);
+    disconnected(&cluster, 0).await?;
+    let hello = v1::AppHello { cluster_id, position: 4, position_term, ..Default::default() };
+    let mut resumed = Replica::connect(cluster.member(0)?.app(), hello).await?;
+    answer(&mut resumed, 6, 1).await?;
+    let mut outcomes = Vec::new();
+    while outcomes.len() < 4 {
+        for v1::BatchedOutcome { id, response, error } in batches.next().await? {
+            outcomes.push((id, response.map(|it| it.number).ok_or(error.unwrap_or_default().message)));
+        }
+    }
+    let lost = |number| {
+        Err(format!(
+            "command {number} was applied, and its result was lost when the application connected anew"
+        ))
+    };
+    assert_eq!(outcomes, [(3, lost(3)), (4, lost(4)), (5, Ok(5)), (6, Ok(6))]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn streams_and_their_proposals_are_limited_and_end_with_the_member() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (mut cluster, _replica, channel) = start(&folder).await?;

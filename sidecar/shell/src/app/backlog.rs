@@ -113,6 +113,12 @@ impl<W> Backlog<W> {
         self.waiting.remove(&id);
     }
 
+    /// Whether a proposal is queued.
+    #[must_use]
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// Lets in the oldest proposals that can finish in time, and passes each to `wake` with its number of commands. Call it after each change.
     pub fn release(&mut self, now: Duration, mut wake: impl FnMut(W, usize)) {
         let mut from = 0;

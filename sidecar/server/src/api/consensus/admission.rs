@@ -1,16 +1,17 @@
 //! Turns a proposal into a log entry, or refuses it before it is proposed: callers retry, and each attempt would be written to every member's WAL.
 
-use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use outrigger_core::app_log::{AppLog, MAX_LIMIT_BYTES, ReserveUse};
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::AppCommand;
+use outrigger_core::types::MemberId;
 use outrigger_shell::app::admission::{ReserveGate, SMALL_COMMAND_BYTES, SMALL_COMMAND_INTERVAL};
 use tonic::Status;
 
-use super::{ConsensusContext, no_application};
+use super::{ConsensusContext, no_application, not_proposed};
 use crate::handle::inbox::NodeHandle;
 
 /// This member's use of the reserve.
@@ -26,35 +27,60 @@ impl Default for Admission {
     }
 }
 
+/// The member's state at one moment, for all proposals that are admitted together.
+pub(super) struct MemberState {
+    pub(super) node: Arc<NodeHandle>,
+    pub(super) member: MemberId,
+    pub(super) level: Level,
+    time_millis: u64,
+    uptime: Duration,
+    is_connected: bool,
+}
+
+impl MemberState {
+    pub(super) fn now(context: &ConsensusContext) -> Result<Self, Status> {
+        let node = context.serving().map_err(not_proposed)?;
+        let status = node.status();
+        Ok(Self {
+            member: status.member,
+            level: status.level,
+            time_millis: if status.level >= Level::SECOND {
+                context.metrics.cluster_time_millis(&status)
+            } else {
+                0
+            },
+            uptime: context.admission.started.elapsed(),
+            is_connected: context.position.borrow().is_some(),
+            node,
+        })
+    }
+}
+
 /// The entry for a proposal, without its caller. Below feature level 2 it has none of the fields that older members would ignore.
 pub(super) fn admit(
     context: &ConsensusContext,
-    node: &NodeHandle,
+    state: &MemberState,
     command: Bytes,
     shrinks: bool,
 ) -> Result<AppCommand, Status> {
-    let status = node.status();
-    let is_stamped = status.level >= Level::SECOND;
-    let time_millis = if is_stamped { context.metrics.cluster_time_millis(&status) } else { 0 };
-    let is_connected = context.position.borrow().is_some();
-    let log = node.app_log().borrow();
+    let &MemberState { level, time_millis, uptime, is_connected, .. } = state;
+    let log = state.node.app_log().borrow();
     if log.is_blocked(&command, time_millis.max(log.time_millis())) {
         return Err(blocked());
     }
     if !is_connected {
         return Err(no_application());
     }
-    if !is_stamped {
+    if level < Level::SECOND {
         // Level 0 never has room, and the node's refusal names the real cause.
-        if !log.has_room(&command, ReserveUse::Nothing) && status.level > Level::ZERO {
-            return Err(log_full(&log, status.level));
+        if !log.has_room(&command, ReserveUse::Nothing) && level > Level::ZERO {
+            return Err(log_full(&log, level));
         }
         return Ok(AppCommand { command, ..AppCommand::default() });
     }
-    let Admission { started, gate } = &*context.admission;
-    let reserve =
-        gate.lock().unwrap_or_else(PoisonError::into_inner).admit(started.elapsed(), &log, &command, shrinks);
-    let reserve = reserve.ok_or_else(|| log_full(&log, status.level))?.into();
+    let gate = &context.admission.gate;
+    let reserve = gate.lock().unwrap_or_else(PoisonError::into_inner).admit(uptime, &log, &command, shrinks);
+    let reserve = reserve.ok_or_else(|| log_full(&log, level))?.into();
     // 0 stands for no seed.
     let seed = rand::random::<u64>().max(1);
     Ok(AppCommand { command, time_millis, seed, reserve, ..AppCommand::default() })

@@ -29,8 +29,7 @@ impl Backpressure {
     fn change<T>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> T {
         let (mut state, now) = (self.state(), self.started.elapsed());
         let result = change(&mut state, now);
-        // A ticket withdraws before it drops its receiver, so the send cannot fail.
-        state.release(now, |waker, count| waker.send(count).unwrap_or_default());
+        release(&mut state, now);
         result
     }
 
@@ -65,6 +64,11 @@ impl Backpressure {
     pub(super) fn disconnected(&self) {
         self.change(|state, _| state.disconnected());
     }
+}
+
+fn release(state: &mut State, now: Duration) {
+    // A ticket withdraws before it drops its receiver, so the send cannot fail.
+    state.release(now, |waker, count| waker.send(count).unwrap_or_default());
 }
 
 /// A proposal's place in the queue, and then in the window.
@@ -105,7 +109,12 @@ impl Drop for Ticket {
             self.commands = woken.try_recv().unwrap_or(0);
         }
         if self.commands > 0 {
-            self.owner.change(|state, _| state.ended(self.commands, self.is_unanswered));
+            let mut state = self.owner.state();
+            state.ended(self.commands, self.is_unanswered);
+            // Usually nothing waits, and reading the clock would cost more than the rest.
+            if state.has_waiting() {
+                release(&mut state, self.owner.started.elapsed());
+            }
         }
     }
 }

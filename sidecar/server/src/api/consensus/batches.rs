@@ -1,4 +1,4 @@
-//! `outrigger.v1.Batching`: many proposals on one stream. Each runs the same code as a `Consensus.Propose` call.
+//! `outrigger.v1.Batching`: many proposals on one stream. Each has the outcome that a `Consensus.Propose` call would have.
 //!
 //! Each stream has a task, so that the proposals of a client that does not read still end and make room for others. Such a client cannot propose more.
 
@@ -6,8 +6,9 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use futures::future::{AbortHandle, Abortable, BoxFuture, abortable};
-use futures::stream::{self, BoxStream, FuturesUnordered};
+use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll};
 use futures::{FutureExt as _, StreamExt as _};
+use outrigger_core::level::Level;
 use outrigger_proto::v1::batching_server::Batching;
 use outrigger_proto::{Message as _, v1};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -15,10 +16,12 @@ use tokio::task::coop::unconstrained;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::admission::MemberState;
 use super::calls::SMALL_RESULT_BYTES;
-use super::proposal::{Proposal, share_entries};
+use super::proposal::Proposal;
 use super::queued::Queued;
-use super::{ConsensusContext, OUTCOME, connection, session};
+use super::shared_entry::{Batched, Progress, SharedEntry, fitting, outcome};
+use super::{ConsensusContext, connection, session};
 use crate::net::listener::{Requests, Unread};
 
 /// One for each connection that the port accepts. A client that is refused makes unary calls.
@@ -47,7 +50,9 @@ impl Batching for ConsensusContext {
             connection: connection(&request)?,
             requests: request.into_inner(),
             running: FuturesUnordered::new(),
+            shared: SelectAll::new(),
             in_flight: HashMap::new(),
+            unsent: VecDeque::new(),
             _slot: slot,
         };
         let (sender, outcomes) = mpsc::channel(1);
@@ -69,31 +74,29 @@ struct Batches {
     node_ended: BoxFuture<'static, ()>,
     connection: Requests,
     requests: Streaming<v1::ProposalBatch>,
+    /// The proposals that have a log entry of their own.
     running: FuturesUnordered<Abortable<BoxFuture<'static, v1::BatchedOutcome>>>,
-    in_flight: HashMap<u64, AbortHandle>,
+    shared: SelectAll<SharedEntry>,
+    /// The proposals in `running` have a handle.
+    in_flight: HashMap<u64, Option<AbortHandle>>,
+    unsent: VecDeque<(v1::OutcomeBatch, Unread)>,
     _slot: OwnedSemaphorePermit,
 }
 
 impl Batches {
     /// Serves requests until the client has closed its side.
     async fn serve(mut self, sender: &mpsc::Sender<Result<v1::OutcomeBatch, Status>>) -> Result<(), Status> {
-        let mut unsent: VecDeque<(v1::OutcomeBatch, Unread)> = VecDeque::new();
         loop {
             tokio::select! {
                 biased;
-                place = sender.reserve(), if !unsent.is_empty() => {
-                    let (Ok(place), Some((batch, _))) = (place, unsent.pop_front()) else { return Ok(()) };
+                place = sender.reserve(), if !self.unsent.is_empty() => {
+                    let (Ok(place), Some((batch, _))) = (place, self.unsent.pop_front()) else { return Ok(()) };
                     place.send(Ok(batch));
                 }
-                Some(finished) = self.running.next() => {
-                    if let Ok(first) = finished {
-                        let batch = self.gather(first);
-                        let bytes = batch.outcomes.len() * (size_of::<v1::BatchedOutcome>() + SMALL_RESULT_BYTES);
-                        unsent.push_back((batch, self.connection.sent(bytes)));
-                    }
-                }
+                Some(progress) = self.shared.next() => self.gather(progress),
+                Some(finished) = self.running.next() => self.gather(Progress::Answered(Vec::from_iter(finished))),
                 () = &mut self.node_ended => return Err(Status::unavailable("this member has stopped: connect again")),
-                batch = self.requests.message(), if unsent.is_empty() => {
+                batch = self.requests.message(), if self.unsent.is_empty() => {
                     let Some(batch) = batch? else { return Ok(()) };
                     self.start(batch)?;
                 }
@@ -104,7 +107,7 @@ impl Batches {
     fn start(&mut self, v1::ProposalBatch { proposals, cancelled }: v1::ProposalBatch) -> Result<(), Status> {
         // A full port evicts the connection whose last request is the oldest.
         self.connection.note();
-        cancelled.iter().filter_map(|id| self.in_flight.remove(id)).for_each(|proposal| proposal.abort());
+        self.cancel(&cancelled);
         let count = self.in_flight.len() + proposals.len();
         if count > MAX_IN_FLIGHT {
             return Err(Status::invalid_argument(format!(
@@ -112,70 +115,115 @@ impl Batches {
             )));
         }
         self.context.metrics.application().batched(proposals.len() as u64);
-        let (context, mut admitted) = (Arc::clone(&self.context), Vec::with_capacity(proposals.len()));
+        let (mut state, mut admitted) = (None, Vec::with_capacity(proposals.len()));
         for v1::BatchedProposal { id, command, shrinks, timeout_ms } in proposals {
+            if self.in_flight.insert(id, None).is_some() {
+                return Err(Status::invalid_argument(format!(
+                    "proposal {id} is already in flight: use a new id for each attempt"
+                )));
+            }
             let request = v1::ProposeRequest { command, shrinks, timeout_ms, following: Vec::new() };
-            match Queued::new(&context, &self.connection, request, None) {
+            match Queued::new(&self.context, &self.connection, request, None) {
                 Ok(queued) if queued.ticket.commands() == 0 => {
-                    let context = Arc::clone(&context);
+                    let context = Arc::clone(&self.context);
                     self.run(id, async move {
-                        Proposal::admit(&context, queued.wait(&context).await?)?.replicate(&context).await
-                    })?;
+                        Proposal::admit_in_turn(&context, queued).await?.replicate(&context).await
+                    });
                 }
-                queued => admitted.push((id, queued.and_then(|queued| Proposal::admit(&context, queued)))),
+                queued => match queued.and_then(|queued| self.admit(&mut state, queued)) {
+                    Ok(proposal) => admitted.push(Batched { id, proposal }),
+                    Err(status) => self.run(id, std::future::ready(Err(status))),
+                },
             }
         }
-        share_entries(&context, admitted.iter_mut().filter_map(|(_, proposal)| proposal.as_mut().ok()));
-        for (id, proposal) in admitted {
-            let context = Arc::clone(&context);
-            self.run(id, async move { proposal?.replicate(&context).await })?;
+        if let Some(state) = state {
+            self.share_entries(&state, admitted);
         }
         Ok(())
+    }
+
+    fn cancel(&mut self, ids: &[u64]) {
+        let mut is_any_shared = false;
+        for handle in ids.iter().filter_map(|id| self.in_flight.remove(id)) {
+            match handle {
+                Some(handle) => handle.abort(),
+                None => is_any_shared = true,
+            }
+        }
+        if is_any_shared {
+            let entries = std::mem::take(&mut self.shared).into_iter();
+            self.shared = entries.map(|entry| entry.retain(|id| self.in_flight.contains_key(&id))).collect();
+        }
+    }
+
+    /// Reads the member's state once for a whole message.
+    fn admit(&self, state: &mut Option<MemberState>, queued: Queued) -> Result<Proposal, Status> {
+        let state = match state {
+            Some(known) => known,
+            None => state.insert(MemberState::now(&self.context)?),
+        };
+        Proposal::admit(&self.context, state, queued)
+    }
+
+    /// Packs the proposals into as few log entries as their sizes and the feature level allow.
+    fn share_entries(&mut self, state: &MemberState, admitted: Vec<Batched>) {
+        let mut rest = admitted.into_iter();
+        loop {
+            let count = if state.level >= Level::THIRD { fitting(rest.as_slice()) } else { 1 };
+            if count > 1 {
+                let (context, node) = (Arc::clone(&self.context), Arc::clone(&state.node));
+                self.shared.push(SharedEntry::new(context, node, rest.by_ref().take(count)));
+            } else {
+                let Some(batched) = rest.next() else { return };
+                self.run_alone(batched);
+            }
+        }
+    }
+
+    fn run_alone(&mut self, Batched { id, proposal }: Batched) {
+        let context = Arc::clone(&self.context);
+        self.run(id, async move { proposal.replicate(&context).await });
     }
 
     fn run(
         &mut self,
         id: u64,
         proposal: impl Future<Output = Result<v1::ProposeResponse, Status>> + Send + 'static,
-    ) -> Result<(), Status> {
+    ) {
         // Tokio's budget would split the outcomes into batches of 128. `MAX_IN_FLIGHT` bounds the work instead.
         let (running, handle) =
             abortable(unconstrained(proposal.map(move |result| outcome(id, result))).boxed());
-        if self.in_flight.insert(id, handle).is_some() {
-            return Err(Status::invalid_argument(format!(
-                "proposal {id} is already in flight: use a new id for each attempt"
-            )));
-        }
+        self.in_flight.insert(id, Some(handle));
         self.running.push(running);
-        Ok(())
     }
 
-    /// Adds the outcomes that are ready, and never waits for more.
-    fn gather(&mut self, first: v1::BatchedOutcome) -> v1::OutcomeBatch {
-        let (mut bytes, mut outcomes) = (first.encoded_len(), vec![first]);
-        while bytes < MESSAGE_BYTES
-            && let Some(Some(finished)) = self.running.next().now_or_never()
-        {
-            outcomes.extend(finished.inspect(|outcome| bytes += outcome.encoded_len()));
+    /// Queues the outcomes that are ready, and never waits for more.
+    fn gather(&mut self, first: Progress) {
+        let (mut outcomes, mut next) = (Vec::new(), Some(first));
+        while let Some(progress) = next {
+            match progress {
+                Progress::Answered(more) => outcomes.extend(more),
+                Progress::Rejected(proposals) => {
+                    proposals.into_iter().for_each(|batched| self.run_alone(batched))
+                }
+            }
+            next = self.shared.next().now_or_never().flatten();
+        }
+        while let Some(Some(finished)) = self.running.next().now_or_never() {
+            outcomes.extend(finished);
         }
         for outcome in &outcomes {
             self.in_flight.remove(&outcome.id);
         }
-        v1::OutcomeBatch { outcomes }
-    }
-}
-
-fn outcome(id: u64, result: Result<v1::ProposeResponse, Status>) -> v1::BatchedOutcome {
-    match result {
-        Ok(response) => v1::BatchedOutcome { id, response: Some(response), error: None },
-        Err(status) => {
-            let outcome = status.metadata().get(OUTCOME).and_then(|outcome| outcome.to_str().ok());
-            let error = v1::ProposalError {
-                code: status.code().into(),
-                message: status.message().to_owned(),
-                outcome: outcome.unwrap_or("unknown").to_owned(),
-            };
-            v1::BatchedOutcome { id, response: None, error: Some(error) }
+        while !outcomes.is_empty() {
+            let mut bytes = 0;
+            let last = outcomes.iter().position(|outcome| {
+                bytes += outcome.encoded_len();
+                bytes >= MESSAGE_BYTES
+            });
+            let count = last.map_or(outcomes.len(), |last| last + 1);
+            let unread = self.connection.sent(count * (size_of::<v1::BatchedOutcome>() + SMALL_RESULT_BYTES));
+            self.unsent.push_back((v1::OutcomeBatch { outcomes: outcomes.drain(..count).collect() }, unread));
         }
     }
 }

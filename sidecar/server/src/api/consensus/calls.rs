@@ -1,13 +1,18 @@
 //! Who waits at this member for what its application makes of a command.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use outrigger_core::app_log::Caller;
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1::ProposeResponse;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::api::etcd::limits::unread;
 use crate::net::listener::Requests;
@@ -91,9 +96,10 @@ impl Calls {
     /// Tells a caller the outcome, if it waits here.
     pub(super) fn answer(&self, caller: Caller, mut outcome: Outcome) {
         let mut table = self.table();
-        if table.waiting.get(&caller.call).is_some_and(|waiting| waiting.member == caller.member)
-            && let Some(waiting) = table.waiting.remove(&caller.call)
+        if let Entry::Occupied(entry) = table.waiting.entry(caller.call)
+            && entry.get().member == caller.member
         {
+            let waiting = entry.remove();
             drop(table);
             if let Outcome::Answered(ProposeResponse { result, .. }) = &mut outcome {
                 // Copied: a part of a message would keep all of it.
@@ -127,15 +133,28 @@ impl Calls {
 
 impl Call {
     /// Waits for the result of the command, which was committed under this number.
-    pub(super) async fn outcome(mut self, number: u64) -> Outcome {
-        self.calls.committed(self.number, number);
-        (&mut self.outcome).await.unwrap_or(Outcome::Lost)
+    pub(super) async fn outcome(&mut self, number: u64) -> Outcome {
+        poll_fn(|cx| self.poll_outcome(number, cx)).await
+    }
+
+    pub(super) fn poll_outcome(&mut self, number: u64, cx: &mut Context<'_>) -> Poll<Outcome> {
+        match self.outcome.try_recv() {
+            Ok(outcome) => Poll::Ready(outcome),
+            Err(TryRecvError::Closed) => Poll::Ready(Outcome::Lost),
+            Err(TryRecvError::Empty) => {
+                self.calls.committed(self.number, number);
+                self.outcome.poll_unpin(cx).map(|outcome| outcome.unwrap_or(Outcome::Lost))
+            }
+        }
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        self.calls.table().waiting.remove(&self.number);
+        // The sender ends with its entry.
+        if !self.outcome.is_terminated() {
+            self.calls.table().waiting.remove(&self.number);
+        }
     }
 }
 
@@ -156,7 +175,7 @@ mod tests {
     #[tokio::test]
     async fn a_result_finds_its_call_whichever_comes_first() {
         let calls = Arc::new(Calls::new(u64::MAX));
-        let (early, late) = (calls.begin(OWN, None).unwrap(), calls.begin(OWN, None).unwrap());
+        let (mut early, mut late) = (calls.begin(OWN, None).unwrap(), calls.begin(OWN, None).unwrap());
         calls.answer(Caller { member: MemberId(6), ..caller(early.number) }, Outcome::Lost);
         calls.answer(caller(early.number), answered(1));
         assert_eq!(early.outcome(1).await, answered(1));
@@ -170,7 +189,7 @@ mod tests {
     #[tokio::test]
     async fn what_a_former_stream_has_applied_is_lost_for_its_caller_only() {
         let calls = Arc::new(Calls::new(1));
-        let [before, after, later] = [(); 3].map(|()| calls.begin(OWN, None).unwrap());
+        let [mut before, mut after, mut later] = [(); 3].map(|()| calls.begin(OWN, None).unwrap());
         let number = after.number;
         let resume = async {
             calls.resumed(OWN, 5);
@@ -184,7 +203,7 @@ mod tests {
     #[tokio::test]
     async fn nobody_answers_for_a_former_member() {
         let calls = Arc::new(Calls::new(1));
-        let call = calls.begin(OWN, None).unwrap();
+        let mut call = calls.begin(OWN, None).unwrap();
         let resume = async { calls.resumed(MemberId(6), 0) };
         let (outcome, ()) = tokio::join!(call.outcome(9), resume);
         assert_eq!(outcome, Outcome::Lost);

@@ -17,6 +17,7 @@ mod queued;
 mod replica;
 mod save;
 mod session;
+mod shared_entry;
 mod watch;
 
 use std::sync::Arc;
@@ -197,7 +198,7 @@ impl Consensus for ConsensusContext {
     ) -> Result<Response<v1::ProposeResponse>, Status> {
         let (connection, timeout) = (connection(&request)?, queued::grpc_timeout(request.metadata()));
         let queued = Queued::new(self, &connection, request.into_inner(), Some(timeout))?;
-        Proposal::admit(self, queued.wait(self).await?)?.replicate(self).await.map(Response::new)
+        Proposal::admit_in_turn(self, queued).await?.replicate(self).await.map(Response::new)
     }
 
     async fn apply(

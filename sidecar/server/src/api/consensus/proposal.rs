@@ -1,20 +1,20 @@
-//! One proposal, from its admission to its result. Proposals that arrive together share a log entry.
+//! One proposal, from its admission to its result.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
-use futures::FutureExt as _;
-use futures::future::{BoxFuture, Shared};
 use outrigger_core::error::Refusal;
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::{Answer, AppBatch, AppCommand, Command, KvOp, KvRefusal, OpAnswer};
 use outrigger_proto::v1;
 use tonic::{Code, Status};
 
+use super::admission::MemberState;
 use super::backpressure::{Backpressure, Ticket};
 use super::calls::{Call, Outcome};
 use super::keys::{self, Retry};
-use super::queued::{ENTRY_BYTES, FRAMING_BYTES, Queued};
+use super::queued::Queued;
 use super::{ConsensusContext, admission, not_proposed, with_outcome};
 use crate::handle::inbox::NodeHandle;
 use crate::net::listener;
@@ -24,67 +24,25 @@ pub(super) struct Proposal {
     node: Arc<NodeHandle>,
     command: AppCommand,
     call: Call,
-    share: Option<Share>,
-    /// The calls of the commands that follow it in its shared entry, for the same request.
-    following: Vec<Call>,
+    /// The further commands of the same request, which share its entry.
+    following: Vec<(AppCommand, Call)>,
     retry: Option<Box<Retry>>,
     ticket: Ticket,
-    memory: listener::Call,
+    _memory: listener::Call,
 }
 
-/// The number of a shared entry's last command, or `None` if the log accepted none of them.
-type LastNumber = Shared<BoxFuture<'static, Result<Option<u64>, Refusal>>>;
-
-/// A command's place in a shared entry.
-struct Share {
-    last_number: LastNumber,
-    commands_after: u64,
-}
-
-/// Packs the proposals into as few log entries as their sizes and the feature level allow.
-pub(super) fn share_entries<'a>(
-    context: &ConsensusContext,
-    proposals: impl Iterator<Item = &'a mut Proposal>,
-) {
-    let (mut group, mut bytes) = (Vec::new(), 0);
-    for proposal in proposals {
-        let size = proposal.command.command.len() + FRAMING_BYTES;
-        if bytes + size > ENTRY_BYTES {
-            share_entry(context, std::mem::take(&mut group));
-            bytes = 0;
-        }
-        bytes += size;
-        group.push(proposal);
-    }
-    share_entry(context, group);
-}
-
-fn share_entry(context: &ConsensusContext, group: Vec<&mut Proposal>) {
-    let [first, .., last] = group.as_slice() else { return };
-    if first.node.status().level < Level::THIRD || !Arc::ptr_eq(&first.node, &last.node) {
-        return;
-    }
-    let commands = group.iter().map(|proposal| proposal.command.clone()).collect();
-    let last_number = commit_together(context, &first.node, commands);
-    for (commands_after, proposal) in (0..).zip(group.into_iter().rev()) {
-        proposal.share = Some(Share { last_number: last_number.clone(), commands_after });
-    }
-}
-
-fn commit_together(
-    context: &ConsensusContext,
-    node: &Arc<NodeHandle>,
+/// Commits the commands in one entry. Returns the number of the first, or `None` if the log accepted none of them.
+pub(super) async fn commit_together(
+    backpressure: &Backpressure,
+    node: &NodeHandle,
     commands: Vec<AppCommand>,
-) -> LastNumber {
-    let (backpressure, node) = (Arc::clone(&context.backpressure), Arc::clone(node));
-    let last_number = async move {
-        match commit(&backpressure, &node, KvOp::AppBatch(AppBatch { commands })).await?.result {
-            Ok(OpAnswer::Accepted(last)) => Ok(Some(last.number)),
-            Ok(_) => Err(Refusal::OutcomeUnknown),
-            Err(_) => Ok(None),
-        }
-    };
-    last_number.boxed().shared()
+) -> Result<Option<u64>, Refusal> {
+    let count = commands.len() as u64;
+    match commit(backpressure, node, KvOp::AppBatch(AppBatch { commands })).await?.result {
+        Ok(OpAnswer::Accepted(last)) => Ok(Some(last.number + 1 - count)),
+        Ok(_) => Err(Refusal::OutcomeUnknown),
+        Err(_) => Ok(None),
+    }
 }
 
 async fn commit(backpressure: &Backpressure, node: &NodeHandle, op: KvOp) -> Result<Answer, Refusal> {
@@ -93,68 +51,117 @@ async fn commit(backpressure: &Backpressure, node: &NodeHandle, op: KvOp) -> Res
 }
 
 impl Proposal {
+    /// Waits for the proposal's turn, and admits it.
+    pub(super) async fn admit_in_turn(context: &ConsensusContext, queued: Queued) -> Result<Self, Status> {
+        let queued = queued.wait(context).await?;
+        Self::admit(context, &MemberState::now(context)?, queued)
+    }
+
     /// Admits a proposal whose turn has come, with as many following commands as its ticket and the log allow.
-    pub(super) fn admit(context: &ConsensusContext, queued: Queued) -> Result<Self, Status> {
+    pub(super) fn admit(
+        context: &ConsensusContext,
+        state: &MemberState,
+        queued: Queued,
+    ) -> Result<Self, Status> {
         let Queued { request, ticket, memory } = queued;
-        let node = context.serving().map_err(not_proposed)?;
-        let status = node.status();
+
         let admit = |command| {
-            let command = admission::admit(context, &node, command, request.shrinks)?;
-            let call = context.calls.begin(status.member, Some(memory.connection().clone()));
+            let command = admission::admit(context, state, command, request.shrinks)?;
+            let call = context.calls.begin(state.member, Some(memory.connection().clone()));
             let call = call.ok_or_else(|| context.refused(&Refusal::TooManyRequests))?;
-            Ok((AppCommand { member: status.member.0, call: call.number, ..command }, call))
+            Ok((AppCommand { member: state.member.0, call: call.number, ..command }, call))
         };
         let retry =
             keys::decode(&request.command).map(|keyed| context.replica.keys().retry(keyed)).transpose();
         let (replacement, retry) = retry.map_err(not_proposed)?.flatten().unzip();
         let (command, call) = admit(replacement.unwrap_or(request.command)).map_err(not_proposed)?;
-        let more = if status.level >= Level::THIRD { ticket.commands() - 1 } else { 0 };
-        let (mut commands, following): (Vec<_>, Vec<_>) =
-            request.following.into_iter().take(more).map_while(|next| admit(next).ok()).unzip();
-        let share = (!following.is_empty()).then(|| {
-            commands.insert(0, command.clone());
-            Share {
-                last_number: commit_together(context, &node, commands),
-                commands_after: following.len() as u64,
-            }
-        });
+        let more = if state.level >= Level::THIRD { ticket.commands() - 1 } else { 0 };
+        let following = request.following.into_iter().take(more).map_while(|next| admit(next).ok()).collect();
         context.has_waiter.notify_one();
-        Ok(Self { node, command, call, share, following, retry: retry.map(Box::new), ticket, memory })
+        let node = Arc::clone(&state.node);
+        Ok(Self { node, command, call, following, retry: retry.map(Box::new), ticket, _memory: memory })
+    }
+
+    pub(super) const fn command_bytes(&self) -> usize {
+        self.command.command.len()
+    }
+
+    /// Returns the command for a shared entry. From now on it may be in the log.
+    pub(super) fn share(&mut self) -> AppCommand {
+        self.ticket.is_unanswered = true;
+        self.command.clone()
+    }
+
+    /// Polls for the result of a command that was committed under this number in a shared entry.
+    pub(super) fn poll_shared(
+        &mut self,
+        context: &ConsensusContext,
+        number: u64,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<v1::ProposeResponse, Status>> {
+        let outcome = ready!(self.call.poll_outcome(number, cx));
+        let result = self.result(context, number, outcome, "not-proposed");
+        Poll::Ready(result.map(|response| self.complete(context, response)))
     }
 
     /// Proposes the commands, and waits for the results from this member's replica.
-    pub(super) async fn replicate(self, context: &ConsensusContext) -> Result<v1::ProposeResponse, Status> {
-        let Self { node, command, call, share, mut following, retry, mut ticket, memory: _memory } = self;
-        ticket.is_unanswered = true;
-        let number = if let Some(Share { last_number, commands_after }) = share
-            && let Some(last) = last_number.await.map_err(|refusal| failed(context, &refusal))?
-        {
-            drop(command);
-            last - commands_after
+    pub(super) async fn replicate(
+        mut self,
+        context: &ConsensusContext,
+    ) -> Result<v1::ProposeResponse, Status> {
+        self.ticket.is_unanswered = true;
+        let (mut commands, mut calls): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.following).into_iter().unzip();
+        let mut first = None;
+        if !commands.is_empty() {
+            commands.insert(0, self.command.clone());
+            // Boxing keeps the future of a single command small.
+            let committed = Box::pin(commit_together(&context.backpressure, &self.node, commands)).await;
+            first = committed.map_err(|refusal| failed(context, &refusal))?;
+        }
+        let number = if let Some(number) = first {
+            number
         } else {
-            following.clear();
-            // After a refused batch, this gives each command its own outcome. Boxing keeps the future of a batched command small.
-            Box::pin(commit_alone(context, &node, command)).await?
+            calls.clear();
+            Box::pin(commit_alone(context, &self.node, std::mem::take(&mut self.command))).await?
         };
         // The commands beside a skipped one are applied.
-        let if_skipped = if following.is_empty() { "not-proposed" } else { "unknown" };
-        let result = |number, outcome| match outcome {
+        let if_skipped = if calls.is_empty() { "not-proposed" } else { "unknown" };
+        let outcome = self.call.outcome(number).await;
+        let mut response = self.result(context, number, outcome, if_skipped)?;
+        for (number, mut call) in (number + 1..).zip(calls) {
+            let outcome = call.outcome(number).await;
+            response.following.push(self.result(context, number, outcome, if_skipped)?);
+        }
+        Ok(self.complete(context, response))
+    }
+
+    fn result(
+        &self,
+        context: &ConsensusContext,
+        number: u64,
+        outcome: Outcome,
+        if_skipped: &'static str,
+    ) -> Result<v1::ProposeResponse, Status> {
+        match outcome {
             Outcome::Answered(response) => Ok(response),
-            Outcome::Lost if !node.app_log().borrow().command(number).is_some_and(|it| it.skipped) => {
+            Outcome::Lost if !self.node.app_log().borrow().command(number).is_some_and(|it| it.skipped) => {
                 Err(lost(context, number))
             }
             Outcome::Lost | Outcome::Skipped => Err(with_outcome(admission::skipped(number), if_skipped)),
-        };
-        let mut response = result(number, call.outcome(number).await)?;
-        for (number, call) in (number + 1..).zip(following) {
-            response.following.push(result(number, call.outcome(number).await)?);
         }
-        ticket.is_unanswered = false;
-        drop(ticket);
-        if let Some(retry) = retry {
-            context.replica.keys().complete(&retry, &mut response);
+    }
+
+    fn complete(
+        &mut self,
+        context: &ConsensusContext,
+        mut response: v1::ProposeResponse,
+    ) -> v1::ProposeResponse {
+        self.ticket.is_unanswered = false;
+        if let Some(retry) = &self.retry {
+            context.replica.keys().complete(retry, &mut response);
         }
-        Ok(response)
+        response
     }
 }
 
@@ -184,7 +191,7 @@ async fn commit_alone(
     }
 }
 
-fn failed(context: &ConsensusContext, refusal: &Refusal) -> Status {
+pub(super) fn failed(context: &ConsensusContext, refusal: &Refusal) -> Status {
     // A node that stops may have proposed the command.
     let is_open = matches!(refusal, Refusal::Timeout | Refusal::OutcomeUnknown | Refusal::Stopped);
     with_outcome(context.refused(refusal), if is_open { "unknown" } else { "not-proposed" })
