@@ -73,7 +73,7 @@ pub struct Options {
     /// The columns of the group `commands`. The ratio is the last one's over the first one's.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Way::Dragonboat, Way::Python, Way::Go, Way::Rust])]
     pub command_columns: Vec<Way>,
-    /// Repetitions of every group. By default a group has 5, 3 or 1, so that a run takes less than 30 minutes.
+    /// Repetitions of every group. The default is 5 for a comparison with another system, and otherwise 3 or 1.
     #[arg(long)]
     pub repetitions: Option<u32>,
     /// How often a measurement that others disturbed is taken again.
@@ -122,7 +122,7 @@ pub struct Options {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(4..=128))]
     pub saved_mib: u64,
     /// Leader kills in each repetition.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 4)]
     pub kills: u32,
     /// Where the clusters' data goes; a temporary folder beside the system's if not given. Must be a real disk.
     #[arg(long, value_name = "DIR")]

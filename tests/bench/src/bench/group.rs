@@ -25,11 +25,11 @@ pub enum Group {
     Listing,
     /// Events at a fixed rate, and as many as can be delivered.
     Watch,
-    /// A watcher that starts far back. Runs only if named.
+    /// A watcher that starts far back.
     CatchUp,
-    /// Keepalives, and many leases that end at once. Runs only if named.
+    /// Keepalives, and many leases that end at once.
     Leases,
-    /// Locks that clients own one after the other, and locks of their own. Runs only if named.
+    /// Locks that clients own one after the other, and locks of their own.
     Locks,
     /// Idle memory and CPU, then memory with many keys.
     Memory,
@@ -47,7 +47,7 @@ pub enum Group {
     Restart,
     /// Commands of an application's own state machine beside dragonboat, in a table of its own.
     Commands,
-    /// Commands at 2 and 10 times the capacity of a replica, in a table of its own. Runs only if named.
+    /// Commands at 2 and 10 times the capacity of a replica, in a table of its own.
     Overload,
     /// Server CPU a command with divergence detection off and on, in a table of its own.
     Detection,
@@ -68,27 +68,14 @@ pub enum Group {
 impl Group {
     /// Whether it runs only if `--only` names it.
     pub(super) const fn is_optional(self) -> bool {
-        matches!(
-            self,
-            Self::CatchUp
-                | Self::Leases
-                | Self::Locks
-                | Self::Restart
-                | Self::Archive
-                | Self::Overload
-                | Self::Repair
-                | Self::Throttled
-        )
+        matches!(self, Self::Restart | Self::Archive | Self::Repair | Self::Throttled)
     }
 
-    /// The default. The main comparisons get the most.
+    /// The default: five for every comparison with another system.
     pub(super) const fn repetitions(self) -> u32 {
-        if matches!(self, Self::Puts | Self::RoundTrips | Self::Archive | Self::Commands) {
+        if !self.is_apart() || matches!(self, Self::Archive | Self::Commands) {
             5
-        } else if matches!(
-            self,
-            Self::Secured | Self::Gateway | Self::Mixed | Self::Failover | Self::SilentLeader | Self::Audit
-        ) {
+        } else if matches!(self, Self::Audit) {
             3
         } else {
             1

@@ -29,6 +29,13 @@ pub(super) async fn leases(run: &mut Run, system: &System, place: usize) -> Resu
     let endpoint = system.leader_endpoint().await?;
     let ids = grant(endpoint, count, TTL).await?;
     let mut client = client_of(endpoint)?;
+    let rate = keepalive_rate(&mut client, &ids, run.options.measured()).await?;
+    run.table.add(
+        place,
+        &format!("{count} leases renewed on one stream"),
+        ("keepalives/s", Better::Higher),
+        rate,
+    );
 
     let rounds = 2 + run.options.measured().as_secs() / EVERY.as_secs();
     let times = tokio::time::interval(EVERY);
@@ -61,6 +68,20 @@ pub(super) async fn leases(run: &mut Run, system: &System, place: usize) -> Resu
     let label = format!("{count} leases that end at once");
     run.table.add(place, &label, ("s until the last is gone", Better::Lower), late.as_secs_f64());
     Ok(())
+}
+
+/// Renews all leases again and again, and returns the keepalives per second.
+async fn keepalive_rate(client: &mut LeaseClient<Channel>, ids: &[i64], duration: Duration) -> Result<f64> {
+    let (start, mut renewed) = (Instant::now(), 0_u32);
+    while start.elapsed() < duration {
+        let requests = stream::iter(ids.to_vec()).map(|id| pb::LeaseKeepAliveRequest { id });
+        let mut responses = client.lease_keep_alive(requests).await?.into_inner();
+        while let Some(response) = responses.message().await? {
+            ensure!(response.ttl > 0, "lease {} expired although it was renewed", response.id);
+            renewed += 1;
+        }
+    }
+    Ok(f64::from(renewed) / start.elapsed().as_secs_f64())
 }
 
 fn client_of(endpoint: SocketAddr) -> Result<LeaseClient<Channel>> {
