@@ -21,7 +21,7 @@ spec:
 
   sidecar:
     logLevel: info # error, warn, info, debug, trace
-    # resources:              # none unless given; a memory limit of 128Mi holds 25,000 keys, and 512Mi a million
+    # resources:              # small requests and no limits by default; a memory limit of 128Mi holds 25,000 keys, and 512Mi a million
     #   requests: {cpu: 100m, memory: 256Mi}
     #   limits: {memory: 1800Mi}
 

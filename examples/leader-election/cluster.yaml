@@ -1,5 +1,5 @@
 # An application of three pods, of which one at a time works: each pod has a member of the cluster beside the application, which
-# asks it on localhost. README.md ("On Kubernetes") says how the image is built.
+# asks it on localhost. docs/guides/etcd-clients.md says how the image is built.
 apiVersion: outrigger.dev/v1alpha1
 kind: RaftCluster
 metadata:

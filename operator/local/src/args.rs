@@ -53,7 +53,7 @@ pub enum Command {
     /// Run a manifest until Ctrl-C or `stop`.
     #[command(after_help = UP_EXITS)]
     Up(Up),
-    /// Change the number of voters, as `kubectl scale` would: it applies until the manifest's replicas are edited.
+    /// Change the number of replicas, as `kubectl scale` would: it applies until the manifest's replicas are edited.
     #[command(after_help = EXITS)]
     Scale {
         /// Which run.

@@ -45,7 +45,7 @@ pub struct RaftClusterStatus {
     /// The voters' pods that exist, without the arbiter.
     #[serde(default)]
     pub replicas: i32,
-    /// Voters that are caught up and serve.
+    /// Voters that are caught up and serve, including the arbiter.
     #[serde(default)]
     pub ready_replicas: i32,
     /// Members whose application is up to date; absent without `spec.application`.

@@ -9,7 +9,7 @@ use crate::scenarios::secure::etcdctl;
 use crate::subject::Subject;
 use crate::{all_passed, seen};
 
-/// The pages of `docs/operating` whose commands are all meant for the sidecar container.
+/// The pages of `docs/operating` whose commands are meant for the sidecar container.
 const PAGES: [&str; 6] =
     ["troubleshooting", "disaster-recovery", "maintenance", "scaling", "certificates", "monitoring"];
 
@@ -24,6 +24,9 @@ pub(super) async fn run(cluster: &Subject, login: &str) -> Result<()> {
     }
     // The text also mentions this one by its name alone.
     found.remove("lease revoke");
+    // These run in the archiver's pod, or on a file.
+    let elsewhere = ["backup log ", "backup extract ", "import -", "snapshot status FILE"];
+    found.retain(|command| !elsewhere.iter().any(|start| command.starts_with(start)));
 
     admin(&["put", "carts/18", "old"]).await?;
     let mut results = Vec::new();
