@@ -187,6 +187,9 @@ func (a *Application) applyCommands(stream wire.Consensus_ApplyClient, commands 
 		if err := a.answer(stream, answers); err != nil {
 			return err
 		}
+		for _, sent := range answers {
+			sent.Result = nil
+		}
 		commands = commands[len(answers):]
 	}
 	return nil

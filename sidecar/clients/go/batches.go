@@ -56,6 +56,8 @@ type batched struct {
 	done        chan struct{}
 }
 
+var spareBatched = sync.Pool{New: func() any { return &batched{done: make(chan struct{}, 1)} }}
+
 func newBatches(service wire.BatchingClient) *batches {
 	return &batches{service: service, changed: make(chan struct{}, 1), inFlight: map[uint64]*batched{}}
 }
@@ -65,14 +67,21 @@ func (b *batches) propose(ctx context.Context, request proposal) (outcome propos
 	if len(request.command) > maxBatchedBytes || len(request.following) > 0 || ctx.Err() != nil {
 		return outcome, false
 	}
-	p := &batched{proposal: wire.BatchedProposal{Command: request.command, Shrinks: request.shrinks, TimeoutMs: request.timeoutMs}, done: make(chan struct{})}
+	p := spareBatched.Get().(*batched)
+	p.proposal.Command, p.proposal.Shrinks, p.proposal.TimeoutMs = request.command, request.shrinks, request.timeoutMs
 	if !b.push(p) {
 		return outcome, false
 	}
 	select {
 	case <-p.done:
 		b.woke(p)
-		return p.outcome, p.isSent
+		outcome, isHandled = p.outcome, p.isSent
+		// After a response, neither the sender nor the receiver refers to p.
+		if outcome.response != nil {
+			*p = batched{done: p.done}
+			spareBatched.Put(p)
+		}
+		return outcome, isHandled
 	case <-ctx.Done():
 		return proposalOutcome{err: status.FromContextError(ctx.Err()).Err(), mayBeApplied: b.cancel(p)}, true
 	}
@@ -187,7 +196,7 @@ func (b *batches) take() *wire.ProposalBatch {
 func (b *batches) deliver(outcomes []*wire.BatchedOutcome) {
 	// The callers are released without the mutex, which their next proposals need.
 	for _, p := range b.record(outcomes) {
-		close(p.done)
+		p.done <- struct{}{}
 	}
 }
 

@@ -93,9 +93,9 @@ func (b *bulk) applyInSession(ctx context.Context) (hasExpired bool, err error) 
 		for _, each := range append([]*wire.ProposeResponse{response}, response.Following...) {
 			result, err := b.client.decode(each, b.next, hasReplica, b.next <= b.inDoubt)
 			switch {
-			case result.GetStatus() == wire.SessionResult_APPLIED:
-				b.results = append(b.results, append([]byte{}, result.Data...))
-			case result.GetStatus() == wire.SessionResult_EXPIRED || err != nil && !errors.Is(err, ErrResultLost):
+			case result.status == wire.SessionResult_APPLIED:
+				b.results = append(b.results, append([]byte{}, result.data...))
+			case result.status == wire.SessionResult_EXPIRED || err != nil && !errors.Is(err, ErrResultLost):
 				return true, err
 			default:
 				b.results, b.lost = append(b.results, nil), ErrResultLost

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc/codes"
@@ -73,14 +74,14 @@ func (c *Client) ProposeWith(ctx context.Context, command []byte, options Propos
 			}
 			return nil, err
 		}
-		if result.Status != wire.SessionResult_EXPIRED {
+		if result.status != wire.SessionResult_EXPIRED {
 			if !hasKey {
 				c.idle.put(wrapped.Session, wrapped.Sequence)
 			}
-			if result.Status != wire.SessionResult_APPLIED {
+			if result.status != wire.SessionResult_APPLIED {
 				return nil, ErrResultLost
 			}
-			return result.Data, nil
+			return result.data, nil
 		}
 		// The command was certainly not applied, so it may begin a new session with a newer count.
 		if !hasKey {
@@ -134,51 +135,66 @@ func (s *idleSessions) put(name []byte, lastSequence uint64) {
 	s.stack = append(s.stack, idleSession{name, lastSequence})
 }
 
+// sessionResult has the fields of a SessionResult, which cannot be copied.
+type sessionResult struct {
+	status wire.SessionResult_Status
+	data   []byte
+}
+
+// spareBuffers has *[]byte for encoded commands.
+var spareBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // proposeInSession sets the command's Begun and proposes it. A result of EXPIRED means that the command was certainly not applied.
-func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionCommand, shrinks bool, by applyBy) (*wire.SessionResult, error) {
+func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionCommand, shrinks bool, by applyBy) (sessionResult, error) {
 	hasReplica, err := c.admit(ctx)
 	if err != nil {
-		return nil, err
+		return sessionResult{}, err
 	}
 	command.Begun = c.begun.Load()
-	encoded, err := command.MarshalVT()
-	if err != nil {
-		return nil, err
+	size := command.SizeVT()
+	if err := checkLength(size); err != nil {
+		return sessionResult{}, err
 	}
-	if err := checkLength(len(encoded)); err != nil {
-		return nil, err
+	buffer := spareBuffers.Get().(*[]byte)
+	*buffer = slices.Grow((*buffer)[:0], size)[:size]
+	if _, err := command.MarshalToSizedBufferVT(*buffer); err != nil {
+		return sessionResult{}, err
 	}
-	response, mayBeApplied, err := c.send(ctx, proposal{command: encoded, shrinks: shrinks}, by)
+	response, mayBeApplied, err := c.send(ctx, proposal{command: *buffer, shrinks: shrinks}, by)
 	if err != nil {
-		return nil, err
+		return sessionResult{}, err
+	}
+	// Without a response, a sender could still be reading the buffer.
+	if size <= maxReusedBytes {
+		spareBuffers.Put(buffer)
 	}
 	return c.decode(response, command.Sequence, hasReplica, mayBeApplied)
 }
 
 // decode returns EXPIRED only if no attempt can have been applied.
-func (c *Client) decode(response *wire.ProposeResponse, sequence uint64, hasReplica, mayBeApplied bool) (*wire.SessionResult, error) {
+func (c *Client) decode(response *wire.ProposeResponse, sequence uint64, hasReplica, mayBeApplied bool) (sessionResult, error) {
 	if response.SessionsBegun != nil && !hasReplica {
 		c.begun.Store(*response.SessionsBegun)
 	}
 	if response.KeyReused {
-		return nil, ErrKeyReused
+		return sessionResult{}, ErrKeyReused
 	}
 	if response.ResultTooLarge {
-		return nil, ErrResultLost
+		return sessionResult{}, ErrResultLost
 	}
 	var result wire.SessionResult
 	if err := result.UnmarshalVT(response.Result); err != nil {
-		return nil, fmt.Errorf("%w: the pod's state machine does not use a client library: %w", ErrResultLost, err)
+		return sessionResult{}, fmt.Errorf("%w: the pod's state machine does not use a client library: %w", ErrResultLost, err)
 	}
 	if result.Status == wire.SessionResult_EXPIRED {
 		if mayBeApplied {
-			return nil, fmt.Errorf("%w: so many others have proposed since that nobody remembers", ErrUnknown)
+			return sessionResult{}, fmt.Errorf("%w: so many others have proposed since that nobody remembers", ErrUnknown)
 		}
 		if sequence == 1 && response.SessionsBegun == nil && !hasReplica {
-			return nil, errNoSessionCount
+			return sessionResult{}, errNoSessionCount
 		}
 	}
-	return &result, nil
+	return sessionResult{result.Status, result.Data}, nil
 }
 
 // send repeats the same request until it gets a response. mayBeApplied says that an earlier try may have been applied.

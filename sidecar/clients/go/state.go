@@ -39,6 +39,8 @@ type state struct {
 	applying uint64
 	// replayUpTo is the last command that was committed when this process first connected; nil until then.
 	replayUpTo *uint64
+	// answers is memory that apply reuses.
+	answers []*wire.Answer
 }
 
 func newState(machine StateMachine, options StartOptions) (state, error) {
@@ -79,10 +81,14 @@ func (s *state) isReplayed() bool {
 	return s.replayUpTo != nil && *s.replayUpTo <= s.position
 }
 
+// apply returns answers that are valid until its next call.
 func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 	contextual, takesContext := optional[ContextApplier](s.machine)
 	versioned, takesVersion := optional[VersionApplier](s.machine)
-	answers, storage := make([]*wire.Answer, len(commands)), make([]wire.Answer, len(commands))
+	for len(s.answers) < len(commands) {
+		s.answers = append(s.answers, new(wire.Answer))
+	}
+	answers := s.answers[:len(commands)]
 	var command wire.SessionCommand
 	size, began := 0, time.Now()
 	for i, given := range commands {
@@ -108,8 +114,7 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 			return nil, err
 		}
 		s.position, s.term, s.version = given.Number, given.Term, given.Version
-		storage[i] = wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused}
-		answers[i] = &storage[i]
+		*answers[i] = wire.Answer{Number: given.Number, Result: result[:min(len(result), tooLargeBytes)], KeyReused: isKeyReused}
 		// The caller sends these results, and then applies the rest. Reading the clock can cost as much as a command.
 		if size += len(result); size >= answersBytes || i%4 == 0 && time.Since(began) >= answersAfter {
 			answers = answers[:i+1]
