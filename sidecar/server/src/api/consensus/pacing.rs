@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
 /// The most that pacing delays a command.
@@ -29,11 +29,17 @@ impl Pacing {
     }
 
     /// Waits until the pause is over, or a caller ends it. Cancel safe.
-    pub(super) async fn resume(&mut self, has_waiter: &Notify) {
+    ///
+    /// In the second half of the pause, a change of the log ends it too. A round of replication is then over, so the work delays no append.
+    pub(super) async fn resume<T: Send + Sync>(&mut self, has_waiter: &Notify, log: &watch::Receiver<T>) {
         let Some(until) = self.paused_until else { return };
+        let mut log = log.clone();
+        log.mark_unchanged();
+        let round_over = async { while log.changed().await.is_ok() && Instant::now() + PAUSE / 2 < until {} };
         tokio::select! {
             () = sleep_until(until) => {}
             () = has_waiter.notified() => {}
+            () = round_over => {}
         }
         self.paused_until = None;
     }
@@ -51,8 +57,22 @@ mod tests {
                 has_waiter.notify_one();
             }
             pacing.caught_up(count);
-            pacing.resume(&has_waiter).await;
+            let (_applier, log) = watch::channel(());
+            pacing.resume(&has_waiter, &log).await;
             assert_eq!((start.elapsed().as_millis(), pacing.is_paused()), (millis, false));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_commit_in_the_second_half_ends_a_pause() {
+        let (mut pacing, start, (applier, log)) = (Pacing::default(), Instant::now(), watch::channel(()));
+        tokio::spawn(async move {
+            while applier.send(()).is_ok() {
+                tokio::time::sleep(Duration::from_millis(3)).await;
+            }
+        });
+        pacing.caught_up(16);
+        pacing.resume(&Notify::new(), &log).await;
+        assert_eq!(start.elapsed().as_millis(), 6);
     }
 }

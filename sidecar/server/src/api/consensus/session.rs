@@ -176,7 +176,7 @@ pub(super) async fn run(
                 let place = place.map_err(|_| Status::cancelled("the application has gone"))?;
                 place.send(Ok(v1::ApplyResponse { kind: outgoing.pop() }));
             }
-            () = pacing.resume(&context.has_waiter), if pacing.is_paused() => {}
+            () = pacing.resume(&context.has_waiter, node.app_log()), if pacing.is_paused() => {}
             changed = log.changed(), if outgoing.is_empty() && !pacing.is_paused() => {
                 changed.map_err(|_| Status::unavailable("this member has stopped: connect again"))?;
             }
