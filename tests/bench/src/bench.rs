@@ -97,7 +97,7 @@ pub struct Options {
     /// Seconds before each measurement.
     #[arg(long, default_value_t = 0.5)]
     pub warm_up: f64,
-    /// Seconds over which idle CPU is taken.
+    /// Seconds over which idle CPU is taken, and before the load of the group `throttled`.
     #[arg(long, default_value_t = 5.0)]
     pub idle_seconds: f64,
     /// Keys for the memory measurement, and the key set of puts and reads.

@@ -19,8 +19,8 @@ const ELECTION_TIMEOUTS: [&str; 2] = ["1s", "500ms"];
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Of the default period of 100 ms, which the kubelet uses too.
 const QUOTA_MICROS: &str = "10000";
-/// Clients, and the bytes of their values.
-const LOADS: [(u32, usize); 3] = [(256, 256), (2048, 256), (256, 100_000)];
+/// Clients, and the bytes of their values. The heaviest load comes first, so that it meets a cluster that has been idle.
+const LOADS: [(u32, usize); 3] = [(256, 100_000), (256, 256), (2048, 256)];
 
 pub(super) async fn elections(run: &Run, sides: &[Side]) -> Result<Table> {
     let mut run = run.apart("throttled", ELECTION_TIMEOUTS.map(str::to_owned).into());
@@ -53,6 +53,7 @@ async fn measure(run: &mut Run, side: &Side, folder: &Path, place: usize) -> Res
         cluster.member_mut(member)?.process = Some(process);
     }
     cluster.found_and_form().await?;
+    tokio::time::sleep(Duration::from_secs_f64(run.options.idle_seconds.clamp(0.0, 3600.0))).await;
     for (clients, value_size_bytes) in LOADS {
         let (endpoints, before) = (cluster.endpoints(), term(&cluster).await?);
         let usual = plan_at(run, *endpoints.first().context("a member")?, Action::Put, clients);
