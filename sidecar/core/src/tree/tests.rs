@@ -107,6 +107,10 @@ impl Guide<u32> for Vec<u32> {
         Some(entries.to_vec())
     }
 
+    fn sought(entry: &u32) -> &u32 {
+        entry
+    }
+
     fn order(entry: &u32, sought: &u32) -> Ordering {
         entry.cmp(sought)
     }

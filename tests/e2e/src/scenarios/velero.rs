@@ -117,6 +117,8 @@ impl<'a> Drill<'a> {
         self.plugin("recover").await?;
         let after = self.ensure_restored(&before).await?;
         ensure_replaced(&before.status, &after)?;
+        // The operator backs up a recovered cluster at once.
+        ensure!(self.backups().await?.len() > backups.len(), "the recovered cluster has no backup");
         self.world.plugin(shop, &["backup", "orders", "--name", "recovered", "--wait"]).await?;
         let names_backup = |status: &RaftClusterStatus| {
             let found = condition(status, "BackedUp");
@@ -193,7 +195,6 @@ impl<'a> Drill<'a> {
             User { cluster: &self.orders, name }.until("Synced").await?;
         }
         self.clients_write().await?;
-        ensure!(self.files().await? == before.files, "the backup files have changed");
         Ok(status)
     }
 

@@ -70,7 +70,7 @@ impl Batching for ConsensusContext {
 /// One stream. Dropping it cancels its proposals.
 struct Batches {
     context: Arc<ConsensusContext>,
-    /// An open stream would delay the server's shutdown.
+    /// An open stream would delay the server's shutdown, and nothing would answer its shared entries.
     node_ended: BoxFuture<'static, ()>,
     connection: Requests,
     requests: Streaming<v1::ProposalBatch>,
