@@ -17,13 +17,14 @@ const COMMIT_DIGITS: usize = 8;
 #[proc_macro]
 pub fn version(_input: TokenStream) -> TokenStream {
     let named = std::env::var("OUTRIGGER_COMMIT").ok().filter(|commit| !commit.is_empty());
+    let watched: &[&str] = if named.is_some() { &[] } else { &["HEAD", "logs/HEAD"] };
     let commit = named.or_else(|| git(&["rev-parse", "HEAD"]));
     let commit =
         commit.map_or("unknown commit".to_owned(), |commit| commit.chars().take(COMMIT_DIGITS).collect());
     let text = Literal::string(&format!("{} ({commit})", env!("CARGO_PKG_VERSION")));
     // Cargo recompiles the caller when a variable or file that it has read changes. Git appends to logs/HEAD whenever HEAD moves.
     let mut inputs = String::from(r#"const _: Option<&str> = option_env!("OUTRIGGER_COMMIT");"#);
-    for name in ["HEAD", "logs/HEAD"] {
+    for name in watched {
         let path = git(&["rev-parse", "--git-path", name]).map(|path| Path::new(ROOT).join(path));
         if let Some(path) = path.filter(|path| path.is_file()) {
             inputs +=
