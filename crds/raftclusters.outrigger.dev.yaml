@@ -2404,7 +2404,7 @@ spec:
                 type: integer
               readyReplicas:
                 default: 0
-                description: Voters that are caught up and serve.
+                description: Voters that are caught up and serve, including the arbiter.
                 format: int32
                 type: integer
               recovery:
