@@ -24,6 +24,16 @@ def test_the_excess_is_refused_and_a_burst_that_fits_is_not(language: str, membe
     assert member.metric("outrigger_app_overload_refusals_total") >= 300
 
 
+def test_retries_do_not_make_the_replica_look_fast(language: str, member: Member) -> None:
+    replica = Driver(language, member).ready()
+    for _ in range(20):
+        assert sums([replica.send("propose", command="slow 50", key=f"k{n}") for n in range(20)]) == list(range(1, 21))
+    pending = [replica.send("propose", command="slow 50", timeout=2) for _ in range(300)]
+    kinds = Counter(getattr(each.exception(PATIENCE_SECONDS), "kind", "ok") for each in pending)
+    # The replica can apply 40 in that time.
+    assert 0 < replica.value() - 20 <= 60, kinds
+
+
 def test_results_keep_coming_when_commands_suddenly_take_longer(language: str, member: Member) -> None:
     replica = Driver(language, member).ready()
     replica.call("propose_many", command=",".join(["add 1"] * 500))

@@ -148,8 +148,14 @@ impl<W> Backlog<W> {
     }
 
     /// Records where the replica is, after `answers` further answers.
+    ///
+    /// Answers to retries must not be counted. They take no time, so the next burst would be admitted whole.
     pub fn progressed(&mut self, now: Duration, progress: Progress, answers: usize) {
-        if let Some(since) = self.silent_since.take_if(|_| answers > 0) {
+        let has_answered =
+            answers > 0 || self.progress.is_some_and(|before| before.answered < progress.answered);
+        if let Some(since) = self.silent_since.take_if(|_| has_answered)
+            && answers > 0
+        {
             self.speed.measured(answers, now.saturating_sub(since).as_secs_f64());
         }
         self.silent_since = (progress.sent > progress.answered).then(|| self.silent_since.unwrap_or(now));

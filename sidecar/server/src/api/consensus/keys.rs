@@ -102,6 +102,13 @@ impl Keys {
             .extend(commands.iter().filter_map(|command| Some((command.number, decode(&command.data)?))));
     }
 
+    /// Whether this unanswered command repeats an applied key, so that the state machine does not run it.
+    pub(super) fn is_repeat(&self, number: u64) -> bool {
+        let sent = self.sent.front().filter(|(sent, _)| *sent == number);
+        sent.and_then(|(_, command)| self.known.get(&command.session))
+            .is_some_and(|first| first.number < number)
+    }
+
     /// `has_sessions` says that the replica has reported a session count. Otherwise its commands may be any bytes.
     pub(super) fn answered(&mut self, answer: &v1::Answer, has_sessions: bool) {
         self.answered = self.answered.max(answer.number);

@@ -94,18 +94,20 @@ impl<'a> Present<'a> {
         digests: &Digests<'_>,
         log: &watch::Receiver<AppLog>,
     ) -> Result<(), Status> {
-        let (count, mut answers) = (message.answers.len(), message.answers.into_iter());
-        let delivered =
-            answers.try_for_each(|answer| answered(self.0, feed, digests, answer, message.sessions_begun));
+        let delivered = message.answers.into_iter().try_fold(0, |count, answer| {
+            let is_repeat = self.0.replica.keys().is_repeat(answer.number);
+            answered(self.0, feed, digests, answer, message.sessions_begun)
+                .map(|()| count + usize::from(!is_repeat))
+        });
         // Callers have the results before an invalid answer, so those commands must not be skipped.
         self.fed(feed, &log.borrow());
-        delivered?;
+        let count = delivered?;
         self.0.position.send_replace(Some(feed.position()));
         self.measure(feed, &log.borrow(), count);
         Ok(())
     }
 
-    /// Updates the backlog after this many answers, and fits the next messages to the replica's speed.
+    /// Updates the backlog after this many answers to new commands, and fits the next messages to the replica's speed.
     fn measure(&self, feed: &mut AppFeed, log: &AppLog, answers: usize) {
         let progress = Progress { last: log.last().number, sent: feed.sent(), answered: feed.position() };
         feed.limit_messages(self.0.backpressure.progressed(progress, answers));
