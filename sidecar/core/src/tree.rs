@@ -35,7 +35,7 @@ pub(crate) trait Guide<T>: Clone {
         None
     }
 
-    /// What finds this entry.
+    /// The entry's search key.
     fn sought(entry: &T) -> &Self::Sought;
 
     /// Compares an entry with what is sought.

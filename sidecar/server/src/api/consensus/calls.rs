@@ -151,7 +151,7 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        // The sender ends with its entry.
+        // A call that has its outcome is already removed from the table.
         if !self.outcome.is_terminated() {
             self.calls.table().waiting.remove(&self.number);
         }

@@ -28,7 +28,7 @@ pub(super) struct Batched {
 pub(super) struct SharedEntry {
     context: Arc<ConsensusContext>,
     first_number: MaybeDone<BoxFuture<'static, Result<Option<u64>, Refusal>>>,
-    /// Each with its position in the entry.
+    /// The proposals without an outcome, each with its position in the entry.
     unanswered: VecDeque<(u64, Batched)>,
 }
 
@@ -62,7 +62,7 @@ impl SharedEntry {
         Self { context, first_number: maybe_done(first_number.boxed()), unanswered }
     }
 
-    /// Cancels the proposals that are no longer wanted. The result must be polled again, because another one may be first now.
+    /// Cancels the proposals that are no longer wanted. Poll the entry again afterwards, because another proposal may be first now.
     pub(super) fn retain(mut self, is_wanted: impl Fn(u64) -> bool) -> Self {
         self.unanswered.retain(|(_, batched)| is_wanted(batched.id));
         self.unanswered.shrink_to_fit();
