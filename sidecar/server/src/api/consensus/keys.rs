@@ -10,6 +10,8 @@ use outrigger_core::types::ClusterId;
 use outrigger_proto::v1::session_result::Status;
 use outrigger_proto::{Message as _, v1};
 
+use super::key_gap::KeyGap;
+
 /// These three equal the limits of the session table.
 const MAX_KEYS: usize = 16_384;
 const MAX_RESULT_BYTES: usize = 16 << 10;
@@ -24,24 +26,13 @@ struct First {
     digest: u64,
 }
 
-/// Whether keys are being fetched from the other voters.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Fetch {
-    #[default]
-    Done,
-    Due,
-    Running,
-}
-
 /// The newest keys that were applied.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     cluster: Option<ClusterId>,
     /// The commands with a key that the replica has not answered yet, by number.
     sent: VecDeque<(u64, v1::SessionCommand)>,
-    /// The highest command that was answered.
-    answered: u64,
-    fetch: Fetch,
+    pub(super) gap: KeyGap,
     known: HashMap<Bytes, First>,
     /// Both by command number.
     order: BTreeMap<u64, Bytes>,
@@ -66,34 +57,35 @@ impl Keys {
     pub(super) fn connected(&mut self, cluster: ClusterId) {
         self.sent.clear();
         if self.cluster != Some(cluster) {
-            *self = Self { cluster: Some(cluster), fetch: self.fetch, ..Self::default() };
+            self.gap.reset();
+            *self = Self { cluster: Some(cluster), gap: std::mem::take(&mut self.gap), ..Self::default() };
         }
     }
 
-    /// The keys up to this command are needed. Returns whether the caller must start to fetch keys, for as long as [`Self::next_sync`] says.
-    pub(super) fn resumed(&mut self, after: u64) -> bool {
-        after > self.answered && std::mem::replace(&mut self.fetch, Fetch::Due) == Fetch::Done
-    }
-
-    pub(super) fn next_sync(&mut self) -> bool {
-        self.fetch = if self.fetch == Fetch::Due { Fetch::Running } else { Fetch::Done };
-        self.fetch == Fetch::Running
-    }
-
-    pub(super) fn list(&self, cluster: ClusterId) -> Vec<v1::RememberedKey> {
-        let known = self.known.iter().filter(|_| self.cluster == Some(cluster));
-        let listed = known.map(|(key, &First { number, digest })| v1::RememberedKey {
+    pub(super) fn list(&self, cluster: ClusterId) -> v1::RememberedKeysResponse {
+        if self.cluster != Some(cluster) {
+            return v1::RememberedKeysResponse::default();
+        }
+        let keys = self.known.iter().map(|(key, &First { number, digest })| v1::RememberedKey {
             key: key.clone(),
             number,
             digest,
             result: self.results.get(&number).cloned(),
         });
-        listed.collect()
+        v1::RememberedKeysResponse { keys: keys.collect(), complete_up_to: self.gap.complete_up_to() }
     }
 
-    pub(super) fn merge(&mut self, cluster: ClusterId, keys: Vec<v1::RememberedKey>) {
+    pub(super) fn merge(&mut self, cluster: ClusterId, response: v1::RememberedKeysResponse) {
         if self.cluster == Some(cluster) {
-            keys.into_iter().for_each(|key| self.insert(key));
+            response.keys.into_iter().for_each(|key| self.insert(key));
+            self.gap.cover(response.complete_up_to);
+        }
+    }
+
+    /// Records that no voter has any further key up to this command.
+    pub(super) fn exhausted(&mut self, cluster: ClusterId, number: u64) {
+        if self.cluster == Some(cluster) {
+            self.gap.cover(number);
         }
     }
 
@@ -111,7 +103,7 @@ impl Keys {
 
     /// `has_sessions` says that the replica has reported a session count. Otherwise its commands may be any bytes.
     pub(super) fn answered(&mut self, answer: &v1::Answer, has_sessions: bool) {
-        self.answered = self.answered.max(answer.number);
+        self.gap.answered(answer.number);
         if self.sent.front().is_none_or(|(number, _)| *number != answer.number) {
             return;
         }
@@ -144,6 +136,8 @@ impl Keys {
             && let Some((number, key)) = self.order.pop_first()
         {
             self.known.remove(&key);
+            // Older keys have expired too.
+            self.gap.cover(number);
             self.results_bytes -= self.results.remove(&number).map_or(0, |result| result.len());
         }
         while self.results_bytes > MAX_RESULTS_BYTES
@@ -157,9 +151,9 @@ impl Keys {
     pub(super) fn retry(&self, command: v1::SessionCommand) -> Result<Option<(Bytes, Retry)>, tonic::Status> {
         let Some(first) = self.known.get(&command.session) else {
             let may_be_evicted = command.begun > MAX_KEYS as u64;
-            if may_be_evicted && self.fetch != Fetch::Done {
+            if may_be_evicted && self.gap.refuses_unknown_keys() {
                 return Err(tonic::Status::unavailable(
-                    "this member is fetching the idempotency keys from the others: retry",
+                    "this member is fetching the idempotency keys from the other voters: retry, and check that they are up",
                 ));
             }
             return Ok(None);
@@ -237,13 +231,18 @@ mod tests {
     fn after_a_gap_an_unknown_key_waits_for_the_keys_of_the_same_cluster() {
         let [mut peer, mut own] = [Keys::default(), Keys::default()];
         [&mut peer, &mut own].into_iter().for_each(|keys| keys.connected(ClusterId(1)));
+        (1..=4).for_each(|key| apply(&mut peer, key, result(Status::Applied, 1), true));
+        assert!(!peer.gap.need(4) && peer.list(ClusterId(2)).keys.is_empty());
+        assert!(own.gap.need(5));
+        // The peer's replica is behind.
+        own.merge(ClusterId(1), peer.list(ClusterId(1)));
+        own.retry(command(5)).unwrap_err();
         apply(&mut peer, 5, result(Status::Applied, 1), true);
-        assert!(!peer.resumed(5) && peer.list(ClusterId(2)).is_empty());
-        assert!(own.resumed(5) && own.next_sync() && !own.resumed(6) && own.next_sync());
         own.merge(ClusterId(2), peer.list(ClusterId(1)));
+        own.exhausted(ClusterId(2), 5);
         own.retry(command(5)).unwrap_err();
         own.merge(ClusterId(1), peer.list(ClusterId(1)));
-        assert!(!own.next_sync());
+        assert_eq!(own.gap.next_round(), None);
         assert_eq!([5, 6].map(|key| retry(&own, key)), [Some(result(Status::Applied, 1)), None]);
     }
 

@@ -7,6 +7,7 @@ mod calls;
 mod demand;
 mod digests;
 mod hello;
+mod key_gap;
 mod key_sync;
 mod keys;
 mod limits;

@@ -29,7 +29,7 @@ impl Replica {
     }
 
     pub(crate) fn remembered_keys(&self, cluster_id: u64) -> RememberedKeysResponse {
-        RememberedKeysResponse { keys: self.keys().list(ClusterId(cluster_id)) }
+        self.keys().list(ClusterId(cluster_id))
     }
 
     /// Takes note of an error that the replica reports.

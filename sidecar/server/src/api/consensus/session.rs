@@ -46,7 +46,7 @@ impl<'a> Present<'a> {
         context.calls.resumed(status.member, feed.position());
         context.replica.keys().connected(status.cluster);
         // A worker may retry a key that the replica has yet to replay.
-        key_sync::resumed(context, log.last().number);
+        key_sync::resumed(context, log.last().number.max(feed.position()));
         context.position.send_replace(Some(feed.position()));
         context.replica.evidence().connected(feed.position());
         feed.one_by_one(context.metrics.application().connected(hello));
