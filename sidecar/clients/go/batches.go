@@ -21,6 +21,8 @@ const (
 	maxBatchedBytes = 16 << 10
 	// A message takes no further command once it has batchBytes.
 	batchBytes = 256 << 10
+	// A message with fullBatch proposals is sent without waiting for further callers, so that the member works on it while those run.
+	fullBatch = 128
 	// reopenAfter is how long proposals are unary calls after a stream has failed.
 	reopenAfter = time.Second
 	// probeAfter is the same for a member without batches, which may be upgraded while this process runs.
@@ -33,7 +35,7 @@ type batches struct {
 	service wire.BatchingClient
 	// changed tells the sender that there may be something to send.
 	changed chan struct{}
-	// waking counts the callers that have an outcome and have not run yet. Many will propose again at once, so the sender lets them go first.
+	// waking counts the callers that have an outcome and have not run yet. Many will propose again at once, so a batch that is not full waits for them.
 	waking atomic.Int64
 
 	mutex       sync.Mutex
@@ -99,10 +101,16 @@ func (b *batches) push(p *batched) bool {
 	}
 	b.lastID++
 	p.proposal.Id, p.element = b.lastID, b.unsent.PushBack(p)
-	if b.waking.Load() == 0 {
+	if b.waking.Load() == 0 || b.unsent.Len() == fullBatch {
 		b.wake()
 	}
 	return true
+}
+
+func (b *batches) isFull() bool {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	return b.unsent.Len() >= fullBatch
 }
 
 func (b *batches) cancel(p *batched) (isSent bool) {
@@ -164,7 +172,9 @@ func (b *batches) send(ctx context.Context, stream wire.Batching_ProposeClient) 
 			return
 		}
 		// Go runs a woken goroutine next, ahead of the other callers that are ready to propose.
-		runtime.Gosched()
+		if !b.isFull() {
+			runtime.Gosched()
+		}
 		for batch := b.take(); batch != nil; batch = b.take() {
 			if stream.Send(batch) != nil {
 				// Recv returns the cause.
@@ -178,8 +188,8 @@ func (b *batches) send(ctx context.Context, stream wire.Batching_ProposeClient) 
 func (b *batches) take() *wire.ProposalBatch {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	count := min(b.unsent.Len(), maxInFlight-len(b.inFlight))
-	if b.waking.Load() > 0 || count == 0 && len(b.cancelled) == 0 {
+	count := min(b.unsent.Len(), maxInFlight-len(b.inFlight), fullBatch)
+	if b.waking.Load() > 0 && count < fullBatch || count == 0 && len(b.cancelled) == 0 {
 		return nil
 	}
 	batch := &wire.ProposalBatch{Proposals: make([]*wire.BatchedProposal, 0, count), Cancelled: b.cancelled}

@@ -2,6 +2,8 @@ package outrigger
 
 import (
 	"fmt"
+	"math/bits"
+	"sync"
 
 	"google.golang.org/grpc/mem"
 )
@@ -16,8 +18,31 @@ type generated interface {
 // grpcCodec encodes protobuf with generated code instead of reflection. Unmarshal merges into its target, which lets a stream reuse memory.
 type grpcCodec struct{}
 
-// buffers has more sizes than gRPC's default pool, which clears 1 MiB for any message over 32 KiB.
-var buffers = mem.NewTieredBufferPool(4<<10, 16<<10, 32<<10, 64<<10, 128<<10, 256<<10, 512<<10)
+// maxPooledBytes is the largest message whose buffer is reused. It covers the pieces of a saved state, whose garbage would double the heap.
+const maxPooledBytes = 4 << 20
+
+// bufferPool has a pool of *[]byte for each power of two. Unlike gRPC's pools it does not clear a buffer, which the codec overwrites anyway.
+type bufferPool [23]sync.Pool
+
+var buffers = new(bufferPool)
+
+func (p *bufferPool) Get(length int) *[]byte {
+	if length == 0 || length > maxPooledBytes {
+		return new(make([]byte, length))
+	}
+	class := bits.Len(uint(length - 1))
+	if buffer, isReused := p[class].Get().(*[]byte); isReused {
+		*buffer = (*buffer)[:length]
+		return buffer
+	}
+	return new(make([]byte, length, 1<<class))
+}
+
+func (p *bufferPool) Put(buffer *[]byte) {
+	if size := cap(*buffer); size > 0 && size <= maxPooledBytes {
+		p[bits.Len(uint(size))-1].Put(buffer)
+	}
+}
 
 // Name is empty so that the content type stays application/grpc.
 func (grpcCodec) Name() string { return "" }

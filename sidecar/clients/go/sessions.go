@@ -1,7 +1,6 @@
 package outrigger
 
 import (
-	"container/list"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -24,23 +23,28 @@ const (
 // known is a session: its last command, and that one's result.
 type known struct {
 	*wire.Session
-	name                string
-	element, withResult *list.Element
+	name string
+	// older and newer link it into the ring of sessions.results; nil if its result is not kept.
+	older, newer *known
 }
 
 // sessions apply each command once, however often it is proposed.
 type sessions struct {
 	begun, applied uint64
 	byName         map[string]*known
-	// Both have *known: in the order in which they began, and, if their results are kept, in the order of their last commands.
-	order, withResult *list.List
-	resultsBytes      int
+	// order has the sessions in the order in which they began.
+	order []*known
+	// results heads a ring of those whose results are kept, in the order of their last commands. Its newer one is the oldest.
+	results      known
+	resultsBytes int
 	// changed are the names whose records are not those of the last call of records. It is nil if no records are needed.
 	changed map[string]struct{}
 }
 
 func newSessions() *sessions {
-	return &sessions{byName: map[string]*known{}, order: list.New(), withResult: list.New(), changed: map[string]struct{}{}}
+	s := &sessions{byName: map[string]*known{}, changed: map[string]struct{}{}}
+	s.results.older, s.results.newer = &s.results, &s.results
+	return s
 }
 
 // commandDigest is SessionCommand.digest. 0 is reserved for commands that are not checked.
@@ -76,7 +80,7 @@ func (s *sessions) apply(command *wire.SessionCommand, apply func([]byte) []byte
 		one = &known{Session: &wire.Session{Session: slices.Clone(command.Session), Begun: s.begun}}
 		s.add(one)
 		if len(s.byName) > maxSessions {
-			s.forget(s.order.Front().Value.(*known))
+			s.forgetOldest()
 		}
 	}
 	s.applied++
@@ -99,44 +103,49 @@ func (s *sessions) markChanged(one *known) {
 func (s *sessions) add(one *known) {
 	one.name = string(one.Session.Session)
 	s.byName[one.name] = one
-	one.element = s.order.PushBack(one)
+	s.order = append(s.order, one)
 }
 
-func (s *sessions) forget(one *known) {
+func (s *sessions) forgetOldest() {
+	one := s.order[0]
+	s.order[0], s.order = nil, s.order[1:]
 	s.forgetResult(one)
-	s.order.Remove(one.element)
 	delete(s.byName, one.name)
 	s.markChanged(one)
 }
 
 func (s *sessions) keepResult(one *known, result []byte) {
-	if one.withResult == nil {
-		one.withResult = s.withResult.PushBack(one)
-	} else {
-		s.withResult.MoveToBack(one.withResult)
-		s.resultsBytes -= len(one.Result)
-	}
-	one.Result = result
+	s.unlink(one)
+	one.Result, one.older, one.newer = result, s.results.older, &s.results
+	one.older.newer, s.results.older = one, one
 	s.resultsBytes += len(result)
 	for s.resultsBytes > maxResultsBytes {
-		s.forgetResult(s.withResult.Front().Value.(*known))
+		s.forgetResult(s.results.newer)
 	}
 }
 
 func (s *sessions) forgetResult(one *known) {
-	if one.withResult != nil {
-		s.withResult.Remove(one.withResult)
-		s.resultsBytes -= len(one.Result)
-		one.Result, one.withResult = nil, nil
+	if one.newer != nil {
+		s.unlink(one)
+		one.Result = nil
 		s.markChanged(one)
+	}
+}
+
+// unlink stops counting a session's result as kept.
+func (s *sessions) unlink(one *known) {
+	if one.newer != nil {
+		one.older.newer, one.newer.older = one.newer, one.older
+		one.older, one.newer = nil, nil
+		s.resultsBytes -= len(one.Result)
 	}
 }
 
 // export returns a SessionState without data. It shares memory with the sessions, so it is valid until the next command.
 func (s *sessions) export() *wire.SessionState {
 	state := &wire.SessionState{Begun: s.begun, Applied: s.applied}
-	for element := s.order.Front(); element != nil; element = element.Next() {
-		state.Sessions = append(state.Sessions, element.Value.(*known).Session)
+	for _, one := range s.order {
+		state.Sessions = append(state.Sessions, one.Session)
 	}
 	return state
 }

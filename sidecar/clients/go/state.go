@@ -17,6 +17,8 @@ const (
 	// tooLargeBytes is the length that a result is cut to, which the member reports as too large; a much longer one would end the stream.
 	tooLargeBytes  = 512<<10 + 1
 	maxDigestBytes = 1 << 10
+	// sharedResultsBytes is the largest allocation that holds several results.
+	sharedResultsBytes = 4 << 10
 	// collectBytes is the size of a streamed state from which a load forces garbage collections. Left alone, the collector lets the heap double.
 	collectBytes = 16 << 20
 	// positionRecord has the cluster, and the number and the term of the last command.
@@ -91,6 +93,8 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 	answers := s.answers[:len(commands)]
 	var command wire.SessionCommand
 	size, began := 0, time.Now()
+	// Small results share allocations.
+	var spare []byte
 	for i, given := range commands {
 		// Data is allocated anew, because the state machine may keep it.
 		command = wire.SessionCommand{Session: command.Session[:0]}
@@ -109,8 +113,13 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 			}
 			return s.machine.Apply(data)
 		})
-		result, err := outcome.MarshalVT()
-		if err != nil {
+		length := outcome.SizeVT()
+		if length > len(spare) {
+			spare = make([]byte, max(length, min(length*(len(commands)-i), sharedResultsBytes)))
+		}
+		result := spare[:length]
+		spare = spare[length:]
+		if _, err := outcome.MarshalToSizedBufferVT(result); err != nil {
 			return nil, err
 		}
 		s.position, s.term, s.version = given.Number, given.Term, given.Version
