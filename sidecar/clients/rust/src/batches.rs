@@ -2,7 +2,7 @@
 //!
 //! A proposal that the stream has not sent becomes a unary call. That serves older members, and reports connection errors exactly.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -52,8 +52,8 @@ struct Shared {
 struct Queue {
     is_paused: bool,
     last_id: u64,
-    /// Bounded by the number of waiting callers.
-    unsent: BTreeMap<u64, (ProposeRequest, oneshot::Sender<Outcome>)>,
+    /// In the order of their ids, and bounded by the number of waiting callers.
+    unsent: VecDeque<(BatchedProposal, oneshot::Sender<Outcome>)>,
     in_flight: HashMap<u64, oneshot::Sender<Outcome>>,
     cancelled: Vec<u64>,
 }
@@ -99,7 +99,8 @@ impl Waiting<'_> {
             queue.cancelled.push(id);
             self.shared.changed.notify_one();
         }
-        queue.unsent.remove(&id).is_some()
+        let place = queue.unsent.binary_search_by_key(&id, |(proposal, _)| proposal.id);
+        place.is_ok_and(|place| queue.unsent.remove(place).is_some())
     }
 }
 
@@ -175,21 +176,23 @@ impl Queue {
         }
         let (caller, outcome) = oneshot::channel();
         self.last_id += 1;
-        self.unsent.insert(self.last_id, (request.clone(), caller));
+        let ProposeRequest { shrinks, timeout_ms, .. } = *request;
+        let command = request.command.clone();
+        self.unsent.push_back((BatchedProposal { id: self.last_id, command, shrinks, timeout_ms }, caller));
         Some((self.last_id, outcome))
     }
 
     /// Returns the next message, whose proposals count as sent from now on.
     fn take(&mut self) -> Option<ProposalBatch> {
-        let (mut proposals, mut bytes) = (Vec::new(), 0);
+        let room = MAX_IN_FLIGHT.saturating_sub(self.in_flight.len());
+        let (mut proposals, mut bytes) = (Vec::with_capacity(self.unsent.len().min(room)), 0);
         while bytes < MESSAGE_BYTES
-            && self.in_flight.len() < MAX_IN_FLIGHT
-            && let Some((id, (ProposeRequest { command, shrinks, timeout_ms, .. }, caller))) =
-                self.unsent.pop_first()
+            && proposals.len() < room
+            && let Some((proposal, caller)) = self.unsent.pop_front()
         {
-            bytes += command.len();
-            self.in_flight.insert(id, caller);
-            proposals.push(BatchedProposal { id, command, shrinks, timeout_ms });
+            bytes += proposal.command.len();
+            self.in_flight.insert(proposal.id, caller);
+            proposals.push(proposal);
         }
         let cancelled = std::mem::take(&mut self.cancelled);
         (!proposals.is_empty() || !cancelled.is_empty()).then_some(ProposalBatch { proposals, cancelled })
@@ -215,4 +218,27 @@ fn with_outcome(mut status: Status, outcome: &str) -> Status {
 
 fn closed() -> Status {
     Status::unavailable("the stream of proposals is closed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ids(batch: &ProposalBatch) -> Vec<u64> {
+        batch.proposals.iter().map(|proposal| proposal.id).collect()
+    }
+
+    #[test]
+    fn a_cancelled_proposal_is_withdrawn_only_if_it_is_unsent() {
+        let (shared, limit) = (Shared::default(), MAX_IN_FLIGHT as u64);
+        let cancel = |id| Waiting { shared: &shared, id: Some(id) }.cancel();
+        for _ in 0..limit + 4 {
+            lock(&shared.queue).push(&ProposeRequest::default()).unwrap();
+        }
+        assert_eq!(ids(&lock(&shared.queue).take().unwrap()), Vec::from_iter(1..=limit));
+        assert!(lock(&shared.queue).take().is_none(), "the stream is full");
+        assert_eq!([cancel(limit + 2), cancel(limit + 2), cancel(7), cancel(8)], [true, false, false, false]);
+        let next = lock(&shared.queue).take().unwrap();
+        assert_eq!((ids(&next), next.cancelled), (vec![limit + 1, limit + 3], vec![7, 8]));
+    }
 }

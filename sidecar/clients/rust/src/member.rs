@@ -22,6 +22,8 @@ pub(crate) const UNSUPPORTED_PAUSE: Duration = Duration::from_millis(500);
 /// Pings detect a member that hangs.
 const PING: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
+/// Each HTTP/2 frame costs the member a system call, and most batches fit into this size.
+const FRAME_BYTES: u32 = 128 << 10;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The member keeps 1 KiB of an error, and rejects a message over 2 MiB.
 const REPORT_CHARS: usize = 1024;
@@ -48,7 +50,8 @@ impl Member {
             .map_err(|source| Error::Address { address: address.to_owned(), source })?
             .http2_keep_alive_interval(PING)
             .keep_alive_timeout(PING_TIMEOUT)
-            .keep_alive_while_idle(true);
+            .keep_alive_while_idle(true)
+            .max_frame_size(FRAME_BYTES);
         Ok(Self(Arc::new(endpoint)))
     }
 

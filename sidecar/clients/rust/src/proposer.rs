@@ -166,20 +166,14 @@ impl Proposer {
         let digest = if options.check_key && options.key.is_some() { sessions::digest(command) } else { 0 };
         let deadline = Deadline::after(options.timeout.unwrap_or(TIMEOUT));
         let _slot = self.slot(command.len(), options.shrinks, deadline.apply_by).await?;
-        let data = Bytes::copy_from_slice(command);
+        let (data, is_key) = (Bytes::copy_from_slice(command), options.key.is_some());
+        let mut command = SessionCommand { data, digest, is_key, ..SessionCommand::default() };
         let mut is_first = true;
         loop {
             let (route, begun) = self.route(link, deadline.end).await?;
             let mut session = self.session(options.key, is_first);
             let sequence = session.sequence;
-            let command = SessionCommand {
-                session: session.name.clone(),
-                sequence,
-                data: data.clone(),
-                begun,
-                digest,
-                is_key: options.key.is_some(),
-            };
+            (command.session, command.sequence, command.begun) = (session.name.clone(), sequence, begun);
             let request = ProposeRequest {
                 command: command.encode_to_vec().into(),
                 shrinks: options.shrinks,
@@ -257,7 +251,10 @@ impl Proposer {
         if let Some(outcome) = self.batches.propose(request, deadline).await {
             return outcome;
         }
-        let response = timeout_at(deadline, self.stub.clone().propose(request.clone())).await;
+        // Boxing keeps the future of a batched proposal small.
+        let response =
+            Box::pin(async { timeout_at(deadline, self.stub.clone().propose(request.clone())).await });
+        let response = response.await;
         Ok(response.map_err(|_| Status::deadline_exceeded("no answer in time"))??.into_inner())
     }
 

@@ -70,14 +70,7 @@ impl Sessions {
         let result = Bytes::from(apply(&data));
         let number = number.unwrap_or_else(|| self.begin(name));
         self.applied += 1;
-        self.forget_result(number);
-        if let Some(known) = self.known.get_mut(&number) {
-            (known.sequence, known.applied, known.digest) = (sequence, self.applied, digest);
-        }
-        if result.len() <= MAX_RESULT_BYTES {
-            // Copied: `apply` may have given a part of a larger buffer.
-            self.keep_result(number, self.applied, Bytes::copy_from_slice(&result));
-        }
+        self.record(number, sequence, digest, &result);
         applied(result)
     }
 
@@ -98,11 +91,20 @@ impl Sessions {
         self.begun
     }
 
-    fn keep_result(&mut self, number: u64, applied: u64, result: Bytes) {
+    /// Replaces a session's last command and its result.
+    fn record(&mut self, number: u64, sequence: u64, digest: u64, result: &[u8]) {
         let Some(known) = self.known.get_mut(&number) else { return };
-        self.results_bytes += result.len();
-        known.result = Some(result);
-        self.with_result.insert(applied, number);
+        if let Some(previous) = known.result.take() {
+            self.results_bytes -= previous.len();
+            self.with_result.remove(&known.applied);
+        }
+        (known.sequence, known.applied, known.digest) = (sequence, self.applied, digest);
+        if result.len() <= MAX_RESULT_BYTES {
+            // Copied: `apply` may have given a part of a larger buffer.
+            known.result = Some(Bytes::copy_from_slice(result));
+            self.results_bytes += result.len();
+            self.with_result.insert(self.applied, number);
+        }
         while self.results_bytes > MAX_RESULTS_BYTES
             && let Some(oldest) = self.with_result.first_key_value().map(|(_, number)| *number)
         {
