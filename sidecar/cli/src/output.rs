@@ -13,7 +13,7 @@ pub enum Format {
     /// For people.
     #[default]
     Table,
-    /// For programs: one document.
+    /// For programs: one document, or one a line for a stream or a log.
     Json,
 }
 

@@ -3,11 +3,14 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::stream;
 use outrigger_core::auth::Auth;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_text::error_chain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Response, Status};
@@ -24,8 +27,6 @@ const BLOB_BYTES: usize = 32 << 10;
 /// Blobs that wait for the client: each one alone would be a hand-over between two threads.
 const BLOBS_AHEAD: usize = 8;
 
-type Answer = Result<pb::SnapshotResponse, Status>;
-
 impl ClientContext {
     /// Takes a fresh snapshot and begins to send it.
     pub(super) async fn snapshot(
@@ -41,13 +42,20 @@ impl ClientContext {
         let file = self.audited(caller, who.as_ref(), serde_json::json!({}), taken).await?;
         // The file may be newer than the state that was checked.
         self.authorize(&node, &caller.lasting(who.as_ref()), Auth::check_admin).await?;
-        let (answers, taken) = mpsc::channel(BLOBS_AHEAD);
-        let (runtime, waited) = (Handle::current(), Duration::ZERO);
-        tokio::task::spawn_blocking(move || {
-            let _end = Blobs { answers, runtime, waited, sent: 0 }.write(file);
-        });
-        Ok(Response::new(Box::pin(ReceiverStream::new(taken))))
+        Ok(Response::new(responses(file)))
     }
+}
+
+/// The stream ends without an error only after the whole file.
+fn responses(file: SnapshotFile) -> BoxStream<pb::SnapshotResponse> {
+    let (answers, taken) = mpsc::channel(BLOBS_AHEAD);
+    let mut blobs = Blobs { answers, runtime: Handle::current(), waited: Duration::ZERO, sent: 0 };
+    // The error does not go through the channel, which is full if the client is too slow.
+    let written = tokio::task::spawn_blocking(move || blobs.write(file));
+    let failure = stream::once(written).filter_map(|written| {
+        written.unwrap_or_else(|error| Err(unreadable(&error.to_string()))).err().map(Err)
+    });
+    Box::pin(ReceiverStream::new(taken).map(Ok).chain(failure))
 }
 
 /// etcd's client retries `UNAVAILABLE` without a message, so a failure that lasts must have another code.
@@ -62,12 +70,12 @@ fn refused(refusal: &LifecycleRefusal) -> Status {
     Status::new(code, format!("etcdserver: {}", error_chain(refusal)))
 }
 
-/// The client has disconnected or reads too slowly, or was told of an error.
-#[derive(Debug)]
-struct Over;
+fn unreadable(why: &str) -> Status {
+    Status::data_loss(format!("etcdserver: the snapshot file could not be read: {why}"))
+}
 
 struct Blobs {
-    answers: mpsc::Sender<Answer>,
+    answers: mpsc::Sender<pb::SnapshotResponse>,
     runtime: Handle,
     /// How long the client has let this wait, and the bytes that were sent.
     waited: Duration,
@@ -75,67 +83,65 @@ struct Blobs {
 }
 
 impl Blobs {
-    fn write(&mut self, file: SnapshotFile) -> Result<(), Over> {
+    fn write(&mut self, file: SnapshotFile) -> Result<(), Status> {
         let SnapshotFile { total_bytes, mut chunks } = file;
         while let Some(chunk) = chunks.blocking_recv() {
-            let mut chunk = match chunk {
-                Ok(chunk) => chunk,
-                Err(error) => return self.fail(&error.to_string()),
-            };
+            let mut chunk = chunk.map_err(|error| unreadable(&error.to_string()))?;
             while !chunk.is_empty() {
                 let blob = chunk.split_to(BLOB_BYTES.min(chunk.len()));
-                self.blob(blob, total_bytes)?;
+                self.send(blob, total_bytes)?;
             }
         }
-        if self.sent == total_bytes { Ok(()) } else { self.fail("it ended early") }
+        if self.sent == total_bytes { Ok(()) } else { Err(unreadable("it ended early")) }
     }
 
-    fn blob(&mut self, blob: Bytes, total_bytes: u64) -> Result<(), Over> {
+    /// Sends a blob, unless the client reads more slowly than any other large response may be read.
+    fn send(&mut self, blob: Bytes, total_bytes: u64) -> Result<(), Status> {
         self.sent += blob.len() as u64;
         // As in etcd, the checksum does not count.
         let remaining_bytes = total_bytes.saturating_sub(CHECKSUM_BYTES + self.sent);
         let version = STORAGE_VERSION.to_owned();
-        self.answer(Ok(pb::SnapshotResponse { header: None, remaining_bytes, blob, version }))
-    }
-
-    fn fail(&mut self, why: &str) -> Result<(), Over> {
-        let text = format!("etcdserver: the snapshot file could not be read: {why}");
-        self.answer(Err(Status::data_loss(text))).and(Err(Over))
-    }
-
-    /// Sends an answer, unless the client reads more slowly than any other large answer may be read.
-    fn answer(&mut self, answer: Answer) -> Result<(), Over> {
-        let began = Instant::now();
-        let sent =
-            async { tokio::time::timeout(patience(self.sent, self.waited), self.answers.send(answer)).await };
-        let is_sent = matches!(self.runtime.block_on(sent), Ok(Ok(())));
+        let response = pb::SnapshotResponse { header: None, remaining_bytes, blob, version };
+        let (began, limit) = (Instant::now(), patience(self.sent, self.waited));
+        let sent = self.runtime.block_on(async { timeout(limit, self.answers.send(response)).await });
         self.waited += began.elapsed();
-        if is_sent { Ok(()) } else { Err(Over) }
+        let Ok(sent) = sent else {
+            tracing::warn!(total_bytes, waited = ?self.waited, "ending a snapshot download, because its client reads too slowly");
+            return Err(Status::deadline_exceeded(format!(
+                "etcdserver: the snapshot of {total_bytes} bytes is incomplete, because the client kept the member waiting for {} s: \
+                 download it again without pausing",
+                self.waited.as_secs()
+            )));
+        };
+        sent.map_err(|_| Status::cancelled("the client has disconnected"))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio_stream::StreamExt as _;
-
     use super::*;
 
     /// The answers for a file of `bytes` bytes that is `missing` bytes shorter than announced.
-    async fn answers(bytes: usize, missing: u64) -> Vec<Answer> {
+    async fn answers(bytes: usize, missing: u64) -> Vec<Result<pb::SnapshotResponse, Status>> {
         let (file, chunks) = mpsc::channel(8);
         for chunk in Bytes::from(vec![7; bytes]).chunks(256 << 10) {
             file.send(Ok(Bytes::copy_from_slice(chunk))).await.unwrap();
         }
         drop(file);
-        let (answers, taken) = mpsc::channel(1);
-        let (runtime, total_bytes) = (Handle::current(), bytes as u64 + missing);
-        let written = tokio::task::spawn_blocking(move || {
-            let file = SnapshotFile { total_bytes, chunks };
-            Blobs { answers, runtime, waited: Duration::ZERO, sent: 0 }.write(file)
-        });
-        let answers = ReceiverStream::new(taken).collect().await;
-        assert_eq!(written.await.unwrap().is_ok(), missing == 0);
-        answers
+        responses(SnapshotFile { total_bytes: bytes as u64 + missing, chunks }).collect().await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_pauses_for_too_long_gets_an_error_after_the_blobs() {
+        let (file, chunks) = mpsc::channel(1);
+        file.send(Ok(vec![7; 1 << 20].into())).await.unwrap();
+        let responses = responses(SnapshotFile { total_bytes: 1 << 20, chunks });
+        while !file.is_closed() {
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        let mut responses: Vec<_> = responses.collect().await;
+        assert_eq!(responses.pop().unwrap().unwrap_err().code(), Code::DeadlineExceeded);
+        assert!(responses.len() == BLOBS_AHEAD && responses.iter().all(Result::is_ok));
     }
 
     #[tokio::test]
