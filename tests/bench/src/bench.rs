@@ -64,7 +64,7 @@ pub struct Options {
     /// An `outrigger` executable of an earlier commit, measured as a third system between the two others.
     #[arg(long, value_name = "PATH", conflicts_with = "baseline")]
     pub previous: Option<PathBuf>,
-    /// Which systems, the base of the ratios first; the same one twice shows the noise.
+    /// Two systems, the base of the ratios first; the same one twice shows the noise.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Kind::Etcd, Kind::Outrigger])]
     pub systems: Vec<Kind>,
     /// Only these groups.
@@ -74,16 +74,16 @@ pub struct Options {
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Way::Dragonboat, Way::Python, Way::Go, Way::Rust])]
     pub command_columns: Vec<Way>,
     /// Repetitions of every group. The default is 5 for a comparison with another system, and otherwise 3 or 1.
-    #[arg(long)]
+    #[arg(long, default_value_if("quick", "true", "1"), value_parser = clap::value_parser!(u32).range(1..))]
     pub repetitions: Option<u32>,
     /// How often a measurement that others disturbed is taken again.
     #[arg(long, default_value_t = 0)]
     pub retries: u32,
     /// Numbers of clients.
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256])]
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256], value_parser = clap::value_parser!(u32).range(1..))]
     pub clients: Vec<u32>,
     /// Clients that share one HTTP/2 connection.
-    #[arg(long, default_value_t = 64)]
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..))]
     pub clients_per_connection: u32,
     /// Threads of the load generator.
     #[arg(long, default_value_t = 1)]
@@ -92,77 +92,65 @@ pub struct Options {
     #[arg(long, default_value_t = 256)]
     pub value_size: usize,
     /// Seconds of each measurement.
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 2.0, default_value_if("quick", "true", "1"), value_parser = seconds_from(0.1))]
     pub seconds: f64,
     /// Seconds before each measurement.
-    #[arg(long, default_value_t = 0.5)]
+    #[arg(long, default_value_t = 0.5, value_parser = seconds_from(0.0))]
     pub warm_up: f64,
     /// Seconds over which idle CPU is taken, and before the load of the group `throttled`.
-    #[arg(long, default_value_t = 5.0)]
+    #[arg(long, default_value_t = 5.0, default_value_if("quick", "true", "3"), value_parser = seconds_from(0.1))]
     pub idle_seconds: f64,
     /// Keys for the memory measurement, and the key set of puts and reads.
-    #[arg(long, default_value_t = 100_000)]
+    #[arg(long, default_value_t = 100_000, default_value_if("quick", "true", "5000"), value_parser = clap::value_parser!(u32).range(1..))]
     pub keys: u32,
     /// Puts before the restart is measured.
-    #[arg(long, default_value_t = 1_000_000)]
+    #[arg(long, default_value_t = 1_000_000, default_value_if("quick", "true", "20000"), value_parser = clap::value_parser!(u64).range(1..))]
     pub restart_puts: u64,
     /// Keys of the group `large-values`.
-    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..), default_value_if("quick", "true", "2000"))]
     pub large_values: u32,
     /// Keys of the group `many-keys`.
-    #[arg(long, default_value_t = 1_000_000)]
+    #[arg(long, default_value_t = 1_000_000, default_value_if("quick", "true", "10000"), value_parser = clap::value_parser!(u32).range(1..))]
     pub many_keys: u32,
     /// Values of 100 KB in the group `repair`.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(2..=15_000))]
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(2..=15_000), default_value_if("quick", "true", "100"))]
     pub repair_values: u32,
     /// Milliseconds that the group `slow-sync` adds to each sync.
     #[arg(long, default_value_t = 2)]
     pub sync_delay_ms: u64,
     /// Size of the state in the group `saving`, in MiB.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(4..=128))]
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(4..=128), default_value_if("quick", "true", "8"))]
     pub saved_mib: u64,
     /// Leader kills in each repetition.
-    #[arg(long, default_value_t = 4)]
+    #[arg(long, default_value_t = 4, default_value_if("quick", "true", "1"), value_parser = clap::value_parser!(u32).range(1..))]
     pub kills: u32,
     /// Where the clusters' data goes; a temporary folder beside the system's if not given. Must be a real disk.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// A look in a minute instead of a measurement: one repetition, short times, few keys.
+    /// A look in a minute instead of a measurement: by default one repetition, short times, few keys.
     #[arg(long)]
     pub quick: bool,
 }
 
-impl Options {
-    /// Applies `--quick` to the other options.
-    #[must_use]
-    pub fn resolved(mut self) -> Self {
-        if self.quick {
-            self.repetitions = Some(1);
-            self.retries = 0;
-            self.seconds = 1.0;
-            self.warm_up = 0.5;
-            self.idle_seconds = 3.0;
-            self.keys = 5_000;
-            self.restart_puts = 20_000;
-            self.large_values = 2_000;
-            self.many_keys = 10_000;
-            self.repair_values = 100;
-            self.saved_mib = 8;
-            self.kills = 1;
-        }
-        self
+/// Parses a number of seconds from `least` up to an hour.
+fn seconds_from(least: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
+    move |text| {
+        let seconds = text.parse().ok().filter(|seconds| (least..=3600.0).contains(seconds));
+        seconds.ok_or_else(|| format!("expected {least} to 3600 seconds"))
     }
+}
 
+impl Options {
     fn repetitions(&self, group: Group) -> u32 {
         self.repetitions.unwrap_or(group.repetitions())
     }
 
     fn measured(&self) -> Duration {
-        Duration::from_secs_f64(self.seconds.clamp(0.1, 3600.0))
+        Duration::from_secs_f64(self.seconds)
     }
 
     fn warm_up(&self) -> Duration {
-        Duration::from_secs_f64(self.warm_up.clamp(0.0, 3600.0))
+        Duration::from_secs_f64(self.warm_up)
     }
 
     fn wants(&self, group: Group) -> bool {
@@ -208,7 +196,7 @@ impl Options {
 /// Everything that a group of measurements needs.
 #[derive(Debug)]
 pub struct Run {
-    /// As given, with `--quick` resolved.
+    /// The command line.
     pub options: Options,
     /// The results so far.
     pub table: Table,
@@ -237,7 +225,6 @@ impl Run {
 /// # Errors
 /// When a system cannot be started or stops serving.
 pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write) -> Result<()> {
-    let options = options.resolved();
     let sides = options.sides()?;
     let folder = match &options.data {
         Some(parent) => {
@@ -374,4 +361,26 @@ async fn measure(run: &mut Run, group: Group, side: &Side, place: usize) -> Resu
         }
     }
     std::fs::remove_dir_all(&folder).with_context(|| format!("removing {}", folder.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quick_changes_only_defaults() {
+        let options = Options::try_parse_from(["bench", "--quick", "--keys", "3000"]).unwrap();
+        assert_eq!((options.keys, options.many_keys, options.repetitions), (3000, 10_000, Some(1)));
+        let options = Options::try_parse_from(["bench"]).unwrap();
+        assert_eq!((options.keys, options.many_keys, options.repetitions), (100_000, 1_000_000, None));
+    }
+
+    #[test]
+    fn a_value_that_measures_nothing_is_refused() {
+        for flag in
+            ["--seconds=-1", "--seconds=NaN", "--repetitions=0", "--clients=1,0", "--kills=0", "--keys=0"]
+        {
+            assert!(Options::try_parse_from(["bench", flag]).is_err(), "{flag}");
+        }
+    }
 }
