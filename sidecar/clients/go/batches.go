@@ -42,6 +42,8 @@ type batches struct {
 	isRunning   bool
 	pausedUntil time.Time
 	lastID      uint64
+	// lastCount is the number of proposals in the last message.
+	lastCount int
 	// unsent has *batched, and is bounded by the number of waiting callers.
 	unsent    list.List
 	inFlight  map[uint64]*batched
@@ -107,16 +109,18 @@ func (b *batches) push(p *batched) bool {
 	return true
 }
 
-func (b *batches) isFull() bool {
+// expectsMore reports whether other callers are likely to add to the next message. After a message with one proposal, there is probably one caller.
+func (b *batches) expectsMore() bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	return b.unsent.Len() >= fullBatch
+	return b.unsent.Len() < fullBatch && (b.lastCount != 1 || b.unsent.Len() != 1)
 }
 
 func (b *batches) cancel(p *batched) (isSent bool) {
+	// Deferred first, so that it runs without the mutex. Nothing changes p once it is neither queued nor in flight.
+	defer b.woke(p)
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	b.woke(p)
 	b.unsent.Remove(p.element)
 	if b.inFlight[p.proposal.Id] != nil {
 		delete(b.inFlight, p.proposal.Id)
@@ -128,7 +132,12 @@ func (b *batches) cancel(p *batched) (isSent bool) {
 
 // woke records that the caller of p has stopped waiting.
 func (b *batches) woke(p *batched) {
-	if p.isDelivered && b.waking.Add(-1) == 0 {
+	if !p.isDelivered || b.waking.Add(-1) > 0 {
+		return
+	}
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	if b.unsent.Len() > 0 || len(b.cancelled) > 0 {
 		b.wake()
 	}
 }
@@ -172,7 +181,7 @@ func (b *batches) send(ctx context.Context, stream wire.Batching_ProposeClient) 
 			return
 		}
 		// Go runs a woken goroutine next, ahead of the other callers that are ready to propose.
-		if !b.isFull() {
+		if b.expectsMore() {
 			runtime.Gosched()
 		}
 		for batch := b.take(); batch != nil; batch = b.take() {
@@ -193,7 +202,7 @@ func (b *batches) take() *wire.ProposalBatch {
 		return nil
 	}
 	batch := &wire.ProposalBatch{Proposals: make([]*wire.BatchedProposal, 0, count), Cancelled: b.cancelled}
-	b.cancelled = nil
+	b.cancelled, b.lastCount = nil, count
 	for size := 0; size < batchBytes && len(batch.Proposals) < count; {
 		p := b.unsent.Remove(b.unsent.Front()).(*batched)
 		p.isSent, b.inFlight[p.proposal.Id] = true, p

@@ -1,6 +1,10 @@
 package outrigger
 
-import "testing"
+import (
+	"testing"
+
+	"outrigger.dev/client/wire"
+)
 
 func TestOnlyAFullBatchIsSentWhileCallersAreWaking(t *testing.T) {
 	b := newBatches(nil)
@@ -21,5 +25,24 @@ func TestOnlyAFullBatchIsSentWhileCallersAreWaking(t *testing.T) {
 	b.woke(&batched{isDelivered: true})
 	if batch := b.take(); len(b.changed) != 1 || len(batch.GetProposals()) != 1 || batch.Proposals[0].Id != fullBatch+1 {
 		t.Fatalf("after the last caller woke, the sender got %d signals and %v", len(b.changed), batch)
+	}
+}
+
+func TestTheLastCallerWakesTheSenderOnlyIfSomethingWaits(t *testing.T) {
+	for _, isCancelling := range []bool{false, true} {
+		b, answered, other := newBatches(nil), new(batched), new(batched)
+		b.isRunning = true
+		b.push(answered)
+		b.push(other)
+		b.take()
+		b.record([]*wire.BatchedOutcome{{Id: answered.proposal.Id}})
+		if isCancelling {
+			b.cancel(other)
+		}
+		<-b.changed
+		b.cancel(answered)
+		if isWoken, hasMessage := len(b.changed) == 1, b.take() != nil; isWoken != isCancelling || hasMessage != isCancelling {
+			t.Errorf("with a cancellation: %t, woken: %t, a message: %t", isCancelling, isWoken, hasMessage)
+		}
 	}
 }
