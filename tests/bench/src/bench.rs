@@ -238,6 +238,20 @@ pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write
     let mut run =
         Run { table: Table::against_each(names), folder: folder.path().to_owned(), clusters: 0, options };
 
+    // A run is long, so its rows are printed even if a later group fails.
+    let measured = main_table(&mut run, &sides, progress).await;
+    run.table.write(&run.options, out)?;
+    measured?;
+    for (title, table) in tables_apart(&run, &sides, progress).await? {
+        writeln!(out, "\n### {title}\n")?;
+        table.write_rows(out)?;
+        table.write_notes(out)?;
+    }
+    Ok(())
+}
+
+/// Measures the groups that compare the systems.
+async fn main_table(run: &mut Run, sides: &[Side], progress: &mut dyn Write) -> Result<()> {
     for group in Group::value_variants().iter().filter(|group| !group.is_apart()) {
         let repetitions = run.options.repetitions(*group);
         for repetition in 0..repetitions {
@@ -251,20 +265,13 @@ pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write
                     repetition + 1,
                     side.title
                 )?;
-                measure(&mut run, *group, side, place).await?;
+                measure(run, *group, side, place).await?;
             }
         }
     }
     if run.options.wants(Group::Restart) {
         writeln!(progress, "restart after {} puts", run.options.restart_puts)?;
-        lifecycle::restart(&mut run, &sides).await?;
-    }
-    let tables = tables_apart(&run, &sides, progress).await?;
-    run.table.write(&run.options, out)?;
-    for (title, table) in tables {
-        writeln!(out, "\n### {title}\n")?;
-        table.write_rows(out)?;
-        table.write_notes(out)?;
+        lifecycle::restart(run, sides).await?;
     }
     Ok(())
 }

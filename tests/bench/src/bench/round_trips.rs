@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -49,7 +50,9 @@ pub(super) async fn round_trips(run: &mut Run, side: &Side, folder: &Path, place
     let mut networks = vec![Network { round_trip: Duration::from_millis(2), clients: &[8], ..far }, far];
     if side.kind == Kind::Outrigger {
         networks.push(Network { voters: 5, learners: 1, clients: &[8], ..far });
-        networks.push(Network { has_arbiter: true, clients: &[8], ..far });
+        if supports_arbiter(side)? {
+            networks.push(Network { has_arbiter: true, clients: &[8], ..far });
+        }
     }
     for (number, network) in networks.into_iter().enumerate() {
         let (system, _relays) = start(side, &folder.join(number.to_string()), network).await?;
@@ -59,6 +62,13 @@ pub(super) async fn round_trips(run: &mut Run, side: &Side, folder: &Path, place
         }
     }
     Ok(())
+}
+
+/// The executable of `--previous` or `--baseline` may be too old.
+fn supports_arbiter(side: &Side) -> Result<bool> {
+    let help = Command::new(&side.program).args(["run", "--help"]).output();
+    let help = help.with_context(|| format!("running {}", side.program.display()))?;
+    Ok(String::from_utf8_lossy(&help.stdout).contains("--arbiter"))
 }
 
 async fn start(side: &Side, folder: &Path, network: Network) -> Result<(System, Vec<Relay>)> {
