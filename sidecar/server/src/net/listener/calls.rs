@@ -71,7 +71,7 @@ impl Load {
 
     /// As [`Load::lowered`], for a single producer that all clients depend on.
     ///
-    /// They must read a quarter of the unread bytes within [`PATIENCE`], so that one slow reader cannot set the pace.
+    /// They must read a quarter of the unread bytes within `PATIENCE`, so that one slow reader cannot set the pace.
     pub async fn drained(&self) {
         if !self.is_high() {
             return;
