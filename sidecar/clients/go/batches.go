@@ -21,7 +21,7 @@ const (
 	maxBatchedBytes = 16 << 10
 	// A message takes no further command once it has batchBytes.
 	batchBytes = 256 << 10
-	// A message with fullBatch proposals is sent without waiting for further callers, so that the member works on it while those run.
+	// A message with fullBatch proposals is sent without waiting for further callers, so that the member and those callers work in parallel.
 	fullBatch = 128
 	// reopenAfter is how long proposals are unary calls after a stream has failed.
 	reopenAfter = time.Second
@@ -117,7 +117,7 @@ func (b *batches) expectsMore() bool {
 }
 
 func (b *batches) cancel(p *batched) (isSent bool) {
-	// Deferred first, so that it runs without the mutex. Nothing changes p once it is neither queued nor in flight.
+	// woke takes the mutex, so it must run after the unlock. Nothing changes p once it is neither queued nor in flight.
 	defer b.woke(p)
 	b.mutex.Lock()
 	defer b.mutex.Unlock()

@@ -34,7 +34,7 @@ type sessions struct {
 	byName         map[string]*known
 	// order has the sessions in the order in which they began.
 	order []*known
-	// results heads a ring of those whose results are kept, in the order of their last commands. Its newer one is the oldest.
+	// results is the sentinel of a ring of the sessions whose results are kept, in the order of their last commands. results.newer is evicted first.
 	results      known
 	resultsBytes int
 	// changed are the names whose records are not those of the last call of records. It is nil if no records are needed.
