@@ -51,12 +51,14 @@ impl Folder {
         let local = |source| StoreError::Local { path: from.to_owned(), source };
         let mut from = File::open(from).map_err(local)?;
         let (folder, name) = self.folder_of(key, true)?;
-        let draft = format!("{name}{DRAFT}");
+        // Two processes may store the same record or segment at once, and neither may publish the other's draft.
+        let draft = format!("{:016x}{DRAFT}", rand::random::<u64>());
         let path = key.strip_suffix(name).unwrap_or_default();
         let cleared = self.cleared.lock().unwrap_or_else(PoisonError::into_inner).replace(path.to_owned());
         let clears = name.ends_with(".db") || cleared.as_deref() != Some(path);
-        let written =
-            self.write(&folder, &draft, &mut from, clears).and_then(|()| self.publish(&folder, &draft, key));
+        let written = Self::write(&folder, &draft, &mut from, clears)
+            .map_err(|source| self.failed(key, "written", source));
+        let written = written.and_then(|()| self.publish(&folder, &draft, name, key));
         if written.is_err() {
             // The first error is the one to report.
             unlinkat(&folder, &draft, AtFlags::empty()).unwrap_or_default();
@@ -64,26 +66,21 @@ impl Folder {
         written
     }
 
-    fn write(&self, folder: &OwnedFd, draft: &str, from: &mut File, clears: bool) -> Result<(), StoreError> {
-        let failed = |source: io::Error| self.failed(draft, "written", source);
-        // An attempt that was killed may have left one.
-        unlinkat(folder, draft, AtFlags::empty()).unwrap_or_default();
+    fn write(folder: &OwnedFd, draft: &str, from: &mut File, clears: bool) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = openat(folder, draft, flags, FILE_MODE).map_err(|error| failed(error.into()))?;
-        let mut file = File::from(file);
+        let mut file = File::from(openat(folder, draft, flags, FILE_MODE)?);
         // Each attempt has a name of its own, so nobody else would delete them.
         if clears {
             clear_drafts(folder, &file);
         }
-        io::copy(from, &mut file).map_err(failed)?;
-        file.flush().and_then(|()| file.sync_all()).map_err(failed)
+        io::copy(from, &mut file)?;
+        file.flush().and_then(|()| file.sync_all())
     }
 
     /// Gives a whole file its name, unless there is one with it.
-    fn publish(&self, folder: &OwnedFd, draft: &str, key: &str) -> Result<(), StoreError> {
-        let name = draft.strip_suffix(DRAFT).unwrap_or(draft);
+    fn publish(&self, folder: &OwnedFd, draft: &str, name: &str, key: &str) -> Result<(), StoreError> {
         let renamed = match renameat_with(folder, draft, folder, name, RenameFlags::NOREPLACE) {
-            // Some file systems of networks cannot do both at once. Nobody else writes this name: it is an attempt's own.
+            // Some file systems of networks cannot do both at once. Another writer of this name has the same content.
             Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
                 match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
                     Err(Errno::NOENT) => renameat(folder, draft, folder, name),
@@ -304,6 +301,26 @@ mod tests {
         folder.delete("a/b/x.db").unwrap();
         assert!(matches!(folder.delete("a/b/x.db"), Err(StoreError::Missing(_))));
         assert!(matches!(text(&folder, "a/b/x.db"), Err(StoreError::Missing(_))));
+    }
+
+    /// An archiver and a backup Job may store the same record at once, and two archivers the same segment.
+    #[test]
+    fn one_of_two_concurrent_writers_of_a_key_stores_its_whole_file() {
+        let (here, folder, from) = setup();
+        let pipe = here.path().join("pipe");
+        rustix::fs::mknodat(rustix::fs::CWD, &pipe, FileType::Fifo, Mode::RWXU, 0).unwrap();
+        std::thread::scope(|scope| {
+            let slow = scope.spawn(|| folder.put("a/x.json", &pipe));
+            let mut input = File::options().write(true).open(&pipe).unwrap();
+            // This is more than a pipe holds, so the slow writer has begun its copy.
+            input.write_all(&vec![0; 2 << 20]).unwrap();
+            folder.put("a/x.json", &from).unwrap();
+            drop(input);
+            let refused = slow.join().unwrap().unwrap_err();
+            assert!(matches!(refused, StoreError::Exists(_)), "{refused}");
+        });
+        assert_eq!(text(&folder, "a/x.json").unwrap(), "keys");
+        assert_eq!(std::fs::read_dir(here.path().join("claim/a")).unwrap().count(), 1);
     }
 
     #[test]

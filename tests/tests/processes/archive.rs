@@ -286,7 +286,14 @@ async fn a_point_beyond_an_earlier_clusters_archive_names_the_newer_one() -> Res
     backups.base().await?;
     put(&earlier, "a").await?;
     caught_up(&earlier).await?;
-    let between = time_text(reported(&earlier, |_| true).await?.window_end_millis + 1);
+    let millis = reported(&earlier, |_| true).await?.window_end_millis + 1;
+    let between = time_text(millis);
+    // A backup's name has whole seconds, so in this second the newer cluster would seem to have started already.
+    let has_passed = async || {
+        ensure!(UNIX_EPOCH.elapsed()?.as_secs() > millis.cast_unsigned() / 1000, "it is still {between}");
+        Ok(())
+    };
+    earlier.seen("the next second", has_passed).await?;
     drop((archiver, earlier));
 
     let (_volumes, newer, _) = start(1).await?;
