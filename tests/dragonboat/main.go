@@ -1,9 +1,9 @@
 // Measures a state machine that dragonboat replicates, for `make bench`: three nodes with fsync in this process, and clients with
 // sessions at the leader.
 //
-//	dragonboat -folder DIR -addresses HOST:PORT,HOST:PORT,HOST:PORT -clients 1,64
+//	dragonboat -folder DIR -addresses HOST:PORT,HOST:PORT,HOST:PORT
 //
-// Prints a line of JSON for each number of clients.
+// Like the programs of tests/counters, it reads each load as a line of JSON on stdin, and prints its result.
 package main
 
 import (
@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/lni/dragonboat/v4"
+	"github.com/lni/dragonboat/v4/client"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/logger"
 	"github.com/lni/dragonboat/v4/plugin/tan"
@@ -50,11 +51,16 @@ func (c *counter) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFile
 
 func (c *counter) Close() error { return nil }
 
+type load struct {
+	Clients      int     `json:"clients"`
+	CommandBytes int     `json:"command_bytes"`
+	Seconds      float64 `json:"seconds"`
+}
+
 // Result is what is printed.
 type Result struct {
 	Clients  int     `json:"clients"`
 	Requests int     `json:"requests"`
-	Failed   int     `json:"failed"`
 	Seconds  float64 `json:"seconds"`
 	P50      float64 `json:"p50_ms"`
 	P99      float64 `json:"p99_ms"`
@@ -63,10 +69,6 @@ type Result struct {
 func main() {
 	folder := flag.String("folder", "", "where the nodes keep their data")
 	addresses := flag.String("addresses", "", "three addresses of this machine, separated by commas")
-	clients := flag.String("clients", "1,64", "numbers of clients, separated by commas")
-	commandBytes := flag.Int("command-bytes", 256, "size of a command")
-	warmUp := flag.Duration("warm-up", 1500*time.Millisecond, "time before each measurement")
-	measured := flag.Duration("measured", 5*time.Second, "time of each measurement")
 	flag.Parse()
 	for _, name := range []string{"dragonboat", "raft", "rsm", "transport", "logdb", "tan", "grpc", "config"} {
 		logger.GetLogger(name).SetLevel(logger.ERROR)
@@ -75,16 +77,16 @@ func main() {
 	if err != nil {
 		log.Fatalf("starting the nodes: %v", err)
 	}
-	for _, text := range strings.Split(*clients, ",") {
-		count, err := strconv.Atoi(text)
-		if err != nil {
-			log.Fatalf("-clients: %v", err)
+	var (
+		next     load
+		sessions []*client.Session
+	)
+	for input := json.NewDecoder(os.Stdin); input.Decode(&next) == nil; {
+		node := leader(nodes)
+		for len(sessions) < next.Clients {
+			sessions = append(sessions, register(node))
 		}
-		result, err := measure(leader(nodes), count, make([]byte, *commandBytes), *warmUp, *measured)
-		if err != nil {
-			log.Fatalf("%d clients: %v", count, err)
-		}
-		if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
+		if err := json.NewEncoder(os.Stdout).Encode(measure(node, sessions[:next.Clients], next)); err != nil {
 			log.Fatal(err)
 		}
 	}
@@ -135,61 +137,38 @@ func leader(nodes []*dragonboat.NodeHost) *dragonboat.NodeHost {
 	return nil
 }
 
-func measure(node *dragonboat.NodeHost, clients int, command []byte, warmUp, measured time.Duration) (Result, error) {
-	begin := time.Now().Add(warmUp)
-	end := begin.Add(measured)
-	var (
-		lock      sync.Mutex
-		latencies []time.Duration
-		failed    int
-		broken    error
-		all       sync.WaitGroup
-	)
-	for range clients {
-		all.Go(func() {
-			own, errors, err := client(node, command, begin, end)
-			lock.Lock()
-			defer lock.Unlock()
-			latencies, failed = append(latencies, own...), failed+errors
-			if err != nil {
-				broken = err
-			}
-		})
-	}
-	all.Wait()
-	if broken != nil || len(latencies) == 0 {
-		return Result{}, broken
-	}
-	slices.Sort(latencies)
-	quantile := func(perHundred int) float64 {
-		return float64(latencies[len(latencies)*perHundred/100].Microseconds()) / 1000
-	}
-	return Result{clients, len(latencies), failed, measured.Seconds(), quantile(50), quantile(99)}, nil
-}
-
-// client proposes one command after the other, and returns the latencies of those within the measured time.
-func client(node *dragonboat.NodeHost, command []byte, begin, end time.Time) ([]time.Duration, int, error) {
-	limit, cancel := context.WithDeadline(context.Background(), end.Add(30*time.Second))
+func register(node *dragonboat.NodeHost) *client.Session {
+	limit, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	session, err := node.SyncGetSession(limit, shard)
 	if err != nil {
-		return nil, 0, err
+		log.Fatalf("registering a session: %v", err)
 	}
-	var latencies []time.Duration
-	failed := 0
-	for {
-		from := time.Now()
-		_, err := node.SyncPropose(limit, session, command)
-		until := time.Now()
-		switch {
-		case until.After(end):
-			return latencies, failed, nil
-		case err != nil:
-			failed++
-			continue
-		case from.After(begin):
-			latencies = append(latencies, until.Sub(from))
-		}
-		session.ProposalCompleted()
+	return session
+}
+
+// measure proposes one command after the other in each session.
+func measure(node *dragonboat.NodeHost, sessions []*client.Session, load load) Result {
+	begin, command := time.Now(), make([]byte, load.CommandBytes)
+	end := begin.Add(time.Duration(load.Seconds * float64(time.Second)))
+	latencies := make([][]time.Duration, len(sessions))
+	var clients sync.WaitGroup
+	for number, session := range sessions {
+		clients.Go(func() {
+			limit, cancel := context.WithDeadline(context.Background(), end.Add(30*time.Second))
+			defer cancel()
+			for from := time.Now(); from.Before(end); from = time.Now() {
+				if _, err := node.SyncPropose(limit, session, command); err != nil {
+					log.Fatalf("proposing: %v", err)
+				}
+				session.ProposalCompleted()
+				latencies[number] = append(latencies[number], time.Since(from))
+			}
+		})
 	}
+	clients.Wait()
+	seconds, all := time.Since(begin).Seconds(), slices.Concat(latencies...)
+	slices.Sort(all)
+	millis := func(percentile int) float64 { return all[len(all)*percentile/100].Seconds() * 1000 }
+	return Result{len(sessions), len(all), seconds, millis(50), millis(99)}
 }

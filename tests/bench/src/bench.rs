@@ -242,12 +242,14 @@ pub async fn run(options: Options, out: &mut dyn Write, progress: &mut dyn Write
     let measured = main_table(&mut run, &sides, progress).await;
     run.table.write(&run.options, out)?;
     measured?;
-    for (title, table) in tables_apart(&run, &sides, progress).await? {
+    let mut tables = Vec::new();
+    let measured = tables_apart(&run, &sides, &mut tables, progress).await;
+    for (title, table) in tables {
         writeln!(out, "\n### {title}\n")?;
         table.write_rows(out)?;
         table.write_notes(out)?;
     }
-    Ok(())
+    measured
 }
 
 /// Measures the groups that compare the systems.
@@ -276,13 +278,14 @@ async fn main_table(run: &mut Run, sides: &[Side], progress: &mut dyn Write) -> 
     Ok(())
 }
 
-/// Measures the groups that have a table of their own, and returns these with their titles.
+/// Measures the groups that have a table of their own, and adds these to `tables` with their titles.
 async fn tables_apart(
     run: &Run,
     sides: &[Side],
+    tables: &mut Vec<(&'static str, Table)>,
     progress: &mut dyn Write,
-) -> Result<Vec<(&'static str, Table)>> {
-    let (options, mut tables) = (&run.options, Vec::new());
+) -> Result<()> {
+    let options = &run.options;
     let wants = |group| options.wants(group) && options.systems.contains(&Kind::Outrigger);
     if options.wants(Group::Commands) && options.baseline.is_none() {
         writeln!(progress, "commands of an application")?;
@@ -323,7 +326,7 @@ async fn tables_apart(
         writeln!(progress, "elections under a CPU limit")?;
         tables.push(("Elections under a CPU limit", throttled::elections(run, sides).await?));
     }
-    Ok(tables)
+    Ok(())
 }
 
 /// The side that goes first rotates, so that none always runs on a machine that another has just used.

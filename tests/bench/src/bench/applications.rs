@@ -80,7 +80,6 @@ pub(super) struct Load {
 /// What a load achieved, as those programs and `tests/dragonboat` print it.
 #[derive(Debug, Deserialize)]
 pub(super) struct Report {
-    pub(super) clients: u32,
     pub(super) requests: f64,
     pub(super) seconds: f64,
     pub(super) p50_ms: f64,
@@ -172,7 +171,7 @@ impl Applications {
     }
 }
 
-async fn ask<T: DeserializeOwned>(child: &mut Child, request: impl Serialize) -> Result<T> {
+pub(super) async fn ask<T: DeserializeOwned>(child: &mut Child, request: impl Serialize) -> Result<T> {
     let (stdin, stdout) = child.stdin.as_mut().zip(child.stdout.as_mut()).context("no pipes")?;
     stdin.write_all(format!("{}\n", serde_json::to_string(&request)?).as_bytes()).await?;
     let line = BufReader::new(stdout).lines().next_line().await?;
@@ -219,5 +218,5 @@ async fn propose(replica: Arc<Application<Counter>>, load: Load) -> Result<Repor
         latencies?.into_iter().for_each(|latency| all.record(latency));
     }
     let [p50_ms, p99_ms] = [500, 990].map(|per_thousand| all.quantile(per_thousand).as_secs_f64() * 1e3);
-    Ok(Report { clients: load.clients, requests: all.total() as f64, seconds, p50_ms, p99_ms })
+    Ok(Report { requests: all.total() as f64, seconds, p50_ms, p99_ms })
 }
