@@ -187,6 +187,8 @@ func (a *Application) applyCommands(stream wire.Consensus_ApplyClient, commands 
 		if err := a.answer(stream, answers); err != nil {
 			return err
 		}
+		// The answers are queued first, so that they share a write with the callers' next proposals.
+		a.client.member.batches.deliverOwn(a.state.ids, answers)
 		for _, sent := range answers {
 			sent.Result = nil
 		}

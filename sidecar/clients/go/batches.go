@@ -45,14 +45,18 @@ type batches struct {
 	// lastCount is the number of proposals in the last message.
 	lastCount int
 	// unsent has *batched, and is bounded by the number of waiting callers.
-	unsent    list.List
-	inFlight  map[uint64]*batched
+	unsent list.List
+	// inFlight has nil for a proposal whose caller has its result, because the member counts it until it has responded.
+	inFlight map[uint64]*batched
+	// byCommand has the waiting proposals of inFlight that have an id.
+	byCommand map[commandID]*batched
 	cancelled []uint64
 }
 
 // batched is a proposal whose caller waits for done.
 type batched struct {
 	proposal    wire.BatchedProposal
+	id          commandID
 	element     *list.Element
 	isSent      bool
 	isDelivered bool
@@ -63,7 +67,7 @@ type batched struct {
 var spareBatched = sync.Pool{New: func() any { return &batched{done: make(chan struct{}, 1)} }}
 
 func newBatches(service wire.BatchingClient) *batches {
-	return &batches{service: service, changed: make(chan struct{}, 1), inFlight: map[uint64]*batched{}}
+	return &batches{service: service, changed: make(chan struct{}, 1), inFlight: map[uint64]*batched{}, byCommand: map[commandID]*batched{}}
 }
 
 // propose makes one attempt. Unless isHandled, nothing was sent and the caller must make a unary call.
@@ -73,6 +77,7 @@ func (b *batches) propose(ctx context.Context, request proposal) (outcome propos
 	}
 	p := spareBatched.Get().(*batched)
 	p.proposal.Command, p.proposal.Shrinks, p.proposal.TimeoutMs = request.command, request.shrinks, request.timeoutMs
+	p.id = request.id
 	if !b.push(p) {
 		return outcome, false
 	}
@@ -124,6 +129,7 @@ func (b *batches) cancel(p *batched) (isSent bool) {
 	b.unsent.Remove(p.element)
 	if b.inFlight[p.proposal.Id] != nil {
 		delete(b.inFlight, p.proposal.Id)
+		delete(b.byCommand, p.id)
 		b.cancelled = append(b.cancelled, p.proposal.Id)
 		b.wake()
 	}
@@ -206,6 +212,9 @@ func (b *batches) take() *wire.ProposalBatch {
 	for size := 0; size < batchBytes && len(batch.Proposals) < count; {
 		p := b.unsent.Remove(b.unsent.Front()).(*batched)
 		p.isSent, b.inFlight[p.proposal.Id] = true, p
+		if p.id != (commandID{}) {
+			b.byCommand[p.id] = p
+		}
 		batch.Proposals = append(batch.Proposals, &p.proposal)
 		size += len(p.proposal.Command)
 	}
@@ -223,13 +232,18 @@ func (b *batches) deliver(outcomes []*wire.BatchedOutcome) {
 func (b *batches) record(outcomes []*wire.BatchedOutcome) []*batched {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	delivered := make([]*batched, 0, len(outcomes))
+	if len(b.inFlight) == maxInFlight {
+		// These outcomes may have no caller left to wake the sender.
+		b.wake()
+	}
+	var delivered []*batched
 	for _, outcome := range outcomes {
 		p := b.inFlight[outcome.Id]
+		delete(b.inFlight, outcome.Id)
 		if p == nil {
 			continue
 		}
-		delete(b.inFlight, outcome.Id)
+		delete(b.byCommand, p.id)
 		if p.outcome.response = outcome.Response; outcome.Response == nil {
 			p.outcome.err = status.Error(codes.Code(outcome.Error.GetCode()), outcome.Error.GetMessage())
 			p.outcome.mayBeApplied = outcome.Error.GetOutcome() != notProposed
@@ -253,8 +267,12 @@ func (b *batches) pause(cause error) {
 		close(b.unsent.Remove(b.unsent.Front()).(*batched).done)
 	}
 	for _, p := range b.inFlight {
+		if p == nil {
+			continue
+		}
 		p.outcome = proposalOutcome{err: status.Error(codes.Unavailable, status.Convert(cause).Message()), mayBeApplied: true}
 		close(p.done)
 	}
 	clear(b.inFlight)
+	clear(b.byCommand)
 }

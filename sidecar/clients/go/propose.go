@@ -160,7 +160,11 @@ func (c *Client) proposeInSession(ctx context.Context, command *wire.SessionComm
 	if _, err := command.MarshalToSizedBufferVT(*buffer); err != nil {
 		return sessionResult{}, err
 	}
-	response, mayBeApplied, err := c.send(ctx, proposal{command: *buffer, shrinks: shrinks}, by)
+	request := proposal{command: *buffer, shrinks: shrinks}
+	if hasReplica {
+		request.id = idOf(command)
+	}
+	response, mayBeApplied, err := c.send(ctx, request, by)
 	if err != nil {
 		return sessionResult{}, err
 	}
@@ -206,6 +210,10 @@ func (c *Client) send(ctx context.Context, request proposal, by applyBy) (respon
 			return outcome.response, mayBeApplied, nil
 		}
 		err, mayBeApplied = outcome.err, mayBeApplied || outcome.mayBeApplied
+		if mayBeApplied {
+			// The replica could apply this try while the sender still reads the next one, whose caller would then reuse the buffer.
+			request.id = commandID{}
+		}
 		code := status.Code(err)
 		isFinal := code == codes.InvalidArgument || code == codes.Unimplemented
 		var ended error

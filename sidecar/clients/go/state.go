@@ -41,8 +41,9 @@ type state struct {
 	applying uint64
 	// replayUpTo is the last command that was committed when this process first connected; nil until then.
 	replayUpTo *uint64
-	// answers is memory that apply reuses.
+	// answers is memory that apply reuses, and ids has the command of each.
 	answers []*wire.Answer
+	ids     []commandID
 }
 
 func newState(machine StateMachine, options StartOptions) (state, error) {
@@ -88,7 +89,7 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 	contextual, takesContext := optional[ContextApplier](s.machine)
 	versioned, takesVersion := optional[VersionApplier](s.machine)
 	for len(s.answers) < len(commands) {
-		s.answers = append(s.answers, new(wire.Answer))
+		s.answers, s.ids = append(s.answers, new(wire.Answer)), append(s.ids, commandID{})
 	}
 	answers := s.answers[:len(commands)]
 	var command wire.SessionCommand
@@ -102,7 +103,7 @@ func (s *state) apply(commands []*wire.Command) ([]*wire.Answer, error) {
 			// A command that no client library made is refused like one without a session. So is a skipped one, whose data is empty.
 			command = wire.SessionCommand{}
 		}
-		s.applying = given.Number
+		s.applying, s.ids[i] = given.Number, idOf(&command)
 		isKeyReused := s.sessions.isKeyReused(&command)
 		outcome := s.sessions.apply(&command, func(data []byte) []byte {
 			if takesVersion && s.supported.Max > 0 {

@@ -26,6 +26,8 @@ type proposal struct {
 	following [][]byte
 	shrinks   bool
 	timeoutMs uint32
+	// id is set if this process's replica may answer.
+	id commandID
 }
 
 // proposalOutcome is how one attempt ended. The other fields apply if response is nil.
