@@ -21,7 +21,7 @@ use serde_json::Value;
 use tokio::process::Command;
 use tonic::{Code, Status};
 
-use crate::value_repair::{VALUES, all_values, comparing, filled, snapshot};
+use crate::value_repair::{VALUES, all_values, comparing, filled, filled_for_replay, snapshot};
 
 /// The standard output, or the standard error as the error.
 async fn run(command: &mut Command) -> Result<String> {
@@ -212,7 +212,7 @@ async fn a_base_can_be_taken_once_a_lost_value_is_overwritten() -> Result<()> {
 #[tokio::test]
 async fn a_transaction_that_failed_for_a_lost_value_stays_failed_when_the_value_turns_up() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = filled(&folder, 3).await?;
+    let mut cluster = filled_for_replay(&folder, 3).await?;
     let file = stored_values::files(&cluster.member(1)?.data)?.remove(0);
     let intact = fs::read(&file)?;
     damage_all(&cluster, 0)?;
@@ -251,7 +251,7 @@ async fn a_transaction_waits_for_the_member_with_the_last_copy() -> Result<()> {
 #[tokio::test]
 async fn a_transaction_that_a_removed_member_may_have_applied_is_never_failed() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = filled(&folder, 3).await?;
+    let mut cluster = filled_for_replay(&folder, 3).await?;
     let old_id = cluster.status(2).await?.member_id;
     cluster.kill(2)?;
     cluster.put(0, "with", "two members").await?;
@@ -297,7 +297,7 @@ async fn a_person_confirms_a_loss_for_an_absent_member_and_its_replacement_joins
 async fn an_acknowledged_transaction_is_replayed_by_checksum_or_with_a_copy_that_turns_up() -> Result<()> {
     for result in [CompareResult::Equal, CompareResult::Greater] {
         let folder = tempfile::tempdir()?;
-        let mut cluster = filled(&folder, 3).await?;
+        let mut cluster = filled_for_replay(&folder, 3).await?;
         ensure!(cluster.member(0)?.etcd()?.txn(comparing(result, 0..1), STEP).await?.succeeded);
         count_by_swaps(&cluster).await?;
         cluster.kill_all()?;
@@ -322,26 +322,13 @@ async fn an_acknowledged_transaction_is_replayed_by_checksum_or_with_a_copy_that
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_refused_confirmation_the_archive_and_an_export_restore_every_write() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = filled(&folder, 1).await?;
+    let mut cluster = filled_for_replay(&folder, 1).await?;
     let backups = Backups::of(&cluster, folder.path())?;
     let _archiver = backups.archiver()?;
     backups.base().await?;
-    // Returns an index below the transaction's.
-    let compare = async || {
-        let before = cluster.status(0).await?.commit_index;
-        ensure!(
-            cluster.member(0)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded
-        );
-        Ok(before)
-    };
-    let mut before = compare().await?;
+    ensure!(cluster.member(0)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded);
     let revision = count_by_swaps(&cluster).await?;
     caught_up(&cluster).await?;
-    // A restart does not replay a transaction that a snapshot in the background has covered meanwhile.
-    while cluster.status(0).await?.snapshot_index > before {
-        before = compare().await?;
-        caught_up(&cluster).await?;
-    }
     let old_id = cluster.status(0).await?.cluster_id;
     cluster.kill_all()?;
     damage_all(&cluster, 0)?;
@@ -377,7 +364,7 @@ async fn after_a_refused_confirmation_the_archive_and_an_export_restore_every_wr
 #[tokio::test]
 async fn an_export_ignores_damaged_history_and_skips_damaged_keys_on_request() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = filled(&folder, 1).await?;
+    let mut cluster = filled_for_replay(&folder, 1).await?;
     ensure!(cluster.member(0)?.etcd()?.txn(comparing(CompareResult::Equal, 0..1), STEP).await?.succeeded);
     cluster.put(0, &Values::key(0), "replaced").await?;
     cluster.kill(0)?;

@@ -27,6 +27,17 @@ pub(crate) async fn filled(folder: &TempDir, size: u8) -> Result<Cluster> {
     Ok(cluster)
 }
 
+/// As [`filled`], and a restart replays every later write: the members take no further snapshot for the size of their WAL.
+pub(crate) async fn filled_for_replay(folder: &TempDir, size: u8) -> Result<Cluster> {
+    let mut cluster = filled(folder, size).await?;
+    // The padding that forced the snapshot may have left a member a few writes short of the next one.
+    cluster.kill_all()?;
+    cluster.extra_flags.retain(|flag| !flag.starts_with("--snapshot-every-bytes"));
+    cluster.spawn_all()?;
+    cluster.serving().await?;
+    Ok(cluster)
+}
+
 pub(crate) async fn snapshot(cluster: &Cluster) -> Result<()> {
     writes::force_snapshot(cluster).await?;
     for place in 0..cluster.members.len() {
@@ -166,7 +177,7 @@ async fn a_new_member_gets_a_snapshot_from_members_with_unread_damage() -> Resul
 async fn a_wal_replay_gets_its_value_from_a_peer_or_the_whole_state_if_that_is_compacted() -> Result<()> {
     for is_compacted in [false, true] {
         let folder = tempfile::tempdir()?;
-        let mut cluster = filled(&folder, 3).await?;
+        let mut cluster = filled_for_replay(&folder, 3).await?;
         ensure!(
             cluster.member(2)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded
         );
