@@ -187,10 +187,10 @@ impl World {
             self.tell(None, || format!("database: pod {promoted} is the primary"), u64::from(promoted));
         }
         self.follow_history(has_quorum);
-        // A person follows the advice in the status after a while.
+        // A person follows the advice in the status after a while, and at once when the cluster has to settle.
         let is_asked =
             matches!(self.operator.last, Some(Decision::Wait(Wait::RemovesApplicationLeader { .. })));
-        if is_asked && self.database.random.chance(15) {
+        if is_asked && (self.nemesis.is_over || self.database.random.chance(15)) {
             let to = self.database.random.pick(&self.operator.pods()).copied().unwrap_or(0);
             if self.database_fault(DatabaseFault::Switchover { to }) {
                 self.coverage.note("scale-down waited for a switchover");

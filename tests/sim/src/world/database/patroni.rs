@@ -172,6 +172,12 @@ impl Patroni {
             Lock::Held { expires_at, .. } if expires_at <= now => self.release(now),
             Lock::Held { .. } | Lock::Free { .. } => {}
         }
+        // Before any process acts: the former primary defers only to a candidate that can write now.
+        for node in &mut self.nodes {
+            if node.role != Role::Stopped && node.has_store && node.can_write {
+                node.could_write_at = now;
+            }
+        }
         for pod in 0..PODS {
             let node = self.node(pod);
             let is_due = node.next_loop <= now;
@@ -180,9 +186,6 @@ impl Patroni {
             let reached_store_at = if is_connected { now } else { node.reached_store_at };
             self.change(pod, |node| {
                 (node.next_loop, node.reached_store_at) = (next_loop, reached_store_at);
-                if is_connected && node.can_write {
-                    node.could_write_at = now;
-                }
                 // A stream that has not caught up never does.
                 let is_behind = node.streams_from.is_some_and(|from| now <= from + TICK);
                 if node.cut_off_at.is_some_and(|at| is_behind || at + REPLICATION_TIMEOUT <= now) {
@@ -273,5 +276,33 @@ impl Patroni {
 
     fn release(&mut self, now: Time) {
         self.lock = Lock::Free { race_at: now + self.random.within(SECOND, 5 * SECOND) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run_for_a_minute(patroni: &mut Patroni, now: &mut Time) {
+        for _ in 0..60 * SECOND / TICK {
+            *now += TICK;
+            patroni.tick(*now, true);
+        }
+    }
+
+    #[test]
+    fn a_switchover_promotes_its_candidate_whatever_the_pods_numbers() {
+        let (mut patroni, mut now) = (Patroni::new(Random::new(1, 0)), 0);
+        for pod in 0..3 {
+            patroni.start(pod, now);
+            patroni.change(pod, |node| (node.has_store, node.can_write) = (true, true));
+        }
+        run_for_a_minute(&mut patroni, &mut now);
+        assert_eq!(patroni.primary(), Some(0));
+        for candidate in [2, 1, 2, 0] {
+            assert!(patroni.switch_over(candidate, now));
+            run_for_a_minute(&mut patroni, &mut now);
+            assert_eq!(patroni.primary(), Some(candidate));
+        }
     }
 }
