@@ -58,9 +58,8 @@ async fn one_roll_at_a_time(world: &World, kubectl: &Kubectl) -> Result<()> {
     for name in &names[1..] {
         Subject::create(kubectl, name, &one).await?;
     }
-    upgrade(world, &["--set=sidecar.image.tag=roll", "--set=rollsAtOnce=1"]).await?;
     let mut waited = false;
-    until(async || {
+    let all_rolled = until(async || {
         let mut rolling = Vec::new();
         let mut done = 0;
         for name in names {
@@ -69,10 +68,17 @@ async fn one_roll_at_a_time(world: &World, kubectl: &Kubectl) -> Result<()> {
             done += usize::from(roll.is_done);
             rolling.extend(roll.is_under_way.then_some(name));
         }
-        ensure!(rolling.len() <= 1, "{rolling:?} roll at the same time");
+        // The clusters are read one after the other. Two rolls overlap if the first is still under way after the second was seen.
+        for name in rolling.iter().rev().skip(1) {
+            ensure!(
+                !Roll::of(kubectl, name, ":roll").await?.is_under_way,
+                "{rolling:?} roll at the same time"
+            );
+        }
         Ok(done == names.len())
-    })
-    .await?;
+    });
+    // The new operator can finish two of the rolls before Helm returns.
+    tokio::try_join!(upgrade(world, &["--set=sidecar.image.tag=roll", "--set=rollsAtOnce=1"]), all_rolled)?;
     ensure!(waited, "nobody waited for its turn");
     kubectl.run(&["delete", "raftcluster/second", "raftcluster/third"]).await?;
     seen(
