@@ -60,6 +60,11 @@ def hook(*words):
     return subprocess.run([OUTRIGGER, "elect-hook", *words], capture_output=True, text=True, timeout=60)
 
 
+def ttls(member):
+    """The granted TTL of each candidate's lease, or 0 if it has just expired."""
+    return sorted(int(member.call("lease/timetolive", ID=key["lease"]).get("grantedTTL", 0)) for key in member.keys())
+
+
 def restart(site, member):
     member.process.kill()
     member.process = site.start(member.host, member.process.child.args)
@@ -133,17 +138,13 @@ def test_a_hold_outlasts_the_sidecar_and_ends_with_its_start(site):
     election.join("a", STUBBORN, f"--socket={socket}", members=members[2:])
     election.join("b", members=members[:1])
     election.run(0)
-
-    def ttls():
-        return sorted(int(members[0].call("lease/timetolive", ID=key["lease"])["grantedTTL"]) for key in members[0].keys())
-
     assert hook("ask", socket, "hold", "--", "echo", "drained").stdout == "drained\n"
     members[2].process.kill()
-    assert ttls() == [5, 120]
+    assert ttls(members[0]) == [5, 120]
     holds("the first run", lambda: election.is_running() and len(election.runs()) == 1, 8)
     assert hook("install", socket, site.folder / "copy").returncode == 0
     restart(site, members[2])
-    until("the short lease", lambda: ttls() == [5, 5])
+    until("the short lease", lambda: ttls(members[0]) == [5, 5])
     members[2].process.kill()
     assert election.run(1)[0] == "b"
 
@@ -159,13 +160,18 @@ def test_random_faults_never_run_two_programs(site, seed):
     def current():
         return next((run for run in election.runs()[-1:] if Path(f"/proc/{run[1]}").exists()), None)
 
+    held = set()
     join("first")
     while len(election.runs()) < 10:
         join(f"c{len(election.candidates)}")
         name, _, _ = until("a program", current)
         wrapper, frozen = election.candidates[name].child, [member.process.child for member in draw.sample(members, draw.randrange(4))]
         fault = draw.choice([signal.SIGTERM, signal.SIGKILL, signal.SIGUSR1, signal.SIGSTOP, "hold", "hold"])
+        if name in held and fault not in ("hold", signal.SIGSTOP):
+            # A release takes effect asynchronously. A wrapper that ends before then can leave its lease of 120 s behind.
+            until("the short lease", lambda: all(ttl <= 2 for ttl in ttls(members[0])))
         if fault == "hold":
+            held.add(name)
             hook("ask", site.folder / name, "hold")
             hook("ask", site.folder / name, "release")
         else:
