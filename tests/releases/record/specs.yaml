@@ -39,3 +39,51 @@ audited:
 versioned:
   application: {limit: 16Mi, raiseVersionAfter: never}
   template: *app
+singleton-minimal:
+  singleton: {container: app}
+  template: {spec: {containers: [{name: app, image: app, command: [serve]}]}}
+singleton-with-arbiter:
+  replicas: 2
+  arbiter: {}
+  access: {scope: Pod}
+  singleton: {container: web}
+  sidecar: {gatesReadiness: false}
+  template:
+    spec:
+      containers:
+        - {name: logs, image: logs}
+        - name: web
+          image: web
+          command: [serve, $(MODE)]
+          args: [--port=8080]
+          ports: [{name: http, containerPort: 8080}]
+          startupProbe: {tcpSocket: {port: http}, initialDelaySeconds: 2, periodSeconds: 1, failureThreshold: 30}
+          livenessProbe: {httpGet: {path: /live, port: http}, initialDelaySeconds: 7, periodSeconds: 5}
+          readinessProbe:
+            httpGet: {scheme: HTTPS, host: localhost, path: /$(ready), port: 8443, httpHeaders: [{name: Host, value: web}]}
+            timeoutSeconds: 4
+          lifecycle: {preStop: {exec: {command: [serve, --drain]}}}
+singleton-secured:
+  tls: {}
+  auth: {localUser: app}
+  singleton: {container: app, ttlSeconds: 30}
+  template:
+    metadata: {annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: cache}}
+    spec:
+      volumes: [{name: cache, emptyDir: {}}]
+      containers:
+        - name: app
+          image: app
+          command: [serve]
+          startupProbe: {exec: {command: [test, -e, /started]}}
+          livenessProbe: {grpc: {port: 9090, service: live}}
+          readinessProbe: {exec: {command: [test, -e, /ready]}}
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
+placed-arbiter:
+  replicas: 2
+  tls: {}
+  arbiter:
+    storageClassName: cheap
+    resources: {requests: {cpu: 5m}}
+    template: {spec: {nodeSelector: {size: small}}}
+  template: {spec: {imagePullSecrets: [{name: registry}], containers: [{name: app, image: app}]}}

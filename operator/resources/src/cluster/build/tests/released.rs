@@ -42,18 +42,26 @@ fn a_change_of_the_users_own_placement_recreates_the_pod() {
     assert_eq!(compare(&released(), manifest), Err(Recreate::TemplateChanged));
 }
 
-/// The templates of the voters and the learners.
+/// The templates of the voters and the learners, and of the arbiter if the spec has one.
 fn templates(spec: &Value, defaults: Defaults) -> Value {
     let is_new = defaults > Defaults::Original;
     let mut learners = Value::Null;
+    let mut arbiter = None;
     let voters = rendered(spec.clone(), |blueprint| {
         blueprint.defaults = defaults;
         blueprint.exposure.require_auth = is_new && spec.get("auth").is_some();
         if spec.get("learners").is_some() {
             learners = learner_children(*blueprint).stateful_set["spec"]["template"].take();
         }
+        if spec.get("arbiter").is_some() {
+            arbiter = Some(arbiter_set(*blueprint)["spec"]["template"].take());
+        }
     });
-    json!({"voters": pod(&voters), "learners": learners})
+    let mut templates = json!({"voters": pod(&voters), "learners": learners});
+    if let Some(arbiter) = arbiter {
+        templates["arbiter"] = arbiter;
+    }
+    templates
 }
 
 /// With `OUTRIGGER_RECORD=COMMIT`, in a checkout whose operator is that commit's, it records the templates first.
