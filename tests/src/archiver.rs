@@ -133,6 +133,17 @@ impl Backups {
         Ok(files)
     }
 
+    /// The format numbers of the plaintext files in the folders `base` or `log`, in order.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn formats(&self, kind: &str) -> Result<Vec<u8>> {
+        // The number follows `OUTRBAS` or `OUTRLOG`.
+        let format =
+            |path: &PathBuf| -> Result<u8> { fs::read(path)?.get(7).copied().context("a short file") };
+        self.files(kind)?.iter().map(format).collect()
+    }
+
     async fn output(&self, arguments: &str) -> Result<Output> {
         let mut command = Command::new(&self.program);
         command.args(arguments.split_whitespace()).envs(&self.variables).current_dir(&self.folder);

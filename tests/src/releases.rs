@@ -25,8 +25,10 @@ pub const SECOND: Release = Release { commit: "696bd0b", features: Features::Lev
 pub const THIRD: Release = Release { commit: "c27cb4c8", features: Features::Level2 };
 /// Version 0.2.0, which closes feature level 3.
 pub const FOURTH: Release = Release { commit: "d33a03ca", features: Features::Level3 };
+/// Version 0.3.0, which adds singletons, arbiters, history records and archive format 2 without a new feature level.
+pub const FIFTH: Release = Release { commit: "a75ce7b6", features: Features::Level3 };
 /// All releases, oldest first.
-pub const ALL: [Release; 4] = [FIRST, SECOND, THIRD, FOURTH];
+pub const ALL: [Release; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 
 /// Small limits, so that little data fills a WAL segment and triggers a snapshot. Every release has these flags.
 pub const SMALL_WAL_FLAGS: [&str; 3] =
@@ -55,6 +57,12 @@ pub enum Features {
 }
 
 impl Release {
+    /// Whether this is `other` or a later release.
+    #[must_use]
+    pub fn is_at_least(self, other: Self) -> bool {
+        ALL.into_iter().skip_while(|release| *release != other).any(|release| release == self)
+    }
+
     /// The path of one of its executables; built from git on first use.
     ///
     /// # Errors

@@ -63,7 +63,7 @@ async fn start(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// A transaction that a checksum cannot decide. With the intact value, it would write the key `decided`.
-fn comparing(number: usize) -> TxnRequest {
+pub(crate) fn comparing(number: usize) -> TxnRequest {
     let compare = Compare {
         key: Values::key(number).into(),
         result: CompareResult::Greater.into(),

@@ -13,10 +13,12 @@
 //! | `retired` | from level 2: that volume during a recovery, with its data retired and an export staged |
 //! | `lost` | from level 3: one volume with lost values, application versions and batches, in its snapshot and in its WAL |
 //! | `versioned-backup` | from level 3: a backup of format 3 |
-//! | `store` | from level 3: a backup store with bases, segments, encrypted files and two cluster IDs |
+//! | `store` | from level 3: a backup store with bases, segments, encrypted files and two cluster IDs; from 0.3.0, with their history records |
+//! | `lost-archive` | from 0.3.0: a backup store with a segment and a base of format 2 |
 
 mod application;
 mod lost;
+mod lost_archive;
 mod store;
 mod versions;
 
@@ -72,6 +74,9 @@ async fn main() -> Result<()> {
     if release.features >= Features::Level3 {
         lost::record(release).await.context("recording lost values")?;
         store::record(release).await.context("recording the store")?;
+    }
+    if release.is_at_least(releases::FIFTH) {
+        lost_archive::record(release).await.context("recording an archive of format 2")?;
     }
     record_local(release, folder.path()).await.context("recording the local runner")
 }

@@ -23,13 +23,12 @@ pub(crate) fn orders(product: &Product) -> PathBuf {
     (if product.recording.is_some() { &product.src } else { &first }).join("examples/orders.yaml")
 }
 
-/// When recording, it first copies the manifests, the programs and the charts' values. Build files are left out, so that no tool
-/// takes a copy for a project.
+/// When recording, it first copies the manifests and the charts' values. Tests take a release's programs from git.
 #[test]
 fn released_manifests_are_accepted() -> Result<()> {
     let product = Product::selected()?;
     if let Some(directory) = product.recording_directory() {
-        for path in files(&product.src.join("examples"), &["go", "py", "rs", "yaml"])? {
+        for path in manifests(&product.src)? {
             let copy = directory.join(path.strip_prefix(&product.src)?);
             fs::create_dir_all(copy.parent().context("no parent directory")?)?;
             fs::copy(path, copy)?;

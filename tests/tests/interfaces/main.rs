@@ -15,6 +15,7 @@ mod client_port;
 mod cluster_chart;
 mod commands;
 mod defaults;
+mod elect;
 mod examples;
 mod http;
 mod libraries;

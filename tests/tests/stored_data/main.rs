@@ -24,7 +24,7 @@ use outrigger_tests::local_runner::LocalRunner;
 use outrigger_tests::releases::application::{ListApp, VersionedListApp};
 use outrigger_tests::releases::contents::Contents;
 use outrigger_tests::releases::{
-    ALL, FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, losses, users, writes,
+    ALL, FIFTH, FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, losses, users, writes,
 };
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
@@ -54,14 +54,22 @@ async fn backups_of_every_release_restore() -> Result<()> {
 
 #[tokio::test]
 async fn a_backup_of_format_3_restores() -> Result<()> {
-    let (folder, expected) = unpack(FOURTH, "versioned-backup")?;
+    for_each_release(Features::Level3, check_versioned_backup).await
+}
+
+async fn check_versioned_backup(release: Release) -> Result<()> {
+    let (folder, expected) = unpack(release, "versioned-backup")?;
     ensure!(expected.application.last().is_some_and(|last| last == "version 1"), "it has another format");
     check_versioned_restore(&folder, expected).await
 }
 
 #[tokio::test]
 async fn lost_values_application_versions_and_batches_open() -> Result<()> {
-    let (folder, expected) = unpack(FOURTH, "lost")?;
+    for_each_release(Features::Level3, check_lost_values).await
+}
+
+async fn check_lost_values(release: Release) -> Result<()> {
+    let (folder, expected) = unpack(release, "lost")?;
     let mut cluster = prepare(&folder, 1).await?;
     start(&mut cluster).await?;
     losses::delete_and_read(&cluster).await?.check(&expected)?;
@@ -146,6 +154,8 @@ fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
         (THIRD, "snapshot", 3, (1..=14).collect()),
         (FOURTH, "snapshot", 4, (1..=14).collect()),
         (FOURTH, "lost", 4, vec![15, 16]),
+        (FIFTH, "snapshot", 4, (1..=14).collect()),
+        (FIFTH, "lost", 4, vec![15, 16]),
     ] {
         let (folder, expected) = unpack(release, name)?;
         let store = snapshot_store(&folder, &expected)?;

@@ -1,21 +1,26 @@
-//! The backup store of 0.2.0: a cluster ID with a plaintext archive, and its successor with an encrypted one.
+//! The backup store of each release from 0.2.0 on: a cluster ID with a plaintext archive, and its successor with an encrypted one.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use outrigger_tests::archiver::Backups;
-use outrigger_tests::releases::FOURTH;
 use outrigger_tests::releases::contents::Contents;
 use outrigger_tests::releases::store::StoreContents;
+use outrigger_tests::releases::{FIFTH, Features, Release};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{check_versioned_restore, prepare, unpack_as};
+use super::{check_versioned_restore, for_each_release, prepare, unpack_as};
 
 #[tokio::test]
-async fn the_store_of_0_2_0_restores_each_cluster_id_a_revision_a_time_and_encrypted_files() -> Result<()> {
-    let (folder, expected) = unpack_as::<StoreContents>(FOURTH, "store")?;
+async fn a_released_store_restores_each_cluster_id_a_revision_a_time_and_encrypted_files() -> Result<()> {
+    for_each_release(Features::Level3, check_restores).await
+}
+
+async fn check_restores(release: Release) -> Result<()> {
+    let (folder, expected) = unpack_as::<StoreContents>(release, "store")?;
     let backups = &backups(&folder).await?;
     ensure!(expected.points.len() == 5, "the fixture has the points {:?}", expected.points.keys());
     let restores = expected.points.iter().map(async |(flags, contents)| {
@@ -26,8 +31,12 @@ async fn the_store_of_0_2_0_restores_each_cluster_id_a_revision_a_time_and_encry
 }
 
 #[tokio::test]
-async fn the_store_of_0_2_0_verifies_and_lists_the_same_files_and_changes() -> Result<()> {
-    let (folder, expected) = unpack_as::<StoreContents>(FOURTH, "store")?;
+async fn a_released_store_verifies_and_lists_the_same_files_and_changes() -> Result<()> {
+    for_each_release(Features::Level3, check_listings).await
+}
+
+async fn check_listings(release: Release) -> Result<()> {
+    let (folder, expected) = unpack_as::<StoreContents>(release, "store")?;
     let backups = backups(&folder).await?;
     let ids = fs::read_dir(folder.path().join("store/shop/orders"))?.collect::<Result<Vec<_>, _>>()?;
     ensure!(ids.len() == 2, "the fixture has the cluster IDs {ids:?}");
@@ -46,6 +55,39 @@ async fn the_store_of_0_2_0_verifies_and_lists_the_same_files_and_changes() -> R
             let has_fields = |found: Value| fields.iter().all(|(name, value)| found.get(name) == Some(value));
             ensure!(found.any(has_fields), "{command} no longer prints {row}");
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_history_records_of_0_3_0_select_the_restored_cluster() -> Result<()> {
+    let (folder, _) = unpack_as::<StoreContents>(FIFTH, "store")?;
+    let backups = backups(&folder).await?;
+    let records = backups.files("history")?;
+    ensure!(records.len() >= 2, "the fixture has the records {records:?}");
+    for path in records {
+        let record: Value = serde_json::from_slice(&fs::read(&path)?)?;
+        ensure!(record["format"] == 1, "{} has another format", path.display());
+    }
+    let fetched = backups.json("backup fetch --latest=shop/orders --identity=key0 end.db").await?;
+    ensure!(fetched["choice"].to_string().contains("it has replaced"), "{fetched}");
+    Ok(())
+}
+
+/// The archive has the intact value, so only the decision in the segment keeps the transaction from succeeding.
+#[tokio::test]
+async fn the_segment_and_base_of_format_2_of_0_3_0_replay_to_the_same_state() -> Result<()> {
+    let (folder, outputs) = unpack_as::<BTreeMap<String, String>>(FIFTH, "lost-archive")?;
+    let backups = backups(&folder).await?;
+    for kind in ["base", "log"] {
+        ensure!(backups.formats(kind)?.contains(&2), "the fixture has no {kind} file of format 2");
+    }
+    let verified = backups.run("backup verify").await?;
+    ensure!(verified.contains("matching hashes"), "{verified}");
+    ensure!(outputs.len() == 2, "the fixture has the commands {:?}", outputs.keys());
+    for (command, released) in outputs {
+        let found = backups.run(&command).await?;
+        ensure!(found == released, "{command} prints {found}, not {released}");
     }
     Ok(())
 }
