@@ -33,8 +33,9 @@ pytestmark = pytest.mark.release
 
 # The first release with libraries, the first with contexts, digests, streaming and clients that only propose, and the first with versions and batches.
 BASIC, EXTENDED, VERSIONED = "696bd0b", "c27cb4c8", "d33a03ca"
-every_release = pytest.mark.parametrize("release", [BASIC, EXTENDED, VERSIONED])
-from_extended = pytest.mark.parametrize("release", [EXTENDED, VERSIONED])
+LATEST = "a75ce7b6"
+every_release = pytest.mark.parametrize("release", [BASIC, EXTENDED, VERSIONED, LATEST])
+from_extended = pytest.mark.parametrize("release", [EXTENDED, VERSIONED, LATEST])
 before_versions = pytest.mark.parametrize("release", [BASIC, EXTENDED])
 
 
@@ -92,7 +93,7 @@ def test_released_and_current_replicas_agree_and_exchange_states(release: str, l
     assert_agreement(members, ["result"] if release == BASIC else ["result", "state"])
 
 
-@pytest.mark.parametrize(("release", "mode"), [(BASIC, "bytes"), (BASIC, "stream"), (EXTENDED, "stream"), (VERSIONED, "stream")])
+@pytest.mark.parametrize(("release", "mode"), [(BASIC, "bytes"), (BASIC, "stream"), (EXTENDED, "stream"), (VERSIONED, "stream"), (LATEST, "stream")])
 def test_current_libraries_apply_commands_once_on_the_released_sidecar(release: str, mode: str, start_cluster) -> None:
     replicas = start_replicas(LANGUAGES, start_cluster(3, program=released_sidecar(release)), mode)
     count_through_kills(replicas, replicas)

@@ -17,7 +17,7 @@ use outrigger_tests::nemesis::progress;
 use outrigger_tests::releases::application::{ListApp, STAMPED};
 use outrigger_tests::releases::contents::{self, Contents};
 use outrigger_tests::releases::{
-    FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes,
+    FIFTH, FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes,
 };
 use outrigger_tests::stored_values::{self, Values};
 use outrigger_tests::workload::{Plan, Workload};
@@ -49,6 +49,11 @@ async fn cold_upgrade_from_d33a03ca_keeps_all_data() -> Result<()> {
 }
 
 #[tokio::test]
+async fn cold_upgrade_from_a75ce7b6_keeps_all_data() -> Result<()> {
+    cold_upgrade(FIFTH).await
+}
+
+#[tokio::test]
 async fn rolling_upgrade_from_7259569_keeps_all_data() -> Result<()> {
     rolling_upgrade(FIRST).await
 }
@@ -66,6 +71,16 @@ async fn rolling_upgrade_from_c27cb4c8_keeps_all_data() -> Result<()> {
 #[tokio::test]
 async fn rolling_upgrade_from_d33a03ca_keeps_all_data() -> Result<()> {
     rolling_upgrade(FOURTH).await
+}
+
+#[tokio::test]
+async fn rolling_upgrade_from_a75ce7b6_keeps_all_data() -> Result<()> {
+    rolling_upgrade(FIFTH).await
+}
+
+#[tokio::test]
+async fn rollback_to_a75ce7b6_works_until_the_feature_level_rises() -> Result<()> {
+    rollback(FIFTH).await
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use crate::kubectl::{Kubectl, tell};
 
 /// A process in a pod, by its id on this machine.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PodProcess(String);
 
 impl PodProcess {

@@ -2,6 +2,7 @@
 
 mod cluster_chart;
 mod recovery;
+mod singleton;
 mod users;
 
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 
 use self::cluster_chart::ChartCluster;
 use self::recovery::HeldRecovery;
+use self::singleton::SingletonCluster;
 use self::users::SecuredCluster;
 use super::end_operators;
 use super::upgrade::{helm, rolled_out, upgrade};
@@ -37,7 +39,8 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 
 async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let known = releases::ALL.into_iter().find(|known| known.commit == release.commit);
-    let features = known.context("it is not in releases::ALL")?.features;
+    let known = known.context("it is not in releases::ALL")?;
+    let features = known.features;
     apply_example(release, kubectl, "orders.yaml").await?;
     // Without an affinity of their own, the pods get the release's default spread.
     let shop = Subject::create(kubectl, "shop", &json!({"template": {"spec": {"affinity": null}}})).await?;
@@ -50,6 +53,11 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     ));
     let chart =
         if features >= Features::Level3 { Some(ChartCluster::start(release, kubectl).await?) } else { None };
+    let singleton = if known.is_at_least(releases::FIFTH) {
+        Some(SingletonCluster::start(release, kubectl).await?)
+    } else {
+        None
+    };
     let level_2 = if features >= Features::Level2 {
         Some((SecuredCluster::start(release, kubectl).await?, HeldRecovery::start(release, kubectl).await?))
     } else {
@@ -84,6 +92,9 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     }
     if let Some(chart) = chart {
         chart.check().await?;
+    }
+    if let Some(singleton) = singleton {
+        singleton.check().await?;
     }
     Ok(outcome)
 }

@@ -478,9 +478,9 @@ pub(crate) const ALL: &[Scenario] = &[
     scenario!(
         from_release,
         "from-release",
-        480,
+        700,
         Alone("installs earlier operators and CRDs"),
-        "helm upgrade from the releases' charts and images, with RaftUsers and in mid-recovery"
+        "helm upgrade from the releases' charts and images, with RaftUsers, a singleton and in mid-recovery"
     ),
     scenario!(
         lost_node,

@@ -1,0 +1,70 @@
+//! The release's `examples/singleton.yaml`. Its pods keep the release's wrapper, while their sidecars and hooks are updated in place.
+
+use anyhow::{Context, Result, ensure};
+
+use super::TAG;
+use crate::containers::Containers;
+use crate::kubectl::Kubectl;
+use crate::pod_process::PodProcess;
+use crate::scenarios::singleton::runs::{PROGRAM, Runs};
+use crate::scenarios::singleton::{Fault, fail_over, serves};
+use crate::scenarios::upgrade::rolled_out;
+use crate::subject::Subject;
+use crate::{Released, seen};
+
+const NAME: &str = "web";
+/// The arbiter has no application container.
+const APPLICATION_PODS: &str = "outrigger.dev/cluster=web,!outrigger.dev/arbiter-of";
+
+/// The example's cluster, and its state before the upgrade.
+pub(super) struct SingletonCluster {
+    web: Subject,
+    pods: Containers,
+    active_pod: String,
+    program: PodProcess,
+}
+
+impl SingletonCluster {
+    pub(super) async fn start(release: &Released, kubectl: &Kubectl) -> Result<Self> {
+        // `serves` waits for all pods of a namespace, and the scenario keeps some of its other pods unready.
+        let kubectl = kubectl.sibling("singleton");
+        kubectl.reset_namespace().await?;
+        let path = format!("tests/releases/{}/examples/singleton.yaml", release.commit);
+        let example = tokio::fs::read_to_string(&path).await.context(path)?;
+        let example = example.replace("busybox:1.37", "localhost/outrigger-test/httpd:1");
+        kubectl.apply(&example.replace("/bin/busybox", "/busybox")).await?;
+        rolled_out(&kubectl, NAME, &format!(":released-{}", release.commit)).await?;
+        let web = Subject { kubectl, name: NAME.to_owned() };
+        let active_pod = serves(&web, &Runs::start()).await?.pod;
+        let program = program_in(&web.kubectl, &active_pod).await?;
+        let pods = Containers::selected(&web.kubectl, APPLICATION_PODS).await?;
+        Ok(Self { web, pods, active_pod, program })
+    }
+
+    /// Checks that the upgrade has not restarted the program, and that the released wrappers still fail over.
+    pub(super) async fn check(self) -> Result<()> {
+        let Self { web, pods, active_pod, program } = self;
+        let kubectl = &web.kubectl;
+        let runs = Runs::start();
+        rolled_out(kubectl, NAME, TAG).await?;
+        let run = serves(&web, &runs).await?;
+        ensure!(run.pod == active_pod, "the program has moved from {active_pod} to {}", run.pod);
+        let now = program_in(kubectl, &active_pod).await?;
+        ensure!(now == program, "the program was {program:?} and is {now:?}");
+        let image = format!("docker.io/library/outrigger{TAG}");
+        Containers::selected(kubectl, APPLICATION_PODS).await?.ensure_updated_in_place(&pods, &image)?;
+        seen("the released singleton's program is the same process after the update of all sidecars");
+
+        fail_over(kubectl, &runs, Fault::DeletePod).await?;
+        let next = serves(&web, &runs).await?;
+        ensure!(next.pod != active_pod, "the standby has not taken over from {active_pod}");
+        seen("the standby takes over from a deleted pod, and the leader Service follows");
+        kubectl.run(&["delete", "raftcluster", NAME, "--cascade=foreground"]).await.map(drop)
+    }
+}
+
+async fn program_in(kubectl: &Kubectl, pod: &str) -> Result<PodProcess> {
+    PodProcess::find(kubectl, pod, PROGRAM)
+        .await?
+        .with_context(|| format!("the program does not run in {pod}"))
+}
