@@ -175,6 +175,10 @@ pub async fn reported(
 /// # Errors
 /// When it does not in time.
 pub async fn caught_up(cluster: &Cluster) -> Result<i64> {
-    let revision = cluster.seen("a leader", async || cluster.leader_status().await).await?.revision;
+    let mut revision = cluster.seen("a leader", async || cluster.leader_status().await).await?.revision;
+    // `Cluster::put` waits only for the status of the member that it writes through, which may be ahead of the leader's.
+    for member in cluster.members.iter().filter(|member| member.process.is_some()) {
+        revision = member.status().await.map_or(revision, |status| status.revision.max(revision));
+    }
     Ok(reported(cluster, |report| report.revision >= revision && report.lag_millis == 0).await?.revision)
 }

@@ -34,7 +34,6 @@ pub(crate) async fn record(release: Release) -> Result<()> {
     cluster.put(0, &Values::key(0), "cured").await?;
     backups.base().await?;
     cluster.put(0, "after", "the base").await?;
-    cluster.until(cluster.leader().await?, "the last put", |status| status.revision == revision + 2).await?;
     caught_up(&cluster).await?;
     drop(archiver);
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use outrigger_proto::v1::StatusResponse;
 
 use super::Cluster;
@@ -39,11 +39,24 @@ impl Cluster {
         self.seen(&format!("{}: {what}", member.name), probe).await
     }
 
-    /// Writes through a member. A retry may apply the write twice.
+    /// Writes through a member, and waits until that member's status has the write. A retry may apply the write twice.
+    ///
+    /// A member publishes its status, and the metrics that come from it, up to a tick after it responds.
+    ///
+    /// # Errors
+    /// When the write is not acknowledged or published in time.
+    pub async fn put(&self, place: usize, key: &str, value: &str) -> Result<()> {
+        let revision = self.put_without_status(place, key, value).await?;
+        self.until(place, &format!("the put of {key} in the status"), |status| status.revision >= revision)
+            .await
+            .map(drop)
+    }
+
+    /// As [`Self::put`], but returns the write's revision as soon as it is acknowledged. This is for bulk writes.
     ///
     /// # Errors
     /// When the write is not acknowledged in time.
-    pub async fn put(&self, place: usize, key: &str, value: &str) -> Result<()> {
+    pub async fn put_without_status(&self, place: usize, key: &str, value: &str) -> Result<i64> {
         let member = self.member(place)?;
         let request = PutRequest {
             key: key.to_owned().into(),
@@ -51,7 +64,8 @@ impl Cluster {
             ..PutRequest::default()
         };
         let put = async || Ok(member.etcd()?.put(request.clone(), ATTEMPT).await?);
-        self.seen(&format!("a put of {key} through {}", member.name), put).await.map(drop)
+        let response = self.seen(&format!("a put of {key} through {}", member.name), put).await?;
+        Ok(response.header.context("the response has no header")?.revision)
     }
 
     /// Reads linearizably through a member; `None` if the key does not exist.

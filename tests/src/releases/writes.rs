@@ -160,7 +160,7 @@ pub async fn force_auto_compaction(cluster: &Cluster, place: usize) -> Result<()
     let member = cluster.member(place)?;
     let before = cluster.seen("the revision", async || current_revision(member.address).await).await?;
     let has_compacted = async || {
-        cluster.put(place, "overwritten", &"v".repeat(32 << 10)).await?;
+        cluster.put_without_status(place, "overwritten", &"v".repeat(32 << 10)).await?;
         let compacted = member.metric("outrigger_kv_compacted_revision").await?;
         ensure!(compacted.cast_signed() > before, "the compacted revision is {compacted}");
         Ok(())

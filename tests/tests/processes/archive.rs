@@ -10,7 +10,6 @@ use outrigger_backup::archive::time_text;
 use outrigger_tests::archiver::{Backups, KEYS, caught_up, reported};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, STEP};
-use outrigger_tests::releases::contents::current_revision;
 use outrigger_tests::releases::{SMALL_WAL_FLAGS, writes};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -33,15 +32,9 @@ pub(crate) async fn restores(backups: &Backups, flags: &str, keys: u64) -> Resul
     Ok(())
 }
 
-/// Returns once the leader's status, which `caught_up` reads and which lags by a tick, has the write.
+/// Writes through the leader, because some tests have killed other members.
 pub(crate) async fn put(cluster: &Cluster, key: &str) -> Result<()> {
-    cluster.seen("a put", async || cluster.put(cluster.leader().await?, key, "secret value").await).await?;
-    let is_published = async || {
-        let revision = current_revision(cluster.member(cluster.leader().await?)?.address).await?;
-        ensure!(cluster.leader_status().await?.revision >= revision, "the status is before {revision}");
-        Ok(())
-    };
-    cluster.seen("the put in the status", is_published).await
+    cluster.put(cluster.leader().await?, key, "secret value").await
 }
 
 fn damage(file: &Path) -> Result<()> {

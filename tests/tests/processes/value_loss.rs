@@ -202,7 +202,7 @@ async fn a_base_can_be_taken_once_a_lost_value_is_overwritten() -> Result<()> {
     backups.refuses("backup save --base --label=a", "large/000").await?;
     cluster.put(0, &Values::key(0), "cured").await?;
     backups.base().await?;
-    crate::archive::put(&cluster, "after").await?;
+    cluster.put(0, "after", "the base").await?;
     caught_up(&cluster).await?;
     backups.run("backup verify").await?;
     ensure!(backups.json("backup fetch --latest=shop/orders out.db").await?["keys"] == 7);
