@@ -19,10 +19,11 @@ use crate::client_pki::ClientPki;
 use crate::dns::DnsServer;
 use crate::etcd_wire::{Client, lazy_channel};
 use crate::process::{Process, Spec};
-use crate::wait;
+use crate::{binaries, wait};
 
 mod fail_points;
 mod founding;
+mod idle;
 mod learners;
 mod probes;
 mod requests;
@@ -148,6 +149,8 @@ pub struct Cluster {
     pub extra_environment: Vec<(OsString, OsString)>,
     /// Whether members that are started from now on have a port for applications.
     pub has_apps: bool,
+    /// Whether members that are started from now on run the test build and follow fail points.
+    pub has_fail_points: bool,
     /// Whether the members leave their peer port to a [`crate::delay::Relay`].
     pub is_relayed: bool,
     /// The zone of the headless service; a test that renames the members' hosts changes it and publishes again.
@@ -180,6 +183,7 @@ impl Cluster {
             extra_flags: Vec::new(),
             extra_environment: Vec::new(),
             has_apps: false,
+            has_fail_points: false,
             is_relayed: false,
             zone: "orders-peers.test".to_owned(),
             name: "orders".to_owned(),
@@ -255,9 +259,13 @@ impl Cluster {
     pub fn spawn(&mut self, place: usize) -> Result<()> {
         let size = self.members.iter().filter(|member| !member.is_learner).count();
         let spec = self.spec(place, size)?;
+        let has_fail_points = self.has_fail_points;
         let member = self.member_mut(place)?;
         if member.process.as_mut().is_some_and(Process::is_running) {
             bail!("{} is running already", member.name);
+        }
+        if has_fail_points {
+            return member.spawn_with_fail_points(Spec { program: binaries::with_test_hooks()?, ..spec });
         }
         member.process = Some(Process::spawn(spec)?);
         Ok(())

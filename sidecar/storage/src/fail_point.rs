@@ -1,5 +1,5 @@
 //! Places where a test makes the disk fail, or wait, while the log is written: `wal-write`, `wal-sync`, `wal-allocate`.
-//! The place `apply` delays the applier, and `value-read` makes reads of value files fail or hang.
+//! The place `apply` delays the applier, `snapshot` holds snapshots back, and `value-read` makes reads of value files fail or hang.
 //!
 //! Without the feature `fail-points` these are plain calls. The action at a place is written in the syntax of the crate
 //! `fail`: `return(eio)`, `return(enospc)`, `return(short)` (writes a part and then reports a full disk),
@@ -49,6 +49,15 @@ pub(crate) fn before_value_read() -> io::Result<()> {
 pub(crate) fn are_values_cold() -> bool {
     #[cfg(feature = "fail-points")]
     fail::fail_point!("value-cold", |_| true);
+    false
+}
+
+/// Whether a test holds new snapshots back with `snapshot=return`.
+#[inline]
+#[must_use]
+pub fn are_snapshots_held() -> bool {
+    #[cfg(feature = "fail-points")]
+    fail::fail_point!("snapshot", |_| true);
     false
 }
 

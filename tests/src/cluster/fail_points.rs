@@ -44,6 +44,15 @@ impl ClusterMember {
         wait::until_ok(&format!("{} to take up {text:?}", self.name), STEP, holds).await
     }
 
+    /// Keeps the member from starting a snapshot, so that a restart replays every later entry. A snapshot that has already started
+    /// covers only earlier entries. The hold ends with the process, or with the next [`Self::set_fail_points`].
+    ///
+    /// # Errors
+    /// When the member was not started with fail points.
+    pub async fn hold_snapshots(&self) -> Result<()> {
+        self.set_fail_points("snapshot=return").await
+    }
+
     /// Waits until the member is live but unready, and its metrics name `component` (`wal` or `applier`) as stalled.
     /// Returns the response of `/readyz`.
     ///

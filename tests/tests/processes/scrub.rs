@@ -69,18 +69,10 @@ async fn a_member_without_writes_or_a_quorum_replaces_its_wal_and_snapshot_and_t
     let folder = tempfile::tempdir()?;
     let mut cluster = start(&folder, 3, &SMALL_WAL_FLAGS).await?;
     VALUES.write(&cluster, 0).await?;
-    cluster.kill(2)?;
-    let data = cluster.member(0)?.data.clone();
-    // A kill may interrupt one of the leader's own entries, and a segment with an uncommitted entry is not replaced.
-    let before = loop {
-        cluster.kill(1)?;
-        let alone = cluster.until(0, "no leader", |status| status.leader_id == 0).await?;
-        if alone.commit_index == alone.last_index {
-            break alone;
-        }
-        cluster.spawn(1)?;
-        cluster.until(0, "a commit", |status| status.commit_index > alone.commit_index).await?;
-    };
+    // A segment with an uncommitted entry is not replaced.
+    let alone = cluster.stop_idle_followers().await?;
+    let data = cluster.member(alone)?.data.clone();
+    let before = cluster.status(alone).await?;
     let damages: [(&str, Damage); 7] = [
         ("a frame", |data| wal_damage::flip_a_bit_in_the_middle(data).map(drop)),
         ("the last frame", |data| wal_damage::flip_a_bit_in_the_last(data).map(drop)),
@@ -95,15 +87,15 @@ async fn a_member_without_writes_or_a_quorum_replaces_its_wal_and_snapshot_and_t
         let result = scrub(&data).await.context(what)?;
         ensure!(result["damage_events"] == 1 && result["file_repairs"] == 1, "{what}: {result}");
         ensure!(outrigger(&data, &["status"]).await?.contains("WAL and snapshot files 1"));
-        ensure!(cluster.member(0)?.metric("outrigger_file_repairs_total").await? == 1);
-        cluster.kill(0)?;
-        cluster.spawn(0)?;
-        let after = cluster.until(0, what, |status| status.formed).await?;
+        ensure!(cluster.member(alone)?.metric("outrigger_file_repairs_total").await? == 1);
+        cluster.kill(alone)?;
+        cluster.spawn(alone)?;
+        let after = cluster.until(alone, what, |status| status.formed).await?;
         assert_eq!((after.term, after.last_index), (before.term, before.last_index), "{what}");
     }
     ensure!(scrub(&data).await?["damage_events"] == 0);
-    cluster.spawn(1)?;
-    VALUES.check(&cluster, 0).await
+    cluster.spawn((alone + 1) % 3)?;
+    VALUES.check(&cluster, alone).await
 }
 
 #[tokio::test]

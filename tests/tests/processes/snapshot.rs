@@ -175,8 +175,6 @@ async fn the_disk_that_is_left_of_a_lost_quorum_founds_a_new_cluster_with_all_th
         said(&outrigger, &[&["metadata"], verb, &["--admin-endpoint", member]].concat())
     };
     color(&["put", "color", "\"red\""], &cluster.member(survivor)?.peer().to_string())?;
-    // It has everything: the others are lost only now.
-    Etcdctl { endpoints: vec![cluster.member(survivor)?.client()] }.said(&["get", "a"]).await?;
     let data = cluster.member(survivor)?.data.clone();
     let data = data.to_str().context("a path that is no text")?;
     let file = folder.path().join("left.db");
@@ -184,7 +182,7 @@ async fn the_disk_that_is_left_of_a_lost_quorum_founds_a_new_cluster_with_all_th
     let export = ["snapshot", "export", data, file];
     let refused = said(&outrigger, &export).err().context("the directory of a running member was opened")?;
     ensure!(format!("{refused:#}").contains("another process"), "{refused:#}");
-    cluster.kill_all()?;
+    cluster.stop_idle().await?;
     let text = said(&outrigger, &export)?;
     ensure!(text.starts_with("23 keys at revision 27"), "{text}");
 

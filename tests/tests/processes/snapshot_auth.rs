@@ -106,7 +106,7 @@ async fn users_and_roles_move_from_etcd_and_back() -> Result<()> {
     script(&ctl, &[ROOT], &changes).await?;
     let before = describe(&ctl).await?;
     ctl.said(&[ROOT, "snapshot", "save", &saved]).await?;
-    cluster.kill_all()?;
+    cluster.stop_idle().await?;
     said(&outrigger, &["snapshot", "export", &cluster.member(2)?.data.display().to_string(), &exported])?;
     for file in [&saved, &exported] {
         let status = said(&outrigger, &["snapshot", "status", file])?;

@@ -18,12 +18,16 @@ const FILE_BYTES: u64 = 2 << 20;
 
 /// Starts a cluster at the feature level that stores values in files.
 pub(crate) async fn start(folder: &TempDir, size: u8, flags: &[&str]) -> Result<Cluster> {
-    let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
+    bootstrap(Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?, flags).await
+}
+
+/// As [`start`], for a cluster that is prepared.
+pub(crate) async fn bootstrap(mut cluster: Cluster, flags: &[&str]) -> Result<Cluster> {
     let flags = flags.iter().chain(&["--raise-level-after=0s", "--quota-bytes=128MiB"]);
     cluster.extra_flags = flags.map(|flag| (*flag).to_owned()).collect();
     cluster.spawn_all()?;
     cluster.found_and_form().await?;
-    for place in 0..size.into() {
+    for place in 0..cluster.members.len() {
         cluster.until(place, "feature level 2", |status| status.level >= 2).await?;
     }
     Ok(cluster)

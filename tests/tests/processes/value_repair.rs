@@ -15,26 +15,34 @@ use outrigger_tests::releases::{SMALL_WAL_FLAGS, contents, writes};
 use outrigger_tests::stored_values::{self, Values};
 use tempfile::TempDir;
 
-use crate::value_files::start;
+use crate::value_files::{bootstrap, start};
 
 pub(crate) const VALUES: Values = Values { numbers: 0..6, value_bytes: 20_000 };
 
 /// A cluster whose snapshots refer to [`VALUES`]. No member has read them, so they are not cached.
 pub(crate) async fn filled(folder: &TempDir, size: u8) -> Result<Cluster> {
-    let cluster = start(folder, size, &SMALL_WAL_FLAGS).await?;
-    VALUES.write(&cluster, 0).await?;
-    snapshot(&cluster).await?;
+    fill(start(folder, size, &SMALL_WAL_FLAGS).await?).await
+}
+
+/// As [`filled`], with fail points.
+pub(crate) async fn filled_with_fail_points(folder: &TempDir, size: u8) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
+    cluster.has_fail_points = true;
+    fill(bootstrap(cluster, &SMALL_WAL_FLAGS).await?).await
+}
+
+/// As [`filled`], and a restart replays every later write: each member holds its snapshots until it is killed.
+pub(crate) async fn filled_for_replay(folder: &TempDir, size: u8) -> Result<Cluster> {
+    let cluster = filled_with_fail_points(folder, size).await?;
+    for member in &cluster.members {
+        member.hold_snapshots().await?;
+    }
     Ok(cluster)
 }
 
-/// As [`filled`], and a restart replays every later write: the members take no further snapshot for the size of their WAL.
-pub(crate) async fn filled_for_replay(folder: &TempDir, size: u8) -> Result<Cluster> {
-    let mut cluster = filled(folder, size).await?;
-    // The padding that forced the snapshot may have left a member a few writes short of the next one.
-    cluster.kill_all()?;
-    cluster.extra_flags.retain(|flag| !flag.starts_with("--snapshot-every-bytes"));
-    cluster.spawn_all()?;
-    cluster.serving().await?;
+async fn fill(cluster: Cluster) -> Result<Cluster> {
+    VALUES.write(&cluster, 0).await?;
+    snapshot(&cluster).await?;
     Ok(cluster)
 }
 
@@ -177,7 +185,9 @@ async fn a_new_member_gets_a_snapshot_from_members_with_unread_damage() -> Resul
 async fn a_wal_replay_gets_its_value_from_a_peer_or_the_whole_state_if_that_is_compacted() -> Result<()> {
     for is_compacted in [false, true] {
         let folder = tempfile::tempdir()?;
-        let mut cluster = filled_for_replay(&folder, 3).await?;
+        let mut cluster = filled_with_fail_points(&folder, 3).await?;
+        // The peers must be free to take the snapshot that member 2 asks for.
+        cluster.member(2)?.hold_snapshots().await?;
         ensure!(
             cluster.member(2)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded
         );
@@ -212,6 +222,25 @@ async fn a_wal_replay_gets_its_value_from_a_peer_or_the_whole_state_if_that_is_c
         Values { numbers: 1..6, ..VALUES }.check(&cluster, 2).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_held_snapshot_is_taken_only_after_its_release() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = filled_for_replay(&folder, 1).await?;
+    let member = cluster.member(0)?;
+    cluster.put(0, "after", "the hold").await?;
+    let index = cluster.status(0).await?.applied_index;
+    // This is several times the size of the log that triggers a snapshot.
+    writes::pad_log(member.address, 6 << 20).await?;
+    cluster.put(0, "after", "the padding").await?;
+    let held = cluster.status(0).await?;
+    ensure!(held.snapshot_index < index, "a snapshot covers entry {index}: {held:?}");
+    member.set_fail_points("").await?;
+    cluster
+        .until(0, "the held snapshot", |status| status.snapshot_index >= held.applied_index)
+        .await
+        .map(drop)
 }
 
 /// Restarts a member, and makes its reads of value files fail or hang.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use outrigger_core::log::{Batch, Entry, EntryKind};
 use outrigger_core::types::{BatchNumber, ClusterId, MemberId};
 use outrigger_proto::v1;
 use outrigger_storage::fs::RealFs;
-use outrigger_storage::{Opened, Wal, WalOptions};
+use outrigger_storage::{Wal, WalOptions};
 use outrigger_tests::cluster::{Cluster, STEP};
 
 use crate::fixture::{prepared, started};
@@ -233,27 +233,14 @@ async fn a_member_with_a_rotten_log_says_where_and_neither_votes_nor_serves() ->
     Ok(())
 }
 
-/// Appends the entry `Formed`, as if the last leader had sent it to one member only, and returns that member.
-///
-/// It takes the most up-to-date log. Otherwise another member could have a different entry with the same term and index, which Raft rules out.
-fn append_formed(cluster: &Cluster, statuses: &[v1::StatusResponse]) -> Result<usize> {
-    let mut logs = Vec::new();
-    for (place, status) in statuses.iter().enumerate() {
-        let (id, member) = (ClusterId(status.cluster_id), MemberId(status.member_id));
-        let options =
-            WalOptions { segment_size_bytes: 8 << 20, must_exist: true, ..WalOptions::new(id, member) };
-        logs.push((place, Wal::open(Arc::new(RealFs), &cluster.member(place)?.data, options)?));
-    }
-    let last_term = |Opened { recovered, .. }: &Opened| {
-        recovered.term_runs.last().map(|run| run.1).or_else(|| Some(recovered.snapshot.as_ref()?.term))
-    };
-    let (place, mut log) = logs
-        .into_iter()
-        .max_by_key(|(_, log)| (last_term(log), log.recovered.last_index))
-        .context("no member")?;
+/// Appends the entry `Formed`, as if a leader had sent it to this member only.
+fn append_formed(cluster: &Cluster, index: usize, status: &v1::StatusResponse) -> Result<()> {
+    let (id, member) = (ClusterId(status.cluster_id), MemberId(status.member_id));
+    let options = WalOptions { segment_size_bytes: 8 << 20, must_exist: true, ..WalOptions::new(id, member) };
+    let mut log = Wal::open(Arc::new(RealFs), &cluster.member(index)?.data, options)?;
     let entry = Entry {
         index: log.recovered.last_index.next(),
-        term: last_term(&log).context("the log is empty")?,
+        term: log.recovered.hard_state.term,
         kind: EntryKind::Normal,
         // A membership entry (2) that holds an empty message in field 3.
         data: vec![2, 0x1a, 0].into(),
@@ -261,28 +248,28 @@ fn append_formed(cluster: &Cluster, statuses: &[v1::StatusResponse]) -> Result<u
     };
     let batch = Batch { number: BatchNumber(1), entries: vec![entry], ..Batch::default() };
     log.writer.append(&[batch])?;
-    Ok(place)
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_whose_forming_is_in_the_log_and_not_applied_is_not_abandoned() -> Result<()> {
     let (_folder, mut cluster) = prepared(3).await?;
     let first = bootstrap(&mut cluster).await?;
-    let before = [cluster.status(0).await?, cluster.status(1).await?, cluster.status(2).await?];
-    cluster.kill_all()?;
-    let holder = append_formed(&cluster, &before)?;
+    let before = cluster.status(1).await?;
+    // With unequal logs, another member could have a different entry with the same term and index, which Raft rules out.
+    cluster.stop_idle().await?;
+    append_formed(&cluster, 1, &before)?;
     // The member runs alone, so nothing more is committed or applied.
-    cluster.spawn(holder)?;
-    cluster.until(holder, "a member again", |status| status.phase() == v1::Phase::Member).await?;
+    cluster.spawn(1)?;
+    cluster.until(1, "a member again", |status| status.phase() == v1::Phase::Member).await?;
     for _ in 0..2 {
-        let refused =
-            cluster.member(holder)?.admin()?.abandon(v1::AbandonRequest { cluster_id: first }).await;
+        let refused = cluster.member(1)?.admin()?.abandon(v1::AbandonRequest { cluster_id: first }).await;
         let text = refused.unwrap_err().message().to_string();
         assert!(text.contains("in this member's log"), "{text}");
-        let after = cluster.until(holder, "a member still", |status| status.cluster_id == first).await?;
-        assert_eq!((after.member_id, after.formed), (before[holder].member_id, false));
+        let after = cluster.until(1, "a member still", |status| status.cluster_id == first).await?;
+        assert_eq!((after.member_id, after.formed), (before.member_id, false));
     }
-    (0..3).filter(|index| *index != holder).try_for_each(|index| cluster.spawn(index))?;
+    (0..3).filter(|index| *index != 1).try_for_each(|index| cluster.spawn(index))?;
     cluster.until(0, "a member again", |status| status.phase() == v1::Phase::Member).await?;
     // If the new leader has the entry, that entry forms the cluster; otherwise this call does.
     cluster.seen("an initialized cluster", async || cluster.form(first).await).await?;

@@ -43,6 +43,9 @@ impl SnapshotTaker {
     ///
     /// If the disk is full, this is tried again later; if the disk fails, the process ends.
     pub(crate) fn take<S: StateMachine<View = View>>(&mut self, applier: &Applier<S>) {
+        if outrigger_storage::fail_point::are_snapshots_held() {
+            return (self.again)(RETRY);
+        }
         if self.is_taking.swap(true, Ordering::AcqRel) {
             return;
         }
