@@ -16,6 +16,7 @@ pub mod readiness;
 pub mod recovery;
 mod replicas;
 pub mod rollout;
+pub mod routing;
 pub mod standing;
 pub mod trackers;
 mod volumes;

@@ -4,6 +4,7 @@ mod explore;
 mod floor;
 mod holds;
 mod locks;
+mod routing;
 
 use outrigger_mutants::Mutant;
 
@@ -21,4 +22,4 @@ pub struct Search {
 }
 
 /// All searches.
-pub const ALL: [Search; 3] = [floor::SEARCH, holds::SEARCH, locks::SEARCH];
+pub const ALL: [Search; 4] = [floor::SEARCH, holds::SEARCH, locks::SEARCH, routing::SEARCH];
