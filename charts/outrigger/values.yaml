@@ -26,8 +26,8 @@ sidecar:
     # sha256:…; takes precedence over the tag.
     digest: ""
 
-# Operator replicas: one is the leader, the others are on standby. 1 is enough if minutes without repairs and scaling are acceptable: clusters
-# serve without any operator.
+# Operator replicas: one reconciles, and all of them move the leader Services. Clusters serve without any operator. With 1, the loss of its
+# node stops repairs and scaling for minutes, and no leader Service or singleton's Service follows a failover in that time.
 replicas: 2
 
 # A PodDisruptionBudget that keeps one operator pod available. Has no effect with one replica, where it would block node drains.

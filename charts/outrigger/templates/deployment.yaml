@@ -79,7 +79,7 @@ spec:
               value: {{ ternary "error" "warn" (eq .Values.log.level "error") }},kube_client::client=off,outrigger_operator={{ .Values.log.level }}
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}
-          # One that waits for the Lease is ready, too: it has nothing to do but to wait.
+          # A replica is ready once it has listed the clusters and can move their leader Services, with or without the Lease.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5

@@ -10,7 +10,7 @@ mod manager;
 mod objects;
 mod observed;
 mod reconcile;
-mod roles;
+mod router;
 mod users;
 
 pub use self::leader::leadership::Election;

@@ -11,7 +11,9 @@ use super::{AdminClients, AdminError, Call, Callee};
 
 /// A member repeats its response every 5 s. After this much silence it counts as frozen or cut off.
 const SILENCE: Duration = Duration::from_secs(8);
-/// The wait before a stream is opened again.
+/// The wait before a stream is opened again, for each failure in a row. A Raft election can end all streams just when the leader changes.
+const RECONNECT_STEP: Duration = Duration::from_millis(100);
+/// The longest such wait.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 impl AdminClients {
@@ -21,14 +23,14 @@ impl AdminClients {
         at: Callee,
         request: WatchLeaderRequest,
     ) -> impl Stream<Item = Result<WatchLeaderResponse, AdminError>> + Send {
-        let watch = Watch { clients: self, at, request, responses: None, has_failed: false };
+        let watch = Watch { clients: self, at, request, responses: None, failures: 0 };
         stream::unfold(watch, |mut watch| async move {
-            if watch.has_failed {
+            if watch.failures > 0 {
                 watch.responses = None;
-                tokio::time::sleep(RECONNECT_DELAY).await;
+                tokio::time::sleep((RECONNECT_STEP * watch.failures).min(RECONNECT_DELAY)).await;
             }
             let response = watch.next().await;
-            watch.has_failed = response.is_err();
+            watch.failures = if response.is_ok() { 0 } else { watch.failures.saturating_add(1) };
             Some((response, watch))
         })
     }
@@ -39,7 +41,7 @@ struct Watch {
     at: Callee,
     request: WatchLeaderRequest,
     responses: Option<Streaming<WatchLeaderResponse>>,
-    has_failed: bool,
+    failures: u32,
 }
 
 impl Watch {

@@ -1,4 +1,4 @@
-//! One operator at a time: a Lease says which.
+//! One operator replica reconciles at a time: the holder of a Lease.
 //!
 //! A Lease is no fence: an operator that has lost it may not know so for a moment. So every write that matters is a compare-and-set: by
 //! resource version for the register and the objects, by configuration index for the membership, by uid for deletions. An operator that

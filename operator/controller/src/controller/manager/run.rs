@@ -37,6 +37,7 @@ use crate::controller::reconcile::requeue::{
     CONCURRENCY, FIRST_BACKOFF, LONGEST_BACKOFF, Passes, Requeue, backoff, paced,
 };
 use crate::controller::reconcile::rollout_slots::RolloutSlots;
+use crate::controller::router::{LabelClient, Router};
 use crate::controller::users::{UserIndex, watch_users};
 
 /// The time limit of a pass; each call to a member has its own deadline of a few seconds.
@@ -79,7 +80,7 @@ struct Shared {
     metrics: Arc<Metrics>,
     kept: Mutex<HashMap<Key, Arc<Mutex<Kept>>>>,
     passes: Passes,
-    /// Dropped last, when no reconcile of a cluster runs any more and `kept` has aborted its tasks.
+    /// Dropped last, when no reconcile of a cluster runs any more.
     _running: Option<oneshot::Sender<()>>,
 }
 
@@ -105,15 +106,30 @@ pub async fn run(options: Options) -> Result<(), ControllerError> {
     #[cfg(feature = "fail-points")]
     let _places = crate::controller::objects::fail_point::read();
     let metrics = Arc::new(Metrics::default());
-    http::serve(options.http, Arc::clone(&metrics)).await?;
-    let client = client(Arc::clone(&metrics)).await?;
+    let router = Arc::new(router(&options, &metrics).await?);
+    http::serve(options.http, Arc::clone(&metrics), Arc::clone(&router)).await?;
+    let client =
+        client(config().await?, &metrics).map_err(|error| ControllerError::Config(Box::new(error)))?;
     let stop = stop_signal()?;
-    let operator = Operator { client, options: &options, metrics, stop, started: Instant::now() };
+    // The router has its own task, so that it runs until the process ends, also while the last reconciles finish.
+    let (routing, namespaces) = (Arc::clone(&router), options.namespaces.clone());
+    tokio::spawn(async move { routing.run(&scopes(&namespaces)).await });
+    let operator = Operator { client, options: &options, metrics, router, stop, started: Instant::now() };
     let Some(election) = &options.election else {
         operator.metrics.leads();
+        operator.router.set_holds_lease(true);
         return look_after(operator, None).await;
     };
     campaign(operator, lease_client().await?, election).await
+}
+
+async fn router(options: &Options, metrics: &Arc<Metrics>) -> Result<Router, ControllerError> {
+    let (config, metrics) = (config().await?, Arc::clone(metrics));
+    let connect = move || client(config.clone(), &metrics);
+    let invalid = |error| ControllerError::Config(Box::new(error));
+    let client = connect().map_err(invalid)?;
+    let owners = Owners::new(client.clone(), options.election.as_ref());
+    Ok(Router::new(client, LabelClient::new(connect).map_err(invalid)?, owners, options.lifetimes))
 }
 
 /// What outlasts a term as the leader. Each term starts without any other state, as a new process would.
@@ -122,6 +138,7 @@ struct Operator<'a> {
     client: Client,
     options: &'a Options,
     metrics: Arc<Metrics>,
+    router: Arc<Router>,
     stop: watch::Receiver<bool>,
     started: Instant,
 }
@@ -139,6 +156,7 @@ async fn campaign(
             won = Leadership::won(lease_client.clone(), election) => won.map_err(|error| ControllerError::Lease(Box::new(error)))?,
         };
         operator.metrics.leads();
+        operator.router.set_holds_lease(true);
         let lost = leadership.lost();
         let (running, finished) = oneshot::channel();
         // Dropping the controllers aborts their reconciles. A graceful shutdown would let them act beside the next leader.
@@ -150,6 +168,7 @@ async fn campaign(
                 return ended;
             }
         }
+        operator.router.set_holds_lease(false);
         // An aborted task runs until its next await, and could still set a gauge.
         finished.await.ok();
         operator.metrics.stands_by();
@@ -191,15 +210,13 @@ async fn lease_client() -> Result<Client, ControllerError> {
 }
 
 /// A client that counts its calls and gives each a deadline.
-async fn client(metrics: Arc<Metrics>) -> Result<Client, ControllerError> {
-    let config = config().await?;
+fn client(config: kube::Config, metrics: &Arc<Metrics>) -> Result<Client, kube::Error> {
+    let metrics = Arc::clone(metrics);
     let counting = MapRequestLayer::new(move |request| {
         metrics.called(&request);
         request
     });
-    let builder =
-        ClientBuilder::try_from(config).map_err(|error| ControllerError::Config(Box::new(error)))?;
-    Ok(with_deadline(builder.with_layer(&counting).build()))
+    Ok(with_deadline(ClientBuilder::try_from(config)?.with_layer(&counting).build()))
 }
 
 /// Runs passes over all clusters until `stop`; a running pass is finished first.
@@ -207,7 +224,7 @@ async fn look_after(
     operator: Operator<'_>,
     running: Option<oneshot::Sender<()>>,
 ) -> Result<(), ControllerError> {
-    let Operator { client, options, metrics, stop, started } = operator;
+    let Operator { client, options, metrics, router, stop, started } = operator;
     let scopes = scopes(&options.namespaces);
     match check_scopes(&client, &scopes).await {
         // The API server has just granted the Lease, so it is reachable. Each scope is retried below.
@@ -223,7 +240,8 @@ async fn look_after(
     let (rolls, owners) =
         (RolloutSlots::new(options.rolls_at_once), Owners::new(client.clone(), options.election.as_ref()));
     let (users, admitted_by) = (UserIndex::default(), started + NETWORK_POLICY_DELAY);
-    let tools = Arc::new(Tools { client, settings, lifetimes, teller, rolls, owners, users, admitted_by });
+    let tools =
+        Arc::new(Tools { client, settings, lifetimes, teller, rolls, owners, users, router, admitted_by });
     let shared = Arc::new(Shared {
         tools,
         metrics,

@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client, Resource};
 use outrigger_resources::crd::RaftCluster;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 /// A resource by name and version.
 #[derive(Clone, Debug, Deserialize)]
@@ -19,7 +19,8 @@ pub(crate) struct Seen<K = RaftCluster>(ObjectMeta, PhantomData<K>);
 
 #[derive(Deserialize)]
 struct Lean {
-    metadata: LeanMeta,
+    #[serde(deserialize_with = "lean_metadata")]
+    metadata: ObjectMeta,
 }
 
 #[derive(Deserialize)]
@@ -32,12 +33,16 @@ struct LeanMeta {
     generation: Option<i64>,
 }
 
+/// Parses the fields of the metadata that identify an object and its version, and skips the others.
+pub(crate) fn lean_metadata<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectMeta, D::Error> {
+    let LeanMeta { name, namespace, uid, resource_version, generation } =
+        LeanMeta::deserialize(deserializer)?;
+    Ok(ObjectMeta { name, namespace, uid, resource_version, generation, ..ObjectMeta::default() })
+}
+
 impl<K> From<Lean> for Seen<K> {
     fn from(lean: Lean) -> Self {
-        let LeanMeta { name, namespace, uid, resource_version, generation } = lean.metadata;
-        let metadata =
-            ObjectMeta { name, namespace, uid, resource_version, generation, ..ObjectMeta::default() };
-        Self(metadata, PhantomData)
+        Self(lean.metadata, PhantomData)
     }
 }
 

@@ -45,7 +45,6 @@ use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::observed::budgets::Budgets;
 use crate::controller::observed::observe::{Objects, Observed};
 use crate::controller::observed::placement::Placement;
-use crate::controller::roles::RoleLabeler;
 use crate::controller::users::UsersMemory;
 
 /// The wait after a step, whose effect can soon be seen.
@@ -72,8 +71,6 @@ pub(crate) struct Memory {
     certificates: CertificateCache,
     rivals: Rivals,
     users: UsersMemory,
-    /// Runs while there is a leader Service.
-    role_labeler: Option<RoleLabeler>,
     /// What prevented the last step; the status says so until the step is tried again.
     in_the_way: Vec<Obstacle>,
     /// The newest backups at the last pass.
@@ -171,7 +168,6 @@ pub(crate) async fn pass(
     let Some(live) = tools.owners.admit(live, &mut memory.rivals).await? else {
         tools.rolls.leave((namespace, name));
         (memory.phase, memory.conditions) = (None, Vec::new());
-        memory.role_labeler = None;
         return Ok(Some(FOR_A_PERSON));
     };
     let (wanted, errors) = validate::read(&live);

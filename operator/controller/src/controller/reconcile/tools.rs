@@ -1,5 +1,6 @@
 //! The clients and settings that all reconciles share.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use kube::Client;
@@ -9,6 +10,7 @@ use outrigger_resources::cluster::build::Settings;
 use super::rollout_slots::RolloutSlots;
 use crate::controller::leader::owners::Owners;
 use crate::controller::objects::events::Teller;
+use crate::controller::router::Router;
 use crate::controller::users::UserIndex;
 
 /// What every pass uses.
@@ -20,6 +22,7 @@ pub(crate) struct Tools {
     pub(crate) rolls: RolloutSlots,
     pub(crate) owners: Owners,
     pub(crate) users: UserIndex,
+    pub(crate) router: Arc<Router>,
     /// Until then, the members' NetworkPolicies may not yet admit the operator's pod.
     pub(crate) admitted_by: Instant,
 }

@@ -63,6 +63,12 @@ impl Reports {
         self.streams.insert(pod, Some(outcome));
     }
 
+    /// The version of the newest response.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.newest.version
+    }
+
     /// The combined answer.
     #[must_use]
     pub fn leader(&self) -> Leader {
@@ -104,7 +110,7 @@ mod tests {
         reports.record("b".into(), Err(Failure::Unavailable));
         reports.expect(["a".to_owned()]);
         reports.record("a".into(), Ok(response(7, "a")));
-        assert_eq!(reports.leader(), Leader::Pod("b".into()));
+        assert_eq!((reports.leader(), reports.version()), (Leader::Pod("b".into()), 8));
         reports.record("a".into(), Ok(response(9, "")));
         assert_eq!(reports.leader(), Leader::Unknown);
         reports.record("a".into(), Ok(WatchLeaderResponse { exists: false, ..response(10, "") }));

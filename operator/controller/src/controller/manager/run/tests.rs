@@ -60,8 +60,15 @@ async fn an_operator_that_loses_the_lease_is_idle_until_it_leads_again() {
     api.refuse("/apis/outrigger.dev/v1alpha1/raftclusters", 500);
     let (terminate, stop) = watch::channel(false);
     let client = counted(api.client(), Arc::clone(&metrics));
-    let operator =
-        Operator { client, options: &options, metrics: Arc::clone(&metrics), stop, started: Instant::now() };
+    let router = Router::of_client(&client);
+    let operator = Operator {
+        client,
+        options: &options,
+        metrics: Arc::clone(&metrics),
+        router,
+        stop,
+        started: Instant::now(),
+    };
     let running = campaign(operator, api.client(), options.election.as_ref().unwrap());
     let scenario = async {
         until_exported(&metrics, "verb=\"read\"").await;
@@ -72,7 +79,7 @@ async fn an_operator_that_loses_the_lease_is_idle_until_it_leads_again() {
         let standby = metrics.text();
         assert!(!standby.contains("Healthy"), "{standby}");
         sleep(Duration::from_secs(45)).await;
-        assert_eq!(metrics.text(), standby, "a standby sends no requests");
+        assert_eq!(metrics.text(), standby, "a standby does not reconcile");
         until_exported(&metrics, "\noutrigger_operator_leading 1").await;
         assert_eq!(api.get(LEASE).unwrap()["spec"]["holderIdentity"], "a");
         terminate.send(true).unwrap();

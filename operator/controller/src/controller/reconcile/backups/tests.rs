@@ -76,6 +76,7 @@ async fn reconciled(api: &FakeApi) -> RaftBackupStatus {
         rolls: RolloutSlots::new(NonZeroU16::MIN),
         owners: Owners::new(client.clone(), None),
         users: crate::controller::users::UserIndex::default(),
+        router: crate::controller::router::Router::of_client(&client),
         admitted_by: std::time::Instant::now(),
         client,
     };

@@ -7,17 +7,15 @@ use futures::future::join_all;
 use outrigger_resources::admin_client::AdminClients;
 use outrigger_resources::cluster::facts::{Facts, PoolFacts, Volumes};
 use outrigger_resources::cluster::ids::{ClusterId, PerPool};
-use outrigger_resources::cluster::leader_service::reports::Leader;
 use outrigger_resources::cluster::recovery::Recovery;
 use outrigger_resources::members::{self, LostNodes, Unwell};
 
-use super::{Memory, Request, founding};
+use super::{Memory, Request, founding, leader_service};
 use crate::controller::backup::restores;
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::Objects;
 use crate::controller::observed::{availability, nodes, storage};
 use crate::controller::reconcile::recovery;
-use crate::controller::roles::RoleLabeler;
 
 /// What is remembered of one pool, such as how long its pods have been unhealthy.
 #[derive(Debug, Default)]
@@ -66,7 +64,7 @@ pub(super) async fn gather(
     facts.may_roll =
         acts && wanted.restart_outdated && tools.rolls.may_roll(cluster, outdated, members::now());
 
-    let reported = memory.role_labeler.as_ref().map_or(Leader::Pending, RoleLabeler::leader);
+    let reported = leader_service::route(request).unwrap_or_default().leader;
     availability::note_leader(&mut facts, live, &Vec::from_iter(objects.pods()), &reported, now.0);
     memory.stuck.note(&mut facts, members::now());
     memory.one_ready.note(&mut facts, members::now());

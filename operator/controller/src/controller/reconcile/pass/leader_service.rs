@@ -1,31 +1,24 @@
-//! The part of a reconcile for `spec.leaderService`: the Service, the task that labels the pods, and their status.
+//! The part of a reconcile for `spec.leaderService`: the Service and its status. The router labels the pods.
 //!
 //! A Service is recorded in the status before it is created, and deleted before its record is. So a crash never leaves one behind.
 
-use std::sync::Arc;
-
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
-use outrigger_proto::v1::WatchLeaderRequest;
-use outrigger_proto::v1::watch_leader_request::Source;
-use outrigger_resources::admin_client::{AdminClients, Callee};
 use outrigger_resources::cluster::build;
-use outrigger_resources::cluster::founding::Founding;
-use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::leader_service::condition::{Routing, verdict};
-use outrigger_resources::cluster::leader_service::labels::{Roles, is_selected};
+use outrigger_resources::cluster::leader_service::labels::{is_selected, removal};
 use outrigger_resources::cluster::leader_service::reports::Leader;
 use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_resources::crd::conditions::{LEADER_SERVICE_READY, Reason, Verdict, WaitReason};
 use outrigger_resources::crd::leader_service::LeaderServiceStatus;
 
-use super::{Memory, Request, Snapshot, founding};
-use crate::controller::objects::apply::{Applied, Applier, Obstacle, Written};
-use crate::controller::objects::errors::PassError;
+use super::{Request, Snapshot};
+use crate::controller::objects::apply::{Applied, Applier, MANAGER, Obstacle, Written};
+use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::observed::availability::is_endpoint;
-use crate::controller::observed::observe::Objects;
-use crate::controller::roles::{ClusterPods, RoleLabeler, Voters};
+use crate::controller::router::{RouteStatus, Target};
 
 /// What one reconcile knows about the leader Service.
 #[derive(Debug, Default)]
@@ -42,32 +35,9 @@ impl LeaderService {
     }
 }
 
-/// Starts, updates or stops the task that labels the pods.
-///
-/// It follows the status, not the spec, so the Service of a paused cluster keeps following its leader and ignores edits.
-pub(super) fn follow(
-    request: &Request<'_>,
-    objects: &Objects,
-    clients: Option<&Arc<AdminClients>>,
-    acts: bool,
-    running: Option<RoleLabeler>,
-) -> Option<RoleLabeler> {
-    let is_removed = acts && request.live.spec.effective_leader_service().is_none();
-    let record = record(&request.previous).filter(|_| !is_removed)?;
-    let Ok(Founding::Latched(cluster)) = founding(request.live) else { return None };
-    let key = record.key.map(|key| Source::Key(key.into()));
-    let source = key.or_else(|| record.election.map(|name| Source::Election(name.into())));
-    let watch = WatchLeaderRequest { cluster_id: cluster.get(), source };
-    let callee =
-        |pod: &PodId| Some(Callee { pod: request.wanted.name.pod(*pod), address: objects.address(*pod)? });
-    let voters = Voters {
-        clients: clients?.clone(),
-        callees: objects.voter_pods().filter_map(|(pod, _)| callee(pod)).collect(),
-    };
-    let running = running.filter(|labeler| labeler.follows(&watch));
-    let labeler = running.unwrap_or_else(|| RoleLabeler::start(cluster_pods(request), watch, voters.clone()));
-    labeler.update(voters, objects.pods().filter_map(|pod| pod.resource_version()).collect());
-    Some(labeler)
+/// What this replica's router knows about the leader. `None` if the status has no leader Service, or the cluster is not bootstrapped.
+pub(super) fn route(request: &Request<'_>) -> Option<RouteStatus> {
+    Target::of(request.live).map(|target| request.tools.router.status(&target))
 }
 
 /// Applies the Service, or removes one that is no longer wanted.
@@ -81,6 +51,7 @@ pub(super) async fn apply(
     let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
     let mut differed = false;
     match spec.map(|spec| build::leader_service(wanted, owner, spec)).transpose() {
+        Ok(None) if record.is_none() && snapshot.acts() => remove_labels(snapshot).await?,
         _ if snapshot.is_stopped || (spec.is_none() && record.is_none()) => {}
         Err(invalid) => applier.add_obstacles([Obstacle::Refused(invalid)]),
         Ok(service) => {
@@ -99,9 +70,6 @@ pub(super) async fn apply(
             });
             differed = next != record;
             if snapshot.acts() {
-                if next.is_none() {
-                    cluster_pods(snapshot.request).set_roles(Roles::Unlabeled).await?;
-                }
                 record = next;
             }
         }
@@ -116,7 +84,6 @@ pub(super) fn find(
     findings: &mut Findings,
     Snapshot { request, objects, facts, .. }: &Snapshot<'_>,
     LeaderService { record: current, obstacle }: &LeaderService,
-    memory: &Memory,
 ) -> Option<LeaderServiceStatus> {
     let Some(service) = current.clone() else {
         findings.set(LEADER_SERVICE_READY, None);
@@ -134,13 +101,12 @@ pub(super) fn find(
         no_endpoint_since: (had_leader && !is_ready && !facts.is_stopped()).then(|| since.clone()),
         ..service
     };
-    let labeler = memory.role_labeler.as_ref().filter(|_| !is_new);
-    let label_error = labeler.and_then(RoleLabeler::label_error);
+    let route = route(request).filter(|_| !is_new);
     let routing = Routing {
         service: &service,
         is_ready,
-        leader: &labeler.map_or(Leader::Pending, RoleLabeler::leader),
-        label_error: label_error.as_deref(),
+        leader: route.as_ref().map_or(&Leader::Pending, |route| &route.leader),
+        label_error: route.as_ref().and_then(|route| route.label_error.as_deref()),
     };
     let verdict = match obstacle {
         Some(Obstacle::NameConflict(object)) => Some(Verdict::no(
@@ -153,7 +119,7 @@ pub(super) fn find(
         None if request.wanted.hibernated => {
             Some(Verdict::no(Reason::Wait(WaitReason::Hibernated), "spec.hibernated is true"))
         }
-        None if labeler.is_none() => Some(Verdict::no(
+        None if route.is_none() => Some(Verdict::no(
             Reason::Changing,
             format!("waiting for the members to report {}", service.source()),
         )),
@@ -166,11 +132,20 @@ pub(super) fn find(
     Some(service)
 }
 
-fn cluster_pods(Request { tools, wanted, .. }: &Request<'_>) -> ClusterPods {
-    ClusterPods {
-        api: Api::namespaced(tools.client.clone(), &wanted.namespace),
-        cluster: wanted.name.clone(),
+/// Removes the labels and stamps of a cluster without a leader Service.
+///
+/// The routers follow the status, and would put the labels back until it has changed. So this happens one reconcile later, and again
+/// whenever a label is found.
+async fn remove_labels(Snapshot { request, objects, .. }: &Snapshot<'_>) -> Result<(), PassError> {
+    let api: Api<Pod> = Api::namespaced(request.tools.client.clone(), &request.wanted.namespace);
+    let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    for pod in objects.pods() {
+        let Some(patch) = removal(pod) else { continue };
+        let name = pod.name_any();
+        let patched = api.patch_metadata(&name, &params, &Patch::Merge(patch)).await;
+        patched.doing(|| format!("removing the role labels of pod {name}"))?;
     }
+    Ok(())
 }
 
 fn record(status: &RaftClusterStatus) -> Option<LeaderServiceStatus> {

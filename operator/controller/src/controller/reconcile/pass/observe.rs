@@ -8,7 +8,7 @@ use outrigger_resources::cluster::validate::{Part, disables};
 
 use super::facts::Trackers;
 use super::security::Security;
-use super::{Memory, Request, Snapshot, facts, leader_service};
+use super::{Memory, Request, Snapshot, facts};
 use crate::controller::objects::apply::is_ours;
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::{self, Objects, Observed};
@@ -30,8 +30,6 @@ pub(super) async fn observe<'a>(
     let acts = !is_stopped && !wanted.paused;
     let security = Security::read(request, &objects, &mut memory.certificates).await?;
     let clients = security.peer.clients.as_ref();
-    memory.role_labeler =
-        leader_service::follow(request, &objects, clients, acts, memory.role_labeler.take());
     let mut facts = facts::gather(request, &objects, clients.map(AsRef::as_ref), acts, memory).await?;
     // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
     for observed in objects.iter_mut() {

@@ -33,7 +33,7 @@ pub(super) fn draft(
     find_changes(findings, snapshot, changes);
     findings.raise(Severity::Changing, obstacles::starting_pods(objects));
     security::find(findings, snapshot, &changes.auth, &memory.users);
-    let leader_service = leader_service::find(findings, snapshot, &changes.leader_service, memory);
+    let leader_service = leader_service::find(findings, snapshot, &changes.leader_service);
     find_obstacles(findings, &changes.obstacles);
     findings.set(conditions::RESTORE_SKIPPED, skipped_restore(snapshot));
     findings.set(conditions::APP_NOT_READY, obstacles::unready_apps(objects));

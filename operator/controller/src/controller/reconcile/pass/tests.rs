@@ -79,6 +79,7 @@ fn tools(api: &FakeApi, network_policies: bool) -> Tools {
         rolls: RolloutSlots::new(NonZeroU16::MIN),
         owners: Owners::new(client.clone(), None),
         users: UserIndex::default(),
+        router: crate::controller::router::Router::of_client(&client),
         admitted_by: Instant::now(),
         client,
     }

@@ -203,6 +203,22 @@ async fn a_leader_service_without_an_endpoint_is_degraded_after_30_seconds_if_it
     assert_eq!(since().await, None, "nobody has held the new key");
 }
 
+#[tokio::test]
+async fn role_labels_are_removed_once_the_status_has_no_leader_service() {
+    let (api, path) = (healthy().await, format!("{CORE}/pods/orders-1"));
+    pod(&api, 1, |pod| {
+        pod["metadata"]["labels"][build::LEADER_LABEL] = json!("orders");
+        pod["metadata"]["annotations"]["outrigger.dev/leader-stamp"] = json!("{}");
+        api.put(&path, pod.clone());
+    });
+    edit(&api, CLUSTER, |cluster| cluster["status"]["leaderService"] = json!({"name": "orders-leader"}));
+    let is_marked = || api.get(&path).unwrap().to_string().contains("outrigger.dev/leader-");
+    assert_eq!(reconcile(&api).await.leader_service, None);
+    assert!(is_marked(), "the routers would put the labels back");
+    reconcile(&api).await;
+    assert!(!is_marked());
+}
+
 /// The write is what rejects an operator that has lost its Lease, so it must precede the step, also if nothing else has changed.
 #[tokio::test]
 async fn every_disruption_changes_the_status_before_it_happens() {
