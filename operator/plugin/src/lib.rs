@@ -22,6 +22,7 @@ mod recover;
 mod recover_refusal;
 mod render;
 mod report;
+mod routers;
 mod run;
 mod scrub;
 mod upload;

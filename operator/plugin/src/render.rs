@@ -56,6 +56,9 @@ pub(super) fn render(view: &View) -> String {
     for stale in view.stale.iter().cloned().chain(stale(view)) {
         line_of(&mut text, "Stale", &stale);
     }
+    if let Some(warning) = &view.routing_warning {
+        line_of(&mut text, "Routing", warning);
+    }
     if let Some(why) = &view.leader_unheard {
         line_of(
             &mut text,

@@ -108,7 +108,8 @@ async fn connect(place: &Place) -> Result<(Client, String), PluginError> {
 
 async fn look(reader: &ClusterReader<'_>, how: &Status) -> Result<View, PluginError> {
     let seen = reader.look(!how.no_exec).await?;
-    Ok(view(&seen, &Time(Timestamp::now())))
+    let routing_warning = super::routers::warning(reader.client, &seen.cluster).await;
+    Ok(View { routing_warning, ..view(&seen, &Time(Timestamp::now())) })
 }
 
 async fn once(reader: &ClusterReader<'_>, how: &Status) -> Result<(), PluginError> {

@@ -72,6 +72,9 @@ pub(super) struct View {
     /// Why the stored status may no longer be true.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) stale: Vec<String>,
+    /// Why the loss of one node can keep the leader Service from following a failover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) routing_warning: Option<String>,
 }
 
 #[derive(Serialize, Clone, Debug, PartialEq, Eq)]
@@ -224,6 +227,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         trouble: trouble(status, now),
         leader_unheard,
         stale: Vec::from_iter(doubt(seen, holds(AVAILABLE)).map(str::to_owned)),
+        routing_warning: None,
     };
     match said {
         Some(said) => correct(&mut view, said),
