@@ -21,12 +21,19 @@ pub(crate) struct Request {
     message: String,
     /// The chart was upgraded or uninstalled after this pod started: the pod ends soon, and may lose its permissions before.
     is_outdated: bool,
+    /// The pod that it asks to give the leader Service's label.
+    leader: Option<String>,
 }
 
 impl Request {
     /// Whether it changes something; the Lease does not count, because the leading operator renews it at rest too.
     pub(crate) fn is_write(&self) -> bool {
         !matches!(self.verb.as_str(), "get" | "list" | "watch") && self.resource != "leases"
+    }
+
+    /// The pod that got the leader Service's label, if this is such a patch and it was accepted.
+    pub(crate) fn labeled_leader(&self) -> Option<&str> {
+        self.leader.as_deref().filter(|_| self.code == 200)
     }
 
     /// Whether the operator lacked a permission; a refusal by a quota or a policy has the same code.
@@ -116,7 +123,9 @@ impl AuditLog {
             let pod = of("/user/extra/authentication.kubernetes.io~1pod-name/0");
             let is_outdated = self.outdated.contains(&pod);
             self.pods.insert(pod);
+            let labels_leader = !of("/requestObject/metadata/labels/outrigger.dev~1leader-of").is_empty();
             self.requests.push(Request {
+                leader: labels_leader.then(|| of("/objectRef/name")),
                 verb,
                 resource,
                 code: event.pointer("/responseStatus/code").and_then(Value::as_i64).unwrap_or_default(),

@@ -17,4 +17,8 @@ rules:
   - level: None
     users: ["admin"]
     verbs: ["get", "list", "watch"]
+  # The scenario `leader-service` checks which pods got the leader's label.
+  - level: Request
+    verbs: ["patch"]
+    resources: [{group: "", resources: ["pods"]}]
   - level: Metadata

@@ -1,5 +1,7 @@
 //! `spec.leaderService` in its three modes, checked with HTTP requests to the Service. The client port is closed and needs credentials.
 
+mod frozen_operator;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -133,6 +135,7 @@ async fn key(world: &World, web: &Subject) -> Result<Vec<String>> {
     ensure!(status.contains("primary follows the key"), "{status}");
     web.was_told("LeaderServiceMoved").await?;
     seen("the Service follows a key, also to a learner");
+    let frozen = frozen_operator::run(world, web).await?;
 
     put(web, "s3cret").await?;
     reason(web, "LeaderNotAPod").await?;
@@ -149,6 +152,7 @@ async fn key(world: &World, web: &Subject) -> Result<Vec<String>> {
     seen("the next operator follows a change that was made while none ran");
     Ok(vec![
         format!("key: {times:.2?}"),
+        frozen,
         format!("key, with the operator's pods deleted: {:.2?}", killed.elapsed()),
     ])
 }
@@ -209,6 +213,9 @@ async fn conflicts_and_removal(web: &Subject) -> Result<()> {
         let labeled = kubectl.run(&["get", "pods", "-l", label, "-o", "name"]).await?;
         ensure!(labeled.is_empty(), "{label} is still on {labeled}");
     }
+    let annotations =
+        kubectl.run(&["get", "pods", "-o", "jsonpath={.items[*].metadata.annotations}"]).await?;
+    ensure!(!annotations.contains("outrigger.dev/leader-stamp"), "a stamp is left: {annotations}");
     for (name, stays) in [("primary", false), ("ours", false), ("theirs", true), ("web-client", true)] {
         ensure!(has_service(web, name).await? == stays, "Service {name} should exist: {stays}");
     }

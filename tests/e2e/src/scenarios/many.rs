@@ -44,7 +44,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 
     let mut log = AuditLog::new(log);
     log.at_rest(CALM, CONVERGED).await?;
-    let process = operator().await?;
+    let [standby, process] = operators().await?;
     let used = Usage::of(process)?.cpu;
     // A sleep, because there is no condition to wait for: nothing must happen.
     tokio::time::sleep(WATCHED).await;
@@ -54,7 +54,10 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let now = Usage::of(process)?;
     let cpu = (now.cpu - used).as_secs_f64() / WATCHED.as_secs_f64() * 100.0;
     let (memory, rate) = (now.rss_bytes >> 20, u64::try_from(requests.len())? / WATCHED.as_secs());
-    let note = format!("at rest with {count}: {rate} reads/s, no write, {cpu:.0} % of a core, {memory} MiB");
+    let standby = Usage::of(standby)?.rss_bytes >> 20;
+    let note = format!(
+        "at rest with {count}: {rate} reads/s, no write, {cpu:.0} % of a core, {memory} MiB, and {standby} MiB on standby"
+    );
     seen(&note);
     Ok(Outcome {
         notes: vec![format!("converged {} s after the apply", (converged - applied).as_secs()), note],
@@ -79,8 +82,8 @@ async fn has_converged(kubectl: &Kubectl, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// The pid of the leading operator, which is the one that uses more memory.
-async fn operator() -> Result<u32> {
+/// The pids of the standby and of the leading operator, which is the one that uses more memory.
+async fn operators() -> Result<[u32; 2]> {
     let mut processes = tokio::fs::read_dir("/proc").await?;
     let mut found = Vec::new();
     while let Some(entry) = processes.next_entry().await? {
@@ -92,5 +95,7 @@ async fn operator() -> Result<u32> {
             found.push((Usage::of(process)?.rss_bytes, process));
         }
     }
-    found.into_iter().max().map(|(_, process)| process).context("no operator runs on this machine")
+    found.sort_unstable();
+    let largest = found.last_chunk().context("fewer than two operators run on this machine")?;
+    Ok(largest.map(|(_, process)| process))
 }

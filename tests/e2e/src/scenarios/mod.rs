@@ -169,8 +169,8 @@ pub(crate) const ALL: &[Scenario] = &[
     scenario!(
         leader_service,
         "leader-service",
-        100,
-        Alone("kills the operator's pods and times a Service to 2 s"),
+        120,
+        Alone("kills and freezes the operator's pods and times a Service to 2 s"),
         "a Service follows the raft leader, a key and an election within 2 s"
     ),
     scenario!(
