@@ -16,6 +16,7 @@ pub(super) fn phase(facts: &Facts, decision: &Decision, counts: &Counts<'_>, quo
         _ if facts.paused => Phase::Paused,
         _ if facts.recovery.is_active() => Phase::Recovering,
         Quorum::Lost => Phase::QuorumLost,
+        Quorum::Unconfirmed => Phase::Degraded,
         Quorum::WakingUp => Phase::Reconciling,
         Quorum::Hibernated => Phase::Hibernated,
         Quorum::NotLost => of_decision(facts, decision, counts),

@@ -6,15 +6,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::counts::Counts;
 use super::{Context, has_elapsed};
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{Facts, RosterRole};
 use crate::cluster::founding::Founding;
-use crate::cluster::ids::Pool;
+use crate::cluster::ids::{ClusterId, Pool, quorum};
 use crate::cluster::plan::{Decision, Wait};
 use crate::crd::Phase;
-use crate::crd::conditions::{Reason, Verdict, WaitReason};
+use crate::crd::conditions::{QUORUM_LOST, Reason, Verdict, WaitReason};
 
 /// How long the pods have to start after hibernation before the quorum counts as lost.
 const WAKE_UP_WITHIN: Duration = Duration::from_secs(300);
+/// How long a ready voter may fail to respond before it counts as missing. That is about three reconciles.
+const RESPOND_WITHIN: Duration = Duration::from_secs(5);
 
 /// The state of the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +27,9 @@ pub(super) enum Quorum {
     Hibernated,
     /// The pods are starting after hibernation.
     WakingUp,
-    /// Too few voters respond.
+    /// Too few voters respond to the operator, but there are signs that they still reach each other.
+    Unconfirmed,
+    /// Too few voters respond, and nothing suggests that they have a quorum.
     Lost,
 }
 
@@ -42,6 +46,10 @@ impl Quorum {
             Self::NotLost
         } else if !is_hopeless && waking_since(facts, counts, context).is_some_and(is_in_time) {
             Self::WakingUp
+        } else if facts.founding.cluster().is_some_and(|cluster| follows_unreachable_leader(facts, cluster))
+            || may_have_timed_out(facts, counts, context)
+        {
+            Self::Unconfirmed
         } else {
             Self::Lost
         }
@@ -60,6 +68,10 @@ impl Quorum {
                 Some(Verdict::no(Reason::Wait(WaitReason::Hibernated), Wait::Hibernated.to_string()))
             }
             Self::WakingUp => Some(Verdict::no(Reason::WakingUp, "the pods are starting after hibernation")),
+            Self::Unconfirmed => Some(Verdict::no(
+                Reason::Wait(WaitReason::QuorumSilent),
+                "the leader does not respond to the operator, but the members may still have a quorum",
+            )),
             Self::Lost if !is_explained => {
                 let message = format!("too few voters respond for a quorum: {}", counts.responding);
                 Some(Verdict::yes(Reason::Wait(WaitReason::QuorumSilent), message))
@@ -67,6 +79,36 @@ impl Quorum {
             Self::Lost | Self::NotLost => None,
         }
     }
+}
+
+/// Whether a ready member follows a leader that the operator cannot reach.
+///
+/// That shows a quorum however few voters respond: a leader without one steps down, and its followers forget it, each within two election
+/// timeouts. A member that is not ready may be stalled, and still report a leader that is long gone.
+fn follows_unreachable_leader(facts: &Facts, cluster: ClusterId) -> bool {
+    let newest = facts.members_of(cluster).map(|(_, report)| report.term).max();
+    facts.members_of(cluster).any(|(pod, report)| {
+        let leader = report.peers.iter().find(|peer| Some(peer.id) == report.leader);
+        let leader = leader.and_then(|peer| facts.name.pod_id(&peer.name));
+        Some(report.term) == newest
+            && facts.pods.get(&pod).is_some_and(|fact| fact.serves)
+            && leader.and_then(|pod| facts.pods.get(&pod)).is_some_and(|fact| fact.report().is_none())
+    })
+}
+
+/// Whether ready voters that have only just stopped responding would complete the quorum.
+///
+/// A member has 1 s to respond, so one pause of the operator or of a node makes several requests time out together. A quorum that was lost
+/// stays lost, because a restarted operator counts the time from zero.
+fn may_have_timed_out(facts: &Facts, counts: &Counts<'_>, context: Context<'_>) -> bool {
+    let was_lost =
+        context.previous.conditions.iter().any(|found| found.type_ == QUORUM_LOST && found.status == "True");
+    let late = facts
+        .voter_pods()
+        .filter(|(_, pod)| pod.report().is_none() && pod.serves && pod.unhealthy_for < RESPOND_WITHIN);
+    let needed =
+        if counts.quorum > 0 { counts.quorum } else { quorum(facts.wanted(RosterRole::Voter).count()) };
+    !was_lost && counts.responding + late.count() >= needed
 }
 
 /// The next value of `status.wakingSince`.
@@ -82,3 +124,6 @@ pub(super) fn waking_since(facts: &Facts, counts: &Counts<'_>, context: Context<
         facts.pools[Pool::Main].hibernated_pods > 0 || context.previous.phase == Some(Phase::Hibernated);
     since.or_else(|| was_hibernated.then(|| context.now.clone()))
 }
+
+#[cfg(test)]
+mod tests;

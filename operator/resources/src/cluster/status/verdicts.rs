@@ -173,9 +173,11 @@ pub(super) fn of_plan(
         Decision::Wait(wait) => Reason::Wait(wait.into()),
     };
     let of_quorum = quorum.verdict(decision, counts);
-    // While the pods start, the plan waits for a quorum, which is not worth a warning.
+    // The plan waits for a quorum whenever too few voters respond. Its message would announce an outage that is expected or unproven.
+    let is_unconfirmed =
+        quorum == Quorum::Unconfirmed && matches!(decision, Decision::Wait(Wait::QuorumSilent { .. }));
     let (reason, said) = match &of_quorum {
-        Some(waking) if quorum == Quorum::WakingUp => (waking.reason, waking.message.clone()),
+        Some(found) if quorum == Quorum::WakingUp || is_unconfirmed => (found.reason, found.message.clone()),
         Some(_) | None => (reason, said),
     };
     let paused = facts.paused;
@@ -183,7 +185,7 @@ pub(super) fn of_plan(
     let latched = matches!(facts.founding, Founding::Latched(_));
     let all_well = latched && counts.well > 0 && counts.well == counts.voters;
     let available = latched && counts.leader.is_some() && counts.well >= counts.quorum && counts.quorum > 0;
-    let stalled = matches!(decision, Decision::Wait(wait) if wait.needs_a_person());
+    let stalled = !is_unconfirmed && matches!(decision, Decision::Wait(wait) if wait.needs_a_person());
     let settled = matches!(decision, Decision::Settled | Decision::Wait(Wait::Hibernated));
     let verdict = |holds: bool, message: &str| Verdict { holds, reason, message: message.to_owned() };
     let degraded = latched && !all_well && counts.voters > 0;

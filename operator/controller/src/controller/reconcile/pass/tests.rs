@@ -160,7 +160,9 @@ async fn a_lost_quorum_names_the_command_that_diagnoses_it() {
 
 #[tokio::test]
 async fn a_new_operator_reports_no_lost_quorum_while_the_unreachable_pods_are_ready() {
-    for (seconds_left, is_ready, is_lost) in [(3600, true, false), (3600, false, true), (0, true, true)] {
+    for (seconds_left, is_ready, phase) in
+        [(3600, true, None), (3600, false, Some(Phase::QuorumLost)), (0, true, Some(Phase::Degraded))]
+    {
         let api = api(&json!({}));
         let status = json!({"containerStatuses": [{"name": build::SIDECAR, "ready": is_ready}]});
         let pod = |name| json!({"metadata": owned(name, "1"), "status": status});
@@ -169,11 +171,9 @@ async fn a_new_operator_reports_no_lost_quorum_while_the_unreachable_pods_are_re
             Tools { admitted_by: Instant::now() + Duration::from_secs(seconds_left), ..tools(&api, false) };
         let requeue = Box::pin(pass(&tools, ("shop", "orders"), &mut Memory::default())).await.unwrap();
         assert!(requeue.is_some());
-        assert_eq!(
-            message(&status_of(&api), "QuorumLost").is_some(),
-            is_lost,
-            "{seconds_left} s, {is_ready}"
-        );
+        let status = status_of(&api);
+        assert_eq!(status.phase, phase, "{seconds_left} s, {is_ready}");
+        assert_eq!(message(&status, "QuorumLost").is_some(), phase == Some(Phase::QuorumLost));
     }
 }
 

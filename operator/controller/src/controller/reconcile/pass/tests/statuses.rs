@@ -12,7 +12,15 @@ const STATES: [(&str, Change); 9] = [
     ("healthy", |_| {}),
     ("unreachable", |api| members(api, ["serving", "serving", "silent"])),
     ("faulted", |api| members(api, ["serving", "serving", "faulted"])),
-    ("quorum lost", |api| members(api, ["serving", "silent", "silent"])),
+    ("quorum lost", |api| {
+        members(api, ["serving", "silent", "silent"]);
+        // The pods are ready, so a new loss would be reported only after some seconds.
+        edit(api, CLUSTER, |cluster| {
+            let conditions = cluster["status"]["conditions"].as_array_mut().unwrap();
+            let lost = conditions.iter_mut().find(|found| found["type"] == "QuorumLost").unwrap();
+            (lost["status"], lost["reason"]) = (json!("True"), json!("QuorumSilent"));
+        });
+    }),
     ("bootstrapping", |api| {
         members(api, ["empty", "empty", "silent"]);
         edit(api, CLUSTER, |cluster| cluster["status"] = json!({}));
