@@ -1,4 +1,5 @@
 import pytest
+from election import Election
 from servers import Site
 
 
@@ -7,3 +8,8 @@ def site(tmp_path):
     site = Site(tmp_path)
     yield site
     site.close()
+
+
+@pytest.fixture
+def election(site):
+    return Election(site, site.members(1, found=True))

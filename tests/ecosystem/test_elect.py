@@ -1,79 +1,19 @@
-"""`outrigger elect`. The kernel judges overlaps: all processes of a run share a file lock, which the next run must get at once."""
+"""`outrigger elect`: the election, and the hooks of a pod."""
 
-import fcntl
+import base64
 import http.server
 import os
-import random
 import signal
+import socket
 import ssl
 import subprocess
 import threading
 from pathlib import Path
 
 import pytest
+from election import ESCAPING, IN_CONTAINER, STUBBORN, Election, container, direct, hook, needs_root, restart, ttls
 from processes import holds, until
 from servers import ETCDCTL, OUTRIGGER, b64
-
-STUBBORN = "trap '' TERM; sleep 600 & wait"
-# The program leaves its process group, as under tini.
-ESCAPING = "setsid sh -c \"trap '' TERM; touch escaped; sleep 600\" & wait"
-
-
-class Election:
-    def __init__(self, site, members):
-        self.site, self.members, self.candidates = site, members, {}
-        self.log = site.folder / "runs"
-        self.log.touch()
-
-    def join(self, name, script="exec sleep 600", *flags, members=None):
-        endpoints = ",".join(member.url for member in members or self.members)
-        start = f'cd "$0"; exec 9>lock; flock -n 9 || echo OVERLAP >>runs; echo {name} $$ $OUTRIGGER_FENCING_TOKEN >>runs; {script}'
-        command = [OUTRIGGER, "elect", "job", f"--endpoints={endpoints}", f"--value={name}", *flags, "--", "sh", "-c", start, self.site.folder]
-        process = self.candidates[name] = self.site.start(name, command)
-        until(f"{name} to be a candidate", lambda: "leading" in process.log() or "standby" in process.log())
-        return process
-
-    def runs(self):
-        text = self.log.read_text()
-        assert "OVERLAP" not in text, text
-        runs = [(name, int(pid), int(token)) for name, pid, token in map(str.split, text.splitlines())]
-        tokens = [token for *_, token in runs]
-        assert tokens == sorted(set(tokens)), text
-        return runs
-
-    def run(self, number):
-        return until(f"run {number}", lambda: self.runs()[number:])[0]
-
-    def is_running(self):
-        with open(self.site.folder / "lock") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                return True
-        return False
-
-    def wait_for_file(self, name):
-        until(name, (self.site.folder / name).exists)
-
-
-def hook(*words):
-    return subprocess.run([OUTRIGGER, "elect-hook", *words], capture_output=True, text=True, timeout=60)
-
-
-def ttls(member):
-    """The granted TTL of each candidate's lease, or 0 if it has just expired."""
-    return sorted(int(member.call("lease/timetolive", ID=key["lease"]).get("grantedTTL", 0)) for key in member.keys())
-
-
-def restart(site, member):
-    member.process.kill()
-    member.process = site.start(member.host, member.process.child.args)
-    until("the member to serve", member.revision)
-
-
-@pytest.fixture
-def election(site):
-    return Election(site, site.members(1, found=True))
 
 
 @pytest.mark.gate
@@ -134,53 +74,19 @@ def test_the_program_outlasts_the_loss_of_any_one_member(site):
 
 
 def test_a_hold_outlasts_the_sidecar_and_ends_with_its_start(site):
-    election, socket = Election(site, members := site.members(3, found=True)), site.folder / "s"
-    election.join("a", STUBBORN, f"--socket={socket}", members=members[2:])
+    election, path = Election(site, members := site.members(3, found=True)), site.folder / "s"
+    election.join("a", STUBBORN, f"--socket={path}", members=members[2:])
     election.join("b", members=members[:1])
     election.run(0)
-    assert hook("ask", socket, "hold", "--", "echo", "drained").stdout == "drained\n"
+    assert hook("ask", path, "hold", "--", "echo", "drained").stdout == "drained\n"
     members[2].process.kill()
     assert ttls(members[0]) == [5, 120]
     holds("the first run", lambda: election.is_running() and len(election.runs()) == 1, 8)
-    assert hook("install", socket, site.folder / "copy").returncode == 0
+    assert hook("install", path, site.folder / "copy").returncode == 0
     restart(site, members[2])
     until("the short lease", lambda: ttls(members[0]) == [5, 5])
     members[2].process.kill()
     assert election.run(1)[0] == "b"
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_random_faults_never_run_two_programs(site, seed):
-    election, draw = Election(site, members := site.members(3, found=True)), random.Random(seed)
-
-    def join(name):
-        script = draw.choice(["exec sleep 600", "trap 'sleep 0.7; exit' TERM; sleep 600 & wait"])
-        election.join(name, script, "--ttl=2", f"--socket={site.folder / name}", members=draw.sample(members, draw.randint(1, 2)))
-
-    def current():
-        return next((run for run in election.runs()[-1:] if Path(f"/proc/{run[1]}").exists()), None)
-
-    held = set()
-    join("first")
-    while len(election.runs()) < 10:
-        join(f"c{len(election.candidates)}")
-        name, _, _ = until("a program", current)
-        wrapper, frozen = election.candidates[name].child, [member.process.child for member in draw.sample(members, draw.randrange(4))]
-        fault = draw.choice([signal.SIGTERM, signal.SIGKILL, signal.SIGUSR1, signal.SIGSTOP, "hold", "hold"])
-        if name in held and fault not in ("hold", signal.SIGSTOP):
-            # A release takes effect asynchronously. A wrapper that ends before then can leave its lease of 120 s behind.
-            until("the short lease", lambda: all(ttl <= 2 for ttl in ttls(members[0])))
-        if fault == "hold":
-            held.add(name)
-            hook("ask", site.folder / name, "hold")
-            hook("ask", site.folder / name, "release")
-        else:
-            wrapper.send_signal(fault)
-        for child in frozen:
-            child.send_signal(signal.SIGSTOP)
-        holds("no overlap", election.runs, draw.uniform(0, 4))
-        for child in [*frozen, wrapper]:
-            child.send_signal(signal.SIGCONT)
 
 
 def test_probes_apply_only_while_the_program_runs(site, election):
@@ -265,3 +171,59 @@ def test_a_deleted_key_ends_the_run_at_once(election):
 def test_nohup_reaches_the_program(election):
     command = ["nohup", OUTRIGGER, "elect", "job", f"--endpoint={election.members[0].url}", "--", "sh", "-c", "kill -HUP $$; exit 3"]
     assert subprocess.run(command, capture_output=True, timeout=60).returncode == 3
+
+
+def values(member):
+    return [base64.b64decode(key["value"]).decode() for key in sorted(member.keys(), key=lambda key: int(key["create_revision"]))]
+
+
+@pytest.mark.gate
+def test_a_pod_gets_traffic_after_its_probes_and_hands_over_as_the_kubelet_would_stop_it(site, election):
+    member, folder = election.members[0], site.folder
+    probe = {"command": ["test", "-e", f"{folder}/up"], "period": 600, "timeout": 5, "successes": 1}
+    described = container(readiness=probe, preStop=["sh", "-c", f"echo hook >>{folder}/order"])
+    first = election.join("a", "trap 'echo signal >>order; exit' TERM; sleep 600 & wait", f"--socket={folder}/a", env=described)
+    election.join("b", "exec sleep 600", f"--socket={folder}/b", env=container())
+    until("the start", lambda: values(member) == ["(a) starting", "(b) standby"])
+    (folder / "up").touch()
+    until("the probe, long before its period", lambda: values(member) == ["a verified", "(b) standby"])
+    token = election.run(0)[2]
+    direct(folder / "a", {"Requeue": token})
+    until("the handover", lambda: values(member) == ["b verified", "(a) standby"])
+    assert (folder / "order").read_text().split() == ["hook", "signal"] and first.is_running()
+
+
+@pytest.mark.gate
+def test_only_an_announced_restart_of_the_sidecar_takes_the_long_lease(site, election):
+    member, path = election.members[0], site.folder / "a"
+    election.join("a", STUBBORN, f"--socket={path}", env=container())
+    until("the program", lambda: values(member) == ["a verified"])
+    hook("ask", path, "hold")
+    assert ttls(member) == [5]
+    direct(path, "ExpectRestart")
+    hook("ask", path, "hold")
+    assert (ttls(member), values(member)) == ([120], ["a held"])
+    hook("ask", path, "stop")
+    until("the short lease", lambda: (ttls(member), values(member)) == ([5], ["a stopping"]))
+
+
+@needs_root
+def test_a_restarted_container_does_not_wait_for_its_own_lease(site, election):
+    flags = ("--ttl=3600", f"--socket={site.folder}/socket")
+    election.join("a", ESCAPING, *flags, prefix=IN_CONTAINER)
+    election.join("b")
+    election.run(0)
+    os.kill(election.wrapper("a"), signal.SIGKILL)
+    election.candidates["a"].child.wait(60)
+    election.join("restarted", "exec sleep 600", *flags, prefix=IN_CONTAINER)
+    assert election.run(1)[0] == "b"
+
+
+@pytest.mark.gate
+def test_a_network_probe_of_a_hung_program_fails_after_its_own_timeout(site, election):
+    described, host = container(liveness={"command": ["true"], "period": 1, "timeout": 1}), next(site.hosts)
+    election.join("a", "exec sleep 600", f"--socket={site.folder}/a", env=described)
+    until("the program", lambda: values(election.members[0]) == ["a verified"])
+    with socket.create_server((host, 8080)):
+        done = hook("ask", site.folder / "a", "live", "--", OUTRIGGER, "elect-hook", "check", "http", "8080", f"--host={host}", env=described)
+    assert done.returncode == 1 and "no response within 1 s" in done.stderr

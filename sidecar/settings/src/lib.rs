@@ -5,6 +5,7 @@ pub mod job;
 pub mod memory;
 pub mod migrate;
 pub mod parse;
+pub mod singleton;
 
 /// The default port for clients.
 pub const CLIENT_PORT: u16 = 2379;

@@ -7,6 +7,9 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 
+/// The default of `--probe-timeout`. A pod template cannot use the flag, which the wrapper of 0.3.0 would reject.
+pub(crate) const TIMEOUT_VARIABLE: &str = "OUTRIGGER_PROBE_TIMEOUT";
+
 #[derive(Debug, Args)]
 pub(crate) struct ElectArgs {
     /// The election. Its keys have the prefix NAME/, as with `etcdctl elect`
@@ -62,14 +65,53 @@ pub(crate) enum HookVerb {
     },
     /// Probe a port, as the kubelet does
     Check(CheckArgs),
+    /// Wait, as a preStop hook of the type `sleep` does
+    Sleep {
+        /// In seconds
+        duration: u32,
+    },
     /// Become the program, which is killed when its parent dies
     Exec {
         parent: i32,
+        #[command(flatten)]
+        scheduling: SchedulingArgs,
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
-    /// Kill a process group at the last deadline on standard input, or at its end
-    Watchdog { group: i32 },
+    /// Run the program, and kill all its processes at the last deadline from `outrigger elect`
+    Watchdog(WatchdogArgs),
+}
+
+/// How the program gives way to `outrigger elect`.
+#[derive(Debug, Default, Args)]
+pub(crate) struct SchedulingArgs {
+    /// Run the program at nice 19
+    #[arg(long)]
+    pub(crate) low_priority: bool,
+    /// Run it only on these cores
+    #[arg(long = "core")]
+    pub(crate) cores: Vec<usize>,
+}
+
+impl SchedulingArgs {
+    pub(crate) fn flags(&self) -> impl Iterator<Item = String> {
+        let cores = self.cores.iter().map(|core| format!("--core={core}"));
+        cores.chain(self.low_priority.then(|| "--low-priority".to_owned()))
+    }
+}
+
+/// Only the same binary passes these, so they may change.
+#[derive(Debug, Args)]
+pub(crate) struct WatchdogArgs {
+    /// The program's process group, or 0 for a new one
+    pub(crate) group: i32,
+    /// The name of the abstract socket on which `outrigger elect` listens
+    #[arg(long, default_value = "")]
+    pub(crate) socket: String,
+    #[command(flatten)]
+    pub(crate) scheduling: SchedulingArgs,
+    #[arg(last = true)]
+    pub(crate) command: Vec<OsString>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -100,6 +142,9 @@ pub(crate) struct CheckArgs {
     pub(crate) path: String,
     #[arg(long, value_name = "NAME:VALUE")]
     pub(crate) header: Vec<String>,
+    /// Seconds until the probe fails. The default is for a pod template of 0.3.0, which does not state the probe's own
+    #[arg(long, env = TIMEOUT_VARIABLE, default_value_t = 300)]
+    pub(crate) probe_timeout: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

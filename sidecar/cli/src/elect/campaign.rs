@@ -1,12 +1,15 @@
 //! A candidate of an etcd election: the key with the oldest create revision under `NAME/` leads.
 
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryFutureExt as _};
 use outrigger_proto::etcdserverpb as pb;
+use outrigger_proto::mvccpb::KeyValue;
+use outrigger_settings::singleton::Phase;
 use pb::compare::{CompareTarget, TargetUnion};
 use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
@@ -20,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use super::state::{Leadership, Standing, State};
-use super::{log, now, seconds};
+use super::{log, now, processes};
 use crate::args::elect::ElectArgs;
 use crate::client_port::ClientChannel;
 use crate::connect::{Asked, Endpoints};
@@ -34,7 +37,13 @@ pub(super) struct Candidate<'a> {
     state: &'a watch::Sender<State>,
     /// The first is in use.
     endpoints: Vec<Endpoints>,
-    value: Bytes,
+    name: String,
+    /// The value that the key had when it was last read or written.
+    value: String,
+    /// The usual TTL.
+    base_ttl: Duration,
+    /// Records the key for the container's next process.
+    key_file: Option<PathBuf>,
     /// It is set before it is written, because a request that fails may be applied.
     key: Option<String>,
     /// The key of a run that has ended, which would block the election until its lease expires.
@@ -50,23 +59,29 @@ impl<'a> Candidate<'a> {
         args: &'a ElectArgs,
         state: &'a watch::Sender<State>,
     ) -> Result<Self, CliError> {
+        let base_ttl = state.borrow().ttl;
         // A member that hangs must leave time to turn to another one.
-        let endpoints: Vec<Endpoints> =
-            endpoints.with_timeout_at_most(seconds(args.ttl) / 4).each().collect();
+        let endpoints: Vec<Endpoints> = endpoints.with_timeout_at_most(base_ttl / 4).each().collect();
         if endpoints.is_empty() {
             return Err(CliError::Usage(
                 "this command needs the client port: pass --endpoint HOST:PORT".to_owned(),
             ));
         }
         let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let value = args.value.clone().unwrap_or_else(host).into();
+        // The exit of PID 1 has ended all processes of the container's previous run, so nobody has to wait for its lease.
+        let key_file =
+            args.socket.as_ref().filter(|_| processes::is_init()).map(|it| it.with_extension("key"));
+        let recorded = key_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok());
         Ok(Self {
             args,
             state,
             endpoints,
-            value,
+            name: args.value.clone().unwrap_or_else(host),
+            value: String::new(),
+            base_ttl,
+            key_file,
             key: None,
-            former_key: None,
+            former_key: recorded.filter(|key| key.starts_with(&format!("{}/", args.name))),
             ttl: None,
             last_logged: String::new(),
         })
@@ -94,9 +109,31 @@ impl<'a> Candidate<'a> {
         }
     }
 
+    /// Makes the next campaign start at the back of the queue.
+    pub(super) fn requeue(&mut self) {
+        self.withdraw();
+        self.publish(Standing::Standby);
+    }
+
     /// Makes the next campaign start with a new key, and so with a new token.
-    pub(super) fn withdraw(&mut self) {
+    fn withdraw(&mut self) {
         self.former_key = self.key.take().or_else(|| self.former_key.take());
+        self.state.send_modify(|state| state.token = None);
+    }
+
+    /// Keeps the leader's phase up to date while a condition holds, without being a candidate.
+    pub(super) async fn follow_leader_while(&self, holds: impl Fn(&State) -> bool) {
+        while holds(&self.state.borrow()) {
+            let read = async {
+                let asked = self.connect().await?;
+                asked.read(txn(&asked.client, None, [Request::RequestRange(self.leader_request())])).await
+            };
+            if let Ok(response) = read.await {
+                let leader = first_of_ranges(response).next().flatten();
+                self.state.send_modify(|state| state.other_leader = leader.as_ref().and_then(phase));
+            }
+            sleep(RETRY_AFTER).await;
+        }
     }
 
     /// Deletes the key. A leader keeps trying until its lease would have expired anyway.
@@ -124,7 +161,7 @@ impl<'a> Candidate<'a> {
     async fn connect(&self) -> Result<Asked<ClientChannel>, CliError> {
         let silent = || CliError::NoEndpoint { problems: vec!["the connection timed out".to_owned()] };
         let connecting = self.endpoints.first().ok_or_else(silent)?.client_port(|channel| channel);
-        timeout(seconds(self.args.ttl) / 4, connecting).await.map_err(|_| silent())?
+        timeout(self.base_ttl / 4, connecting).await.map_err(|_| silent())?
     }
 
     /// The usual remedies are to retry, or flags that have no effect here or that a pod cannot set.
@@ -154,10 +191,13 @@ impl<'a> Candidate<'a> {
                 asked.read(self.register(&asked.client)).await?;
             }
             asked.read(self.renew(&asked.client)).await?;
+            let is_outdated = |state: &State| {
+                Some(state.wanted_ttl(now())) != self.ttl || state.value(&self.name, now()) != self.value
+            };
             tokio::select! {
-                () = sleep(seconds(self.args.ttl) / 10) => {}
+                () = sleep(self.base_ttl / 10) => {}
                 _ = changes.next() => {}
-                _ = states.wait_for(|state| Some(state.wanted_ttl(now())) != self.ttl) => {}
+                _ = states.wait_for(is_outdated) => {}
             }
         }
     }
@@ -190,12 +230,21 @@ impl<'a> Candidate<'a> {
     }
 
     async fn register(&mut self, channel: &ClientChannel) -> Result<(), Status> {
-        let ttl = seconds(self.args.ttl);
+        let ttl = self.base_ttl;
         let lease = grant(channel, ttl).await?;
         let key = format!("{}/{lease:x}", self.args.name);
         (self.key, self.ttl) = (Some(key.clone()), Some(ttl));
-        let requests = self.former_key.clone().map(delete).into_iter().chain([self.put(key.into(), lease)]);
-        txn(channel, None, requests).await.map(drop)
+        let requests =
+            self.former_key.clone().map(delete).into_iter().chain([self.put(key.clone().into(), lease)]);
+        txn(channel, None, requests).await?;
+        if let Some(file) = &self.key_file
+            && let Err(error) = std::fs::write(file, &key)
+        {
+            log(&format!(
+                "cannot write {file:?}, so a restart of this container would wait for the lease: {error}"
+            ));
+        }
+        Ok(())
     }
 
     /// Renews the lease, and publishes who leads.
@@ -204,18 +253,20 @@ impl<'a> Candidate<'a> {
         let (sent, key) = (now(), self.key.clone().unwrap_or_default());
         let reads =
             [pb::RangeRequest { key: key.clone().into(), ..Default::default() }, self.leader_request()];
-        let responses = txn(channel, None, reads.map(Request::RequestRange)).await?.responses;
-        let mut found = responses.into_iter().map(|op| {
-            if let Response::ResponseRange(mut range) = op.response? { range.kvs.pop() } else { None }
-        });
+        let mut found = first_of_ranges(txn(channel, None, reads.map(Request::RequestRange)).await?);
         let (Some(own), Some(leader)) = (found.next().flatten(), found.next().flatten()) else {
             return Err(self.lost());
         };
         if lease::first_answer(&mut LeaseClient::new(channel.clone()), own.lease).await?.ttl <= 0 {
             return Err(self.lost());
         }
+        self.state.send_modify(|state| {
+            state.token = Some(own.create_revision);
+            state.other_leader = phase(&leader).filter(|_| leader.key != own.key);
+        });
         if leader.key != own.key {
-            self.log_once(format!("standby: {} leads", String::from_utf8_lossy(&leader.value)));
+            let value = String::from_utf8_lossy(&leader.value);
+            self.log_once(format!("standby: {} leads", Phase::of_value(&value).0));
             self.publish(Standing::Standby);
         } else if let Some(ttl) = self.ttl {
             self.log_once(format!("leading, with the fencing token {}", own.create_revision));
@@ -226,19 +277,21 @@ impl<'a> Candidate<'a> {
             }));
         }
         let wanted = self.state.borrow().wanted_ttl(now());
-        if self.ttl == Some(wanted) {
-            Ok(())
-        } else {
-            self.change_lease(channel, own.key, own.mod_revision, wanted).await
+        if self.ttl != Some(wanted) {
+            return self.change_lease(channel, &own, wanted).await;
         }
+        self.value = String::from_utf8_lossy(&own.value).into_owned();
+        if self.value != self.state.borrow().value(&self.name, now()) {
+            txn(channel, Some(unchanged(&own)), [self.put(own.key.clone(), own.lease)]).await?;
+        }
+        Ok(())
     }
 
     /// Attaches the key to a new lease. A success also makes every earlier attempt fail its comparison.
     async fn change_lease(
         &mut self,
         channel: &ClientChannel,
-        key: Bytes,
-        revision: i64,
+        own: &KeyValue,
         ttl: Duration,
     ) -> Result<(), Status> {
         let expires = now() + ttl;
@@ -246,13 +299,10 @@ impl<'a> Candidate<'a> {
         // From here on the key may have either lease, so the earlier expiry counts, and no renewal does.
         self.ttl = None;
         self.set_expiry(|before| before.min(expires));
-        let unchanged = pb::Compare {
-            key: key.clone(),
-            target: CompareTarget::Mod.into(),
-            target_union: Some(TargetUnion::ModRevision(revision)),
-            ..Default::default()
-        };
-        if txn(channel, Some(unchanged), [self.put(key, lease)]).await?.succeeded {
+        // If this process froze after the write, the watchdog must already know the earlier deadline.
+        let is_guarded = |state: &State| state.program.is_none_or(|program| program.guarded_until <= expires);
+        drop(self.state.subscribe().wait_for(is_guarded).await);
+        if txn(channel, Some(unchanged(own)), [self.put(own.key.clone(), lease)]).await?.succeeded {
             self.ttl = Some(ttl);
             self.set_expiry(|_| expires);
         }
@@ -275,8 +325,14 @@ impl<'a> Candidate<'a> {
         Status::not_found("this candidate's key or lease is gone")
     }
 
-    fn put(&self, key: Bytes, lease: i64) -> Request {
-        Request::RequestPut(pb::PutRequest { key, value: self.value.clone(), lease, ..Default::default() })
+    fn put(&mut self, key: Bytes, lease: i64) -> Request {
+        self.value = self.state.borrow().value(&self.name, now());
+        Request::RequestPut(pb::PutRequest {
+            key,
+            value: self.value.clone().into(),
+            lease,
+            ..Default::default()
+        })
     }
 
     fn publish(&self, standing: Standing) {
@@ -291,6 +347,27 @@ impl<'a> Candidate<'a> {
             log(&text);
             self.last_logged = text;
         }
+    }
+}
+
+fn phase(candidate: &KeyValue) -> Option<Phase> {
+    Phase::of_value(str::from_utf8(&candidate.value).ok()?).1
+}
+
+/// The first key of each range in a transaction's response.
+fn first_of_ranges(response: pb::TxnResponse) -> impl Iterator<Item = Option<KeyValue>> {
+    response
+        .responses
+        .into_iter()
+        .map(|op| if let Response::ResponseRange(mut range) = op.response? { range.kvs.pop() } else { None })
+}
+
+fn unchanged(own: &KeyValue) -> pb::Compare {
+    pb::Compare {
+        key: own.key.clone(),
+        target: CompareTarget::Mod.into(),
+        target_union: Some(TargetUnion::ModRevision(own.mod_revision)),
+        ..Default::default()
     }
 }
 

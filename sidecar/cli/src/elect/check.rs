@@ -1,4 +1,6 @@
-//! The kubelet's network probes, as a command. Its caller sets the time limit.
+//! The kubelet's network probes, as a command.
+//!
+//! It has a timeout of its own, because some kubelets, such as GKE's before 1.35, do not enforce that of a command.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use hyper::body::Incoming;
@@ -18,7 +20,14 @@ use crate::args::elect::{CheckArgs, Protocol};
 
 const MAX_REDIRECTS: usize = 10;
 
-pub(super) async fn check(CheckArgs { protocol, host, port, path, header }: &CheckArgs) -> Result<()> {
+pub(super) async fn check(args: &CheckArgs) -> Result<()> {
+    let checked = tokio::time::timeout(super::seconds(args.probe_timeout), connect(args)).await;
+    checked.ok().with_context(|| format!("no response within {} s", args.probe_timeout))?
+}
+
+async fn connect(
+    CheckArgs { protocol, host, port, path, header, probe_timeout: _ }: &CheckArgs,
+) -> Result<()> {
     let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let url = |scheme: &str| {
         Url::parse(&format!("{scheme}://{address}/{}", path.strip_prefix('/').unwrap_or(path)))

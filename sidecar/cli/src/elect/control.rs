@@ -1,4 +1,4 @@
-//! The Unix socket between `outrigger elect` and the pod's probes and hooks: one JSON request and one response per connection.
+//! The Unix socket between `outrigger elect` and the pod's probes, hooks and sidecar: one JSON request and one response per connection.
 //!
 //! After an in-place update, the sidecar's hooks are of another version than the server.
 
@@ -10,14 +10,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use outrigger_settings::singleton::{ACCEPTED, Directive};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
-use super::processes::TICK;
 use super::state::{Response, State};
-use super::{now, seconds};
+use super::{TICK, now, seconds};
 use crate::args::elect::Request;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,6 +51,10 @@ pub(super) fn serve(path: &Path, state: watch::Sender<State>) -> Result<()> {
 async fn respond(mut stream: UnixStream, state: watch::Sender<State>) -> Result<()> {
     let mut bytes = Vec::new();
     (&mut stream).take(MAX_BYTES).read_to_end(&mut bytes).await?;
+    if let Ok(directive) = serde_json::from_slice::<Directive>(&bytes) {
+        state.send_modify(|state| state.direct(directive, now()));
+        return Ok(stream.write_all(ACCEPTED).await?);
+    }
     let Message { request, delay } = serde_json::from_slice(&bytes)?;
     let mut response = Response::Skip;
     state.send_modify(|state| response = state.respond(request, seconds(delay), now()));

@@ -12,8 +12,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal};
 
 use super::state::Response;
-use super::{check, control, processes};
-use crate::args::elect::{HookVerb, Request};
+use super::{TICK, check, control, cpu, log, seconds, watchdog};
+use crate::args::elect::{HookVerb, Request, TIMEOUT_VARIABLE};
 
 pub(crate) fn hook(verb: HookVerb) -> Result<()> {
     match verb {
@@ -22,41 +22,66 @@ pub(crate) fn hook(verb: HookVerb) -> Result<()> {
             drop(control::ask(&socket, Request::Release, 0));
             install(&to).with_context(|| format!("cannot write {to:?}"))
         }
-        HookVerb::Ask { socket, request, delay, command } => match control::ask(&socket, request, delay) {
+        HookVerb::Ask { socket, request: Request::Hold, command, .. } => {
+            while matches!(control::ask(&socket, Request::Hold, 0), Ok(Response::Wait)) {
+                std::thread::sleep(TICK);
+            }
             // The sidecar drains whatever the application's container does.
-            _ if request == Request::Hold => exec(&command),
-            Ok(Response::Run) => exec(&command),
-            Ok(Response::Skip) => Ok(()),
-            Ok(Response::Fail(reason)) => bail!(reason),
-            Err(error) => Err(error.context("outrigger elect does not respond")),
-        },
+            exec(&command, None)
+        }
+        HookVerb::Ask { socket, request, delay, command } => {
+            match control::ask(&socket, request, delay).context("outrigger elect does not respond")? {
+                Response::Run => run_for(request, command),
+                Response::Skip | Response::Wait => Ok(()),
+                Response::Fail(reason) => bail!(reason),
+            }
+        }
         HookVerb::Check(args) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime
                 .block_on(check::check(&args))
                 .with_context(|| format!("the probe of port {} failed", args.port))
         }
-        HookVerb::Exec { parent, command } => {
-            rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
-            ensure!(Pid::as_raw(rustix::process::getppid()) == parent, "outrigger elect has died");
-            exec(&command)
-        }
-        HookVerb::Watchdog { group } => {
-            // To `kill`, group 1 means every process.
-            processes::watchdog(
-                (group > 1).then(|| Pid::from_raw(group)).flatten().context("invalid process group")?,
-            );
+        HookVerb::Sleep { duration } => {
+            std::thread::sleep(seconds(duration));
             Ok(())
         }
+        HookVerb::Exec { parent, scheduling, command } => {
+            rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+            ensure!(Pid::as_raw(rustix::process::getppid()) == parent, "outrigger elect has died");
+            if let Err(error) = cpu::give_way(&scheduling) {
+                log(&format!(
+                    "cannot schedule the program behind this wrapper, so a CPU limit may need a longer TTL: {error}"
+                ));
+            }
+            exec(&command, None)
+        }
+        HookVerb::Watchdog(args) => watchdog::run(&args),
     }
 }
 
-/// Replaces this process, unless the command is empty.
-fn exec(command: &[OsString]) -> Result<()> {
+/// Becomes the command of a probe or of the preStop hook.
+fn run_for(request: Request, command: Vec<OsString>) -> Result<()> {
+    let container = super::container()?.unwrap_or_default();
+    match request {
+        Request::Live => exec(&command, container.liveness.map(|probe| probe.timeout)),
+        Request::Ready => exec(&command, container.readiness.map(|probe| probe.timeout)),
+        // A template has no command for a hook that sleeps, because the wrapper of 0.3.0 has none.
+        Request::Stop if command.is_empty() => {
+            exec(&Vec::from_iter(container.pre_stop.into_iter().map(OsString::from)), None)
+        }
+        Request::Stop | Request::Candidate | Request::Hold | Request::Release => exec(&command, None),
+    }
+}
+
+/// Replaces this process, unless the command is empty. `timeout` applies if it is a network probe.
+fn exec(command: &[OsString], timeout: Option<u32>) -> Result<()> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     // `main` has disabled them, and the program would inherit that.
     rustix::thread::disable_transparent_huge_pages(false).unwrap_or_default();
-    Err(Command::new(program).args(arguments).exec()).with_context(|| format!("cannot run {program:?}"))
+    let timeout = timeout.map(|timeout| (TIMEOUT_VARIABLE, timeout.to_string()));
+    Err(Command::new(program).args(arguments).envs(timeout).exec())
+        .with_context(|| format!("cannot run {program:?}"))
 }
 
 /// A pod keeps its first copy, so that its probes match the running process.

@@ -1,34 +1,61 @@
-//! `outrigger elect`: runs a program only while this process leads an election (docs/internals/adr/0024-singleton.md).
+//! `outrigger elect`: runs a program only while this process, the *wrapper*, leads an election (docs/internals/adr/0024-singleton.md).
+//!
+//! `campaign` keeps the lease, `supervisor` runs the program, and `control` serves a pod's hooks. They share a `State`.
+//! The decisions are pure, in `state`, `run` and `probes`.
 
 mod campaign;
 mod check;
 mod control;
+mod cpu;
 mod hooks;
+mod preflight;
+mod probes;
 mod processes;
+mod program;
+mod run;
+mod signals;
 mod state;
 mod supervisor;
+mod watchdog;
 
 use std::time::Duration;
 
+use anyhow::Context as _;
+use outrigger_settings::singleton::{Container, VARIABLE};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 
 use self::campaign::Candidate;
 pub(super) use self::hooks::hook;
-use self::state::{Standing, State};
-use self::supervisor::{End, Supervisor};
-use crate::args::elect::ElectArgs;
+use self::run::End;
+use self::state::State;
+use self::supervisor::Supervisor;
+use crate::args::elect::{ElectArgs, SchedulingArgs};
 use crate::args::endpoints::EndpointArgs;
 use crate::connect::{self, Endpoints};
 use crate::error::CliError;
+
+/// The longest wait between two readings of the clock, because timers stand still during a suspend.
+const TICK: Duration = Duration::from_millis(100);
 
 /// Returns the exit code.
 pub(super) async fn elect(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
     connect::default_to_etcdctl(&mut flags, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref())?;
     flags.client.ask_password().map_err(CliError::Usage)?;
-    let state = watch::Sender::new(State::new(seconds(args.ttl)));
+    let is_in_pod = args.socket.is_some();
+    let container = if is_in_pod { container().map_err(CliError::Elect)? } else { None };
+    let limit = cpu::Limit::own();
+    let ttl = ttl(seconds(args.ttl), limit, container.as_ref());
+    let cores = limit.map_or(Ok(Vec::new()), |limit| cpu::reserve_core(limit, cpu::cores()));
+    let cores = cores.unwrap_or_else(|error| {
+        log(&format!("cannot reserve a core, so the CPU limit may need a longer TTL: {error}"));
+        Vec::new()
+    });
+    // A container cannot see its pod's limit, and its share of a busy node has a similar effect.
+    let scheduling = SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores };
+    let state = watch::Sender::new(State::new(ttl, container));
     let mut candidate = Candidate::new(&Endpoints::new(&flags, None)?, args, &state)?;
-    let mut supervisor = Supervisor::new(args, &state).map_err(CliError::Elect)?;
+    let mut supervisor = Supervisor::new(args, &state, scheduling).map_err(CliError::Elect)?;
     if let Some(socket) = &args.socket {
         control::serve(socket, state.clone()).map_err(CliError::Elect)?;
     }
@@ -39,16 +66,15 @@ pub(super) async fn elect(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u
             end = supervisor.run_once() => end.map_err(CliError::Elect)?,
         };
         match end {
-            End::Deposed => {
-                candidate.withdraw();
-                state.send_modify(|state| state.standing = Standing::Standby);
-            }
+            End::Requeue => candidate.requeue(),
             End::Exit(code) => {
                 candidate.resign().await;
                 return Ok(code);
             }
-            End::Withdrawn => {
+            End::Withdraw => {
                 candidate.resign().await;
+                // The kubelet stops the sidecar once this process has exited.
+                candidate.follow_leader_while(|state| state.keeps_quorum(now())).await;
                 // An exit would kill the preStop hook. The image chooses the signal that follows it.
                 supervisor.any_signal().await;
                 return Ok(0);
@@ -57,13 +83,33 @@ pub(super) async fn elect(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u
     }
 }
 
+/// What the operator says about the container. A pod template of 0.3.0 says nothing.
+fn container() -> anyhow::Result<Option<Container>> {
+    let parsed = std::env::var(VARIABLE).ok().map(|json| serde_json::from_str(&json)).transpose();
+    parsed.with_context(|| format!("{VARIABLE} is invalid: remove it from the container's env"))
+}
+
+/// The TTL to use. A default one is raised to fit the CPU limit, and any other gets a warning.
+fn ttl(given: Duration, limit: Option<cpu::Limit>, container: Option<&Container>) -> Duration {
+    let cores = cpu::cores().len();
+    let Some(limit) = limit.filter(|limit| limit.safe_ttl(cores) > given) else { return given };
+    let safe = limit.safe_ttl(cores);
+    let need = format!("a CPU limit of {}m on {cores} cores needs a TTL of {safe:?}", limit.millicores());
+    if container.is_some_and(|container| container.is_ttl_default) {
+        log(&format!("{need}, which is used instead of {given:?}"));
+        return safe;
+    }
+    log(&format!("warning: {need}; with {given:?}, a busy program may outlive its lease"));
+    given
+}
+
 /// The time since boot. Unlike `Instant`, it includes a suspend, and can be sent to the watchdog.
 fn now() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
 }
 
-fn seconds(count: u32) -> Duration {
-    Duration::from_secs(count.into())
+const fn seconds(count: u32) -> Duration {
+    Duration::from_secs(count as u64)
 }
 
 /// The prefix tells these lines from the program's own.

@@ -1,24 +1,31 @@
-//! The program's processes, and the watchdog that kills them if this process dies or hangs.
+//! Starts, finds and signals processes, for the wrapper and for its watchdog.
 
-use std::ffi::{OsStr, OsString};
-use std::io::{self, Write as _};
+use std::ffi::OsString;
+use std::io;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use rustix::fs::Access;
-use rustix::process::{Pid, Signal, WaitOptions, getpgid, getpid, kill_process, kill_process_group};
+use procfs::process::Process;
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, Uid, WaitStatus, getpid, kill_process, kill_process_group};
+use rustix::thread::CapabilitySet;
 
-use super::now;
-use super::state::Leadership;
+use crate::args::elect::SchedulingArgs;
 
-/// The longest wait between two readings of the clock, because timers stand still during a suspend.
-pub(super) const TICK: Duration = Duration::from_millis(100);
+/// A process that could not be signalled.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot signal process {pid} ({name}) of the program: {error}; outrigger elect needs CAP_KILL, or the same user as the program"
+)]
+pub(super) struct Denied {
+    pub(super) pid: Pid,
+    name: String,
+    error: Errno,
+}
 
-/// Makes this process the parent of the program's orphans, so that none outlives a run unseen.
+/// Makes this process the parent of its descendants' orphans, so that none can leave its tree.
 pub(super) fn adopt_orphans() -> Result<()> {
     let is_own =
         std::fs::read_link("/proc/self").is_ok_and(|own| own == Path::new(&std::process::id().to_string()));
@@ -29,55 +36,47 @@ pub(super) fn adopt_orphans() -> Result<()> {
     rustix::process::set_child_subreaper(Some(getpid())).context("cannot adopt the program's orphans")
 }
 
-pub(super) fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask =
-        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & 1 == 1)
+/// Whether this process is PID 1. When that exits, the kernel kills all other processes of the namespace.
+pub(super) fn is_init() -> bool {
+    getpid().is_init()
 }
 
-/// A standby must not find out only at the failover that it cannot run the program.
-pub(super) fn ensure_executable(program: &OsStr) -> Result<()> {
-    let is_executable = |path: &Path| path.is_file() && rustix::fs::access(path, Access::EXEC_OK).is_ok();
-    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    let is_found = if program.as_encoded_bytes().contains(&b'/') {
-        is_executable(Path::new(program))
-    } else {
-        std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(program)))
-    };
-    ensure!(is_found, "the program {program:?} is not an executable file: check its name, its mode and PATH");
-    Ok(())
+/// Whether this process can stop every descendant, whichever user that becomes.
+pub(super) fn can_stop_any() -> bool {
+    let sufficient = CapabilitySet::KILL | CapabilitySet::SETUID;
+    is_init()
+        || rustix::thread::capabilities(None).is_ok_and(|own| own.effective.intersects(sufficient))
+        || rustix::thread::no_new_privs().unwrap_or(false)
 }
 
-fn helper(verb: &str, process: Pid) -> Command {
+/// This process's group, if it has a controlling terminal.
+pub(super) fn terminal_group() -> Option<Pid> {
+    let own = Process::myself().and_then(|own| own.stat()).ok()?;
+    Pid::from_raw(own.pgrp).filter(|_| own.tty_nr != 0)
+}
+
+/// `outrigger elect-hook VERB`, in a process group of its own.
+pub(super) fn helper(verb: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
-    command
-        .arg0("outrigger")
-        .args(["elect-hook", verb, &process.as_raw_nonzero().to_string()])
-        .process_group(0);
+    command.arg0("outrigger").args(["elect-hook", verb]).process_group(0);
     command
 }
 
-fn child(words: &[OsString]) -> Command {
-    let mut command = helper("exec", getpid());
-    command.arg("--").args(words);
+/// A command that is killed when the calling thread ends.
+pub(super) fn child(words: &[OsString], scheduling: &SchedulingArgs) -> Command {
+    let mut command = helper("exec");
+    command.arg(getpid().to_string()).args(scheduling.flags()).arg("--").args(words);
     command
 }
 
-pub(super) fn start_probe(words: &[OsString]) -> io::Result<Pid> {
-    let started = child(words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    started.map(|probe| Pid::from_child(&probe))
-}
-
-/// The next child that has exited, with the exit code that a shell would report.
-pub(super) fn reap() -> Option<(Pid, u8)> {
-    let (pid, status) = rustix::process::wait(WaitOptions::NOHANG).ok()??;
+/// The exit code that a shell would report.
+pub(super) fn exit_code(status: WaitStatus) -> u8 {
     let code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal));
-    Some((pid, code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)))
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
-/// The descendants of `root`, without `except` and theirs. Zombies count, so a fork during the scan cannot make the result empty.
-fn descendants(root: Pid, except: &[Pid]) -> io::Result<Vec<Pid>> {
+/// The descendants of this process, without `except` and theirs. Zombies count, so a fork during the scan cannot make the result empty.
+pub(super) fn descendants(except: &[Pid]) -> io::Result<Vec<Pid>> {
     let with_parent = |entry: std::fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
         let stat = std::fs::read(entry.path().join("stat")).ok()?;
@@ -86,7 +85,7 @@ fn descendants(root: Pid, except: &[Pid]) -> io::Result<Vec<Pid>> {
         Some((pid, Pid::from_raw(parent)?)).filter(|_| !except.contains(&pid))
     };
     let mut others: Vec<(Pid, Pid)> = std::fs::read_dir("/proc")?.flatten().filter_map(with_parent).collect();
-    let (mut found, mut next) = (vec![root], 0);
+    let (mut found, mut next) = (vec![getpid()], 0);
     while let Some(&ancestor) = found.get(next) {
         found.extend(others.extract_if(.., |(_, parent)| *parent == ancestor).map(|(pid, _)| pid));
         next += 1;
@@ -94,85 +93,68 @@ fn descendants(root: Pid, except: &[Pid]) -> io::Result<Vec<Pid>> {
     Ok(found.split_off(1))
 }
 
-/// Signals a group, and those of `processes` that have left it. Any of them may have exited.
-fn signal_all(group: Pid, processes: &[Pid], signal: Signal) {
-    kill_process_group(group, signal).unwrap_or_default();
-    for pid in processes.iter().filter(|pid| getpgid(Some(**pid)) != Ok(group)) {
-        kill_process(*pid, signal).unwrap_or_default();
-    }
+/// Those of `processes` that read another one's output from a pipe, as `tee` does. They end when their input does.
+pub(super) fn pipe_readers(processes: &[Pid]) -> Vec<Pid> {
+    let pipe = |pid: Pid, descriptor: u8| {
+        let target = std::fs::read_link(format!("/proc/{pid}/fd/{descriptor}")).ok();
+        target.filter(|target| target.as_os_str().as_encoded_bytes().starts_with(b"pipe:"))
+    };
+    let outputs: Vec<PathBuf> =
+        processes.iter().flat_map(|pid| [pipe(*pid, 1), pipe(*pid, 2)]).flatten().collect();
+    processes
+        .iter()
+        .copied()
+        .filter(|pid| pipe(*pid, 0).is_some_and(|input| outputs.contains(&input)))
+        .collect()
 }
 
-/// One run of the program. Dropping it makes the watchdog kill the program.
-pub(super) struct Program {
-    pub(super) pid: Pid,
-    /// Children that this process had before, for example from a shell script that ends with `exec`.
-    unrelated: Vec<Pid>,
-    watchdog: Option<Child>,
-    guarded_until: Option<Duration>,
+/// Signals a process, which may have exited.
+pub(super) fn signal(pid: Pid, signal: Signal) -> Result<(), Denied> {
+    let as_owner = |error: Errno| signal_as_owner(pid, signal).unwrap_or(Err(error));
+    checked(pid, kill_process(pid, signal).or_else(as_owner))
 }
 
-impl Program {
-    pub(super) fn start(words: &[OsString], leadership: &Leadership) -> io::Result<Self> {
-        let unrelated = descendants(getpid(), &[])?;
-        let mut command = child(words);
-        command
-            .env("OUTRIGGER_FENCING_TOKEN", leadership.token.to_string())
-            .env("OUTRIGGER_ELECTION_KEY", &leadership.key);
-        Ok(Self { pid: Pid::from_child(&command.spawn()?), unrelated, watchdog: None, guarded_until: None })
-    }
-
-    /// Tells the watchdog when to kill the program.
-    pub(super) fn guard(&mut self, deadline: Duration) -> io::Result<()> {
-        if self.watchdog.is_none() {
-            self.watchdog =
-                Some(helper("watchdog", self.pid).stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?);
-            self.guarded_until = None;
-        }
-        if self.guarded_until.replace(deadline) != Some(deadline)
-            && let Some(pipe) = self.watchdog.as_mut().and_then(|watchdog| watchdog.stdin.as_mut())
-        {
-            // A watchdog that was killed is replaced once it is reaped.
-            pipe.write_all(format!("{}\n", deadline.as_millis()).as_bytes()).unwrap_or_default();
-        }
-        Ok(())
-    }
-
-    pub(super) fn note_exit(&mut self, pid: Pid) {
-        self.watchdog.take_if(|watchdog| Pid::from_child(watchdog) == pid);
-        self.unrelated.retain(|other| *other != pid);
-    }
-
-    pub(super) fn processes(&self) -> io::Result<Vec<Pid>> {
-        let except = self.unrelated.iter().copied().chain(self.watchdog.as_ref().map(Pid::from_child));
-        descendants(getpid(), &Vec::from_iter(except))
-    }
-
-    pub(super) fn signal(&self, signal: Signal) {
-        signal_all(self.pid, &self.processes().unwrap_or_default(), signal);
-    }
-
-    /// Ends the watchdog of a program that has no process left.
-    pub(super) fn finish(self) -> io::Result<()> {
-        let Some(mut watchdog) = self.watchdog else { return Ok(()) };
-        watchdog.kill().and_then(|()| watchdog.wait()).map(drop)
-    }
+/// Checks that a process could be signalled without changing the user.
+pub(super) fn ensure_stoppable(pid: Pid) -> Result<(), Denied> {
+    checked(pid, rustix::process::test_kill_process(pid))
 }
 
-/// The watchdog's process. It runs until its standard input ends.
-pub(super) fn watchdog(group: Pid) {
-    let (sender, deadlines) = mpsc::channel();
-    std::thread::spawn(move || {
-        let mut lines = io::stdin().lines().map_while(|line| line.ok()?.parse().ok());
-        lines.try_for_each(|millis| sender.send(Duration::from_millis(millis)))
-    });
-    let mut deadline = deadlines.recv().unwrap_or_default();
-    loop {
-        match deadlines.recv_timeout(deadline.saturating_sub(now()).min(TICK)) {
-            Ok(next) => deadline = next,
-            Err(RecvTimeoutError::Timeout) if now() < deadline => {}
-            Err(_) => break,
+/// Signals all of them, and returns the first error.
+pub(super) fn signal_each(processes: &[Pid], kind: Signal) -> Result<(), Denied> {
+    processes.iter().map(|pid| signal(*pid, kind)).fold(Ok(()), Result::and)
+}
+
+/// Kills a process group, and then everything that `find` returns.
+///
+/// Under a CPU limit, the one call for the group frees the time for the search. It succeeds if it reaches any one process, so only the
+/// calls for single processes can report an error.
+pub(super) fn kill_all(group: Option<Pid>, find: impl FnOnce() -> io::Result<Vec<Pid>>) -> Result<()> {
+    if let Some(group) = group {
+        kill_process_group(group, Signal::KILL).unwrap_or_default();
+    }
+    Ok(signal_each(&find().context("cannot list the program's processes")?, Signal::KILL)?)
+}
+
+/// Even root needs `CAP_KILL` to signal another user. A container that drops it often keeps `CAP_SETUID`, for `gosu` or nginx, and a
+/// thread can use that to become the process's user.
+fn signal_as_owner(pid: Pid, signal: Signal) -> Option<Result<(), Errno>> {
+    let owner = match Process::new(pid.as_raw_pid()).and_then(|process| process.status()) {
+        Ok(status) => Uid::from_raw(status.ruid),
+        Err(_) => return Some(kill_process(pid, signal)),
+    };
+    let send = move || {
+        rustix::thread::set_thread_res_uid(None, owner, None)?;
+        kill_process(pid, signal)
+    };
+    std::thread::Builder::new().spawn(send).ok()?.join().ok()
+}
+
+fn checked(pid: Pid, sent: Result<(), Errno>) -> Result<(), Denied> {
+    match sent {
+        Ok(()) | Err(Errno::SRCH) => Ok(()),
+        Err(error) => {
+            let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+            Err(Denied { pid, name: name.trim().escape_debug().to_string(), error })
         }
     }
-    signal_all(group, &descendants(group, &[]).unwrap_or_default(), Signal::KILL);
-    deadlines.iter().for_each(drop);
 }

@@ -1,13 +1,21 @@
 //! What the campaign, the supervisor and the hooks share, and the decisions that follow from it. Pure: times are those of [`super::now`].
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
+use outrigger_settings::singleton::{Container, Directive, Phase};
 use serde::{Deserialize, Serialize};
 
+use super::probes::Kind;
+use super::seconds;
 use crate::args::elect::Request;
 
-/// The TTL during a planned restart of the sidecar, which includes an image pull.
+/// The TTL during a *hold*: a planned restart of the sidecar, during which no lease can be renewed. It includes an image pull.
 pub(super) const HOLD: Duration = Duration::from_secs(120);
+/// How long a standby that was told to stop waits to see whether the leader is stopping too.
+const STOP_SKEW: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
@@ -26,12 +34,16 @@ pub(super) struct Leadership {
     pub(super) expires: Duration,
 }
 
-/// A program that runs and is not being stopped.
-#[derive(Clone, Copy, Debug)]
+/// A program that has processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Running {
     pub(super) since: Duration,
-    /// Its startup probe has passed, or it has none.
-    pub(super) has_started: bool,
+    /// The first probe that it has not passed yet.
+    pub(super) awaited: Option<Kind>,
+    /// The wrapper is stopping it, or its main process has exited.
+    pub(super) is_ending: bool,
+    /// When the watchdog kills it, even if the wrapper freezes now.
+    pub(super) guarded_until: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,23 +57,47 @@ pub(super) struct Deadlines {
 pub(super) enum Response {
     Run,
     Skip,
+    /// The hook asks again. Only [`Request::Hold`] gets this, whose hook of 0.3.0 runs its command after any response.
+    Wait,
     Fail(String),
 }
 
 #[derive(Debug)]
 pub(super) struct State {
-    ttl: Duration,
+    pub(super) ttl: Duration,
+    /// Without it, the operator directs nothing and the candidate's value has no phase.
+    pub(super) container: Option<Container>,
     pub(super) standing: Standing,
+    /// The create revision of this candidate's key.
+    pub(super) token: Option<i64>,
+    /// The phase of the other candidate that leads, if it reports one.
+    pub(super) other_leader: Option<Phase>,
     pub(super) program: Option<Running>,
     /// This process was told to stop, and starts no program any more.
     pub(super) is_stopping: bool,
+    /// The token that the operator has sent to the back of the queue.
+    pub(super) requeued: Option<i64>,
+    /// When the kubelet began to stop the sidecar or this container.
+    shutdown_at: Option<Duration>,
+    restart_expected_until: Duration,
     held_until: Duration,
 }
 
 impl State {
-    pub(super) fn new(ttl: Duration) -> Self {
-        let standing = Standing::Outside("it has just started".to_owned());
-        Self { ttl, standing, program: None, is_stopping: false, held_until: Duration::ZERO }
+    pub(super) fn new(ttl: Duration, container: Option<Container>) -> Self {
+        Self {
+            ttl,
+            container,
+            standing: Standing::Outside("it has just started".to_owned()),
+            token: None,
+            other_leader: None,
+            program: None,
+            is_stopping: false,
+            requeued: None,
+            shutdown_at: None,
+            restart_expected_until: Duration::ZERO,
+            held_until: Duration::ZERO,
+        }
     }
 
     pub(super) const fn leadership(&self) -> Option<&Leadership> {
@@ -78,8 +114,8 @@ impl State {
     }
 
     pub(super) fn wanted_ttl(&self, now: Duration) -> Duration {
-        let is_held = now < self.held_until && self.program.is_some() && !self.is_stopping;
-        if is_held { self.ttl.max(HOLD) } else { self.ttl }
+        let is_held = now < self.held_until && self.program.is_some_and(|program| !program.is_ending);
+        if is_held && !self.is_stopping { self.ttl.max(HOLD) } else { self.ttl }
     }
 
     /// Whether the longer lease of a hold is wanted and not confirmed yet.
@@ -88,25 +124,92 @@ impl State {
             && self.leadership().is_some_and(|held| held.expires <= now + self.ttl)
     }
 
+    pub(super) fn end_hold(&mut self) {
+        self.held_until = Duration::ZERO;
+    }
+
+    /// The value of this candidate's key.
+    pub(super) fn value(&self, name: &str, now: Duration) -> String {
+        if self.container.is_none() {
+            return name.to_owned();
+        }
+        let Some(program) = self.program else { return Phase::Standby.value(name, false) };
+        let progress = match program.awaited {
+            Some(Kind::Startup | Kind::Readiness) => Phase::Starting,
+            Some(Kind::Liveness) => Phase::Ready,
+            None => Phase::Verified,
+        };
+        let phase = if self.is_stopping || program.is_ending {
+            Phase::Stopping
+        } else if self.wanted_ttl(now) > self.ttl {
+            Phase::Held
+        } else {
+            progress
+        };
+        // A program that shuts down still serves, and no other pod can.
+        phase.value(name, progress != Phase::Starting)
+    }
+
+    /// Whether this pod's sidecar should stay, although the kubelet is stopping the pod.
+    ///
+    /// In a hibernation or a deletion of the cluster, all pods stop at once. If the standbys left first, the leader would lose its
+    /// quorum, and its program would be killed within the grace period.
+    pub(super) fn keeps_quorum(&self, now: Duration) -> bool {
+        let (Some(container), Some(since)) = (&self.container, self.shutdown_at) else { return false };
+        match self.other_leader {
+            None => false,
+            Some(Phase::Stopping) => now < since + STOP_SKEW + seconds(container.grace_seconds),
+            Some(_) => now < since + STOP_SKEW,
+        }
+    }
+
+    pub(super) fn direct(&mut self, directive: Directive, now: Duration) {
+        match directive {
+            Directive::Requeue(token) if self.token == Some(token) => self.requeued = Some(token),
+            Directive::Requeue(_) => {}
+            Directive::ExpectRestart => self.restart_expected_until = now + HOLD,
+        }
+    }
+
     /// `delay` is a probe's initial delay, which counts from the start of the program.
     pub(super) fn respond(&mut self, request: Request, delay: Duration, now: Duration) -> Response {
-        let is_due = self.program.map(|program| program.has_started && now >= program.since + delay);
-        match (request, is_due) {
-            (Request::Candidate, _) => match &self.standing {
+        let program = self.program.filter(|program| !program.is_ending);
+        let has_passed = |kind: Kind| {
+            let is_due = |program: Running| now >= program.since + delay;
+            program.is_some_and(|program| is_due(program) && program.awaited.is_none_or(|next| next > kind))
+        };
+        match request {
+            Request::Candidate => match &self.standing {
                 Standing::Outside(reason) => {
                     Response::Fail(format!("not a candidate of the election: {reason}"))
                 }
                 Standing::Standby | Standing::Leading(_) => Response::Skip,
             },
-            (Request::Live | Request::Ready, Some(true)) => Response::Run,
-            (Request::Ready, Some(false)) => Response::Fail("the program is starting".to_owned()),
-            (Request::Live | Request::Ready, _) => Response::Skip,
-            (Request::Stop, _) => {
-                self.is_stopping = true;
-                self.program.map_or(Response::Skip, |_| Response::Run)
+            Request::Live if has_passed(Kind::Startup) => Response::Run,
+            Request::Ready if has_passed(Kind::Readiness) => Response::Run,
+            // With a phase in the value, the label keeps traffic away. An unready pod would then have to wait for the kubelet's next probe.
+            Request::Ready if program.is_some() && self.container.is_none() => {
+                Response::Fail("the program is starting".to_owned())
             }
-            (Request::Hold | Request::Release, _) => {
-                self.held_until = if request == Request::Hold { now + HOLD } else { now };
+            Request::Live | Request::Ready => Response::Skip,
+            Request::Stop => {
+                self.is_stopping = true;
+                self.shutdown_at.get_or_insert(now);
+                program.map_or(Response::Skip, |_| Response::Run)
+            }
+            Request::Hold => {
+                // The kubelet runs the same hook when the pod is deleted. Only the operator knows that the sidecar will be back.
+                if self.container.is_none() || now < self.restart_expected_until {
+                    self.held_until = now + HOLD;
+                    return Response::Run;
+                }
+                self.shutdown_at.get_or_insert(now);
+                if self.keeps_quorum(now) { Response::Wait } else { Response::Run }
+            }
+            Request::Release => {
+                self.end_hold();
+                self.restart_expected_until = Duration::ZERO;
+                self.shutdown_at = None;
                 Response::Run
             }
         }

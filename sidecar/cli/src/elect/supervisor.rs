@@ -1,81 +1,69 @@
-//! Starts the program when this process leads, and stops it before the lease can expire.
+//! Starts the program when this process leads. Then it observes the program, and carries out what [`Run`] and [`Probes`] decide.
 
+use std::ffi::OsString;
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use futures::StreamExt as _;
-use futures::stream::{self, BoxStream, SelectAll};
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
+use tokio::sync::{mpsc, watch};
 
-use super::processes::{self, Program, TICK};
+use super::probes::{self, Probes};
+use super::program::Program;
+use super::run::{Action, Cause, End, Observed, Run};
+use super::signals::{self, Received};
 use super::state::{Deadlines, Leadership, Running, State};
-use super::{log, now, seconds};
-use crate::args::elect::{ElectArgs, StartupArgs};
+use super::{TICK, log, now, preflight, processes, seconds};
+use crate::args::elect::{ElectArgs, SchedulingArgs, TIMEOUT_VARIABLE};
 
-const FORWARDED: [Signal; 8] = [
-    Signal::HUP,
-    Signal::INT,
-    Signal::QUIT,
-    Signal::TERM,
-    Signal::USR1,
-    Signal::USR2,
-    Signal::ALARM,
-    Signal::WINCH,
-];
-/// The time from this process's own SIGTERM to its SIGKILL, if the lease lasts that long.
+/// The grace period outside a pod.
 const GRACE: Duration = Duration::from_secs(10);
-
-/// Why no program runs.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum End {
-    /// This process exits with that code.
-    Exit(u8),
-    /// The leadership was lost or in doubt.
-    Deposed,
-    /// The preStop hook of a standby has run.
-    Withdrawn,
-}
+/// How often a failing probe is logged, with its error.
+const PROBE_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// How often an unprivileged wrapper looks for processes that it could not stop.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Supervisor<'a> {
     args: &'a ElectArgs,
+    scheduling: SchedulingArgs,
     state: &'a watch::Sender<State>,
     changes: watch::Receiver<State>,
-    signals: SelectAll<BoxStream<'static, Signal>>,
+    signals: mpsc::Receiver<Received>,
 }
 
 impl<'a> Supervisor<'a> {
-    pub(super) fn new(args: &'a ElectArgs, state: &'a watch::Sender<State>) -> Result<Self> {
-        processes::ensure_executable(args.command.first().context("the command is empty")?)?;
+    pub(super) fn new(
+        args: &'a ElectArgs,
+        state: &'a watch::Sender<State>,
+        scheduling: SchedulingArgs,
+    ) -> Result<Self> {
+        preflight::check(args.command.first().context("the command is empty")?)?;
         processes::adopt_orphans()?;
-        let mut signals = SelectAll::new();
-        // With a handler, the program would not inherit what `nohup` has set.
-        let is_handled = |kind: &Signal| *kind != Signal::HUP || !processes::ignores_hangup();
-        for kind in FORWARDED.into_iter().filter(is_handled).chain([Signal::CHILD]) {
-            let mut received =
-                signal(SignalKind::from_raw(kind.as_raw())).context("cannot handle signals")?;
-            signals.push(
-                stream::poll_fn(move |context| received.poll_recv(context)).map(move |()| kind).boxed(),
-            );
-        }
-        Ok(Self { args, state, changes: state.subscribe(), signals })
+        let signals = signals::receive().context("cannot handle signals")?;
+        Ok(Self { args, scheduling, state, changes: state.subscribe(), signals })
     }
 
     /// Waits for the leadership, and runs the program until none of its processes is left.
     pub(super) async fn run_once(&mut self) -> Result<End> {
         loop {
-            while processes::reap().is_some() {}
-            if self.state.borrow().is_stopping {
-                return Ok(End::Withdrawn);
+            while reap().is_some() {}
+            let leadership = {
+                let state = self.state.borrow();
+                if state.is_stopping {
+                    return Ok(End::Withdraw);
+                }
+                if state.requeued.is_some() && state.requeued == state.token {
+                    return Ok(End::Requeue);
+                }
+                state.leadership().filter(|held| now() < state.deadlines(held.token).terminate).cloned()
+            };
+            if let Some(held) = leadership {
+                let end = self.supervise(&held).await.context("cannot supervise the program")?;
+                self.state.send_modify(|state| state.program = None);
+                return Ok(end);
             }
-            let leadership = self.state.borrow().leadership().cloned();
-            if let Some(held) =
-                leadership.filter(|held| now() < self.state.borrow().deadlines(held.token).terminate)
-            {
-                return self.supervise(&held).await.context("cannot supervise the program");
-            }
-            if let Some(Signal::TERM | Signal::INT | Signal::QUIT) = self.wait(Duration::MAX).await {
+            let signal = self.wait(Duration::MAX).await.map(|received| received.signal);
+            if let Some(Signal::TERM | Signal::INT | Signal::QUIT) = signal {
                 return Ok(End::Exit(0));
             }
         }
@@ -86,10 +74,10 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Waits for any event. Returns it if it is a signal for the program.
-    async fn wait(&mut self, at_most: Duration) -> Option<Signal> {
+    async fn wait(&mut self, at_most: Duration) -> Option<Received> {
         tokio::select! {
             biased;
-            signal = self.signals.next() => signal.filter(|signal| *signal != Signal::CHILD),
+            received = self.signals.recv() => received.filter(|received| received.signal != Signal::CHILD),
             _ = self.changes.changed() => None,
             () = tokio::time::sleep(at_most) => None,
         }
@@ -97,137 +85,232 @@ impl<'a> Supervisor<'a> {
 
     async fn supervise(&mut self, leadership: &Leadership) -> Result<End> {
         let mut deadlines = self.state.borrow().deadlines(leadership.token);
-        let mut run = Run::start(self.args, self.state, leadership)?;
+        let container = self.state.borrow().container.clone();
+        let program =
+            Program::start(&self.args.command, leadership, &self.scheduling, deadlines.kill).await?;
+        let mut active = Active {
+            state: self.state,
+            token: leadership.token,
+            since: now(),
+            program,
+            guarded_until: deadlines.kill,
+            run: Run::new(container.as_ref().map_or(GRACE, |container| seconds(container.grace_seconds))),
+            probes: Probes::new(&self.args.startup, container.as_ref(), now()),
+            probe: None,
+            probe_logged_at: now(),
+            pre_stop: None,
+            audit: (!processes::can_stop_any()).then(Audit::default),
+            is_denial_logged: false,
+        };
         loop {
             // The watchdog may have acted on the previous deadline, so a renewal after it comes too late.
             if now() < deadlines.kill {
                 deadlines = self.state.borrow().deadlines(leadership.token);
             }
-            if let Some(end) = run.step(deadlines)? {
-                run.program.finish()?;
+            if let Some(end) = active.step(deadlines)? {
                 return Ok(end);
             }
             let next = [deadlines.terminate, deadlines.kill].into_iter().find_map(|at| at.checked_sub(now()));
-            if let Some(signal) = self.wait(next.unwrap_or(TICK).min(TICK)).await {
-                self.state
-                    .send_modify(|state| state.is_stopping |= matches!(signal, Signal::TERM | Signal::INT));
-                if run.exit_code.is_none() {
-                    // As in a container, only the main process gets it. That may have just exited.
-                    kill_process(run.program.pid, signal).unwrap_or_default();
+            tokio::select! {
+                () = active.program.main_exit() => {}
+                received = self.wait(next.unwrap_or(TICK).min(TICK)) => {
+                    if let Some(received) = received {
+                        active.forward(received);
+                    }
                 }
             }
         }
     }
 }
 
-/// Why a run ends, and when its remaining processes are killed.
-#[derive(Clone, Copy)]
-struct Ending {
-    end: End,
-    kill_at: Duration,
+/// The next child that has exited.
+fn reap() -> Option<(Pid, WaitStatus)> {
+    rustix::process::wait(WaitOptions::NOHANG).ok()?
 }
 
-struct Run<'a> {
+/// One run, with the processes that the wrapper starts for it.
+struct Active<'a> {
     state: &'a watch::Sender<State>,
+    token: i64,
+    since: Duration,
     program: Program,
-    /// `None` once it has passed.
-    startup: Option<StartupProbe<'a>>,
-    /// That of the main process.
-    exit_code: Option<u8>,
-    ending: Option<Ending>,
+    guarded_until: Duration,
+    run: Run,
+    probes: Probes,
+    probe: Option<Pid>,
+    probe_logged_at: Duration,
+    pre_stop: Option<Pid>,
+    audit: Option<Audit>,
+    is_denial_logged: bool,
 }
 
-impl<'a> Run<'a> {
-    fn start(args: &'a ElectArgs, state: &'a watch::Sender<State>, leadership: &Leadership) -> Result<Self> {
-        let (program, startup) =
-            (Program::start(&args.command, leadership)?, StartupProbe::new(&args.startup));
-        state.send_modify(|state| {
-            state.program = Some(Running { since: now(), has_started: startup.is_none() })
-        });
-        Ok(Self { state, program, startup, exit_code: None, ending: None })
-    }
-
+impl Active<'_> {
     fn step(&mut self, deadlines: Deadlines) -> Result<Option<End>> {
-        self.reap();
-        self.program.guard(deadlines.kill)?;
-        let is_stopping = self.state.borrow().is_stopping;
-        if self.ending.is_none() {
-            if now() >= deadlines.terminate {
-                self.stop(
-                    End::Deposed,
-                    GRACE,
-                    "the leadership is lost or cannot be confirmed: stopping the program",
-                );
-            } else if let Some(code) = self.exit_code {
-                // A shell dies of SIGTERM without passing it on, so its children get their own.
-                let grace = if is_stopping { GRACE } else { Duration::ZERO };
-                self.stop(End::Exit(code), grace, &format!("the program has exited with code {code}"));
-            } else if !is_stopping && self.startup.as_mut().is_some_and(StartupProbe::has_failed) {
-                self.stop(End::Exit(1), GRACE, "the startup probe has failed: stopping the program");
+        if deadlines.kill != self.guarded_until && self.program.guard(deadlines.kill) {
+            self.guarded_until = deadlines.kill;
+        }
+        let seen = self.observe(deadlines)?;
+        let was_ending = self.run.cause().is_some();
+        let action = self.run.step(&seen);
+        match action {
+            Action::Finish(_) => [self.probe, self.pre_stop].into_iter().flatten().for_each(kill_helper),
+            Action::KillAll => self.kill()?,
+            // Nothing would stop the remaining processes if this one died too.
+            _ if self.program.is_unguarded => self.kill()?,
+            Action::Wait if self.run.cause().is_none() && !seen.is_stopping => self.step_probes(),
+            Action::Wait => {}
+            Action::RunPreStop => {
+                let hook = self.state.borrow().container.as_ref().map(|it| it.pre_stop.clone());
+                let words = Vec::from_iter(hook.into_iter().flatten().map(OsString::from));
+                self.pre_stop = start_helper(&words, Stdio::inherit());
             }
+            Action::TerminateMain => report(self.program.signal_main(Signal::TERM)),
+            Action::TerminateAll => report(self.program.terminate_all()),
         }
-        let Some(Ending { end, kill_at }) = self.ending else { return Ok(None) };
-        if let Some(code) = self.exit_code
-            && self.program.processes()?.is_empty()
-        {
-            return Ok(Some(if is_stopping { End::Exit(code) } else { end }));
+        if let Some(cause) = self.run.cause().filter(|_| !was_ending) {
+            log(&self.describe(cause));
         }
-        if now() >= kill_at.min(deadlines.kill) {
-            self.program.signal(Signal::KILL);
-        }
-        Ok(None)
+        self.publish();
+        Ok(if let Action::Finish(end) = action { Some(end) } else { None })
     }
 
-    fn reap(&mut self) {
-        while let Some((pid, code)) = processes::reap() {
-            self.program.note_exit(pid);
-            if pid == self.program.pid {
-                self.exit_code.get_or_insert(code);
+    fn observe(&mut self, deadlines: Deadlines) -> Result<Observed> {
+        while let Some((pid, status)) = reap() {
+            self.program.note_exit(pid, status);
+            self.pre_stop.take_if(|hook| *hook == pid);
+            if self.probe.take_if(|probe| *probe == pid).is_some() {
+                self.probes.finished(status.exit_status() == Some(0), now());
             }
-            let attempt =
-                self.startup.as_mut().and_then(|probe| probe.running.take_if(|running| *running == pid));
-            if attempt.is_some() && code == 0 {
-                self.startup = None;
-                self.state.send_modify(|state| state.program.iter_mut().for_each(|it| it.has_started = true));
+        }
+        let is_unstoppable = self.audit.as_mut().is_some_and(|audit| audit.has_failed(&self.program));
+        let state = self.state.borrow();
+        Ok(Observed {
+            now: now(),
+            deadlines,
+            is_stopping: state.is_stopping,
+            is_handover_requested: state.requeued == Some(self.token),
+            has_failed: self.probes.has_failed() || is_unstoppable,
+            is_pre_stop_running: self.pre_stop.is_some(),
+            exit_code: self.program.exit_code,
+            is_gone: self.program.is_gone()?,
+        })
+    }
+
+    fn step_probes(&mut self) {
+        match self.probes.step(now()) {
+            probes::Action::Wait => {}
+            probes::Action::Abort => self.probe.into_iter().for_each(kill_helper),
+            probes::Action::Start(words) => {
+                let is_logged = now() >= self.probe_logged_at + PROBE_LOG_INTERVAL;
+                if let Some(kind) = self.probes.awaited().filter(|_| is_logged) {
+                    self.probe_logged_at = now();
+                    log(&format!("the program has not passed its {} probe yet", kind.name()));
+                }
+                self.probe = start_helper(&words, if is_logged { Stdio::inherit() } else { Stdio::null() });
+                if self.probe.is_none() {
+                    self.probes.finished(false, now());
+                }
             }
         }
     }
 
-    fn stop(&mut self, end: End, grace: Duration, reason: &str) {
-        self.program.signal(Signal::TERM);
-        self.ending = Some(Ending { end, kill_at: now() + grace });
-        self.state.send_modify(|state| state.program = None);
-        log(reason);
+    /// Fails if this process must exit to end the program.
+    fn kill(&mut self) -> Result<()> {
+        let Err(error) = self.program.kill_all() else { return Ok(()) };
+        if processes::is_init() {
+            return Err(error.context("exiting, so that the kernel kills the container's processes"));
+        }
+        if !std::mem::replace(&mut self.is_denial_logged, true) {
+            log(&format!("{error:#}; the lease is kept until that process exits"));
+        }
+        Ok(())
+    }
+
+    fn forward(&self, Received { signal, is_from_terminal }: Received) {
+        self.state.send_modify(|state| {
+            state.is_stopping |= matches!(signal, Signal::TERM | Signal::INT);
+            // SIGQUIT stops nginx, but only makes a JVM print its threads. Only a template of 0.3.0 takes a hold when its pod is deleted.
+            if signal == Signal::QUIT && state.container.is_none() {
+                state.end_hold();
+            }
+        });
+        if !(is_from_terminal && self.program.shares_terminal) {
+            report(self.program.signal_main(signal));
+        }
+    }
+
+    fn describe(&self, cause: Cause) -> String {
+        match cause {
+            Cause::Deposed => {
+                "the leadership is lost or cannot be confirmed: stopping the program".to_owned()
+            }
+            Cause::HandOver => "the operator has asked for a handover: stopping the program".to_owned(),
+            Cause::Exited(_) if self.program.is_unguarded => {
+                "the watchdog was killed: killing the program".to_owned()
+            }
+            Cause::Exited(code) => format!("the program has exited with code {code}"),
+            Cause::Failed if self.probes.has_failed() => {
+                "the startup probe has failed: stopping the program".to_owned()
+            }
+            Cause::Failed => "the program could outlive its leadership: stopping it".to_owned(),
+        }
+    }
+
+    fn publish(&self) {
+        let running = Some(Running {
+            since: self.since,
+            awaited: self.probes.awaited(),
+            is_ending: self.run.cause().is_some(),
+            guarded_until: self.guarded_until,
+        });
+        self.state.send_if_modified(|state| std::mem::replace(&mut state.program, running) != running);
     }
 }
 
-struct StartupProbe<'a> {
-    args: &'a StartupArgs,
-    attempts: u32,
+/// Finds a process that has become another user through a setuid program such as `sudo`, while the lease still protects it.
+#[derive(Default)]
+struct Audit {
     next_at: Duration,
-    running: Option<Pid>,
+    /// A short `sudo` in a script is tolerated, so a process counts only when it is found twice.
+    suspects: Vec<Pid>,
+    has_failed: bool,
 }
 
-impl<'a> StartupProbe<'a> {
-    fn new(args: &'a StartupArgs) -> Option<Self> {
-        let next_at = now() + seconds(args.startup_delay);
-        (!args.startup_probe.is_empty()).then_some(Self { args, attempts: 0, next_at, running: None })
+impl Audit {
+    fn has_failed(&mut self, program: &Program) -> bool {
+        if !self.has_failed && now() >= self.next_at {
+            self.next_at = now() + AUDIT_INTERVAL;
+            let found = program.processes().unwrap_or_default().into_iter();
+            let denials = Vec::from_iter(found.filter_map(|pid| processes::ensure_stoppable(pid).err()));
+            if let Some(denied) = denials.iter().find(|denied| self.suspects.contains(&denied.pid)) {
+                log(&denied.to_string());
+                self.has_failed = true;
+            }
+            self.suspects = denials.iter().map(|denied| denied.pid).collect();
+        }
+        self.has_failed
     }
+}
 
-    /// Starts an attempt if one is due. Returns true if none is left.
-    fn has_failed(&mut self) -> bool {
-        if now() < self.next_at {
-            return false;
-        }
-        if let Some(late) = self.running.take() {
-            kill_process_group(late, Signal::KILL).unwrap_or_default();
-        }
-        // The first attempt can come before the program has run at all, so it does not count.
-        if self.attempts > self.args.startup_attempts {
-            return true;
-        }
-        (self.attempts, self.next_at) = (self.attempts + 1, now() + seconds(self.args.startup_period));
-        self.running = processes::start_probe(&self.args.startup_probe).ok();
-        false
+/// Starts a probe or a hook, unless its command is empty.
+fn start_helper(words: &[OsString], errors: Stdio) -> Option<Pid> {
+    words.first()?;
+    let mut command = processes::child(words, &SchedulingArgs::default());
+    // The supervisor enforces the timeout.
+    command.env(TIMEOUT_VARIABLE, u32::MAX.to_string());
+    let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors).spawn();
+    started
+        .map(|child| Pid::from_child(&child))
+        .map_err(|error| log(&format!("cannot run {words:?}: {error}")))
+        .ok()
+}
+
+fn kill_helper(pid: Pid) {
+    report(processes::kill_all(Some(pid), || Ok(vec![pid])));
+}
+
+fn report(sent: Result<(), impl std::fmt::Display>) {
+    if let Err(error) = sent {
+        log(&format!("{error:#}"));
     }
 }

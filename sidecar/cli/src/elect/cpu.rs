@@ -1,0 +1,133 @@
+//! Keeps the wrapper running under a CPU limit, which it shares with the program.
+//!
+//! On a core that it shares with 200 busy threads at 100m, the wrapper waits for up to ten seconds. A lower priority for the program does
+//! not prevent that on every kernel. But the kernel hands out the quota to each core in turn, so the wrapper keeps one core to itself
+//! whenever the others are enough for the whole limit. Its wait then depends only on the number of cores, and the TTL must cover that.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+use crate::args::elect::SchedulingArgs;
+
+/// What a core or a thread takes from the quota at a time: the default of `sched_cfs_bandwidth_slice_us`.
+const SLICE: Duration = Duration::from_millis(5);
+/// The busy threads that the TTL allows for if the wrapper has no core of its own.
+const BUSY_THREADS: usize = 200;
+/// The highest nice value.
+const LOWEST_PRIORITY: i32 = 19;
+
+/// A cgroup may use `quota` of CPU time in each `period`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Limit {
+    quota: Duration,
+    period: Duration,
+}
+
+impl Limit {
+    /// The lowest limit of this process's cgroup and its visible ancestors.
+    pub(super) fn own() -> Option<Self> {
+        let cgroups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+        let read = |folder: &Path, file: &str| std::fs::read_to_string(folder.join(file)).ok();
+        let of_folder = |folder: &Path| {
+            let v1 = || Some(read(folder, "cpu.cfs_quota_us")? + &read(folder, "cpu.cfs_period_us")?);
+            Self::parse(&read(folder, "cpu.max").or_else(v1)?)
+        };
+        let of_line = |line: &str| {
+            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+            let root = match controllers {
+                "" => "/sys/fs/cgroup",
+                _ if controllers.split(',').any(|name| name == "cpu") => "/sys/fs/cgroup/cpu",
+                _ => return None,
+            };
+            // In a container, the root of the mount is the container's own cgroup.
+            let folder = Path::new(root).join(path.trim_start_matches('/'));
+            folder.ancestors().filter_map(of_folder).min_by_key(|limit| limit.millicores())
+        };
+        cgroups.lines().find_map(of_line)
+    }
+
+    /// Reads the quota and the period in microseconds. Without a limit, the quota is `max` or -1.
+    fn parse(text: &str) -> Option<Self> {
+        let mut times = text.split_whitespace().map(|word| word.parse().ok().filter(|micros| *micros > 0));
+        let mut next = || times.next().flatten().map(Duration::from_micros);
+        Some(Self { quota: next()?, period: next()? })
+    }
+
+    pub(super) fn millicores(self) -> u128 {
+        self.quota.as_micros() * 1000 / self.period.as_micros()
+    }
+
+    /// Whether the program can still use the whole limit without one of the cores.
+    fn spares_a_core(self, cores: usize) -> bool {
+        self.millicores() <= (cores as u128).saturating_sub(1) * 1000
+    }
+
+    /// The shortest TTL whose last tenth covers the wrapper's wait for its turn.
+    pub(super) fn safe_ttl(self, cores: usize) -> Duration {
+        if self.millicores() >= cores as u128 * 1000 {
+            return Duration::ZERO;
+        }
+        let turns = if self.spares_a_core(cores) { cores } else { cores.max(BUSY_THREADS) };
+        // One more period passes until the next refill, and one because a core overdraws its slice.
+        let periods = (SLICE.as_micros() * turns as u128).div_ceil(self.quota.as_micros()) + 2;
+        let wait = self.period.as_millis() * periods;
+        Duration::from_secs(u64::try_from((wait * 10).div_ceil(1000)).unwrap_or(u64::MAX).min(3600))
+    }
+}
+
+/// The cores that this process may run on.
+pub(super) fn cores() -> Vec<usize> {
+    let allowed = sched_getaffinity(None).unwrap_or_default();
+    (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect()
+}
+
+/// Moves this thread, and those that it starts later, to a core of their own if `limit` allows. Returns the other cores, or none.
+pub(super) fn reserve_core(limit: Limit, mut cores: Vec<usize>) -> io::Result<Vec<usize>> {
+    if !limit.spares_a_core(cores.len()) {
+        return Ok(Vec::new());
+    }
+    // The wrappers of one node should not all choose the same core.
+    let own = cores.remove(super::now().subsec_micros() as usize % cores.len());
+    restrict_to(&[own]).map(|()| cores)
+}
+
+/// Schedules this process, which is about to become the program, behind the wrapper.
+pub(super) fn give_way(args: &SchedulingArgs) -> io::Result<()> {
+    if !args.cores.is_empty() {
+        restrict_to(&args.cores)?;
+    }
+    if args.low_priority {
+        rustix::process::setpriority_process(None, LOWEST_PRIORITY)?;
+    }
+    Ok(())
+}
+
+fn restrict_to(cores: &[usize]) -> io::Result<()> {
+    let mut set = CpuSet::new();
+    cores.iter().filter(|core| **core < CpuSet::MAX_CPU).for_each(|core| set.set(*core));
+    Ok(sched_setaffinity(None, &set)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_safe_ttl_grows_with_the_cores_and_is_longest_without_one_to_spare() {
+        for (limit, cores, seconds) in [
+            ("10000 100000", 2, 3),
+            ("10000 100000", 64, 34),
+            ("50000\n100000\n", 16, 4),
+            ("200000 100000", 96, 5),
+            ("10000 100000", 1, 102),
+            ("150000 100000", 2, 9),
+            ("200000 100000", 2, 0),
+        ] {
+            assert_eq!(Limit::parse(limit).unwrap().safe_ttl(cores).as_secs(), seconds, "{limit}, {cores}");
+        }
+        assert_eq!([Limit::parse("max 100000"), Limit::parse("-1\n100000\n")], [None, None]);
+    }
+}

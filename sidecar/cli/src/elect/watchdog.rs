@@ -1,0 +1,93 @@
+//! The watchdog: a process between the wrapper and the program, which kills the program if the wrapper dies or freezes.
+//!
+//! It adopts the program's orphans, so a process cannot escape by changing its group or session. It exits, with the main process's code,
+//! only when it has no child left. If it is killed itself, the wrapper adopts the processes and kills them.
+//!
+//! The two talk over a Unix socket. The wrapper sends deadlines, as milliseconds since boot in 8 bytes. The watchdog sends two lines:
+//! the main process's ID, and later its exit code.
+
+use std::io::{self, Read as _, Write as _};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixStream};
+use std::os::unix::process::CommandExt as _;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use rustix::io::Errno;
+use rustix::process::{Pid, WaitOptions};
+
+use super::{TICK, log, now, processes, signals};
+use crate::args::elect::WatchdogArgs;
+
+/// Returns only if the program was not started.
+pub(super) fn run(args: &WatchdogArgs) -> Result<()> {
+    // systemd sends SIGTERM to every process of a service. The program then needs its grace period, and so its parent.
+    let _signals = signals::catch()?;
+    processes::adopt_orphans()?;
+    let mut wrapper = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&args.socket)?)?;
+    let deadline = read_deadline(&mut wrapper).context("outrigger elect has died")?;
+    ensure!(now() < deadline, "the leadership has ended before the program could start");
+    let main = processes::child(&args.command, &args.scheduling).process_group(args.group).spawn()?;
+    let main = Pid::from_child(&main);
+
+    // From here on, an error must end the program before it ends this process.
+    if let Err(error) = guard(wrapper, main, deadline) {
+        log(&format!("killing the program: {error}"));
+    }
+    // Once the group is empty, another one can get its ID.
+    let mut group = (args.group == 0).then_some(main);
+    let mut is_denied = false;
+    loop {
+        if let Err(error) = processes::kill_all(group.take(), || processes::descendants(&[]))
+            && !std::mem::replace(&mut is_denied, true)
+        {
+            log(&format!("{error:#}"));
+        }
+        std::thread::sleep(if is_denied { TICK * 10 } else { Duration::from_millis(1) });
+    }
+}
+
+/// Returns when the program must be killed.
+fn guard(mut wrapper: UnixStream, main: Pid, mut deadline: Duration) -> io::Result<()> {
+    let reports = wrapper.try_clone();
+    let announced = wrapper.write_all(format!("{main}\n").as_bytes());
+    std::thread::Builder::new().spawn(move || reap(main, reports.ok()))?;
+    announced?;
+    loop {
+        wrapper
+            .set_read_timeout(Some(deadline.saturating_sub(now()).clamp(Duration::from_millis(1), TICK)))?;
+        match read_deadline(&mut wrapper) {
+            Ok(next) => deadline = next,
+            Err(error) if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
+                return Err(io::Error::other("outrigger elect has died"));
+            }
+            Err(_) if now() >= deadline => return Ok(()),
+            Err(_) => {}
+        }
+    }
+}
+
+fn read_deadline(wrapper: &mut UnixStream) -> io::Result<Duration> {
+    let mut millis = [0; 8];
+    // `read_exact` would begin its timeout anew after each signal, and every orphan that exits sends one.
+    if wrapper.read(&mut millis)? < millis.len() {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(Duration::from_millis(u64::from_ne_bytes(millis)))
+}
+
+/// Reaps children, and ends this process after the last one.
+fn reap(main: Pid, mut wrapper: Option<UnixStream>) {
+    let mut code = u8::MAX;
+    loop {
+        match rustix::process::wait(WaitOptions::empty()) {
+            Ok(Some((pid, status))) if pid == main => {
+                code = processes::exit_code(status);
+                // If the wrapper has died, the other thread notices it.
+                wrapper.take().and_then(|mut wrapper| wrapper.write_all(format!("{code}\n").as_bytes()).ok());
+            }
+            Err(Errno::CHILD) => std::process::exit(code.into()),
+            Ok(_) | Err(_) => {}
+        }
+    }
+}
