@@ -11,6 +11,7 @@ mod command_line;
 mod compressed;
 mod demo;
 mod diverged;
+mod elect;
 mod fixture;
 mod lease;
 mod quiet_watch;

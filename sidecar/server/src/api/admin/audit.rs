@@ -2,6 +2,7 @@
 
 use outrigger_proto::status_json::hex;
 use outrigger_proto::v1;
+use outrigger_proto::v1::direct_singleton_request::Directive;
 use serde_json::{Value, json};
 use tonic::Request;
 
@@ -36,6 +37,14 @@ pub(super) fn roster(cluster_id: u64, roster: &[v1::RosterEntry]) -> Value {
         .take(LIST_ITEMS)
         .map(|entry| json!({ "name": Text::new(&entry.name), "voter": !entry.learner }));
     json!({ "cluster_id": hex(cluster_id), "members": members.collect::<Value>() })
+}
+
+pub(super) fn directive(request: &v1::DirectSingletonRequest) -> Value {
+    match request.directive {
+        Some(Directive::RequeueToken(token)) => json!({ "requeue_token": token }),
+        Some(Directive::ExpectRestart(_)) => json!({ "expect_restart": true }),
+        None => json!({}),
+    }
 }
 
 pub(super) fn restore(request: &v1::RestoreRequest) -> Value {

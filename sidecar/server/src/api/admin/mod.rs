@@ -8,6 +8,7 @@ mod convert;
 mod integrity;
 mod leader;
 mod lost;
+mod singleton;
 mod skip;
 mod staging;
 pub(crate) mod status;
@@ -382,6 +383,24 @@ impl Admin for AdminContext {
         let (node, is_anonymous) = (self.node()?, is_anonymous(&request));
         self.check_cluster(request.get_ref().cluster_id)?;
         leader::watch(node, request.into_inner(), is_anonymous).map(Response::new)
+    }
+
+    async fn singleton(
+        &self,
+        request: Request<v1::SingletonRequest>,
+    ) -> Result<Response<v1::SingletonResponse>, Status> {
+        self.check_data_access(is_anonymous(&request), "no candidates: turn on peer TLS")?;
+        let node = self.node()?;
+        self.check_cluster(request.get_ref().cluster_id)?;
+        singleton::candidates(&node).await.map(Response::new)
+    }
+
+    async fn direct_singleton(
+        &self,
+        request: Request<v1::DirectSingletonRequest>,
+    ) -> Result<Response<v1::DirectSingletonResponse>, Status> {
+        singleton::direct(logged(request, audit::directive).directive).await?;
+        Ok(Response::new(v1::DirectSingletonResponse {}))
     }
 
     async fn show_command(

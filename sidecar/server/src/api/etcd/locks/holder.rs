@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use outrigger_core::error::Refusal;
 use outrigger_core::lock::{Queue, point};
-use outrigger_core::mvcc::{Range, View};
+use outrigger_core::mvcc::{KeyValue, Range, View};
 use outrigger_core::types::Revision;
 
 use super::watching::{Watching, writes};
@@ -28,6 +28,11 @@ impl Holder {
     pub(in crate::api) fn value(&self, view: &View) -> Option<Bytes> {
         // If the value cannot be read, this pod does not claim to lead.
         view.range(&self.0).ok()?.kvs.into_iter().next().map(|found| found.value)
+    }
+
+    /// The first `limit` candidates of an election, or `None` if they cannot be read. This blocks like [`Self::value`].
+    pub(in crate::api) fn queue(self, view: &View, limit: i64) -> Option<Vec<KeyValue>> {
+        Some(view.range(&Range { limit, ..self.0 }).ok()?.kvs)
     }
 
     /// Resolves when the value may have changed since `revision`.
