@@ -49,6 +49,11 @@ spec:
       name: Apps
       priority: 1
       type: integer
+    - description: The pod that runs the program of spec.singleton
+      jsonPath: .status.singleton.pod
+      name: Singleton
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -1472,8 +1477,14 @@ spec:
                     maxLength: 63
                     minLength: 1
                     type: string
+                  progressDeadlineSeconds:
+                    description: How long a new version may take to become ready before the previous one takes over again. Defaults to 60, plus what the startup probe allows and the readiness probe's initial delay.
+                    format: int32
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   ttlSeconds:
-                    description: How long the standbys wait for an unreachable leader. Defaults to five election timeouts, and at least 5.
+                    description: How long the standbys wait for an unreachable leader. Defaults to five election timeouts, and at least 5. A small CPU limit on a large node raises the default.
                     format: int32
                     maximum: 3600.0
                     minimum: 2.0
@@ -2649,6 +2660,86 @@ spec:
                 description: The pods' labels, for the scale subresource.
                 nullable: true
                 type: string
+              singleton:
+                description: The program of `spec.singleton`. Absent while the sidecars are older than 0.4.0.
+                nullable: true
+                properties:
+                  handovers:
+                    description: The latest handovers of the last five minutes, without those of rolling updates.
+                    items:
+                      format: date-time
+                      type: string
+                    type: array
+                  leaseExpiresAt:
+                    description: 'In the state `Unconfirmed`: when a standby starts, unless the pod renews its lease.'
+                    format: date-time
+                    nullable: true
+                    type: string
+                  pod:
+                    description: The pod that runs it.
+                    nullable: true
+                    type: string
+                  provenVersion:
+                    description: The last version that has passed its probes and stayed up. Pods name theirs in the annotation `outrigger.dev/program-version`.
+                    nullable: true
+                    type: string
+                  since:
+                    description: Since when it has had that state.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  startedAt:
+                    description: When the operator first saw this run.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  state:
+                    description: Its state. Absent while it runs in no pod.
+                    enum:
+                    - Starting
+                    - Ready
+                    - NotReady
+                    - Stopping
+                    - Unconfirmed
+                    nullable: true
+                    type: string
+                  token:
+                    description: The fencing token of the latest run.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  trial:
+                    description: The first run of a new version, during a rolling update.
+                    nullable: true
+                    properties:
+                      deadlineSeconds:
+                        description: The deadline that it has missed. With a longer one, the version is tried again.
+                        format: int64
+                        nullable: true
+                        type: integer
+                      failure:
+                        description: Why it was given up.
+                        enum:
+                        - Stopped
+                        - NotReady
+                        nullable: true
+                        type: string
+                      podUID:
+                        description: The pod that runs it. If that pod is deleted, the version is tried again.
+                        type: string
+                      replacedToken:
+                        description: The token of the run that was asked to hand over; 0 after a failover.
+                        format: int64
+                        type: integer
+                      version:
+                        description: The version.
+                        type: string
+                    required:
+                    - podUID
+                    - replacedToken
+                    - version
+                    type: object
+                type: object
               version:
                 description: The sidecar version that the members run; several during a rolling update.
                 nullable: true

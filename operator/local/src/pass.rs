@@ -156,6 +156,7 @@ impl Runner {
             | Step::Abandon { .. }
             | Step::Admit { .. }
             | Step::Scrub { .. }
+            | Step::Requeue { .. }
             | Step::Transfer { .. } => Ok(()),
         }
     }

@@ -17,6 +17,7 @@ pub mod recovery;
 mod replicas;
 pub mod rollout;
 pub mod routing;
+pub mod singleton;
 pub mod standing;
 pub mod trackers;
 mod volumes;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::ids::PodId;
+use crate::singleton::Singleton;
 
 /// On a RaftCluster: `POD@GENERATION`, separated by commas. The pods are restarted or removed without waiting for the application.
 ///
@@ -49,6 +50,8 @@ pub struct Rollout {
     pub leader: Leader,
     /// How long the leader Service has had no endpoint; `None` if it has one or never had.
     pub no_endpoint_for: Option<Duration>,
+    /// `spec.singleton`, if its sidecars can report on it.
+    pub singleton: Option<Singleton>,
 }
 
 /// The application's leader, which `spec.leaderService` follows.

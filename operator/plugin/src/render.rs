@@ -1,5 +1,6 @@
 //! A view as text, for people.
 
+use outrigger_resources::cluster::singleton;
 use outrigger_resources::crd::Phase;
 use outrigger_resources::crd::archive::{ArchiveSummary, VerificationSummary};
 use outrigger_resources::output::{add_column, age, line_of, role};
@@ -16,6 +17,11 @@ pub(super) fn render(view: &View) -> String {
         line_of(&mut text, "Learners", &format!("{} of {} in sync", view.ready_learners, view.learners));
     }
     line_of(&mut text, "Leader", &leader(view));
+    if let Some(status) = &view.singleton {
+        let ready =
+            || format!("the program runs in {}, and is ready", status.pod.as_deref().unwrap_or_default());
+        line_of(&mut text, "Singleton", &singleton::problem(status).unwrap_or_else(ready));
+    }
     if let Some(service) = &view.leader_service {
         let pod = service.pod.as_deref().unwrap_or("no pod");
         line_of(

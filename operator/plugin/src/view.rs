@@ -14,6 +14,7 @@ use outrigger_resources::crd::conditions::{
     AUTH_ENABLED, AVAILABLE, BACKED_UP, LEADER_SERVICE_READY, NOT_ENFORCED, READY, TLS_READY,
 };
 use outrigger_resources::crd::leader_service::LeaderServiceStatus;
+use outrigger_resources::crd::singleton::SingletonStatus;
 use outrigger_resources::crd::{
     ApplicationState, ApplicationVersionStatus, Health, Lag, MemberRole, MemberStatus, NEVER_OBSERVED,
     OperationType, Phase, RaftClusterStatus, VersionRange,
@@ -49,6 +50,8 @@ pub(super) struct View {
     pub(super) leader: Option<LeaderView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) leader_service: Option<LeaderServiceStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) singleton: Option<SingletonStatus>,
     pub(super) operation: Option<OperationView>,
     /// A higher feature level than the cluster's, while some members understand one.
     pub(super) higher_level: Option<HigherLevel>,
@@ -216,6 +219,7 @@ pub(super) fn view(seen: &Seen, now: &Time) -> View {
         available: holds(AVAILABLE),
         leader: leader(status, said, now),
         leader_service: status.leader_service.clone(),
+        singleton: status.singleton.clone(),
         operation,
         higher_level: said.and_then(HigherLevel::of),
         application_version: status.application_version.clone(),

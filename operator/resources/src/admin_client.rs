@@ -15,9 +15,11 @@ use std::time::Duration;
 use futures::Stream;
 use hyper_util::rt::TokioIo;
 use outrigger_proto::v1::admin_client::AdminClient;
+use outrigger_proto::v1::direct_singleton_request::Directive;
 use outrigger_proto::v1::{
-    AbandonRequest, AdmitRequest, FormRequest, FoundFromRequest, FoundRequest, RestoreRequest, ScrubRequest,
-    StagePreviousRequest, StageRequest, Staged, StatusRequest, StatusResponse, TransferRequest,
+    AbandonRequest, AdmitRequest, DirectSingletonRequest, FormRequest, FoundFromRequest, FoundRequest,
+    RestoreRequest, ScrubRequest, SingletonRequest, SingletonResponse, StagePreviousRequest, StageRequest,
+    Staged, StatusRequest, StatusResponse, TransferRequest,
 };
 use outrigger_tls::{ClientStream as TlsStream, ConnectError, Ends, Expected};
 use tokio::net::TcpStream;
@@ -272,6 +274,28 @@ impl AdminClients {
         let call = self.change("Scrub", at);
         let mut client = self.client(at)?;
         call.finish(client.scrub(call.request(ScrubRequest {}))).await.map(drop)
+    }
+
+    /// Lists the candidates of `spec.singleton`.
+    ///
+    /// # Errors
+    /// See [`AdminError`]; older sidecars fail with `Unimplemented`.
+    pub async fn singleton(&self, at: &Callee, cluster_id: u64) -> Result<SingletonResponse, AdminError> {
+        let Deadlines { connect, status: deadline, .. } = self.deadlines;
+        let call = Call { name: "Singleton", address: &at.address, connect, deadline };
+        let mut client = self.client(at)?;
+        call.finish(client.singleton(call.request(SingletonRequest { cluster_id }))).await
+    }
+
+    /// Passes a directive to the wrapper in a member's pod.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn direct_singleton(&self, at: &Callee, directive: Directive) -> Result<(), AdminError> {
+        let call = self.change("DirectSingleton", at);
+        let request = DirectSingletonRequest { directive: Some(directive) };
+        let mut client = self.client(at)?;
+        call.finish(client.direct_singleton(call.request(request))).await.map(drop)
     }
 
     fn change<'a>(&self, name: &'static str, at: &'a Callee) -> Call<'a> {

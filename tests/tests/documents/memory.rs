@@ -52,6 +52,7 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
         needed: Needed::None,
         ready_voters: None,
         defaults: Defaults::LATEST,
+        keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
         server_ca: None,

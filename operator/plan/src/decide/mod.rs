@@ -21,6 +21,7 @@ mod scale_down;
 mod sizes;
 mod step;
 mod storage_class;
+mod trial;
 mod update;
 mod wait;
 mod words;
@@ -49,7 +50,8 @@ pub fn plan(facts: &Facts) -> Decision {
         Founding::Permitted(permit) => found::permitted(facts, permit),
         Founding::Abandoning(permit) => found::abandoning(facts, permit),
         Founding::Latched(cluster) => {
-            return learners::merge(facts, *cluster, latched::latched(facts, *cluster));
+            let decision = learners::merge(facts, *cluster, latched::latched(facts, *cluster));
+            return trial::guard(facts, *cluster, decision);
         }
     };
     // The bootstrap needs every pod, and a corrected template may be what lets one start.

@@ -17,6 +17,14 @@ pub enum Decision {
     Settled,
 }
 
+impl Decision {
+    /// The token of the singleton's candidate that this sends to the back of the queue.
+    #[must_use]
+    pub const fn requeued_token(&self) -> Option<i64> {
+        if let Self::Act(Step::Requeue { token, .. }) = self { Some(*token) } else { None }
+    }
+}
+
 /// One change, which is safe to repeat: the register and the roster change by compare-and-set, the rest is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -118,6 +126,13 @@ pub enum Step {
         /// The pod.
         pod: PodId,
     },
+    /// Send a singleton's candidate to the back of the queue. If it runs the program, the next candidate takes over.
+    Requeue {
+        /// Its pod, which keeps running.
+        pod: PodId,
+        /// Its token, so that a repeated step does not reach its next run.
+        token: i64,
+    },
     /// A step that only a recovery takes.
     Recover(RecoveryStep),
 }
@@ -138,6 +153,7 @@ impl Step {
             | Self::Scrub { pod }
             | Self::ReplaceVolume { pod, .. }
             | Self::RestartPod { pod }
+            | Self::Requeue { pod, .. }
             | Self::Recover(RecoveryStep::ForceDelete { pod } | RecoveryStep::StagePrevious { pod, .. }) => {
                 pod.pool
             }
@@ -146,11 +162,11 @@ impl Step {
         }
     }
 
-    /// Whether it ends a pod or deletes a volume: the caller must then be sure that no other operator decides for this cluster.
+    /// Whether it ends a pod or a program, or deletes a volume: the caller must then be sure that no other operator decides for this cluster.
     #[must_use]
     pub fn is_disruptive(&self) -> bool {
         match self {
-            Self::ReplaceVolume { .. } | Self::RestartPod { .. } => true,
+            Self::ReplaceVolume { .. } | Self::RestartPod { .. } | Self::Requeue { .. } => true,
             Self::Recover(step) => matches!(step, RecoveryStep::ForceDelete { .. }),
             Self::SetPods { from, to, .. } => *to < *from,
             Self::WriteFounding { .. }

@@ -19,7 +19,7 @@ use crate::{readiness, replicas};
 pub(super) const DEAD_AFTER: Duration = Duration::from_secs(5);
 
 /// The time that a dead pod is given to come back with its old configuration while the present one may be deadly.
-const COMES_BACK_WITHIN: Duration = Duration::from_secs(300);
+pub(super) const COMES_BACK_WITHIN: Duration = Duration::from_secs(300);
 
 /// Restarts an outdated pod that is dead, whatever the state of the others.
 ///

@@ -404,6 +404,30 @@ pub enum Wait {
         /// How to go ahead without waiting.
         bypass: String,
     },
+    /// A singleton's working version is kept until the new one has proven itself.
+    #[error(
+        "the pods of the previous version are kept until the new one has run, passed its probes and stayed up for {} s; it is given up if \
+         it exits, or is not ready {} s after its start",
+        stays_up.as_secs(),
+        deadline.as_secs()
+    )]
+    TryingNewVersion {
+        /// `spec.singleton.progressDeadlineSeconds`.
+        deadline: Duration,
+        /// How long it must stay up.
+        stays_up: Duration,
+    },
+    /// A singleton's new version has failed, and the previous one has taken over again.
+    #[error(
+        "the rolling update is stopped and the previous version is kept, because the new one {problem} in {pod}: fix or revert the spec, \
+         or delete {pod} to try again"
+    )]
+    NewVersionFailed {
+        /// The pod that has the new version.
+        pod: String,
+        /// What happened, phrased to follow "the new version".
+        problem: String,
+    },
     /// Not all pods are stopped, or the only one, while volumes vanish with them.
     #[error(
         "the PVCs of {} were deleted, and the data is lost when the pods stop: move it to new volumes first, by restarting one \
@@ -450,6 +474,7 @@ impl Wait {
             | Self::SidecarTooOld { .. }
             | Self::RepairRefused { .. }
             | Self::RemovesApplicationLeader { .. }
+            | Self::NewVersionFailed { .. }
             | Self::VolumesTerminating { .. } => true,
             // Even if all silent pods came back, they would not complete the quorum.
             Self::QuorumSilent { answering, needed, silent, .. } => answering + silent.len() < *needed,
@@ -480,6 +505,7 @@ impl Wait {
             | Self::OtherPodsNotReady { .. }
             | Self::PodTerminating { .. }
             | Self::AwaitingFailover
+            | Self::TryingNewVersion { .. }
             | Self::ApplicationLeaderLast { .. }
             | Self::RestartByHand { .. } => false,
         }

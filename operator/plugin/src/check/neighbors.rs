@@ -37,6 +37,7 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
         needed: if wanted.replicas > 1 { Needed::AtLeast(wanted.replicas / 2 + 1) } else { Needed::None },
         ready_voters: None,
         defaults: Defaults::LATEST,
+        keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
         server_ca: wanted.tls.as_ref().map(|_| ""),

@@ -1,5 +1,7 @@
 //! How many pods an eviction has to leave.
 
+use outrigger_plan::singleton::Singleton;
+
 use super::facts::{Facts, RosterRole};
 
 /// What the disruption budget must ask for.
@@ -30,7 +32,9 @@ pub fn needed(facts: &Facts) -> Needed {
         facts.wanted(RosterRole::Voter).count(),
     ];
     let voters = counts.into_iter().max().unwrap_or_default();
-    match u8::try_from(voters / 2 + 1) {
+    // A budget cannot single out the last pod of a singleton's working version.
+    let needs_all = facts.rollout.singleton.as_ref().is_some_and(Singleton::depends_on_one_pod);
+    match u8::try_from(if needs_all { voters } else { voters / 2 + 1 }) {
         Ok(quorum) if voters > 1 => Needed::AtLeast(quorum),
         Ok(_) | Err(_) => Needed::None,
     }

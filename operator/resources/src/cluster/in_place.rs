@@ -175,8 +175,7 @@ impl Restart {
         if sidecar_status(pod)?.state.as_ref().is_none_or(|state| state.running.is_none()) {
             return Some(Self::Stopped);
         }
-        let is_recent = |at: Timestamp| now.duration_since(at).unsigned_abs() < RESTART_DEADLINE;
-        Some(if patched_at(pod).is_some_and(is_recent) { Self::Pending } else { Self::Overdue })
+        Some(if was_just_patched(pod, now) { Self::Pending } else { Self::Overdue })
     }
 }
 
@@ -199,6 +198,12 @@ fn sidecar_status(pod: &Pod) -> Option<&ContainerStatus> {
     let status = pod.status.as_ref()?;
     let mut all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
     all.find(|found| found.name == SIDECAR)
+}
+
+/// Whether the sidecar's image was patched so recently that its restart may not be over.
+#[must_use]
+pub fn was_just_patched(pod: &Pod, now: Timestamp) -> bool {
+    patched_at(pod).is_some_and(|at| now.duration_since(at).unsigned_abs() < RESTART_DEADLINE)
 }
 
 /// When the sidecar's image was last patched.

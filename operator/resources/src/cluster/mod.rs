@@ -18,6 +18,7 @@ pub mod register;
 pub mod report;
 pub mod schedule;
 pub mod security;
+pub mod singleton;
 pub mod status;
 pub mod validate;
 pub mod volumes;

@@ -16,7 +16,7 @@ use outrigger_settings::{APP_PORT, CLIENT_PORT, flags, parse};
 use serde_json::Value;
 
 pub use self::parts::{Part, describe, disables};
-pub use self::singleton::{Action, Probe, Singleton};
+pub use self::singleton::{Action, PreStop, Probe, Singleton};
 pub use self::volumes::WantedVolumes;
 use super::facts::Repair;
 use super::ids::{ClusterName, PerPool, Pool};

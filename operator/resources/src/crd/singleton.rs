@@ -1,13 +1,13 @@
 //! `spec.singleton`: a container whose command runs in one pod at a time.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+pub use outrigger_settings::singleton::ELECTION;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::leader_service::{LeaderServicePort, LeaderServiceSpec};
-
-/// The name is fixed, because a rolling update from one name to another would elect two leaders.
-pub const ELECTION: &str = "outrigger.dev/singleton";
+use super::meta_schema::TimeSchema;
 
 /// Runs a container's command in one pod at a time.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -16,10 +16,96 @@ pub struct SingletonSpec {
     /// The name of a container in `spec.template`. It must have a `command`.
     #[schemars(length(min = 1, max = 63))]
     pub container: String,
-    /// How long the standbys wait for an unreachable leader. Defaults to five election timeouts, and at least 5.
+    /// How long the standbys wait for an unreachable leader. Defaults to five election timeouts, and at least 5. A small CPU limit on a large node raises the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 3600))]
     pub ttl_seconds: Option<i32>,
+    /// How long a new version may take to become ready before the previous one takes over again. Defaults to 60, plus what the startup probe allows and the readiness probe's initial delay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub progress_deadline_seconds: Option<i32>,
+}
+
+/// The program of `spec.singleton`.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct SingletonStatus {
+    /// The pod that runs it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
+    /// Its state. Absent while it runs in no pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
+    pub state: Option<ProgramState>,
+    /// Since when it has had that state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub since: Option<Time>,
+    /// When the operator first saw this run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub started_at: Option<Time>,
+    /// The fencing token of the latest run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<i64>,
+    /// In the state `Unconfirmed`: when a standby starts, unless the pod renews its lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub lease_expires_at: Option<Time>,
+    /// The latest handovers of the last five minutes, without those of rolling updates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<TimeSchema>")]
+    pub handovers: Vec<Time>,
+    /// The last version that has passed its probes and stayed up. Pods name theirs in the annotation `outrigger.dev/program-version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proven_version: Option<String>,
+    /// The first run of a new version, during a rolling update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<TrialStatus>,
+}
+
+/// The state of the program.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProgramState {
+    /// It has not passed its startup and readiness probes yet.
+    Starting,
+    /// It serves.
+    Ready,
+    /// A container of its pod is not ready.
+    NotReady,
+    /// It is shutting down.
+    Stopping,
+    /// Its pod holds the lease, but is restarting its sidecar or does not renew it.
+    Unconfirmed,
+}
+
+/// The first run of a new version.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct TrialStatus {
+    /// The version.
+    pub version: String,
+    /// The pod that runs it. If that pod is deleted, the version is tried again.
+    #[serde(rename = "podUID")]
+    pub pod_uid: String,
+    /// The token of the run that was asked to hand over; 0 after a failover.
+    pub replaced_token: i64,
+    /// Why it was given up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
+    pub failure: Option<TrialFailure>,
+    /// The deadline that it has missed. With a longer one, the version is tried again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_seconds: Option<i64>,
+}
+
+/// Why a new version was given up.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrialFailure {
+    /// It exited or lost its lease.
+    Stopped,
+    /// It was not ready in time.
+    NotReady,
 }
 
 impl SingletonSpec {

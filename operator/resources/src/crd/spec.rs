@@ -101,6 +101,13 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         description = "Members whose application's state machine is up to date",
         priority = 1
     ),
+    printcolumn(
+        name = "Singleton",
+        type_ = "string",
+        json_path = ".status.singleton.pod",
+        description = "The pod that runs the program of spec.singleton",
+        priority = 1
+    ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 40 && !self.metadata.name.contains('.')")
         .message("metadata.name must be at most 40 characters and contain no dot: pod names and labels take the rest of a name's 63 characters")

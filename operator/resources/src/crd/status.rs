@@ -21,6 +21,7 @@ use super::bootstrap::{RestoredStatus, SnapshotStatus};
 use super::leader_service::LeaderServiceStatus;
 use super::meta_schema::{ConditionSchema, TimeSchema};
 use super::recovery::RecoveryStatus;
+use super::singleton::SingletonStatus;
 
 /// Most recently observed state of the cluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -92,6 +93,9 @@ pub struct RaftClusterStatus {
     /// The Service of `spec.leaderService`, and the pod that it selects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_service: Option<LeaderServiceStatus>,
+    /// The program of `spec.singleton`. Absent while the sidecars are older than 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub singleton: Option<SingletonStatus>,
     /// Every pod, as a member.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]

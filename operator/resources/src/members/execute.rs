@@ -6,6 +6,7 @@ use crate::cluster::ids::{ClusterName, PodId};
 use crate::cluster::plan::Step;
 use crate::cluster::{facts, report};
 use outrigger_proto::v1;
+use outrigger_proto::v1::direct_singleton_request::Directive;
 
 /// Whether a step was carried out, or is left to the caller.
 #[derive(Debug)]
@@ -40,6 +41,9 @@ pub async fn call(
         }
         Step::Unstage { pod, member } => clients.unstage(&at(pod), member.get()).await?,
         Step::Scrub { pod } => clients.scrub(&at(pod)).await?,
+        Step::Requeue { pod, token } => {
+            clients.direct_singleton(&at(pod), Directive::RequeueToken(token)).await?
+        }
         Step::Form { pod, cluster } => {
             clients.form(&at(pod), v1::FormRequest { cluster_id: cluster.get() }).await?;
         }

@@ -414,6 +414,7 @@ impl World {
             }
             Step::ReplaceVolume { pod, .. } => self.replace_seen_volume(at(pod), seen),
             Step::Scrub { pod } => self.broken("only a failing volume causes a scrub", format!("pod {pod}")),
+            Step::Requeue { pod, .. } => self.broken("only a singleton is requeued", format!("pod {pod}")),
             Step::RestartPod { pod } => self.restart_pod(at(pod), seen),
         }
     }

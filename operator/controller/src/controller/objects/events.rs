@@ -145,6 +145,7 @@ pub(crate) fn taken(step: &Step) -> Note {
         Step::Form { .. } => Note::normal("Formed", said),
         Step::Admit { .. } => Note::normal("RosterWritten", said),
         Step::Transfer { .. } => Note::normal("LeadershipTransferred", said),
+        Step::Requeue { .. } => Note::normal("SingletonRequeued", said),
         Step::Scrub { .. } => Note::normal("ScrubStarted", said),
         Step::ReplaceVolume { .. } => Note::warning("VolumeReplaced", said),
         Step::Recover(step) => recovery(step, said),

@@ -8,6 +8,7 @@ mod learners;
 mod observe;
 mod report;
 mod security;
+mod singleton;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use outrigger_resources::cluster::status::{Context, Findings, Severity};
 use outrigger_resources::cluster::validate::{self, Invalid, Wanted};
 use outrigger_resources::crd::backup::BackupSummary;
 use outrigger_resources::crd::conditions::{Reason, Verdict};
+use outrigger_resources::crd::singleton::SingletonStatus;
 use outrigger_resources::crd::{Phase, RaftCluster, RaftClusterStatus};
 use outrigger_resources::members::{Stuck, Topology};
 
@@ -109,6 +111,7 @@ struct Snapshot<'a> {
     objects: Objects,
     facts: Facts,
     security: Security,
+    singleton: Option<SingletonStatus>,
     /// An error in the spec leaves nothing that can be changed.
     is_stopped: bool,
     /// The condition `SidecarReadinessUnknown`, if it is true.

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
+use outrigger_resources::admin_client::AdminError;
 use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::cluster::in_place::{
     self, ImageChange, PodPatch, REVISION_LABEL, Recreate, Restart,
@@ -28,9 +29,16 @@ enum NotPatched {
 
 impl Executor<'_> {
     /// Updates an outdated pod. Returns the Event to send, unless it was an ordinary restart.
-    pub(crate) async fn update(&self, name: &ClusterName, pod: PodId) -> Result<Option<Note>, PassError> {
+    ///
+    /// `announce` is awaited only before a patch that restarts the sidecar.
+    pub(crate) async fn update(
+        &self,
+        name: &ClusterName,
+        pod: PodId,
+        announce: impl Future<Output = Result<(), AdminError>>,
+    ) -> Result<Option<Note>, PassError> {
         let Some(live) = self.observed.pods.get(&pod) else { return Ok(None) };
-        let reason = match self.update_in_place(name, live).await {
+        let reason = match self.update_in_place(name, live, announce).await {
             Ok(text) => return Ok(Some(events::updated_in_place(text))),
             Err(NotPatched::Failed(error)) => return Err(error),
             Err(NotPatched::Recreate(reason)) => reason,
@@ -41,7 +49,12 @@ impl Executor<'_> {
     }
 
     /// Patches the pod, and returns the text of the Event.
-    async fn update_in_place(&self, name: &ClusterName, pod: &Pod) -> Result<String, NotPatched> {
+    async fn update_in_place(
+        &self,
+        name: &ClusterName,
+        pod: &Pod,
+        announce: impl Future<Output = Result<(), AdminError>>,
+    ) -> Result<String, NotPatched> {
         let now = Timestamp::now();
         if Restart::of(pod, now) == Some(Restart::Overdue) {
             return Err(Recreate::NotRestarted.into());
@@ -60,6 +73,9 @@ impl Executor<'_> {
             patch.image = Some(&change.to);
             let admitted = self.patch_pod(pod, patch, PatchParams::default().dry_run()).await?;
             patch.restarts_at = change.restarts(pod, &admitted)?.then_some(now);
+        }
+        if patch.restarts_at.is_some() {
+            announce.await.map_err(PassError::from)?;
         }
         self.patch_pod(pod, patch, PatchParams::default()).await?;
         Ok(match patch.restarts_at {

@@ -44,7 +44,7 @@ pub use self::labels::{
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
 pub(super) use self::pod::upgrade_default_spread;
-pub use self::pod::{DATA as DATA_VOLUME, SIDECAR};
+pub use self::pod::{DATA as DATA_VOLUME, PROGRAM_VERSION_ANNOTATION, SIDECAR, keeps_old_singleton_template};
 pub use self::secrets::secret;
 use super::budget::Needed;
 use super::ids::{ClusterId, ClusterName, Pool};
@@ -92,6 +92,8 @@ pub struct Blueprint<'a> {
     pub ready_voters: Option<u8>,
     /// The defaults that the cluster was created with.
     pub defaults: Defaults,
+    /// See [`keeps_old_singleton_template`].
+    pub keeps_old_singleton_template: bool,
     /// A replaced cluster that a kept PVC names. It stays retired even if `status.recovery` is lost.
     pub kept_cluster: Option<ClusterId>,
     /// What the client port's configuration depends on besides the spec.

@@ -9,6 +9,7 @@ mod singleton;
 use outrigger_settings::flags;
 use serde_json::{Map, Value, json};
 
+pub use self::singleton::{PROGRAM_VERSION_ANNOTATION, keeps_old_singleton_template};
 use super::client_port::{self, PortFlags};
 use super::{
     APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, Defaults, HTTP_PORT, PEER_PORT, Settings, env,
@@ -101,6 +102,9 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
     }
     if let Some(singleton) = &blueprint.wanted.singleton {
         singleton::wrap(&mut template, singleton);
+        if !blueprint.keeps_old_singleton_template {
+            singleton::describe(&mut template, singleton, grace.unwrap_or(DEFAULT_GRACE_SECONDS));
+        }
     }
     template
 }

@@ -65,6 +65,7 @@ fn changed(
     let mut blueprint = Blueprint {
         ready_voters: None,
         defaults: Defaults::Original,
+        keeps_old_singleton_template: false,
         kept_cluster: None,
         arbiters: 0,
         claim_templates: None,

@@ -86,6 +86,7 @@ impl World {
             arbiters: 0,
             ready_voters: None,
             defaults: crate::cluster::build::Defaults::Original,
+            keeps_old_singleton_template: false,
             kept_cluster: None,
             wanted: &self.wanted(),
             spec: &self.cluster.spec,

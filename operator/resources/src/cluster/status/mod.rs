@@ -101,6 +101,7 @@ pub fn draft(
         provisioned_claim_bytes: previous.provisioned_claim_bytes.clone(),
         leader: leader.map(|leader| members::leader(facts, leader, context)),
         leader_service: previous.leader_service.clone(),
+        singleton: previous.singleton.clone(),
         version: members::versions(&members),
         feature_level: leader
             .and_then(|leader| i32::try_from(leader.level).ok().filter(|level| *level > 0))
@@ -166,6 +167,7 @@ fn step_text(step: &Step) -> String {
         }
         Step::ReplaceVolume { pod, .. } => format!("pod {pod} gets an empty volume"),
         Step::Recover(step) => recovery::text(step),
+        Step::Requeue { pod, .. } => format!("pod {pod} becomes the singleton's last standby"),
         Step::RestartPod { pod } => format!("pod {pod} is updated to the new template"),
     }
 }

@@ -71,9 +71,14 @@ fn of_roll(facts: &Facts, wait: &Wait, previous: &RaftClusterStatus) -> Option<A
     if let Wait::RestartedNotReady { pods } | Wait::MinReadySeconds { pods } = wait {
         return Some((OperationType::Update, pods.first().cloned()));
     }
+    if let Wait::NewVersionFailed { pod, .. } = wait {
+        return Some((OperationType::Update, Some(pod.clone())));
+    }
     let is_updating =
         matches!(wait, Wait::ApplicationLeaderLast { .. }) && facts.all_pods().any(|pod| pod.outdated);
-    if is_updating || matches!(wait, Wait::ObservingReadiness | Wait::AwaitingFailover) {
+    if is_updating
+        || matches!(wait, Wait::ObservingReadiness | Wait::AwaitingFailover | Wait::TryingNewVersion { .. })
+    {
         return Some((OperationType::Update, None));
     }
     let rolled = previous.operation.as_ref().filter(|before| before.kind == OperationType::Update);
@@ -105,7 +110,7 @@ fn of_step(facts: &Facts, step: &Step, counts: &Counts<'_>) -> About {
         Step::Admit { .. } => (direction(facts, counts).unwrap_or(OperationType::ScaleUp), None),
         Step::Scrub { .. } => (OperationType::Repair, None),
         Step::ReplaceVolume { pod, .. } => (OperationType::Repair, Some(facts.name.pod(*pod))),
-        Step::RestartPod { pod } | Step::Transfer { pod, .. } => {
+        Step::RestartPod { pod } | Step::Requeue { pod, .. } | Step::Transfer { pod, .. } => {
             (OperationType::Update, Some(facts.name.pod(*pod)))
         }
         Step::WriteFounding { .. }

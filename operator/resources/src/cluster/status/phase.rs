@@ -68,6 +68,7 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::OtherPodsNotReady { .. }
             | Wait::PodTerminating { .. }
             | Wait::AwaitingFailover
+            | Wait::TryingNewVersion { .. }
             | Wait::ApplicationLeaderLast { .. }
             | Wait::ObservingReadiness => Phase::Reconciling,
             Wait::RollQueued
@@ -98,6 +99,7 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
             | Wait::NoLeader { .. }
             | Wait::AllDrained { .. }
             | Wait::ScaleRefused { .. }
+            | Wait::NewVersionFailed { .. }
             | Wait::NoApplicationLeader { .. }
             | Wait::MembersUnwell { .. }
             | Wait::RepairLater { .. }

@@ -1,21 +1,36 @@
 //! Reads the container of `spec.singleton`. Its probes are replaced, so the API server never checks them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::Invalid;
 use crate::crd::RaftClusterSpec;
 
+/// What a new version gets to become ready, on top of what its probes state.
+const PROGRESS_DEADLINE: Duration = Duration::from_secs(60);
+
 /// A container that can be wrapped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Singleton {
+    /// Its name.
+    pub name: String,
+    /// A hash of the whole pod template, as the user wrote it.
+    pub version: String,
+    /// How long a new version may take to become ready.
+    pub progress_deadline: Duration,
     /// Its position in the template.
     pub index: usize,
     /// The TTL of the leader's lease.
     pub ttl_seconds: u64,
+    /// The spec sets no TTL.
+    pub is_ttl_default: bool,
+    /// The values that the kubelet puts in place of `$(NAME)` in a probe's command.
+    pub variables: BTreeMap<String, String>,
     /// Its command.
     pub command: Vec<String>,
     /// Its startup probe.
@@ -24,8 +39,21 @@ pub struct Singleton {
     pub liveness: Option<Probe>,
     /// Its readiness probe.
     pub readiness: Option<Probe>,
-    /// The command of its preStop hook: empty without a hook, and `None` if the hook is not a command.
-    pub pre_stop: Option<Vec<String>>,
+    /// Its preStop hook.
+    pub pre_stop: Option<PreStop>,
+}
+
+/// What a preStop hook does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PreStop {
+    /// It runs a command.
+    Exec(Vec<String>),
+    /// It sends an HTTP request.
+    Get(Action),
+    /// It waits for this many seconds.
+    Sleep(i64),
+    /// It is of a kind that the kubelet does not run, or invalid.
+    Other,
 }
 
 /// A probe, with Kubernetes' defaults.
@@ -41,6 +69,8 @@ pub struct Probe {
     pub timeout: i32,
     /// `failureThreshold`.
     pub failures: i32,
+    /// `successThreshold`.
+    pub successes: i32,
 }
 
 /// What a probe does.
@@ -68,6 +98,7 @@ pub enum Action {
 #[serde(rename_all = "camelCase")]
 struct Container {
     command: Option<Vec<String>>,
+    env: Option<Vec<Value>>,
     ports: Option<Vec<core::ContainerPort>>,
     lifecycle: Option<core::Lifecycle>,
     startup_probe: Option<core::Probe>,
@@ -102,15 +133,60 @@ pub(super) fn read(spec: &RaftClusterSpec, election_timeout: Duration) -> Result
     };
     // The program outlasts 60% of the TTL without a quorum, and a Raft election takes up to two timeouts.
     let default_ttl = election_timeout.saturating_mul(5).as_secs().clamp(5, 3600);
+    let startup = probe("startupProbe", container.startup_probe)?;
+    let readiness = probe("readinessProbe", container.readiness_probe)?;
+    let deadline = singleton.progress_deadline_seconds.map(seconds);
     Ok(Some(Singleton {
+        name: singleton.container.clone(),
+        version: version(&singleton.container, &spec.template),
+        progress_deadline: deadline.unwrap_or_else(|| default_deadline(startup.as_ref(), readiness.as_ref())),
         index,
         ttl_seconds: singleton.ttl_seconds.map_or(default_ttl, |ttl| ttl.unsigned_abs().into()),
         command,
-        startup: probe("startupProbe", container.startup_probe)?,
+        is_ttl_default: singleton.ttl_seconds.is_none(),
+        variables: container.env.iter().flatten().filter_map(variable).collect(),
+        startup,
         liveness: probe("livenessProbe", container.liveness_probe)?,
-        readiness: probe("readinessProbe", container.readiness_probe)?,
-        pre_stop: lifecycle.pre_stop.map_or(Some(Vec::new()), |hook| hook.exec?.command),
+        readiness,
+        pre_stop: lifecycle.pre_stop.map(|hook| read_pre_stop(hook, &ports).unwrap_or(PreStop::Other)),
     }))
+}
+
+/// The same in every release, because another hash would restart the pods.
+fn version(container: &str, template: &Value) -> String {
+    let mut template = template.clone();
+    template.sort_all_objects();
+    let digest = ring::digest::digest(&ring::digest::SHA256, format!("{container} {template}").as_bytes());
+    digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn default_deadline(startup: Option<&Probe>, readiness: Option<&Probe>) -> Duration {
+    let allowed = |probe: &Probe| seconds(probe.delay) + seconds(probe.period.saturating_mul(probe.failures));
+    PROGRESS_DEADLINE
+        + startup.map(allowed).unwrap_or_default()
+        + seconds(readiness.map_or(0, |probe| probe.delay))
+}
+
+fn seconds(count: i32) -> Duration {
+    Duration::from_secs(count.unsigned_abs().into())
+}
+
+/// A variable with `valueFrom` is empty here, as it is for the kubelet's probes.
+fn variable(entry: &Value) -> Option<(String, String)> {
+    let text = |field: &str| entry.get(field).and_then(Value::as_str).map(str::to_owned);
+    Some((text("name")?, text("value").unwrap_or_default()))
+}
+
+fn read_pre_stop(hook: core::LifecycleHandler, ports: &[core::ContainerPort]) -> Option<PreStop> {
+    match (hook.exec, hook.http_get, hook.sleep) {
+        (Some(exec), _, _) => exec.command.map(PreStop::Exec),
+        (None, Some(get), None) => {
+            let probe = read_probe(core::Probe { http_get: Some(get), ..core::Probe::default() }, ports);
+            Some(PreStop::Get(probe.ok()?.action))
+        }
+        (None, None, Some(sleep)) => Some(PreStop::Sleep(sleep.seconds)).filter(|_| sleep.seconds >= 0),
+        (None, _, _) => None,
+    }
 }
 
 fn read_probe(probe: core::Probe, ports: &[core::ContainerPort]) -> Result<Probe, String> {
@@ -144,6 +220,7 @@ fn read_probe(probe: core::Probe, ports: &[core::ContainerPort]) -> Result<Probe
         period: or(probe.period_seconds, 10),
         timeout: or(probe.timeout_seconds, 1),
         failures: or(probe.failure_threshold, 3),
+        successes: or(probe.success_threshold, 1),
     })
 }
 

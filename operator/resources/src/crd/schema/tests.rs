@@ -219,7 +219,18 @@ fn the_definition_carries_lists_that_merge_by_key_scale_and_columns() {
         .collect();
     assert_eq!(
         columns,
-        ["Voters", "Ready", "Leader", "Phase", "Version", "Term", "Fault-tolerance", "Apps", "Age"]
+        [
+            "Voters",
+            "Ready",
+            "Leader",
+            "Phase",
+            "Version",
+            "Term",
+            "Fault-tolerance",
+            "Apps",
+            "Singleton",
+            "Age"
+        ]
     );
     assert_eq!(definition["spec"]["names"]["shortNames"], json!(["rcl"]));
 }

@@ -6,7 +6,7 @@ use outrigger_resources::cluster::status::text;
 use outrigger_resources::crd::RaftCluster;
 use outrigger_resources::members::{self, Work};
 
-use super::{Request, Snapshot, apply, report};
+use super::{Request, Snapshot, apply, report, singleton};
 use crate::controller::backup::restores;
 use crate::controller::objects::apply::{Obstacle, Written};
 use crate::controller::objects::errors::PassError;
@@ -50,7 +50,10 @@ pub(super) async fn act(
         }
         Work::Ours(Step::ReplaceVolume { pod, lost_node }) => executor.replace_volume(pod, lost_node).await?,
         Work::Ours(Step::RestartPod { pod }) => {
-            event = executor.update(&facts.name, pod).await?.unwrap_or(event)
+            event = executor
+                .update(&facts.name, pod, singleton::announce_restart(snapshot, pod))
+                .await?
+                .unwrap_or(event)
         }
         Work::Ours(Step::Stage { pod, member }) => {
             let refused =
@@ -66,6 +69,7 @@ pub(super) async fn act(
             | Step::Abandon { .. }
             | Step::Admit { .. }
             | Step::Scrub { .. }
+            | Step::Requeue { .. }
             | Step::Transfer { .. },
         ) => {}
     }

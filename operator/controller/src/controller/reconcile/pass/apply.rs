@@ -153,6 +153,13 @@ fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Bl
         needed: budget::needed(facts),
         ready_voters: sidecar_readiness::ready_voters(&request.wanted, objects),
         defaults: build::Defaults::observed(objects.main.set.as_ref(), objects.voter_claims()),
+        keeps_old_singleton_template: request.wanted.singleton.as_ref().is_some_and(|singleton| {
+            build::keeps_old_singleton_template(
+                singleton,
+                objects.main.set.as_ref(),
+                objects.main.pods.values(),
+            )
+        }),
         kept_cluster: kept_cluster(objects.voter_claims(), facts.founding.cluster()),
         exposure: security.posture.exposure,
         server_ca: security.tls.server_ca.as_deref(),

@@ -14,6 +14,7 @@ use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_resources::crd::conditions::{LEADER_SERVICE_READY, Reason, Verdict, WaitReason};
 use outrigger_resources::crd::leader_service::LeaderServiceStatus;
 
+use super::singleton::{of_program, serves_during_update};
 use super::{Request, Snapshot};
 use crate::controller::objects::apply::{Applied, Applier, MANAGER, Obstacle, Written};
 use crate::controller::objects::errors::{Doing as _, PassError};
@@ -54,7 +55,13 @@ pub(super) async fn apply(
         Ok(None) if record.is_none() && snapshot.acts() => remove_labels(snapshot).await?,
         _ if snapshot.is_stopped || (spec.is_none() && record.is_none()) => {}
         Err(invalid) => applier.add_obstacles([Obstacle::Refused(invalid)]),
-        Ok(service) => {
+        Ok(mut service) => {
+            let selected = snapshot.objects.pods().find(|pod| is_selected(pod, &wanted.name));
+            if let Some(spec) = service.as_mut().and_then(|service| service.spec.as_mut())
+                && selected.is_some_and(|pod| serves_during_update(snapshot, pod))
+            {
+                spec.publish_not_ready_addresses = Some(true);
+            }
             match (&record, service) {
                 (Some(record), Some(service)) if record.name == service.name_any() => {
                     applier.one::<Service>(&service).await?;
@@ -82,7 +89,7 @@ pub(super) async fn apply(
 /// Finds the condition `LeaderServiceReady`. Returns `status.leaderService`.
 pub(super) fn find(
     findings: &mut Findings,
-    Snapshot { request, objects, facts, .. }: &Snapshot<'_>,
+    snapshot @ Snapshot { request, objects, facts, singleton, .. }: &Snapshot<'_>,
     LeaderService { record: current, obstacle }: &LeaderService,
 ) -> Option<LeaderServiceStatus> {
     let Some(service) = current.clone() else {
@@ -90,7 +97,7 @@ pub(super) fn find(
         return None;
     };
     let selected = objects.pods().find(|pod| is_selected(pod, &request.wanted.name));
-    let is_ready = selected.is_some_and(is_endpoint);
+    let is_ready = selected.is_some_and(|pod| is_endpoint(pod) || serves_during_update(snapshot, pod));
     let is_new = *current != record(&request.previous);
     let previous = request.previous.leader_service.as_ref().filter(|_| !is_new);
     let had_leader = selected.is_some() || previous.is_some_and(|it| it.had_leader || it.pod.is_some());
@@ -123,7 +130,7 @@ pub(super) fn find(
             Reason::Changing,
             format!("waiting for the members to report {}", service.source()),
         )),
-        None => verdict(routing),
+        None => verdict(routing).map(|verdict| of_program(verdict, singleton.as_ref())),
     };
     // After a restart of the operator, the previous condition stays until a member has answered.
     if verdict.is_some() {

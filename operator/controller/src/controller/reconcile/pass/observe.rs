@@ -8,7 +8,7 @@ use outrigger_resources::cluster::validate::{Part, disables};
 
 use super::facts::Trackers;
 use super::security::Security;
-use super::{Memory, Request, Snapshot, facts};
+use super::{Memory, Request, Snapshot, facts, singleton};
 use crate::controller::objects::apply::is_ours;
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::{self, Objects, Observed};
@@ -31,6 +31,7 @@ pub(super) async fn observe<'a>(
     let security = Security::read(request, &objects, &mut memory.certificates).await?;
     let clients = security.peer.clients.as_ref();
     let mut facts = facts::gather(request, &objects, clients.map(AsRef::as_ref), acts, memory).await?;
+    let singleton = singleton::observe(request, &objects, clients.map(AsRef::as_ref), &mut facts).await;
     // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
     for observed in objects.iter_mut() {
         execute::keep_claims(
@@ -44,7 +45,7 @@ pub(super) async fn observe<'a>(
     }
     memory.placement.refresh(client, &objects, wanted.sizes).await;
     memory.budgets.refresh(client, wanted, &Vec::from_iter(objects.pods())).await;
-    Ok(Snapshot { request, objects, facts, security, is_stopped, readiness_unknown })
+    Ok(Snapshot { request, objects, facts, security, singleton, is_stopped, readiness_unknown })
 }
 
 /// Reads the objects of each pool that may have any.

@@ -5,6 +5,7 @@ use outrigger_resources::cluster::facts::Archive;
 use outrigger_resources::cluster::founding::Founding;
 use outrigger_resources::cluster::ids::Pool;
 use outrigger_resources::cluster::plan::Decision;
+use outrigger_resources::cluster::singleton;
 use outrigger_resources::cluster::status::{self as cluster_status, Findings, Severity};
 use outrigger_resources::cluster::validate::{Wanted, describe};
 use outrigger_resources::crd::conditions::{self, Reason, Verdict, WaitReason};
@@ -51,6 +52,10 @@ pub(super) fn draft(
     let without_arbiter = facts.has_pool(Pool::Arbiter).then(|| format!(",!{}", build::ARBITER_LABEL));
     status.selector = Some(build::selector(&wanted.name) + &without_arbiter.unwrap_or_default());
     status.leader_service = leader_service;
+    status.singleton = snapshot.singleton.as_ref().map(|found| singleton::record(found, facts, decision));
+    if let Some(found) = status.singleton.as_ref().filter(|_| !wanted.hibernated) {
+        singleton::find(findings, found);
+    }
     storage::write_sizes(&mut status, wanted, &objects.main);
     let keyspace_bytes = facts.all_reports().map(|(_, report)| report.keyspace_memory_bytes).max();
     // Below level 2, all values are in memory, and a member may run an older sidecar without a memory budget.

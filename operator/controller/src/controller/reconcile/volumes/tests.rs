@@ -53,6 +53,7 @@ fn running() -> FakeApi {
         needed: Needed::None,
         ready_voters: None,
         defaults: outrigger_resources::cluster::build::Defaults::LATEST,
+        keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
         server_ca: None,

@@ -1,17 +1,106 @@
 //! Runs the container of `spec.singleton` under `outrigger elect`, which decides when its probes and its preStop hook apply.
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt as _;
+use outrigger_settings::singleton::{self as wrapper, Container, ELECTION, SOCKET, VARIABLE};
 use serde_json::{Value, json};
 
 use super::{CLIENT_PORT, object, prepend, set};
-use crate::cluster::validate::{Action, Probe, Singleton};
-use crate::crd::singleton::ELECTION;
+use crate::cluster::validate::{Action, PreStop, Probe, Singleton};
+
+/// On a pod: the version of its program. On a StatefulSet: the version for which it keeps a pod template of 0.3.0.
+pub const PROGRAM_VERSION_ANNOTATION: &str = "outrigger.dev/program-version";
 
 const VOLUME: &str = "outrigger-elect";
 const FOLDER: &str = "/outrigger-elect";
 const PROGRAM: &str = "/outrigger-elect/outrigger";
-const SOCKET: &str = "/outrigger-elect/socket";
+const COMMAND_START_SECONDS: i32 = 60;
 /// Without it, cluster-autoscaler removes no node whose disk has an emptyDir.
 const EVICTABLE_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
+
+/// Whether a singleton keeps the pod template of 0.3.0, which does not describe the container to the wrapper.
+///
+/// An upgrade of the operator must not restart the program, so the template changes only with the user's next edit of it.
+/// `pods` count while the StatefulSet is being recreated.
+#[must_use]
+pub fn keeps_old_singleton_template<'a>(
+    singleton: &Singleton,
+    set: Option<&StatefulSet>,
+    mut pods: impl Iterator<Item = &'a Pod>,
+) -> bool {
+    let is_old = |metadata: Option<&ObjectMeta>, spec: Option<&PodSpec>| {
+        let annotations = metadata.and_then(|metadata| metadata.annotations.as_ref());
+        spec.is_some_and(|spec| spec.volumes.iter().flatten().any(|volume| volume.name == VOLUME))
+            && !annotations.is_some_and(|all| all.contains_key(PROGRAM_VERSION_ANNOTATION))
+    };
+    let Some(set) = set else { return pods.any(|pod| is_old(Some(&pod.metadata), pod.spec.as_ref())) };
+    set.spec.as_ref().is_some_and(|spec| is_old(spec.template.metadata.as_ref(), spec.template.spec.as_ref()))
+        && set.annotations().get(PROGRAM_VERSION_ANNOTATION).is_none_or(|kept| *kept == singleton.version)
+}
+
+/// Adds what a template of 0.3.0 lacks. `grace` is the user's grace period, in seconds.
+pub(super) fn describe(template: &mut Value, singleton: &Singleton, grace: i64) {
+    set(
+        object(object(template, "metadata"), "annotations"),
+        PROGRAM_VERSION_ANNOTATION,
+        json!(singleton.version),
+    );
+    let Some(container) = template.pointer_mut(&format!("/spec/containers/{}", singleton.index)) else {
+        return;
+    };
+    let probe = |probe: &Probe| wrapper::Probe {
+        command: command(probe).iter().map(|word| expand(word, &singleton.variables)).collect(),
+        delay: probe.delay.unsigned_abs(),
+        period: probe.period.unsigned_abs(),
+        timeout: probe.timeout.unsigned_abs(),
+        successes: probe.successes.unsigned_abs(),
+    };
+    let pre_stop = match &singleton.pre_stop {
+        Some(PreStop::Exec(command)) => command.clone(),
+        Some(PreStop::Get(action)) => words(action),
+        Some(PreStop::Sleep(seconds)) => {
+            [PROGRAM, "elect-hook", "sleep", &seconds.to_string()].map(str::to_owned).into()
+        }
+        Some(PreStop::Other) | None => Vec::new(),
+    };
+    // Every hook begins by telling the wrapper that the pod stops. A pinned sidecar of 0.3.0 has no command that sleeps.
+    let in_hook =
+        if matches!(singleton.pre_stop, Some(PreStop::Sleep(_))) { &[] } else { pre_stop.as_slice() };
+    if singleton.pre_stop != Some(PreStop::Other) {
+        set(object(container, "lifecycle"), "preStop", json!({"exec": ask(&["stop"], in_hook)}));
+    }
+    // Under a CPU limit, starting a command can take seconds. A network probe enforces its own timeout once it has started.
+    let is_network = |probe: &&Probe| matches!(probe.action, Action::Connect { .. });
+    let network_timeout =
+        |probe: &Option<Probe>| probe.as_ref().filter(is_network).map(|probe| probe.timeout);
+    for (field, timeout) in [
+        ("startupProbe", Some(0)),
+        ("livenessProbe", network_timeout(&singleton.liveness)),
+        ("readinessProbe", network_timeout(&singleton.readiness)),
+    ] {
+        if let Some(timeout) = timeout {
+            set(
+                object(container, field),
+                "timeoutSeconds",
+                json!(timeout.saturating_add(COMMAND_START_SECONDS)),
+            );
+        }
+    }
+    let described = Container {
+        grace_seconds: u32::try_from(grace.max(0)).unwrap_or(u32::MAX),
+        is_ttl_default: singleton.is_ttl_default,
+        startup_timeout: singleton.startup.as_ref().map(|probe| probe.timeout.unsigned_abs()),
+        readiness: singleton.readiness.as_ref().map(probe),
+        liveness: singleton.liveness.as_ref().map(probe),
+        pre_stop,
+    };
+    let text = serde_json::to_string(&described).unwrap_or_default();
+    prepend(container, "env", json!({"name": VARIABLE, "value": escape(&text)}));
+}
 
 /// The template has its sidecar already.
 pub(super) fn wrap(template: &mut Value, singleton: &Singleton) {
@@ -59,9 +148,12 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
         // The start of a process must not use up the program's time.
         fields.insert("timeoutSeconds".to_owned(), json!(probe.timeout.saturating_add(1)));
     }
-    if let Some(command) = &singleton.pre_stop {
-        set(object(object(container, "lifecycle"), "preStop"), "exec", ask(&["stop"], command));
-    }
+    let pre_stop = match &singleton.pre_stop {
+        None => &[],
+        Some(PreStop::Exec(command)) => command.as_slice(),
+        Some(PreStop::Get(_) | PreStop::Sleep(_) | PreStop::Other) => return,
+    };
+    set(object(object(container, "lifecycle"), "preStop"), "exec", ask(&["stop"], pre_stop));
 }
 
 fn elect(singleton: &Singleton) -> Vec<String> {
@@ -91,8 +183,16 @@ fn ask(request: &[&str], command: &[String]) -> Value {
     json!({"command": words})
 }
 
+/// A probe's command, for a field in which the kubelet expands `$(NAME)`.
 fn command(probe: &Probe) -> Vec<String> {
     match &probe.action {
+        Action::Exec(command) => command.clone(),
+        Action::Connect { .. } => words(&probe.action).iter().map(|word| escape(word)).collect(),
+    }
+}
+
+fn words(action: &Action) -> Vec<String> {
+    match action {
         Action::Exec(command) => command.clone(),
         Action::Connect { protocol, host, port, path, headers } => {
             let mut words =
@@ -100,8 +200,28 @@ fn command(probe: &Probe) -> Vec<String> {
             words.extend(host.iter().map(|host| format!("--host={host}")));
             words.extend(path.iter().map(|path| format!("--path={path}")));
             words.extend(headers.iter().map(|header| format!("--header={header}")));
-            // The kubelet would expand `$(NAME)`.
-            words.iter().map(|word| word.replace('$', "$$")).collect()
+            words
         }
     }
+}
+
+fn escape(text: &str) -> String {
+    text.replace('$', "$$")
+}
+
+/// Expands a word as the kubelet does: `$$` is `$`, and `$(NAME)` is the variable's value if it has one.
+fn expand(word: &str, variables: &BTreeMap<String, String>) -> String {
+    let mut expanded = String::new();
+    let mut rest = word;
+    while let Some((before, after)) = rest.split_once('$') {
+        expanded.push_str(before);
+        rest = if let Some((name, after)) = after.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
+            expanded.push_str(&variables.get(name).cloned().unwrap_or_else(|| format!("$({name})")));
+            after
+        } else {
+            expanded.push('$');
+            after.strip_prefix('$').unwrap_or(after)
+        };
+    }
+    expanded + rest
 }

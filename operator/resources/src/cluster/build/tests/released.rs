@@ -43,12 +43,13 @@ fn a_change_of_the_users_own_placement_recreates_the_pod() {
 }
 
 /// The templates of the voters and the learners, and of the arbiter if the spec has one.
-fn templates(spec: &Value, defaults: Defaults) -> Value {
+fn templates(spec: &Value, defaults: Defaults, keeps_old_singleton_template: bool) -> Value {
     let is_new = defaults > Defaults::Original;
     let mut learners = Value::Null;
     let mut arbiter = None;
     let voters = rendered(spec.clone(), |blueprint| {
         blueprint.defaults = defaults;
+        blueprint.keeps_old_singleton_template = keeps_old_singleton_template;
         blueprint.exposure.require_auth = is_new && spec.get("auth").is_some();
         if spec.get("learners").is_some() {
             learners = learner_children(*blueprint).stateful_set["spec"]["template"].take();
@@ -78,7 +79,17 @@ fn recorded_pod_templates_are_rendered_unchanged() {
                 None if case["isNew"] == true => json!({"outrigger.dev/default-requests": "true"}),
                 None => json!({}),
             };
-            let found = templates(&case["spec"], Defaults::of(&serde_json::from_value(labels).unwrap()));
+            let set = json!({"spec": {"selector": {}, "template": case["templates"]["voters"]}});
+            let cluster = RaftCluster::new("orders", serde_json::from_value(case["spec"].clone()).unwrap());
+            let keeps = crate::cluster::validate::read(&cluster).0.singleton.is_some_and(|singleton| {
+                keeps_old_singleton_template(
+                    &singleton,
+                    Some(&serde_json::from_value(set).unwrap()),
+                    std::iter::empty(),
+                )
+            });
+            let found =
+                templates(&case["spec"], Defaults::of(&serde_json::from_value(labels).unwrap()), keeps);
             assert_eq!(found, case["templates"], "{} of {commit} would restart its pods", case["name"]);
         }
     }
@@ -90,7 +101,7 @@ fn record(commit: &str) {
     let cases = specs.iter().flat_map(|(name, spec)| {
         [Defaults::Original, Defaults::Requests, Defaults::SidecarSizing, Defaults::LATEST].map(|defaults| {
             let labels: BTreeMap<String, String> = defaults.labels().collect();
-            json!({"name": name, "labels": labels, "spec": spec, "templates": templates(spec, defaults)})
+            json!({"name": name, "labels": labels, "spec": spec, "templates": templates(spec, defaults, false)})
                 .to_string()
         })
     });

@@ -15,6 +15,47 @@ fn line(words: &Value) -> String {
     Vec::from_iter(words.as_array().unwrap().iter().map(|word| word.as_str().unwrap())).join(" ")
 }
 
+/// What the wrapper reads, once the kubelet has replaced `$$`.
+fn described(container: &Value) -> outrigger_settings::singleton::Container {
+    let text = container["env"][0]["value"].as_str().unwrap();
+    assert!(!text.replace("$$", "").contains('$'), "{text}");
+    serde_json::from_str(&text.replace("$$", "$")).unwrap()
+}
+
+#[test]
+fn the_wrapper_gets_a_probes_command_as_the_kubelet_would_run_it() {
+    let words = ["$(A)", "$$(A)", "$(FIELD)", "$(UNSET)", "$A $", "$(A"];
+    let env = json!([{"name": "A", "value": "\"a\""}, {"name": "FIELD", "valueFrom": {}}]);
+    let children =
+        made(spec(json!({"command": ["a"], "env": env, "readinessProbe": {"exec": {"command": words}}})));
+    let probe = described(&pod(&children)["spec"]["containers"][1]).readiness.unwrap();
+    assert_eq!(probe.command, ["\"a\"", "$(A)", "", "$(UNSET)", "$A $", "$(A"]);
+}
+
+#[test]
+fn a_template_of_0_3_0_is_kept_until_the_user_edits_theirs() {
+    let render = |command: &str, keeps| {
+        let children =
+            rendered(spec(json!({"command": [command]})), |it| it.keeps_old_singleton_template = keeps);
+        serde_json::from_value::<k8s_openapi::api::apps::v1::StatefulSet>(children.stateful_set).unwrap()
+    };
+    let keeps = |command: &str, set| {
+        let singleton = validate(&cluster(spec(json!({"command": [command]})))).unwrap().singleton.unwrap();
+        keeps_old_singleton_template(&singleton, set, std::iter::empty())
+    };
+    let marked = render("a", true);
+    let mut released = marked.clone();
+    released.metadata.annotations = None;
+    let current = render("b", false);
+    assert_eq!([keeps("a", Some(&released)), keeps("a", Some(&marked))], [true, true]);
+    assert_eq!([keeps("b", Some(&marked)), keeps("a", Some(&current)), keeps("a", None)], [false; 3]);
+    let annotations = current.spec.unwrap().template.metadata.unwrap().annotations.unwrap();
+    assert_eq!(
+        annotations[PROGRAM_VERSION_ANNOTATION], "323f99b4edd0895c",
+        "another hash restarts every singleton"
+    );
+}
+
 #[test]
 fn only_the_named_container_is_wrapped_and_its_text_stays_text() {
     let get = json!({"port": "http", "path": "/$(X)", "scheme": "HTTPS", "httpHeaders": [{"name": "Host", "value": "a"}]});
@@ -35,9 +76,12 @@ fn only_the_named_container_is_wrapped_and_its_text_stays_text() {
     assert!(command.contains("--ttl=15 ") && command.contains("--startup-probe=-e "), "{command}");
     assert!(command.ends_with("--startup-attempts=30 -- serve $(X)"), "{command}");
     assert_eq!(web["args"], json!(["--port=80"]));
-    assert_eq!(web["lifecycle"], json!({"preStop": {"sleep": {"seconds": 5}}}));
+    assert!(line(&web["lifecycle"]["preStop"]["exec"]["command"]).ends_with(" stop --"));
+    let described = described(web);
+    assert_eq!(described.pre_stop[1..], ["elect-hook", "sleep", "5"]);
+    assert!(described.liveness.unwrap().command.contains(&"--path=/$(X)".to_owned()));
     let exec = &web["livenessProbe"]["exec"];
-    assert_eq!(web["livenessProbe"], json!({"exec": exec, "failureThreshold": 5, "timeoutSeconds": 2}));
+    assert_eq!(web["livenessProbe"], json!({"exec": exec, "failureThreshold": 5, "timeoutSeconds": 61}));
     let probe = line(&exec["command"]);
     assert!(
         probe.contains("live --delay=7 -- ") && probe.ends_with("https 80 --path=/$$(X) --header=Host:a"),

@@ -1,0 +1,104 @@
+//! The part of a reconcile for `spec.singleton` that needs the members or the live pods.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use outrigger_proto::v1::direct_singleton_request::Directive;
+use outrigger_proto::v1::{ExpectRestart, SingletonResponse};
+use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
+use outrigger_resources::cluster::facts::Facts;
+use outrigger_resources::cluster::ids::PodId;
+use outrigger_resources::cluster::in_place::{self, Restart};
+use outrigger_resources::cluster::singleton::{self, Observed};
+use outrigger_resources::crd::conditions::{Reason, Verdict};
+use outrigger_resources::crd::singleton::{ProgramState, SingletonStatus};
+
+use super::{Request, Snapshot};
+use crate::controller::observed::observe::Objects;
+
+/// Asks the raft leader for the candidates, and adds them to the facts. Returns `None` if nothing is known about a singleton.
+pub(super) async fn observe(
+    request: &Request<'_>,
+    objects: &Objects,
+    clients: Option<&AdminClients>,
+    facts: &mut Facts,
+) -> Option<SingletonStatus> {
+    request.live.spec.singleton.as_ref()?;
+    let previous = request.previous.singleton.clone();
+    // An invalid container must not erase which version has worked.
+    let Some(wanted) = &request.wanted.singleton else { return previous };
+    let response = match ask(objects, clients, facts).await {
+        Some(Ok(response)) => Some(response),
+        // Sidecars of 0.3.0 do not have the call.
+        Some(Err(AdminError::Failed { code: tonic::Code::Unimplemented, .. })) => return None,
+        Some(Err(error)) => {
+            tracing::debug!(%error, "cannot read the singleton's candidates");
+            None
+        }
+        // Without a quorum no lease is renewed, so the program has stopped or is about to.
+        None if !facts.voter_pods().any(|(_, pod)| pod.serves) => Some(SingletonResponse::default()),
+        None => None,
+    };
+    let pods = objects.iter().flat_map(|set| &set.pods).map(|(id, pod)| (*id, pod)).collect();
+    let mut previous = previous.unwrap_or_default();
+    // The first start after a hibernation is no handover.
+    previous.token = previous.token.filter(|_| !facts.is_stopped());
+    Some(singleton::observe(&Observed { wanted, response, pods, previous, now: request.now.0 }, facts))
+}
+
+async fn ask(
+    objects: &Objects,
+    clients: Option<&AdminClients>,
+    facts: &Facts,
+) -> Option<Result<SingletonResponse, AdminError>> {
+    let cluster = facts.founding.cluster()?;
+    let (pod, _) = facts.leader_of(cluster)?;
+    let at = Callee { pod: facts.name.pod(pod), address: objects.address(pod)? };
+    Some(clients?.singleton(&at, cluster.get()).await)
+}
+
+/// Tells a pod's wrapper that its sidecar is about to restart in place, so that the program outlasts that.
+pub(super) async fn announce_restart(snapshot: &Snapshot<'_>, pod: PodId) -> Result<(), AdminError> {
+    let Snapshot { facts, objects, security, .. } = snapshot;
+    let Some(singleton) = facts.rollout.singleton.as_ref().filter(|it| it.pods.contains_key(&pod)) else {
+        return Ok(());
+    };
+    let address = objects.address(pod).filter(|_| facts.report(pod).is_some());
+    let (Some(address), Some(clients)) = (address, &security.peer.clients) else { return Ok(()) };
+    let at = Callee { pod: facts.name.pod(pod), address };
+    let announced = clients.direct_singleton(&at, Directive::ExpectRestart(ExpectRestart {})).await;
+    // An older wrapper takes the long lease unasked, and one that is down has no program to protect.
+    let must_succeed =
+        singleton.queue.iter().any(|candidate| candidate.pod == Some(pod) && candidate.program.is_some());
+    if must_succeed { announced } else { Ok(()) }
+}
+
+/// Whether the leader Service must keep the selected pod even if it is not ready.
+///
+/// The kubelet reports a pod as unready while its sidecar restarts, although the program serves. The EndpointSlice controller watches pods
+/// and Services separately, so the Service changes well before the restart, and changes back well after it.
+pub(super) fn serves_during_update(Snapshot { request, facts, .. }: &Snapshot<'_>, pod: &Pod) -> bool {
+    let Some(fact) = facts.name.pod_id(&pod.name_any()).and_then(|id| facts.pods.get(&id)) else {
+        return false;
+    };
+    let now = request.now.0;
+    let is_restarting = Restart::of(pod, now).is_some() || in_place::was_just_patched(pod, now);
+    request.wanted.singleton.is_some() && fact.containers_ready && (fact.outdated || is_restarting)
+}
+
+/// Corrects `LeaderServiceReady`, for which a labeled and ready pod is enough, by what is known about the program.
+pub(super) fn of_program(verdict: Verdict, status: Option<&SingletonStatus>) -> Verdict {
+    let is_about_pod =
+        matches!(verdict.reason, Reason::LeaderSelected | Reason::LeaderNotReady | Reason::LeaderNotAPod);
+    let Some(status) = status.filter(|_| is_about_pod) else { return verdict };
+    match singleton::problem(status) {
+        Some(problem) if status.state == Some(ProgramState::Unconfirmed) => {
+            Verdict::no(Reason::LeaderUnconfirmed, problem)
+        }
+        Some(problem) => Verdict::no(Reason::LeaderNotReady, problem),
+        // The label follows a moment after the program has passed its probes.
+        None if verdict.reason == Reason::LeaderNotAPod => {
+            Verdict::no(Reason::Changing, "waiting for the leader's label")
+        }
+        None => verdict,
+    }
+}

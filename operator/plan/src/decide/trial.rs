@@ -1,0 +1,121 @@
+//! Keeps a rolling update from replacing a singleton's working version with one that has never run. See [`crate::singleton`] for the terms.
+//!
+//! The rolling update decides as it does for any application, with all its checks. One pod gets the new version. When the update then
+//! wants to restart another pod of the proven version, the program is handed over to the updated pod instead.
+
+#[cfg(test)]
+mod tests;
+
+use super::live::Live;
+use super::step::{Decision, Step};
+use super::update::COMES_BACK_WITHIN;
+use super::wait::Wait;
+use crate::facts::{Facts, RosterRole};
+use crate::ids::{ClusterId, PodId, Pool};
+use crate::singleton::{Candidate, Failure, Program, STAYS_UP_FOR, Singleton};
+
+/// Returns what to do instead of `decision`, or that decision.
+pub(super) fn guard(facts: &Facts, cluster: ClusterId, decision: Decision) -> Decision {
+    let is_updating = facts.restart_outdated && !facts.hibernated;
+    let Some(singleton) = facts.rollout.singleton.as_ref().filter(|_| is_updating) else { return decision };
+    if let Some(step) = fall_back(facts, singleton) {
+        return step;
+    }
+    match decision {
+        Decision::Act(Step::RestartPod { pod }) if is_kept(facts, singleton, pod) => {
+            instead_of_restart(facts, cluster, singleton, pod)
+        }
+        // These would only describe the effects of the trial.
+        Decision::Wait(
+            Wait::ApplicationLeaderLast { .. }
+            | Wait::AwaitingFailover
+            | Wait::RestartedNotReady { .. }
+            | Wait::MinReadySeconds { .. }
+            | Wait::RollQueued,
+        ) if singleton.record.trial.is_some() => Decision::Wait(wait(facts, singleton)),
+        Decision::Act(_) | Decision::Wait(_) | Decision::Settled => decision,
+    }
+}
+
+/// Returns the program to the proven version, if the active one has failed or is no longer wanted. Clients may be waiting, so this goes first.
+fn fall_back(facts: &Facts, singleton: &Singleton) -> Option<Decision> {
+    let (active, standbys) = singleton.queue.split_first()?;
+    if singleton.is_proven(active.pod) || !standbys.iter().any(|standby| singleton.is_proven(standby.pod)) {
+        return None;
+    }
+    let is_unwanted = *singleton.version(active)? != singleton.wanted;
+    let is_overdue = singleton.active_for >= singleton.deadline || failure(singleton).is_some();
+    if is_unwanted || (is_overdue && active.program == Some(Program::NotReady)) {
+        requeue(facts, active)
+    } else {
+        None
+    }
+}
+
+/// Whether a pod keeps its version until the wanted one is proven. One that has been dead for long protects nothing.
+fn is_kept(facts: &Facts, singleton: &Singleton, pod: PodId) -> bool {
+    singleton.needs_trial()
+        && singleton.is_proven(Some(pod))
+        && facts.pods.get(&pod).is_some_and(|fact| fact.unhealthy_for < COMES_BACK_WITHIN)
+        && !facts.rollout.disruption_allowed.contains(&pod)
+}
+
+fn instead_of_restart(facts: &Facts, cluster: ClusterId, singleton: &Singleton, pod: PodId) -> Decision {
+    let is_well = facts.leader_of(cluster).is_some_and(|(pod, leader)| {
+        let live = Live { facts, role: RosterRole::Voter, cluster, pod, leader };
+        live.unwell().is_empty() && live.not_durable().is_none()
+    });
+    let waiting = Decision::Wait(wait(facts, singleton));
+    if singleton.pods.values().any(|instance| instance.version == singleton.wanted) {
+        let may_begin = is_well && failure(singleton).is_none();
+        return may_begin.then(|| hand_over(facts, singleton)).flatten().unwrap_or(waiting);
+    }
+    // A pod must get the new version first. One with a version that never worked has the least to lose.
+    let others = Vec::from_iter(facts.all_application_pods().filter(|(other, _)| *other != pod));
+    let has_standby = facts.pools[Pool::Main].replicas > 1 || facts.pools[Pool::Learners].replicas > 0;
+    match others.iter().find(|(other, fact)| fact.outdated && !singleton.is_proven(Some(*other))) {
+        Some((other, _)) if is_well => Decision::Act(Step::RestartPod { pod: *other }),
+        _ if !has_standby || others.iter().any(|(other, _)| singleton.is_proven(Some(*other))) => {
+            Decision::Act(Step::RestartPod { pod })
+        }
+        Some(_) | None => waiting,
+    }
+}
+
+/// The next step towards the first updated candidate: the standbys before it go to the back, and then the active candidate does.
+fn hand_over(facts: &Facts, singleton: &Singleton) -> Option<Decision> {
+    let (active, standbys) = singleton.queue.split_first()?;
+    let updated = singleton.first_updated().filter(|updated| *updated != active)?;
+    requeue(facts, standbys.first().filter(|next| *next != updated).unwrap_or(active))
+}
+
+fn requeue(facts: &Facts, candidate: &Candidate) -> Option<Decision> {
+    let pod = candidate.pod.filter(|pod| facts.report(*pod).is_some())?;
+    (candidate.program? != Program::Unavailable)
+        .then_some(Decision::Act(Step::Requeue { pod, token: candidate.token }))
+}
+
+fn failure(singleton: &Singleton) -> Option<Failure> {
+    singleton.record.trial.as_ref()?.failure
+}
+
+fn wait(facts: &Facts, singleton: &Singleton) -> Wait {
+    let uid = singleton.record.trial.as_ref().map(|trial| &trial.uid);
+    let tried = singleton.pods.iter().find(|(_, instance)| Some(&instance.uid) == uid);
+    // After a failover to the failed version, the operator must keep looking for a chance to fall back.
+    let is_over = singleton.queue.first().is_none_or(|active| singleton.is_proven(active.pod));
+    let Some(((pod, instance), failure)) = tried.zip(failure(singleton)).filter(|_| is_over) else {
+        return Wait::TryingNewVersion {
+            deadline: singleton.deadline,
+            stays_up: STAYS_UP_FOR.max(facts.rollout.min_ready),
+        };
+    };
+    let problem = match (failure, instance.exit_code) {
+        (Failure::Stopped, Some(code)) => format!("exited with code {code}"),
+        (Failure::Stopped, None) => "stopped or lost its lease".to_owned(),
+        (Failure::NotReady(deadline), _) => {
+            format!("was not ready after {} s (spec.singleton.progressDeadlineSeconds)", deadline.as_secs())
+        }
+    };
+    Wait::NewVersionFailed { pod: facts.name.pod(*pod), problem }
+}

@@ -1,0 +1,101 @@
+use outrigger_plan::decide::fixture::healthy;
+use serde_json::json;
+
+use super::*;
+use crate::cluster::status::{self, Context};
+use crate::crd::conditions::{DEGRADED, READY};
+use crate::crd::{self, RaftCluster, RaftClusterStatus};
+
+/// Candidates as pod, token and phase, on a lease of 5 s that was just renewed.
+fn response(candidates: &[(&str, i64, &str)]) -> SingletonResponse {
+    let candidate = |&(member, token, phase): &(&str, i64, &str)| SingletonCandidate {
+        member: member.to_owned(),
+        token,
+        phase: phase.to_owned(),
+    };
+    SingletonResponse {
+        candidates: candidates.iter().map(candidate).collect(),
+        ttl_seconds: 5,
+        left_seconds: 4,
+    }
+}
+
+fn reconcile(
+    mut facts: Facts,
+    response: Option<SingletonResponse>,
+    previous: &RaftClusterStatus,
+    second: i64,
+) -> RaftClusterStatus {
+    let spec = json!({"singleton": {"container": "a"}, "template": {"spec": {"containers": [{"name": "a", "command": ["a"]}]}}});
+    let wanted = validate::read(&RaftCluster::new("orders", serde_json::from_value(spec).unwrap()))
+        .0
+        .singleton
+        .unwrap();
+    let now = Time(Timestamp::from_second(second).unwrap());
+    let before = previous.singleton.clone().unwrap_or_default();
+    let found = observe(
+        &Observed { wanted: &wanted, response, pods: BTreeMap::new(), previous: before, now: now.0 },
+        &mut facts,
+    );
+    let context = Context { previous, generation: Some(1), now: &now };
+    let mut findings = Findings::default();
+    let mut status = status::draft(&facts, &Decision::Settled, &mut findings, context);
+    find(&mut findings, &found);
+    findings.write(&mut status, context);
+    RaftClusterStatus { singleton: Some(record(&found, &facts, &Decision::Settled)), ..status }
+}
+
+fn condition(status: &RaftClusterStatus, kind: &str) -> String {
+    let found = status.conditions.iter().find(|found| found.type_ == kind).unwrap();
+    format!("{} {}: {}", found.status, found.reason, found.message)
+}
+
+#[test]
+fn the_cluster_is_ready_only_while_the_program_is() {
+    let held =
+        SingletonResponse { ttl_seconds: 120, left_seconds: 100, ..response(&[("orders-0", 5, "held")]) };
+    let unrenewed = SingletonResponse { left_seconds: 2, ..response(&[("orders-0", 5, "verified")]) };
+    for (response, phase, ready) in [
+        (response(&[("orders-0", 5, "verified")]), crd::Phase::Healthy, "True"),
+        (response(&[("orders-0", 5, "")]), crd::Phase::Healthy, "True"),
+        (response(&[]), crd::Phase::Degraded, "runs in no pod"),
+        (response(&[("orders-0", 5, "starting")]), crd::Phase::Reconciling, "has not passed its probes"),
+        (response(&[("orders-0", 5, "stopping")]), crd::Phase::Reconciling, "is stopping in orders-0"),
+        (response(&[("orders-2", 5, "verified")]), crd::Phase::Degraded, "orders-2, which is not ready"),
+        (
+            response(&[("orders-0", 5, ""), ("orders-0", 9, "")]),
+            crd::Phase::Degraded,
+            "expires at 1970-01-01T00:00:05Z",
+        ),
+        (unrenewed, crd::Phase::Degraded, "expires at 1970-01-01T00:00:03Z"),
+        (held, crd::Phase::Degraded, "expires at 1970-01-01T00:01:41Z"),
+    ] {
+        let mut facts = healthy(3);
+        facts.pods.get_mut(&PodId::main(2)).unwrap().containers_ready = false;
+        let status = reconcile(facts.clone(), Some(response), &RaftClusterStatus::default(), 0);
+        let found = condition(&status, READY);
+        assert!(
+            found.contains(ready) && (ready == "True" || found.starts_with("False ProgramNotReady")),
+            "{found}"
+        );
+        assert_eq!(status.phase, Some(phase), "{found}");
+        assert_eq!(reconcile(facts, None, &status, 1), status, "one failed call changes nothing");
+    }
+}
+
+#[test]
+fn repeated_handovers_degrade_the_cluster_for_five_minutes_unless_it_is_updated() {
+    for (is_updating, expected) in [(false, "True RepeatedHandovers"), (true, "False")] {
+        let mut facts = healthy(3);
+        facts.pods.get_mut(&PodId::main(2)).unwrap().outdated = is_updating;
+        let at = |token, previous: &RaftClusterStatus, second| {
+            reconcile(facts.clone(), Some(response(&[("orders-0", token, "verified")])), previous, second)
+        };
+        let third = (0..4).fold(RaftClusterStatus::default(), |status, token| at(token, &status, token * 10));
+        assert!(condition(&third, DEGRADED).starts_with("False"));
+        let fourth = at(4, &third, 40);
+        assert!(condition(&fourth, DEGRADED).starts_with(expected));
+        assert_eq!(at(4, &fourth, 309), fourth, "the status is stable");
+        assert!(condition(&at(4, &fourth, 310), DEGRADED).starts_with("False"));
+    }
+}
