@@ -113,6 +113,10 @@ else
     LIBRARIES_OF=$bin/outrigger bash tests/e2e/image.sh target/httpd "$cache/httpd-image/httpd.tar"
     tests/cluster/load-image "$cache/httpd-image/httpd.tar" >/dev/null
   fi
+  if runs singleton-programs; then
+    programs=$(bash tests/e2e/programs-image.sh "$bin/outrigger")
+    tests/cluster/load-image "$programs" >/dev/null
+  fi
   if runs singleton-bench; then
     CGO_ENABLED=0 go build -C tests/cluster/modules/provisioner -trimpath '-gcflags=all=-N -l -dwarf=false' -gcflags=std= -o "$PWD/target/elector" ./elector
     bash tests/e2e/image.sh target/elector "$cache/elector-image/elector.tar"

@@ -45,6 +45,8 @@ mod secure;
 mod service_name;
 mod singleton;
 mod singleton_bench;
+mod singleton_programs;
+mod singleton_rollouts;
 mod soak;
 mod stale_status;
 mod stay_ready;
@@ -135,9 +137,9 @@ pub(crate) const ON_REQUEST: &[Scenario] = &[
     scenario!(
         singleton_bench,
         "singleton-bench",
-        360,
+        1500,
         Alone("cuts nodes off and measures times"),
-        "the failover of a singleton, beside client-go's leader election"
+        "what the clients of a singleton see of faults, beside a Deployment and client-go's leader election"
     ),
     Scenario {
         extra_time: |world| world.soak.duration(),
@@ -186,6 +188,20 @@ pub(crate) const ALL: &[Scenario] = &[
         260,
         Alone("stops the operator and cuts a node off"),
         "a stock program runs in one pod at a time, through faults and updates"
+    ),
+    scenario!(
+        singleton_programs,
+        "singleton-programs",
+        330,
+        Alone("uses up CPU limits"),
+        "nginx, a busy JVM and a program that changes its user never run twice under a CPU limit"
+    ),
+    scenario!(
+        singleton_rollouts,
+        "singleton-rollouts",
+        270,
+        Alone("counts every failed request"),
+        "a singleton's bad version is given up, and a slow start or stop gets its time"
     ),
     scenario!(
         stale_status,

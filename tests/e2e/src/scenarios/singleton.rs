@@ -1,13 +1,15 @@
 //! BusyBox's httpd runs in one pod at a time, while everything around it fails or is updated.
 
+pub(super) mod client;
 pub(super) mod runs;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use self::client::{Client, TIMEOUT};
 use self::runs::{PROGRAM, Run, Runs};
 use super::in_place::OTHER_IMAGE;
 use super::lost_node::link;
@@ -17,6 +19,8 @@ use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::subject::{CHANGE, Subject};
 use crate::{Outcome, World, seen};
+
+pub(super) const HTTPD_IMAGE: &str = "localhost/outrigger-test/httpd:1";
 
 /// What happens to the pod that runs the program.
 #[derive(Clone, Copy, Debug)]
@@ -36,10 +40,15 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let web = create(kubectl).await?;
     let first = serves(&web, &runs).await?;
     let before = Containers::selected(kubectl, "outrigger.dev/cluster=web,!outrigger.dev/arbiter-of").await?;
+    let client = Client::start(kubectl, "web-leader/hostname", TIMEOUT).await?;
+    let since = Instant::now();
     web.patch(&json!({"sidecar": {"image": OTHER_IMAGE}})).await?;
     ensure!(serves(&web, &runs).await?.number == first.number, "a sidecar update stopped the program");
     Containers::of(kubectl, "web").await?.ensure_updated_in_place(&before, OTHER_IMAGE)?;
-    seen("standbys pass their probes, and the program outlasts an update of all sidecars");
+    let outage = client.recovered(since).await?;
+    ensure!(outage.is_zero(), "the sidecar update interrupted the Service for {outage:?}");
+    drop(client);
+    seen("standbys pass their probes, and clients do not notice an update of all sidecars");
 
     web.patch(&json!({"template": {"metadata": {"annotations": {"version": "2"}}}})).await?;
     ensure!(
@@ -58,6 +67,8 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         seen(&format!("{fault:?}: the next run began after {gap:.1?}"));
     }
     serves(&web, &runs).await?;
+    let message = web.told("Degraded").await?;
+    ensure!(message.contains("handed over"), "the status does not report the handovers: {message}");
     Ok(Outcome::default())
 }
 
@@ -66,14 +77,51 @@ pub(super) async fn create(kubectl: &Kubectl) -> Result<Subject> {
     let restricted = "pod-security.kubernetes.io/enforce=restricted";
     kubectl.run(&["label", "--overwrite", "namespace", kubectl.namespace(), restricted]).await?;
     let example = tokio::fs::read_to_string("examples/singleton.yaml").await?;
-    kubectl
-        .apply(
-            &example
-                .replace("busybox:1.37", "localhost/outrigger-test/httpd:1")
-                .replace("/bin/busybox", "/busybox"),
-        )
-        .await?;
+    kubectl.apply(&example.replace("busybox:1.37", HTTPD_IMAGE).replace("/bin/busybox", "/busybox")).await?;
     Ok(Subject { kubectl: kubectl.clone(), name: "web".to_owned() })
+}
+
+/// Two pods and an arbiter, as in the README.
+pub(super) async fn with_container(
+    kubectl: &Kubectl,
+    name: &str,
+    container: &Value,
+    grace_seconds: u32,
+) -> Result<Subject> {
+    let spec = json!({
+        "replicas": 2, "arbiter": {}, "singleton": {"container": "app"}, "access": {"scope": "Pod"},
+        "consensus": {"quota": "64Mi"}, "storage": {"size": "1Gi"}, "template": template(container, grace_seconds),
+    });
+    let cluster = json!({"apiVersion": "outrigger.dev/v1alpha1", "kind": "RaftCluster", "metadata": {"name": name}, "spec": spec});
+    let baseline = "pod-security.kubernetes.io/enforce=baseline";
+    kubectl.run(&["label", "--overwrite", "namespace", kubectl.namespace(), baseline]).await?;
+    kubectl.apply(&cluster.to_string()).await?;
+    Ok(Subject { kubectl: kubectl.clone(), name: name.to_owned() })
+}
+
+/// Gives the container its name, the port 8080 and an empty directory /www.
+pub(super) fn template(container: &Value, grace_seconds: u32) -> Value {
+    let mut fields = container.as_object().cloned().unwrap_or_default();
+    fields.insert("name".to_owned(), json!("app"));
+    fields.insert("ports".to_owned(), json!([{"containerPort": 8080}]));
+    fields.insert("volumeMounts".to_owned(), json!([{"name": "www", "mountPath": "/www"}]));
+    let volumes = json!([{"name": "www", "emptyDir": {}}]);
+    json!({"spec": {"containers": [fields], "volumes": volumes, "terminationGracePeriodSeconds": grace_seconds}})
+}
+
+/// Waits until the cluster is `Ready` and has a standby. Returns the pod that runs the program.
+pub(super) async fn active_pod(cluster: &Subject) -> Result<String> {
+    wait::until_ok("a program and a standby", CHANGE, async || {
+        cluster.ready().await?;
+        cluster.kubectl.run(&["wait", "pods", "--all", "--for=condition=Ready", "--timeout=5s"]).await?;
+        cluster
+            .ready()
+            .await?
+            .singleton
+            .and_then(|singleton| singleton.pod)
+            .context("the status names no pod")
+    })
+    .await
 }
 
 /// Waits until all pods are up to date and ready, and the leader Service reaches the program.

@@ -22,8 +22,8 @@ pub(crate) struct Run {
     pub(crate) gap: Duration,
     pub(crate) first_seen: Instant,
     last_seen: Instant,
-    /// It tells runs apart, and is shared by a run's processes.
-    environment: String,
+    /// Empty if the program overwrites its environment, as nginx does.
+    token: String,
 }
 
 #[derive(Debug, Default)]
@@ -36,12 +36,18 @@ struct Log {
 pub(crate) struct Runs(Arc<Mutex<Log>>);
 
 impl Runs {
+    /// The runs of [`PROGRAM`] in the cluster `web`.
     pub(crate) fn start() -> Self {
+        Self::of("web", PROGRAM)
+    }
+
+    /// The runs of the processes in a cluster's pods whose command line begins with `command`.
+    pub(crate) fn of(cluster: &'static str, command: &'static str) -> Self {
         let log = Arc::default();
         let weak = Arc::downgrade(&log);
         std::thread::spawn(move || {
             while let Some(log) = weak.upgrade() {
-                Self(log).sample();
+                Self(log).sample(cluster, command);
                 std::thread::sleep(SAMPLE_EVERY);
             }
         });
@@ -52,28 +58,31 @@ impl Runs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn sample(&self) {
+    fn sample(&self, cluster: &str, command: &str) {
         let read = |folder: &Path, file: &str| std::fs::read_to_string(folder.join(file)).unwrap_or_default();
-        let is_program = |folder: &PathBuf| read(folder, "cmdline").starts_with(PROGRAM);
+        let is_program = |folder: &PathBuf| read(folder, "cmdline").starts_with(command);
         let found = Vec::from_iter(
             std::fs::read_dir("/proc").into_iter().flatten().flatten().map(|it| it.path()).filter(is_program),
         );
-        // A scan is not atomic. A process that still has its environment afterwards was alive at the end of the scan.
+        // A scan is not atomic. A process that still has its root directory afterwards was alive at the end of the scan.
         let pods = BTreeMap::from_iter(found.iter().filter_map(|folder| {
             let environment = read(folder, "environ");
-            let pod = environment.split('\0').find_map(|it| it.strip_prefix("HOSTNAME="))?.to_owned();
-            Some((environment, pod))
+            let token = environment.split('\0').find(|it| it.starts_with("OUTRIGGER_FENCING_TOKEN="));
+            let pod = read(folder, "root/etc/hostname").trim().to_owned();
+            pod.starts_with(cluster).then(|| (pod, token.unwrap_or_default().to_owned()))
         }));
         let (mut log, now) = (self.log(), Instant::now());
         if pods.len() > 1 {
-            log.overlap = Some(pods.into_values().collect());
-        } else if let Some((environment, pod)) = pods.into_iter().next() {
+            log.overlap = Some(pods.into_keys().collect());
+        } else if let Some((pod, token)) = pods.into_iter().next() {
             match log.runs.last_mut() {
-                Some(last) if last.environment == environment => last.last_seen = now,
+                Some(last) if last.pod == pod && (last.token == token || token.is_empty()) => {
+                    last.last_seen = now
+                }
                 last => {
                     let (number, gap) =
                         last.map_or((0, Duration::ZERO), |last| (last.number + 1, now - last.last_seen));
-                    log.runs.push(Run { number, pod, gap, first_seen: now, last_seen: now, environment });
+                    log.runs.push(Run { number, pod, gap, first_seen: now, last_seen: now, token });
                 }
             }
         }
