@@ -8,7 +8,6 @@ spec:
   arbiter: {} # a third voter without the web server
   access: {scope: Pod}
   singleton: {container: httpd}
-  sidecar: {gatesReadiness: false} # the pod stays in its Service while the sidecar restarts
   consensus: {quota: 64Mi}
   storage: {size: 1Gi}
   template:
