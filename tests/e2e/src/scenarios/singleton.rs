@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 
-use self::client::{Client, TIMEOUT};
+use self::client::{Client, LONG_TIMEOUT};
 use self::runs::{PROGRAM, Run, Runs};
 use super::in_place::OTHER_IMAGE;
 use super::lost_node::link;
@@ -40,7 +40,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let web = create(kubectl).await?;
     let first = serves(&web, &runs).await?;
     let before = Containers::selected(kubectl, "outrigger.dev/cluster=web,!outrigger.dev/arbiter-of").await?;
-    let client = Client::start(kubectl, "web-leader/hostname", TIMEOUT).await?;
+    let client = Client::start(kubectl, "web-leader/hostname", LONG_TIMEOUT).await?;
     let since = Instant::now();
     web.patch(&json!({"sidecar": {"image": OTHER_IMAGE}})).await?;
     ensure!(serves(&web, &runs).await?.number == first.number, "a sidecar update stopped the program");

@@ -5,15 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::singleton::client::Client;
+use super::singleton::client::{Client, LONG_TIMEOUT};
 use super::singleton::runs::Runs;
 use super::singleton::{Fault, active_pod, fail_over, with_container};
 use crate::kubectl::Kubectl;
 use crate::{Outcome, World, seen};
 
 const IMAGE: &str = "localhost/outrigger-test/programs:1";
-/// A program at its CPU limit responds slowly.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// Six TTLs.
 const OBSERVED_FOR: Duration = Duration::from_secs(30);
 
@@ -59,7 +57,8 @@ async fn check(kubectl: &Kubectl, Program { name, command, process }: &Program) 
     let first = runs.at_least(0).await?;
     // Among 200 busy threads at 100m, the JVM's own server thread waits for seconds.
     let target = format!("{name}-leader/hostname");
-    let client = if *name == "jvm" { None } else { Some(Client::start(kubectl, &target, TIMEOUT).await?) };
+    let client =
+        if *name == "jvm" { None } else { Some(Client::start(kubectl, &target, LONG_TIMEOUT).await?) };
     tokio::time::sleep(OBSERVED_FOR).await;
     ensure!(runs.at_least(0).await?.number == first.number, "{name} has lost its lease under load");
     drop(client);

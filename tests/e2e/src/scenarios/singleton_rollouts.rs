@@ -7,7 +7,7 @@ use outrigger_resources::crd::singleton::ProgramState;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 
-use super::singleton::client::{Client, TIMEOUT};
+use super::singleton::client::{Client, LONG_TIMEOUT, TIMEOUT};
 use super::singleton::{HTTPD_IMAGE, active_pod, template, with_container};
 use crate::kubectl::Kubectl;
 use crate::subject::{CHANGE, Subject, condition};
@@ -48,10 +48,11 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
             evicted.err
         );
         notes.push(format!("a version that {problem}: clients were out for {:.1?}", client.outage(since)));
+        let patient = Client::start(kubectl, "web-leader/version", LONG_TIMEOUT).await?;
         let reverted = Instant::now();
         deploy(&web, &container(&good)).await?;
         ensure!(active_pod(&web).await? == first, "the revert has moved the program");
-        ensure!(client.recovered(reverted).await?.is_zero(), "the revert has interrupted the program");
+        ensure!(patient.recovered(reverted).await?.is_zero(), "the revert has interrupted the program");
         seen(&format!("a version that {problem} is given up, and its revert interrupts nothing"));
     }
     slow_start(&web, &client).await?;

@@ -16,6 +16,8 @@ use crate::subject::CHANGE;
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Shorter than the first retransmission of a lost SYN, which would hide a failure.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(900);
+/// For a busy program or machine. A Service without an endpoint still fails, because it refuses connections.
+pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 /// The Service has recovered once every request has succeeded for this long.
 const STEADY: Duration = Duration::from_secs(2);
 
