@@ -11,7 +11,18 @@ import threading
 from pathlib import Path
 
 import pytest
-from election import ESCAPING, IN_CONTAINER, STUBBORN, Election, container, direct, hook, needs_root, restart, ttls
+from election import (
+    ESCAPING,
+    IN_CONTAINER,
+    STUBBORN,
+    Election,
+    container,
+    direct,
+    hook,
+    needs_root,
+    restart,
+    ttls,
+)
 from processes import holds, until
 from servers import ETCDCTL, OUTRIGGER, b64
 

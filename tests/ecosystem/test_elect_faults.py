@@ -11,7 +11,21 @@ import signal
 import time
 
 import pytest
-from election import BUSY, HOPPING, IN_CONTAINER, WITHOUT_CAP_KILL, WORK, Election, child_of, container, cpu_limit, direct, granted_ttl, hook, restart
+from election import (
+    BUSY,
+    HOPPING,
+    IN_CONTAINER,
+    WITHOUT_CAP_KILL,
+    WORK,
+    Election,
+    child_of,
+    container,
+    cpu_limit,
+    direct,
+    granted_ttl,
+    hook,
+    restart,
+)
 from processes import holds, until
 
 FAULTS = int(os.environ.get("OUTRIGGER_TEST_FAULTS", "25"))
@@ -94,7 +108,7 @@ class Trial:
         elif fault == "watchdog":
             kill(watchdog, number := self.draw.choice([signal.SIGKILL, signal.SIGSTOP]))
             if number == signal.SIGKILL and watchdog and IN_CONTAINER[0] not in self.election.candidates[name].child.args:
-                until("the wrapper to have cleaned up", lambda: not child_of(wrapper))
+                until("the wrapper to have cleaned up", lambda: not child_of(wrapper) or child_of(wrapper, "watchdog") not in (None, watchdog))
         elif fault == "main":
             kill(main, self.draw.choice([signal.SIGKILL, signal.SIGSTOP]))
         elif fault == "hand over":

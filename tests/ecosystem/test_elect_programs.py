@@ -2,6 +2,7 @@
 
 import os
 import pty
+import select
 import shutil
 import signal
 import subprocess
@@ -9,7 +10,16 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from election import BUSY, HOPPING, WITHOUT_CAP_KILL, WORK, Election, child_of, cpu_limit, needs_root
+from election import (
+    BUSY,
+    HOPPING,
+    WITHOUT_CAP_KILL,
+    WORK,
+    Election,
+    child_of,
+    cpu_limit,
+    needs_root,
+)
 from processes import holds, until
 from servers import OUTRIGGER, b64
 
@@ -63,12 +73,13 @@ def test_an_unprivileged_wrapper_refuses_a_program_that_becomes_root(site, elect
         assert hidden.child.wait(60) == 1 and election.run(0)[0] == "b"
 
 
-def test_s6_overlay_is_refused_by_name(site, election):
+@pytest.mark.parametrize("script, error", [("#!/bin/sh -e\nexec s6-overlay-suexec stage0\n", "runs only as PID 1"), ("#!/bin/sh\r\n", "end with LF")])
+def test_a_script_that_cannot_run_is_refused_by_name(site, election, script, error):
     init = site.folder / "init"
-    init.write_text("#!/bin/sh -e\nexec s6-overlay-suexec ' preinit' '' stage0\n")
+    init.write_text(script)
     init.chmod(0o755)
     done = subprocess.run(election.command("a", [init]), capture_output=True, text=True, timeout=60)
-    assert done.returncode == 1 and "runs only as PID 1" in done.stderr
+    assert done.returncode == 1 and error in done.stderr
 
 
 @pytest.mark.gate
@@ -150,3 +161,37 @@ def test_a_stream_of_orphans_does_not_distract_the_watchdog_of_a_frozen_wrapper(
     first.child.send_signal(signal.SIGSTOP)
     assert election.run(1)[0] == "b"
     election.check_journal()
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGTERM])
+def test_a_full_pipe_on_standard_error_delays_no_kill_and_no_handover(site, election, fault):
+    def is_full():
+        return not select.select([], [writer], [], 0)[1]
+
+    reader, writer = os.pipe()
+    script = f'cd "$0"; exec 9>lock; flock 9; yes >&2 & {WORK}'
+    command = election.command("a", ["sh", "-c", script, site.folder], "--ttl=2" if fault == signal.SIGKILL else "--ttl=3600")
+    with subprocess.Popen(command, stderr=writer) as first:
+        try:
+            until("a full pipe", is_full)
+            election.join("b", WORK)
+            first.send_signal(fault)
+            assert election.run(0)[0] == "b"
+            first.wait(60)
+        finally:
+            first.kill()
+            os.close(reader)
+            os.close(writer)
+
+
+def test_ctrl_c_also_ends_a_shell_loop_around_the_wrapper(site, election):
+    terminal, device = pty.openpty()
+    command = ["setsid", "--ctty", *election.command("a", ["sh", "-c", f"touch {site.folder}/up; exec sleep 600"])]
+    with subprocess.Popen(command, stdin=device, stdout=device, stderr=device) as wrapper:
+        election.wait_for_file("up")
+        os.write(terminal, b"\3")
+        # A shell continues its loop unless the command has died of the signal.
+        assert wrapper.wait(60) == -signal.SIGINT
+    os.close(terminal)
+    os.close(device)

@@ -114,7 +114,10 @@ fn wait(facts: &Facts, singleton: &Singleton) -> Wait {
         (Failure::Stopped, Some(code)) => format!("exited with code {code}"),
         (Failure::Stopped, None) => "stopped or lost its lease".to_owned(),
         (Failure::NotReady(deadline), _) => {
-            format!("was not ready after {} s (spec.singleton.progressDeadlineSeconds)", deadline.as_secs())
+            format!(
+                "was not ready after {} s (a longer spec.singleton.progressDeadlineSeconds tries it again)",
+                deadline.as_secs()
+            )
         }
     };
     Wait::NewVersionFailed { pod: facts.name.pod(*pod), problem }

@@ -419,7 +419,7 @@ pub enum Wait {
     },
     /// A singleton's new version has failed, and the previous one has taken over again.
     #[error(
-        "the rolling update is stopped and the previous version is kept, because the new one {problem} in {pod}: fix or revert the spec, \
+        "the rolling update is stopped and the previous version is kept, because in {pod} the new one {problem}: fix or revert the spec, \
          or delete {pod} to try again"
     )]
     NewVersionFailed {

@@ -192,7 +192,7 @@ pub fn problem(status: &SingletonStatus) -> Option<String> {
     };
     Some(match status.state {
         Some(ProgramState::Ready) => return None,
-        None => "the program runs in no pod, because none is a candidate: see `kubectl logs` of the pods"
+        None => "the program runs in no pod: there is no quorum, or no wrapper has joined the election; see `kubectl logs`"
             .to_owned(),
         Some(ProgramState::Starting) => {
             format!(

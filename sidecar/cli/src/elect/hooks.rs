@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal};
 
 use super::state::Response;
-use super::{TICK, check, control, cpu, log, seconds, watchdog};
+use super::{TICK, check, control, cpu, log, logging, seconds, watchdog};
 use crate::args::elect::{HookVerb, Request, TIMEOUT_VARIABLE};
 
 pub(crate) fn hook(verb: HookVerb) -> Result<()> {
@@ -53,6 +53,7 @@ pub(crate) fn hook(verb: HookVerb) -> Result<()> {
                 log(&format!(
                     "cannot schedule the program behind this wrapper, so a CPU limit may need a longer TTL: {error}"
                 ));
+                logging::flush();
             }
             exec(&command, None)
         }

@@ -8,6 +8,7 @@ mod check;
 mod control;
 mod cpu;
 mod hooks;
+mod logging;
 mod preflight;
 mod probes;
 mod processes;
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 
 use self::campaign::Candidate;
 pub(super) use self::hooks::hook;
+use self::logging::log;
 use self::run::End;
 use self::state::State;
 use self::supervisor::Supervisor;
@@ -39,7 +41,16 @@ use crate::error::CliError;
 const TICK: Duration = Duration::from_millis(100);
 
 /// Returns the exit code.
-pub(super) async fn elect(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
+pub(super) async fn elect(flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
+    let code = take_part(flags, args).await;
+    logging::flush();
+    if let Ok(code) = code {
+        signals::repeat_interrupt(code);
+    }
+    code
+}
+
+async fn take_part(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
     connect::default_to_etcdctl(&mut flags, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref())?;
     flags.client.ask_password().map_err(CliError::Usage)?;
     let is_in_pod = args.socket.is_some();
@@ -62,16 +73,20 @@ pub(super) async fn elect(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u
     loop {
         let end = tokio::select! {
             refused = candidate.campaign() => return Err(refused),
-            // After an error the program may still run, so the lease is left to expire.
-            end = supervisor.run_once() => end.map_err(CliError::Elect)?,
+            end = supervisor.run_once() => end,
         };
         match end {
-            End::Requeue => candidate.requeue(),
-            End::Exit(code) => {
+            // The program may still run, so the lease is left to expire. Printing the error in the usual way could block the exit.
+            Err(error) => {
+                log(&format!("{error:#}"));
+                return Ok(1);
+            }
+            Ok(End::Requeue) => candidate.requeue(),
+            Ok(End::Exit(code)) => {
                 candidate.resign().await;
                 return Ok(code);
             }
-            End::Withdraw => {
+            Ok(End::Withdraw) => {
                 candidate.resign().await;
                 // The kubelet stops the sidecar once this process has exited.
                 candidate.follow_leader_while(|state| state.keeps_quorum(now())).await;
@@ -110,9 +125,4 @@ fn now() -> Duration {
 
 const fn seconds(count: u32) -> Duration {
     Duration::from_secs(count as u64)
-}
-
-/// The prefix tells these lines from the program's own.
-fn log(text: &str) {
-    crate::output::note(&format!("outrigger elect: {text}"));
 }

@@ -24,8 +24,15 @@ pub(super) fn check(program: &OsStr) -> Result<()> {
         "the program {program:?} is setuid root, and outrigger elect lacks CAP_KILL to stop it: run outrigger elect as root or as the \
          program's user instead"
     );
+    let Some(script) = script(&file) else { return Ok(()) };
+    let interpreter =
+        script.trim_start_matches([' ', '\t']).split([' ', '\t', '\n']).next().unwrap_or_default();
     ensure!(
-        !is_s6_overlay(&file),
+        !interpreter.starts_with('/') || Path::new(interpreter).exists(),
+        "the interpreter {interpreter:?} of the program {program:?} does not exist: check its first line, and that its lines end with LF"
+    );
+    ensure!(
+        !script.contains("exec s6-overlay-suexec"),
         "the program {program:?} starts s6-overlay, which runs only as PID 1: set the command to the service's own program"
     );
     Ok(())
@@ -40,9 +47,9 @@ fn find(program: &OsStr) -> Option<PathBuf> {
     std::env::split_paths(&folders).map(|folder| folder.join(program)).find(is_executable)
 }
 
-fn is_s6_overlay(file: &Path) -> bool {
+/// The beginning of a script, after `#!`.
+fn script(file: &Path) -> Option<String> {
     let mut start = Vec::new();
-    let is_read =
-        std::fs::File::open(file).and_then(|it| it.take(SCRIPT_BYTES).read_to_end(&mut start)).is_ok();
-    is_read && start.starts_with(b"#!") && String::from_utf8_lossy(&start).contains("exec s6-overlay-suexec")
+    std::fs::File::open(file).ok()?.take(SCRIPT_BYTES).read_to_end(&mut start).ok()?;
+    Some(String::from_utf8_lossy(start.strip_prefix(b"#!")?).into_owned())
 }

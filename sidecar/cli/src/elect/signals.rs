@@ -7,6 +7,8 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use tokio::sync::mpsc;
 
+use super::processes;
+
 const FORWARDED: [Signal; 9] = [
     Signal::HUP,
     Signal::INT,
@@ -51,4 +53,16 @@ pub(super) fn receive() -> io::Result<mpsc::Receiver<Received>> {
         all.try_for_each(|received| sender.blocking_send(received))
     })?;
     Ok(receiver)
+}
+
+/// Dies of SIGINT if the program has done so on a terminal. After Ctrl-C, a shell ends its loop or script only then.
+pub(super) fn repeat_interrupt(exit_code: u8) {
+    let interrupt = Signal::INT.as_raw();
+    if i32::from(exit_code) == 128 + interrupt
+        && processes::terminal_group().is_some()
+        && !processes::is_init()
+    {
+        // If this fails, the exit code says the same.
+        drop(signal_hook::low_level::emulate_default_handler(interrupt));
+    }
 }

@@ -6,6 +6,7 @@
 //! The two talk over a Unix socket. The wrapper sends deadlines, as milliseconds since boot in 8 bytes. The watchdog sends two lines:
 //! the main process's ID, and later its exit code.
 
+use std::convert::Infallible;
 use std::io::{self, Read as _, Write as _};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixStream};
@@ -14,15 +15,28 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::io::Errno;
-use rustix::process::{Pid, WaitOptions};
+use rustix::process::{Pid, Signal, WaitOptions};
 
-use super::{TICK, log, now, processes, signals};
+use super::{TICK, log, logging, now, processes, signals};
 use crate::args::elect::WatchdogArgs;
 
+pub(super) fn run(args: &WatchdogArgs) -> ! {
+    let Err(error) = start_and_guard(args);
+    log(&format!("{error:#}"));
+    exit(1)
+}
+
+fn exit(code: u8) -> ! {
+    logging::flush();
+    std::process::exit(code.into())
+}
+
 /// Returns only if the program was not started.
-pub(super) fn run(args: &WatchdogArgs) -> Result<()> {
+fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
     // systemd sends SIGTERM to every process of a service. The program then needs its grace period, and so its parent.
-    let _signals = signals::catch()?;
+    let signals = signals::catch()?;
+    // With `stty tostop`, a line in the log would stop this process, which is not in the foreground.
+    signals.add_signal(Signal::TTOU.as_raw())?;
     processes::adopt_orphans()?;
     let mut wrapper = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&args.socket)?)?;
     let deadline = read_deadline(&mut wrapper).context("outrigger elect has died")?;
@@ -86,7 +100,7 @@ fn reap(main: Pid, mut wrapper: Option<UnixStream>) {
                 // If the wrapper has died, the other thread notices it.
                 wrapper.take().and_then(|mut wrapper| wrapper.write_all(format!("{code}\n").as_bytes()).ok());
             }
-            Err(Errno::CHILD) => std::process::exit(code.into()),
+            Err(Errno::CHILD) => exit(code),
             Ok(_) | Err(_) => {}
         }
     }
