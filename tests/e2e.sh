@@ -57,7 +57,7 @@ if runs monitoring; then bash tests/deps.sh prometheus; fi
 step "building the images"
 TAG=$version OUT=target/images bash tests/images.sh "$bin"
 released=()
-if runs from-release; then
+if runs from-release || runs singleton-upgrade; then
   for commit in ${RELEASES:-696bd0b c27cb4c8 d33a03ca a75ce7b6}; do
     release=$(bash tests/releases/build.sh "$commit")
     TAG=released-$commit OUT=target/images/released-$commit bash tests/images.sh "$release/bin"
@@ -107,7 +107,7 @@ else
     bash tests/e2e/image.sh "$cache/etcd-3.7.3/etcd" "$cache/etcd-image/etcd.tar"
     tests/cluster/load-image "$cache/etcd-image/etcd.tar" >/dev/null
   fi
-  if runs 'singleton[a-z-]*' || runs from-release; then
+  if runs 'singleton[a-z-]*'; then
     # The wrapper runs in this image, and only the shipped build is static.
     cp "$(command -v busybox)" target/httpd
     LIBRARIES_OF=$bin/outrigger bash tests/e2e/image.sh target/httpd "$cache/httpd-image/httpd.tar"

@@ -69,6 +69,7 @@ class Trial:
                 script, prefix, ttl = BUSY, self.cgroups.enter_context(cpu_limit(name)), 5
             case 2 | 3:
                 prefix = IN_CONTAINER
+        print(name, "runs", script, prefix)
         described = container(graceSeconds=2) if draw.random() < 0.7 else None
         flags = (f"--ttl={ttl}", f"--socket={election.site.folder / name}")
         election.join(name, script, *flags, members=draw.sample(election.members, draw.randint(1, 2)), prefix=prefix, env=described)

@@ -1,5 +1,6 @@
 //! Starts, finds and signals processes, for the wrapper and for its watchdog.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -13,6 +14,11 @@ use rustix::process::{Pid, Signal, Uid, WaitStatus, getpid, kill_process, kill_p
 use rustix::thread::CapabilitySet;
 
 use crate::args::elect::SchedulingArgs;
+
+/// Other programs on the host may start processes all the time, so the rounds of one call are limited.
+const QUICK_ROUNDS: usize = 10;
+/// An ID that is reused during the walk to the root could make it a cycle.
+const MAX_DEPTH: usize = 1024;
 
 /// A process that could not be signalled.
 #[derive(Debug, thiserror::Error)]
@@ -77,20 +83,31 @@ pub(super) fn exit_code(status: WaitStatus) -> u8 {
 
 /// The descendants of this process, without `except` and theirs. Zombies count, so a fork during the scan cannot make the result empty.
 pub(super) fn descendants(except: &[Pid]) -> io::Result<Vec<Pid>> {
-    let with_parent = |entry: std::fs::DirEntry| {
-        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-        let stat = std::fs::read(entry.path().join("stat")).ok()?;
-        let parent =
-            String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?;
-        Some((pid, Pid::from_raw(parent)?)).filter(|_| !except.contains(&pid))
-    };
-    let mut others: Vec<(Pid, Pid)> = std::fs::read_dir("/proc")?.flatten().filter_map(with_parent).collect();
+    let all = all_processes()?.filter(|pid| !except.contains(pid));
+    let mut others = Vec::from_iter(all.filter_map(|pid| Some((pid, parent(pid)?))));
     let (mut found, mut next) = (vec![getpid()], 0);
     while let Some(&ancestor) = found.get(next) {
         found.extend(others.extract_if(.., |(_, parent)| *parent == ancestor).map(|(pid, _)| pid));
         next += 1;
     }
     Ok(found.split_off(1))
+}
+
+fn all_processes() -> io::Result<impl Iterator<Item = Pid>> {
+    let pid = |entry: std::fs::DirEntry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
+    Ok(std::fs::read_dir("/proc")?.flatten().filter_map(pid))
+}
+
+fn parent(pid: Pid) -> Option<Pid> {
+    let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+    Pid::from_raw(String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?)
+}
+
+/// Whether `pid` is a descendant of this process, and not one of `except` or theirs.
+fn is_descendant(pid: Pid, except: &[Pid]) -> bool {
+    let mut ancestors = std::iter::successors(Some(pid), |pid| parent(*pid)).take(MAX_DEPTH);
+    let own = getpid();
+    pid != own && ancestors.find(|ancestor| *ancestor == own || except.contains(ancestor)) == Some(own)
 }
 
 /// Those of `processes` that read another one's output from a pipe, as `tee` does. They end when their input does.
@@ -124,15 +141,34 @@ pub(super) fn signal_each(processes: &[Pid], kind: Signal) -> Result<(), Denied>
     processes.iter().map(|pid| signal(*pid, kind)).fold(Ok(()), Result::and)
 }
 
-/// Kills a process group, and then everything that `find` returns.
+/// Kills a process group with one call. That succeeds if it reaches any one process, so callers also signal each, which reports errors.
+pub(super) fn kill_group(group: Pid) {
+    kill_process_group(group, Signal::KILL).unwrap_or_default();
+}
+
+/// Kills the descendants of this process, without `except` and theirs, and without the process `spared` itself.
 ///
-/// Under a CPU limit, the one call for the group frees the time for the search. It succeeds if it reaches any one process, so only the
-/// calls for single processes can report an error.
-pub(super) fn kill_all(group: Option<Pid>, find: impl FnOnce() -> io::Result<Vec<Pid>>) -> Result<()> {
-    if let Some(group) = group {
-        kill_process_group(group, Signal::KILL).unwrap_or_default();
+/// Reading the parent of every process takes long on a busy host, and a program can replace its processes faster than that. So the first
+/// round is followed by quick ones, which look only at processes that are new, and kill each at once.
+pub(super) fn kill_descendants(except: &[Pid], spared: Option<Pid>) -> Result<()> {
+    const UNLISTED: &str = "cannot list the program's processes";
+    let mut seen: HashSet<Pid> = all_processes().context(UNLISTED)?.chain(spared).collect();
+    let mut found = descendants(except).context(UNLISTED)?;
+    found.retain(|pid| Some(*pid) != spared);
+    let mut result = signal_each(&found, Signal::KILL);
+    for _ in 0..QUICK_ROUNDS {
+        let new = Vec::from_iter(all_processes().context(UNLISTED)?.filter(|pid| seen.insert(*pid)));
+        if new.is_empty() {
+            break;
+        }
+        for pid in new.into_iter().rev().filter(|pid| is_descendant(*pid, except)) {
+            // A process may have forked since it was listed, and its child is in its group at first.
+            let group = rustix::process::getpgid(Some(pid)).ok().filter(|group| *group == pid);
+            group.into_iter().for_each(kill_group);
+            result = result.and(signal(pid, Signal::KILL));
+        }
     }
-    Ok(signal_each(&find().context("cannot list the program's processes")?, Signal::KILL)?)
+    Ok(result?)
 }
 
 /// Even root needs `CAP_KILL` to signal another user. A container that drops it often keeps `CAP_SETUID`, for `gosu` or nginx, and a

@@ -136,7 +136,8 @@ impl Program {
 
     pub(super) fn kill_all(&mut self) -> Result<()> {
         self.guard(Duration::ZERO);
-        processes::kill_all(self.group.take(), || self.processes())
+        self.group.take().into_iter().for_each(processes::kill_group);
+        processes::kill_descendants(&self.unrelated, self.watchdog)
     }
 }
 

@@ -306,7 +306,8 @@ fn start_helper(words: &[OsString], errors: Stdio) -> Option<Pid> {
 }
 
 fn kill_helper(pid: Pid) {
-    report(processes::kill_all(Some(pid), || Ok(vec![pid])));
+    processes::kill_group(pid);
+    report(processes::signal(pid, Signal::KILL));
 }
 
 fn report(sent: Result<(), impl std::fmt::Display>) {

@@ -48,11 +48,13 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
     if let Err(error) = guard(wrapper, main, deadline) {
         log(&format!("killing the program: {error}"));
     }
-    // Once the group is empty, another one can get its ID.
-    let mut group = (args.group == 0).then_some(main);
+    // Under a CPU limit, this one call frees the time for the search.
+    if args.group == 0 {
+        processes::kill_group(main);
+    }
     let mut is_denied = false;
     loop {
-        if let Err(error) = processes::kill_all(group.take(), || processes::descendants(&[]))
+        if let Err(error) = processes::kill_descendants(&[], None)
             && !std::mem::replace(&mut is_denied, true)
         {
             log(&format!("{error:#}"));

@@ -2,7 +2,6 @@
 
 mod cluster_chart;
 mod recovery;
-mod singleton;
 mod users;
 
 use std::path::PathBuf;
@@ -14,7 +13,6 @@ use serde_json::{Value, json};
 
 use self::cluster_chart::ChartCluster;
 use self::recovery::HeldRecovery;
-use self::singleton::SingletonCluster;
 use self::users::SecuredCluster;
 use super::end_operators;
 use super::upgrade::{helm, rolled_out, upgrade};
@@ -24,7 +22,7 @@ use crate::subject::{Subject, ensure_same_cluster, ids};
 use crate::writer::Writer;
 use crate::{Outcome, Released, World, seen};
 
-const TAG: &str = concat!(":", env!("CARGO_PKG_VERSION"));
+pub(super) const TAG: &str = concat!(":", env!("CARGO_PKG_VERSION"));
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let mut outcome = None;
@@ -53,11 +51,6 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     ));
     let chart =
         if features >= Features::Level3 { Some(ChartCluster::start(release, kubectl).await?) } else { None };
-    let singleton = if known.is_at_least(releases::FIFTH) {
-        Some(SingletonCluster::start(release, kubectl).await?)
-    } else {
-        None
-    };
     let level_2 = if features >= Features::Level2 {
         Some((SecuredCluster::start(release, kubectl).await?, HeldRecovery::start(release, kubectl).await?))
     } else {
@@ -93,14 +86,11 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     if let Some(chart) = chart {
         chart.check().await?;
     }
-    if let Some(singleton) = singleton {
-        singleton.check().await?;
-    }
     Ok(outcome)
 }
 
 /// Replaces the installed chart and CRDs with those of a release, keeping the values.
-async fn install_release(release: &Released) -> Result<()> {
+pub(super) async fn install_release(release: &Released) -> Result<()> {
     let values = helm(&["get", "values", "outrigger", "-o", "json"]).await?;
     let system = Kubectl::new("outrigger-system");
     end_operators(&system).await?;

@@ -47,6 +47,7 @@ mod singleton;
 mod singleton_bench;
 mod singleton_programs;
 mod singleton_rollouts;
+mod singleton_upgrade;
 mod soak;
 mod stale_status;
 mod stay_ready;
@@ -496,7 +497,14 @@ pub(crate) const ALL: &[Scenario] = &[
         "from-release",
         700,
         Alone("installs earlier operators and CRDs"),
-        "helm upgrade from the releases' charts and images, with RaftUsers, a singleton and in mid-recovery"
+        "helm upgrade from the releases' charts and images, with RaftUsers and in mid-recovery"
+    ),
+    scenario!(
+        singleton_upgrade,
+        "singleton-upgrade",
+        150,
+        Alone("installs earlier operators and CRDs"),
+        "a released singleton's program keeps running through helm upgrade"
     ),
     scenario!(
         lost_node,

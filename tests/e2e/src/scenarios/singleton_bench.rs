@@ -19,7 +19,6 @@ use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::{Outcome, World, seen};
 
-/// `OUTRIGGER_TEST_ROUNDS` overrides it.
 const ROUNDS: usize = 5;
 /// A Deployment's pod is replaced only five minutes after its node has stopped responding.
 const LONGEST_CUT: Duration = Duration::from_secs(60);
@@ -37,14 +36,13 @@ enum Fault {
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.audit_log()?;
-    let rounds = std::env::var("OUTRIGGER_TEST_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse())?;
     let mut notes = Vec::new();
     for contender in [Contender::Singleton, Contender::ClientGo, Contender::Deployment] {
         contender.install(kubectl).await?;
         let client = Client::start(kubectl, "web-leader/hostname", TIMEOUT).await?;
         let mut outages: BTreeMap<Fault, Vec<Duration>> = BTreeMap::new();
         // Each round replaces the pods, so that no crash meets the kubelet's back-off.
-        for round in 0..rounds {
+        for round in 0..ROUNDS {
             for fault in faults(contender, round) {
                 let outage = measure(kubectl, contender, &client, fault).await?;
                 seen(&format!("{contender:?}, {fault:?}: {outage:.2?}"));

@@ -54,66 +54,70 @@ fn of_decision(facts: &Facts, decision: &Decision, counts: &Counts<'_>) -> Phase
         (Founding::Latched(_), Decision::Act(Step::Form { .. })) => Phase::Founding,
         (Founding::Latched(_), Decision::Act(_)) => Phase::Reconciling,
         (Founding::Latched(_), Decision::Settled) => Phase::Healthy,
-        (Founding::Latched(_), Decision::Wait(wait)) => match wait {
-            Wait::ConfigurationChanging
-            | Wait::ConfigurationNotDurable { .. }
-            | Wait::ArchiverCatchingUp
-            | Wait::Recovering { .. }
-            | Wait::Joining { .. }
-            | Wait::Leaving { .. }
-            | Wait::UnknownMember { .. }
-            | Wait::RestartedNotReady { .. }
-            | Wait::MinReadySeconds { .. }
-            | Wait::RemovesApplicationLeader { .. }
-            | Wait::OtherPodsNotReady { .. }
-            | Wait::PodTerminating { .. }
-            | Wait::AwaitingFailover
-            | Wait::TryingNewVersion { .. }
-            | Wait::ApplicationLeaderLast { .. }
-            | Wait::ObservingReadiness => Phase::Reconciling,
-            Wait::RollQueued
-            | Wait::RestartByHand { .. }
-            | Wait::ForeignCluster { .. }
-            | Wait::VolumesTerminating { .. }
-                if counts.well == counts.voters =>
-            {
-                Phase::Healthy
-            }
-            Wait::Paused
-            | Wait::Hibernated
-            | Wait::Staging { .. }
-            | Wait::AwaitsUpload { .. }
-            | Wait::RestoreFailed { .. }
-            | Wait::RestoreRemoved { .. }
-            | Wait::RecoveryBlocked { .. }
-            | Wait::PodsSilent { .. }
-            | Wait::NotEmpty { .. }
-            | Wait::VolumesCarryCluster { .. }
-            | Wait::ConflictingClusters { .. }
-            | Wait::UnknownFounder { .. }
-            | Wait::FounderAbandoned { .. }
-            | Wait::PodFaulted { .. }
-            | Wait::Forming { .. }
-            | Wait::ForeignCluster { .. }
-            | Wait::QuorumSilent { .. }
-            | Wait::NoLeader { .. }
-            | Wait::AllDrained { .. }
-            | Wait::ScaleRefused { .. }
-            | Wait::NewVersionFailed { .. }
-            | Wait::NoApplicationLeader { .. }
-            | Wait::MembersUnwell { .. }
-            | Wait::RepairLater { .. }
-            | Wait::CopiesNeeded { .. }
-            | Wait::Scrubbing { .. }
-            | Wait::RepairByHand { .. }
-            | Wait::VolumePinned { .. }
-            | Wait::Diverged { .. }
-            | Wait::SidecarTooOld { .. }
-            | Wait::RepairRefused { .. }
-            | Wait::RollQueued
-            | Wait::VolumesTerminating { .. }
-            | Wait::RestartByHand { .. } => Phase::Degraded,
-        },
+        (Founding::Latched(_), Decision::Wait(wait)) => of_wait(wait, counts),
+    }
+}
+
+fn of_wait(wait: &Wait, counts: &Counts<'_>) -> Phase {
+    match wait {
+        Wait::ConfigurationChanging
+        | Wait::ConfigurationNotDurable { .. }
+        | Wait::ArchiverCatchingUp
+        | Wait::Recovering { .. }
+        | Wait::Joining { .. }
+        | Wait::Leaving { .. }
+        | Wait::UnknownMember { .. }
+        | Wait::RestartedNotReady { .. }
+        | Wait::MinReadySeconds { .. }
+        | Wait::RemovesApplicationLeader { .. }
+        | Wait::OtherPodsNotReady { .. }
+        | Wait::PodTerminating { .. }
+        | Wait::AwaitingFailover
+        | Wait::TryingNewVersion { .. }
+        | Wait::ApplicationLeaderLast { .. }
+        | Wait::ObservingReadiness => Phase::Reconciling,
+        Wait::RollQueued
+        | Wait::RestartByHand { .. }
+        | Wait::ForeignCluster { .. }
+        | Wait::VolumesTerminating { .. }
+            if counts.well == counts.voters =>
+        {
+            Phase::Healthy
+        }
+        Wait::Paused
+        | Wait::Hibernated
+        | Wait::Staging { .. }
+        | Wait::AwaitsUpload { .. }
+        | Wait::RestoreFailed { .. }
+        | Wait::RestoreRemoved { .. }
+        | Wait::RecoveryBlocked { .. }
+        | Wait::PodsSilent { .. }
+        | Wait::NotEmpty { .. }
+        | Wait::VolumesCarryCluster { .. }
+        | Wait::ConflictingClusters { .. }
+        | Wait::UnknownFounder { .. }
+        | Wait::FounderAbandoned { .. }
+        | Wait::PodFaulted { .. }
+        | Wait::Forming { .. }
+        | Wait::ForeignCluster { .. }
+        | Wait::QuorumSilent { .. }
+        | Wait::NoLeader { .. }
+        | Wait::AllDrained { .. }
+        | Wait::ScaleRefused { .. }
+        | Wait::NewVersionFailed { .. }
+        | Wait::NoApplicationLeader { .. }
+        | Wait::MembersUnwell { .. }
+        | Wait::RepairLater { .. }
+        | Wait::CopiesNeeded { .. }
+        | Wait::Scrubbing { .. }
+        | Wait::RepairByHand { .. }
+        | Wait::VolumePinned { .. }
+        | Wait::Diverged { .. }
+        | Wait::SidecarTooOld { .. }
+        | Wait::RepairRefused { .. }
+        | Wait::RollQueued
+        | Wait::VolumesTerminating { .. }
+        | Wait::RestartByHand { .. } => Phase::Degraded,
     }
 }
 

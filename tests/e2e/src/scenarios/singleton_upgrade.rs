@@ -1,23 +1,40 @@
-//! The release's `examples/singleton.yaml`. Its pods keep the release's wrapper, while their sidecars and hooks are updated in place.
+//! `helm upgrade` under a release's `examples/singleton.yaml`. Its pods keep the release's wrapper, while their sidecars and hooks are updated in place.
 
 use anyhow::{Context, Result, ensure};
+use outrigger_tests::releases;
+use serde_json::json;
 
-use super::TAG;
+use super::from_release::{TAG, install_release};
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::scenarios::singleton::runs::{PROGRAM, Runs};
 use crate::scenarios::singleton::{Fault, fail_over, serves};
-use crate::scenarios::upgrade::rolled_out;
+use crate::scenarios::upgrade::{rolled_out, upgrade};
 use crate::subject::Subject;
-use crate::{Released, seen};
+use crate::{Outcome, Released, World, seen};
 
 const NAME: &str = "web";
 /// The arbiter has no application container.
 const APPLICATION_PODS: &str = "outrigger.dev/cluster=web,!outrigger.dev/arbiter-of";
 
+pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
+    let has_singleton = |release: &&Released| {
+        releases::ALL.iter().any(|known| known.commit == release.commit && known.is_at_least(releases::FIFTH))
+    };
+    let released = Vec::from_iter(world.released.iter().filter(has_singleton));
+    ensure!(!released.is_empty(), "this scenario needs a release from 0.3.0 on: pass --released");
+    for release in released {
+        install_release(release).await?;
+        let singleton = SingletonCluster::start(release, kubectl.clone()).await?;
+        upgrade(world, &["--set=image.tag=", "--set=sidecar.image.tag="]).await?;
+        singleton.check().await?;
+    }
+    Ok(Outcome::default())
+}
+
 /// The example's cluster, and its state before the upgrade.
-pub(super) struct SingletonCluster {
+struct SingletonCluster {
     web: Subject,
     pods: Containers,
     active_pod: String,
@@ -25,10 +42,7 @@ pub(super) struct SingletonCluster {
 }
 
 impl SingletonCluster {
-    pub(super) async fn start(release: &Released, kubectl: &Kubectl) -> Result<Self> {
-        // `serves` waits for all pods of a namespace, and the scenario keeps some of its other pods unready.
-        let kubectl = kubectl.sibling("singleton");
-        kubectl.reset_namespace().await?;
+    async fn start(release: &Released, kubectl: Kubectl) -> Result<Self> {
         let path = format!("tests/releases/{}/examples/singleton.yaml", release.commit);
         let example = tokio::fs::read_to_string(&path).await.context(path)?;
         let example = example.replace("busybox:1.37", "localhost/outrigger-test/httpd:1");
@@ -42,7 +56,7 @@ impl SingletonCluster {
     }
 
     /// Checks that the upgrade has not restarted the program, and that the released wrappers still fail over.
-    pub(super) async fn check(self) -> Result<()> {
+    async fn check(self) -> Result<()> {
         let Self { web, pods, active_pod, program } = self;
         let kubectl = &web.kubectl;
         let runs = Runs::start();
@@ -59,6 +73,15 @@ impl SingletonCluster {
         let next = serves(&web, &runs).await?;
         ensure!(next.pod != active_pod, "the standby has not taken over from {active_pod}");
         seen("the standby takes over from a deleted pod, and the leader Service follows");
+
+        web.patch(&json!({"template": {"metadata": {"annotations": {"restarted": "once"}}}})).await?;
+        serves(&web, &runs).await?;
+        web.until("a proven version", |status| {
+            let proven = status.singleton.as_ref().and_then(|singleton| singleton.proven_version.as_ref());
+            proven.map(drop).context("the pods still have the released template")
+        })
+        .await?;
+        seen("the next change of the template brings the current wrapper, without an overlap");
         kubectl.run(&["delete", "raftcluster", NAME, "--cascade=foreground"]).await.map(drop)
     }
 }
