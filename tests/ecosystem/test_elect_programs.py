@@ -13,6 +13,7 @@ import pytest
 from election import (
     BUSY,
     HOPPING,
+    IN_CONTAINER,
     WITHOUT_CAP_KILL,
     WORK,
     Election,
@@ -195,3 +196,16 @@ def test_ctrl_c_also_ends_a_shell_loop_around_the_wrapper(site, election):
         assert wrapper.wait(60) == -signal.SIGINT
     os.close(terminal)
     os.close(device)
+
+
+@needs_root
+@pytest.mark.parametrize("victim", ["wrapper", "watchdog"])
+def test_short_lived_processes_do_not_outrun_the_search_on_a_host_with_many(election, victim):
+    # As after the IDs have wrapped around, the program's processes are listed before 2,000 others.
+    host = """echo 20000 >/proc/sys/kernel/ns_last_pid; exec 3<&0; sh -c 'for i in $(seq 2000); do (read -r line <&3) & done'
+    echo 100 >/proc/sys/kernel/ns_last_pid; "$@" & read -r line"""
+    election.join("a", HOPPING, prefix=(*IN_CONTAINER, "sh", "-c", host, "host"))
+    until("the first orphan", election.journal.read_text)
+    wrapper = child_of(election.wrapper("a"), "elect\0job")
+    os.kill(wrapper if victim == "wrapper" else child_of(wrapper, "watchdog"), signal.SIGKILL)
+    until("the end of the program, within its TTL", lambda: not election.is_running(), 5)

@@ -110,6 +110,8 @@ impl<'a> Supervisor<'a> {
             if let Some(end) = active.step(deadlines)? {
                 return Ok(end);
             }
+            // A stream of SIGCHLD would otherwise keep this loop from waiting, and the campaign from renewing the lease.
+            tokio::task::yield_now().await;
             let next = [deadlines.terminate, deadlines.kill].into_iter().find_map(|at| at.checked_sub(now()));
             tokio::select! {
                 () = active.program.main_exit() => {}
