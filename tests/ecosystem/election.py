@@ -21,13 +21,13 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="changes users, namesp
 STUBBORN = "trap '' TERM; sleep 600 & wait"
 # The program leaves its process group, as under tini.
 ESCAPING = "setsid sh -c \"trap '' TERM; touch escaped; sleep 600\" & wait"
-# It ends with the test's folder, so that a failed test leaves no process behind.
-WORK = "while echo $OUTRIGGER_FENCING_TOKEN >>journal; do sleep 0.05; done"
+# The loops end with the test's folder, so that a failed test leaves no process behind. They check a file that they do not create again.
+WORK = "while [ -e lock ] && echo $OUTRIGGER_FENCING_TOKEN >>journal; do sleep 0.05; done"
 # Each process starts the next in a new session, and exits.
-HOPPING = """export HOP='echo $OUTRIGGER_FENCING_TOKEN >>journal && sleep 0.01 && setsid -f sh -c "$HOP"'; sh -c "$HOP"; exec sleep 600"""
+HOPPING = """export HOP='[ -e lock ] && echo $OUTRIGGER_FENCING_TOKEN >>journal && sleep 0.01 && setsid -f sh -c "$HOP"'; sh -c "$HOP"; exec sleep 600"""
 # 200 processes that use all the CPU time that they get. Each waits for a line, because forking needs CPU time too.
 BUSY = """mkfifo gate$OUTRIGGER_FENCING_TOKEN; exec 8<>gate$OUTRIGGER_FENCING_TOKEN; for i in $(seq 200); do
-  (read -r line <&8; while echo $OUTRIGGER_FENCING_TOKEN >>journal; do n=0; while [ $n -lt 200 ]; do n=$((n + 1)); done; done) &
+  (read -r line <&8; while [ -e lock ] && echo $OUTRIGGER_FENCING_TOKEN >>journal; do n=0; while [ $n -lt 200 ]; do n=$((n + 1)); done; done) &
 done; touch busy; seq 200 >&8; wait"""
 # Prefixes of the wrapper's command.
 IN_CONTAINER = ("unshare", "--pid", "--mount-proc", "--kill-child")

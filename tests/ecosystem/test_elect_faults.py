@@ -35,7 +35,7 @@ PROGRAMS = [
     WORK,
     f"trap 'sleep 0.7; echo $OUTRIGGER_FENCING_TOKEN >>journal; exit' TERM; {WORK}",
     f"trap '' TERM INT; {WORK}",
-    f"while [ -e journal ]; do timeout 600 sh -c '{WORK}'; done",
+    f"while [ -e lock ]; do timeout 600 sh -c '{WORK}'; done",
     f"(setsid sh -c 'trap \"\" TERM; {WORK}' &); exec sleep 600",
     # A daemon that outlives its main process.
     f"setsid sh -c 'trap \"\" TERM; {WORK}' & sleep 1",

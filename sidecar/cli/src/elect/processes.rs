@@ -1,6 +1,6 @@
 //! Starts, finds and signals processes, for the wrapper and for its watchdog.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -14,11 +14,6 @@ use rustix::process::{Pid, Signal, Uid, WaitStatus, getpid, kill_process, kill_p
 use rustix::thread::CapabilitySet;
 
 use crate::args::elect::SchedulingArgs;
-
-/// Other programs on the host may start processes all the time, so the rounds of one call are limited.
-const QUICK_ROUNDS: usize = 10;
-/// An ID that is reused during the walk to the root could make it a cycle.
-const MAX_DEPTH: usize = 1024;
 
 /// A process that could not be signalled.
 #[derive(Debug, thiserror::Error)]
@@ -81,33 +76,79 @@ pub(super) fn exit_code(status: WaitStatus) -> u8 {
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
-/// The descendants of this process, without `except` and theirs. Zombies count, so a fork during the scan cannot make the result empty.
+/// The descendants of this process, without `except` and theirs. Zombies count, so a fork during the walk cannot make the result empty.
 pub(super) fn descendants(except: &[Pid]) -> io::Result<Vec<Pid>> {
-    let all = all_processes()?.filter(|pid| !except.contains(pid));
-    let mut others = Vec::from_iter(all.filter_map(|pid| Some((pid, parent(pid)?))));
-    let (mut found, mut next) = (vec![getpid()], 0);
-    while let Some(&ancestor) = found.get(next) {
-        found.extend(others.extract_if(.., |(_, parent)| *parent == ancestor).map(|(pid, _)| pid));
-        next += 1;
-    }
-    Ok(found.split_off(1))
+    let mut found = Vec::new();
+    walk(except, |pid| found.push(pid))?;
+    Ok(found)
 }
 
-fn all_processes() -> io::Result<impl Iterator<Item = Pid>> {
-    let pid = |entry: std::fs::DirEntry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
-    Ok(std::fs::read_dir("/proc")?.flatten().filter_map(pid))
+/// Visits each descendant of this process, without `except` and theirs, before it looks for that one's children.
+fn walk(except: &[Pid], mut visit: impl FnMut(Pid)) -> io::Result<()> {
+    let family = Family::read()?;
+    // An ID that is reused during the walk could make it a cycle.
+    let mut seen: HashSet<Pid> = except.iter().copied().collect();
+    let mut generation = family.children(getpid())?;
+    while !generation.is_empty() {
+        generation.retain(|pid| seen.insert(*pid));
+        // The newest process is the most likely to be replaced soon.
+        generation.iter().rev().copied().for_each(&mut visit);
+        // If a process has exited, this one has adopted its children, and the next walk finds them.
+        generation = generation.iter().flat_map(|pid| family.children(*pid).unwrap_or_default()).collect();
+    }
+    Ok(())
+}
+
+/// How the children of a process are found.
+enum Family {
+    /// The kernel lists them, so the time does not depend on the host's other processes.
+    Listed,
+    /// A kernel without `CONFIG_PROC_CHILDREN` only names the parent of each process.
+    Scanned(HashMap<Pid, Vec<Pid>>),
+}
+
+impl Family {
+    fn read() -> io::Result<Self> {
+        let is_listed = Path::new(&format!("/proc/self/task/{}/children", getpid())).exists();
+        if is_listed { Ok(Self::Listed) } else { Self::scan() }
+    }
+
+    fn scan() -> io::Result<Self> {
+        let mut children: HashMap<Pid, Vec<Pid>> = HashMap::new();
+        for entry in std::fs::read_dir("/proc")?.flatten() {
+            if let Some(pid) = entry.file_name().to_str().and_then(parse_pid)
+                && let Some(parent) = parent(pid)
+            {
+                children.entry(parent).or_default().push(pid);
+            }
+        }
+        Ok(Self::Scanned(children))
+    }
+
+    fn children(&self, parent: Pid) -> io::Result<Vec<Pid>> {
+        if let Self::Scanned(children) = self {
+            return Ok(children.get(&parent).cloned().unwrap_or_default());
+        }
+        let mut children = Vec::new();
+        for thread in std::fs::read_dir(format!("/proc/{parent}/task"))?.flatten() {
+            match std::fs::read_to_string(thread.path().join("children")) {
+                Ok(list) => children.extend(list.split_whitespace().filter_map(parse_pid)),
+                // The thread has ended, and another one has got its children.
+                Err(_) if !thread.path().exists() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(children)
+    }
+}
+
+fn parse_pid(word: &str) -> Option<Pid> {
+    Pid::from_raw(word.parse().ok()?)
 }
 
 fn parent(pid: Pid) -> Option<Pid> {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-    Pid::from_raw(String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?)
-}
-
-/// Whether `pid` is a descendant of this process, and not one of `except` or theirs.
-fn is_descendant(pid: Pid, except: &[Pid]) -> bool {
-    let mut ancestors = std::iter::successors(Some(pid), |pid| parent(*pid)).take(MAX_DEPTH);
-    let own = getpid();
-    pid != own && ancestors.find(|ancestor| *ancestor == own || except.contains(ancestor)) == Some(own)
+    parse_pid(String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_whitespace().nth(1)?)
 }
 
 /// Those of `processes` that read another one's output from a pipe, as `tee` does. They end when their input does.
@@ -148,26 +189,21 @@ pub(super) fn kill_group(group: Pid) {
 
 /// Kills the descendants of this process, without `except` and theirs, and without the process `spared` itself.
 ///
-/// Reading the parent of every process takes long on a busy host, and a program can replace its processes faster than that. So the first
-/// round is followed by quick ones, which look only at processes that are new, and kill each at once.
+/// A killed process cannot fork any more, so each is killed before its children are listed. Callers repeat this until no child is left.
 pub(super) fn kill_descendants(except: &[Pid], spared: Option<Pid>) -> Result<()> {
-    const UNLISTED: &str = "cannot list the program's processes";
-    let mut seen: HashSet<Pid> = all_processes().context(UNLISTED)?.chain(spared).collect();
-    let mut found = descendants(except).context(UNLISTED)?;
-    found.retain(|pid| Some(*pid) != spared);
-    let mut result = signal_each(&found, Signal::KILL);
-    for _ in 0..QUICK_ROUNDS {
-        let new = Vec::from_iter(all_processes().context(UNLISTED)?.filter(|pid| seen.insert(*pid)));
-        if new.is_empty() {
-            break;
+    let mut result = Ok(());
+    let kill = |pid: Pid| {
+        if Some(pid) == spared {
+            return;
         }
-        for pid in new.into_iter().rev().filter(|pid| is_descendant(*pid, except)) {
-            // A process may have forked since it was listed, and its child is in its group at first.
-            let group = rustix::process::getpgid(Some(pid)).ok().filter(|group| *group == pid);
-            group.into_iter().for_each(kill_group);
-            result = result.and(signal(pid, Signal::KILL));
+        // A process may have forked and exited since it was listed, and its child is in its group at first.
+        let group = rustix::process::getpgid(Some(pid)).ok().filter(|group| *group == pid);
+        group.into_iter().for_each(kill_group);
+        if let Err(denied) = signal(pid, Signal::KILL) {
+            result = Err(denied);
         }
-    }
+    };
+    walk(except, kill).context("cannot list the program's processes")?;
     Ok(result?)
 }
 
@@ -191,6 +227,30 @@ fn checked(pid: Pid, sent: Result<(), Errno>) -> Result<(), Denied> {
         Err(error) => {
             let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             Err(Denied { pid, name: name.trim().escape_debug().to_string(), error })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::process::Stdio;
+
+    use super::*;
+
+    #[test]
+    fn the_kernels_lists_and_a_scan_find_the_same_children() {
+        let script = "sleep 60 & first=$!; setsid sleep 60 & echo $first $!; wait";
+        let mut shell = Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+        let line = BufReader::new(shell.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        let started: Vec<Pid> = line.split(' ').filter_map(parse_pid).collect();
+        let found = [Family::read().unwrap(), Family::scan().unwrap()]
+            .map(|family| HashSet::from_iter(family.children(Pid::from_child(&shell)).unwrap()));
+        signal_each(&started, Signal::KILL).unwrap();
+        shell.wait().unwrap();
+        assert_eq!(started.len(), 2);
+        for children in found {
+            assert_eq!(started.iter().copied().collect::<HashSet<Pid>>(), children);
         }
     }
 }
