@@ -292,10 +292,14 @@ impl Service {
 
     /// Checks that traffic reaches a new leader in time, and returns how long that took.
     async fn moves_to(&self, pod: &str) -> Result<Duration> {
+        self.moves_within(pod, MOVES_WITHIN).await
+    }
+
+    async fn moves_within(&self, pod: &str, limit: Duration) -> Result<Duration> {
         let start = Instant::now();
         self.reaches(pod).await?;
         let took = start.elapsed();
-        ensure!(took <= MOVES_WITHIN, "{} took {took:?} to reach {pod}", self.name);
+        ensure!(took <= limit, "{} took {took:?} to reach {pod}", self.name);
         Ok(took)
     }
 

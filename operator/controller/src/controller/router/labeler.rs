@@ -9,7 +9,7 @@ use outrigger_resources::cluster::leader_service::labels::{self, Action, Answer}
 use outrigger_resources::cluster::leader_service::reports::Leader;
 use outrigger_text::error_chain;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::listener::Reported;
@@ -20,6 +20,10 @@ use super::target::Target;
 pub(super) const HEAD_START: Duration = Duration::from_millis(500);
 /// A replica that had to write gives no head start for this long. The holder is probably dead, and a failover is often two changes in a row.
 const HOLDER_ABSENT_FOR: Duration = Duration::from_secs(30);
+/// How long a terminating leader keeps its label while no successor is known.
+///
+/// kube-proxy applies endpoint changes at most once a second. Moving the label in one step gets it into the next update, and not the one after.
+pub(super) const SUCCESSOR_WAIT: Duration = Duration::from_millis(500);
 /// The timeout of a request. It doubles from the fourth failure in a row, so that a slow API server or webhook does not stop all routing.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The holder's wait after a conflict.
@@ -84,13 +88,22 @@ impl Labeler<'_> {
             return Ok(Outcome::Unchanged);
         }
         let cluster = &self.target.cluster;
-        let timeout = REQUEST_TIMEOUT * 2_u32.pow(failures.saturating_sub(2).min(5));
-        let pods = ClusterPods { client: self.shared.label_client.current(), cluster, timeout };
+        let patience = REQUEST_TIMEOUT * 2_u32.pow(failures.saturating_sub(2).min(5));
+        let pods = ClusterPods { client: self.shared.label_client.current(), cluster, timeout: patience };
         let listed = pods.list().await?;
+        let states = Vec::from_iter(listed.iter().map(|pod| labels::read(&cluster.name, pod)));
+        if listed
+            .iter()
+            .zip(&states)
+            .any(|(pod, state)| state.is_selected && pod.deletion_timestamp.is_some())
+        {
+            let mut reported = self.reported.clone();
+            let named = reported.wait_for(|now| matches!(now.leader, Leader::Pod(_)));
+            drop(timeout(SUCCESSOR_WAIT, named).await);
+        }
         // If the leader has changed again during the list, one move is saved.
         *used = self.reported.borrow().clone();
         let Some(answer) = self.answer(used) else { return Ok(Outcome::Unchanged) };
-        let states = Vec::from_iter(listed.iter().map(|pod| labels::read(&cluster.name, pod)));
         let (first, leader) = match labels::decide(&states, answer) {
             Action::None => return Ok(Outcome::Unchanged),
             Action::Wait => return Ok(Outcome::Outdated),

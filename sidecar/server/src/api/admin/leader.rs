@@ -21,7 +21,7 @@ use crate::handle::inbox::NodeHandle;
 /// How often an unchanged response is repeated, so that the caller notices a frozen member or a lost quorum.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest time between two reads, which bounds the cost of a key that is written all the time.
-const MIN_INTERVAL: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The responses to one request. They end with the first error.
 ///

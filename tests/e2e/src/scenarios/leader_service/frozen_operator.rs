@@ -1,14 +1,19 @@
 //! The Lease's holder is frozen across two failovers. The other replica routes at once, and the thawed one moves nothing back.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
 
-use super::{LEARNER, Service, put};
+use super::{LEARNER, MOVES_WITHIN, Service, put};
 use crate::audit::{AuditLog, Request};
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::subject::{CHANGE, Subject};
 use crate::{World, seen};
+
+/// How long the other replica waits for the holder before its first move, as the guide says.
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// The key names web-0 before, and web-2 after.
 pub(super) async fn run(world: &World, web: &Subject) -> Result<String> {
@@ -19,9 +24,9 @@ pub(super) async fn run(world: &World, web: &Subject) -> Result<String> {
 
     let failovers = async {
         let mut times = Vec::new();
-        for pod in ["web-1", LEARNER] {
+        for (pod, limit) in [("web-1", MOVES_WITHIN + HEAD_START), (LEARNER, MOVES_WITHIN)] {
             put(web, pod).await?;
-            times.push(service.moves_to(pod).await?);
+            times.push(service.moves_within(pod, limit).await?);
         }
         ensure!(replicas(&system).await?.first() == Some(&holder), "the Lease moved before the Service");
         Ok(times)

@@ -3,7 +3,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::*;
-use crate::controller::router::labeler::{HEAD_START, Labeler, REQUEST_TIMEOUT};
+use crate::controller::router::labeler::{HEAD_START, Labeler, REQUEST_TIMEOUT, SUCCESSOR_WAIT};
 use crate::controller::router::listener::Reported;
 
 /// The list, the stamps and the leader's label.
@@ -120,6 +120,28 @@ async fn a_second_change_during_the_list_is_written_in_the_same_move() {
     sleep(ROUND_TRIP / 2).await;
     replica.report(3, Some("pg-1"));
     assert!(server.until_selected(&["pg-1"]).await < MOVE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_terminating_leader_keeps_its_label_briefly_so_that_one_move_suffices() {
+    for has_successor in [true, false] {
+        let server = Server::routed().await;
+        let replica = Replica::start(&server, true).await;
+        let path = format!("{PODS}/pg-0");
+        let mut pod = server.api.get(&path).unwrap();
+        pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        server.api.put(&path, pod);
+        let writes = server.api.writes();
+        replica.report(2, None);
+        if has_successor {
+            sleep(SUCCESSOR_WAIT).await;
+            replica.report(3, Some("pg-1"));
+            server.until_selected(&["pg-1"]).await;
+        } else {
+            assert_eq!(server.until_selected(&[]).await, SUCCESSOR_WAIT + ROUND_TRIP * 2);
+        }
+        assert_eq!(server.api.writes() - writes, 3);
+    }
 }
 
 #[tokio::test(start_paused = true)]
