@@ -355,7 +355,9 @@ spec:
                         minimum: 1.0
                         type: integer
                       pruneReplacedClusters:
-                        description: Count and delete the scheduled backups of the cluster IDs that a restore or a recovery has replaced, too. By default they stay.
+                        description: |-
+                          Also delete the scheduled backups of a cluster ID that a restore or a recovery has replaced, once it has stored nothing for `days`, or
+                          else for a week. By default they stay.
                         type: boolean
                     type: object
                   schedule:

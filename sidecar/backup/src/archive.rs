@@ -9,4 +9,4 @@ mod tests;
 
 pub use crate::archive_name::{Base, Point, Segment, base_folder, log_folder, time_text};
 pub use chain::{Chain, Target};
-pub use clock::{Located, Sighting, Sightings};
+pub use clock::{Doubt, Located, Sighting, Sightings, Unseen};

@@ -1,6 +1,6 @@
 //! Sorts the listing of a folder into histories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 
 use outrigger_text::error_chain;
@@ -44,6 +44,7 @@ impl Listing {
         let folder = cluster_folder(&file.key).to_owned();
         if let Some(segment) = Segment::parse(&file.key) {
             let chain = self.chain(folder, segment.end);
+            chain.last_upload = chain.last_upload.max(file.modified);
             chain.segments.push(segment);
             chain.max_segment_bytes = chain.max_segment_bytes.max(file.bytes);
         } else if let Some(base) = Base::parse(&file) {
@@ -134,6 +135,31 @@ impl Catalog {
     #[must_use]
     pub fn history(&self, id: &str) -> Option<&History> {
         self.histories.iter().find(|history| history.id() == id)
+    }
+
+    /// The history of a cluster ID in any of its [spellings](name::cluster_ids).
+    #[must_use]
+    pub fn named(&self, text: &str) -> Option<&History> {
+        name::cluster_ids(text).iter().find_map(|id| self.history(id))
+    }
+
+    /// The history that this one was restored from, that one's parent, and so on. Each comes with the last entry that was inherited from it.
+    pub(crate) fn parents<'a>(
+        &'a self,
+        history: &History,
+    ) -> impl Iterator<Item = (&'a History, u64)> + use<'a> {
+        let parent = |child: &History| {
+            let ancestry = child.ancestry()?;
+            Some((self.history(ancestry.from.first()?)?, ancestry.index))
+        };
+        std::iter::successors(parent(history), move |(child, _)| parent(child)).take(self.histories.len())
+    }
+
+    /// Whether a base or a backup of this listing is absent from a later one, as after retention.
+    #[must_use]
+    pub fn has_lost_files_in(&self, later: &Self) -> bool {
+        let kept: BTreeSet<&Stored> = later.histories.iter().flat_map(History::states).collect();
+        self.histories.iter().flat_map(History::states).any(|file| !kept.contains(file))
     }
 
     /// Whether the folder has no data, and no record of a cluster that started with any.

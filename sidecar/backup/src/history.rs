@@ -63,9 +63,27 @@ pub(crate) fn span(values: impl Iterator<Item = i64> + Clone) -> Option<RangeInc
 }
 
 impl History {
+    /// The points at which its files end.
+    pub(crate) fn points(&self) -> impl Iterator<Item = Point> + Clone {
+        self.chains.iter().flat_map(Chain::points).chain(self.backups.iter().filter_map(Backup::point))
+    }
+
+    /// Its backups and bases.
+    pub(crate) fn states(&self) -> impl Iterator<Item = &Stored> {
+        self.backups.iter().map(|backup| &backup.file).chain(self.bases().map(|base| &base.file))
+    }
+
+    /// The Unix time of its last backup, base or segment, by the writer's clock or the store's, whichever is later.
+    pub(crate) fn last_stored(&self) -> i64 {
+        let by_store =
+            self.states().map(|file| file.modified).chain(self.chains.iter().map(|it| it.last_upload));
+        let by_writer =
+            self.points().map(|point| point.millis / 1000).chain([self.extent.seen.backup_seconds]);
+        by_store.chain(by_writer).max().unwrap_or(0)
+    }
+
     pub(crate) fn measure(&mut self) {
-        let points =
-            self.chains.iter().flat_map(Chain::points).chain(self.backups.iter().filter_map(Backup::point));
+        let points = self.points();
         let taken = self.backups.iter().map(|backup| backup.taken() * 1000);
         self.extent = Extent {
             seen: Seen {
@@ -99,6 +117,25 @@ impl History {
     #[must_use]
     pub fn descends_from(&self, id: &str) -> bool {
         self.ancestry().is_some_and(|ancestry| ancestry.from.iter().any(|ancestor| ancestor == id))
+    }
+
+    /// False if the records show that the two have no ancestor in common.
+    pub(crate) fn may_share_data_with(&self, other: &Self) -> bool {
+        let (Some(own), Some(_)) = (self.ancestry(), other.ancestry()) else { return true };
+        own.from.iter().any(|id| id == other.id() || other.descends_from(id))
+    }
+
+    /// Says that a base or a backup is ahead of the log, so that later commits may be in no file.
+    #[must_use]
+    pub fn log_lag(&self) -> Option<String> {
+        let archived = self.newest_chain()?.segments.iter().map(|segment| segment.end).max()?;
+        let bases = self.valid_chains().flat_map(|chain| &chain.bases).map(|base| base.point);
+        let states = bases.chain(self.valid_backups().filter_map(Backup::point));
+        let ahead = states.max_by_key(|point| point.index).filter(|point| point.index > archived.index)?;
+        Some(format!(
+            "the log in {} ends with {archived}, before the backup or base with {ahead}: check that the archiver runs and can upload",
+            self.folder
+        ))
     }
 
     /// Where its data came from, for a person.
@@ -150,8 +187,7 @@ impl History {
 
     /// One item for each backup and base.
     pub(crate) fn marks(&self) -> impl Iterator<Item = Option<Mark<'_>>> {
-        let files = self.backups.iter().map(|backup| &backup.file).chain(self.bases().map(|base| &base.file));
-        files.map(|file| Mark::of(&file.key))
+        self.states().map(|file| Mark::of(&file.key))
     }
 
     /// There are several after the CA of its Kubernetes cluster was rotated.

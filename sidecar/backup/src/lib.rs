@@ -47,7 +47,7 @@ pub use retry::ConnectRetry;
 pub use s3::S3;
 
 /// A file in a store.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stored {
     /// Its path, with slashes, from the store's root.
     pub key: String,

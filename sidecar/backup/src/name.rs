@@ -4,6 +4,7 @@
 //! a key of its own, so that no two ever write the same one. The attempt may end with a [`Mark`], which older releases read as part of it.
 
 use md5::{Digest as _, Md5};
+use outrigger_proto::ancestry::cluster_id;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use time::{OffsetDateTime, PrimitiveDateTime};
@@ -138,6 +139,16 @@ pub fn cluster_folder(key: &str) -> &str {
     key.rsplitn(3, '/').last().unwrap_or_default()
 }
 
+/// The cluster IDs that a text may mean, as folders spell them. etcdctl prints an ID without leading zeros, or in decimal in its JSON.
+#[must_use]
+pub fn cluster_ids(text: &str) -> Vec<String> {
+    let text = text.trim().to_ascii_lowercase();
+    let hexadecimal = u64::from_str_radix(text.strip_prefix("0x").unwrap_or(&text), 16).ok();
+    let mut ids: Vec<String> = hexadecimal.into_iter().chain(text.parse().ok()).map(cluster_id).collect();
+    ids.dedup();
+    ids
+}
+
 /// 32 hexadecimal digits that stand for these bytes in a name. They detect accidents, not forgeries.
 pub(crate) fn fingerprint(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(&Md5::digest(bytes))
@@ -214,6 +225,15 @@ mod tests {
             Home::new("", "shop/orders").unwrap().folder(1, false),
             "shop/orders/0000000000000001/requested"
         );
+    }
+
+    #[test]
+    fn a_cluster_id_may_be_spelled_as_etcdctl_prints_it() {
+        for text in ["09fe86c88f4f1b7d", "9fe86c88f4f1b7d", " 0x9FE86C88F4F1B7D", "720161186381765501"] {
+            assert_eq!(cluster_ids(text), ["09fe86c88f4f1b7d"], "{text}");
+        }
+        assert_eq!(cluster_ids("10"), ["0000000000000010", "000000000000000a"]);
+        assert!(cluster_ids("").is_empty() && cluster_ids("orders").is_empty());
     }
 
     #[test]

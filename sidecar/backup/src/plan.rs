@@ -1,6 +1,7 @@
 //! Decides which data a restore returns (ADR 21). Every command that reads a store asks [`plan`].
 //!
-//! Records select the history, and log indexes order its files. What they leave open is refused.
+//! Each restore starts a new cluster ID, so a folder can hold the files of several. The files of one ID are its *history*. The plan chooses
+//! the history that no other has replaced. If two qualify, it fails and names both. docs/internals/backup.md explains the terms.
 
 mod end;
 #[cfg(test)]
@@ -13,6 +14,7 @@ pub use self::end::{End, Input, Source};
 use crate::archive::{Chain, Point, Target};
 use crate::catalog::Catalog;
 use crate::history::{Backup, History};
+use crate::name::cluster_ids;
 use crate::record::Basis;
 
 /// The most histories that a message names. A Job's report has room for 4,000 bytes.
@@ -36,8 +38,40 @@ pub enum Step<'a> {
     Inspect(&'a Backup),
     /// Restore the end of the history.
     End(End<'a>),
-    /// Replay this chain up to the target.
-    Replay(&'a Chain, Target),
+    /// Replay a chain up to the target.
+    Replay(Replay<'a>),
+}
+
+/// A replay up to a time or a revision.
+#[derive(Clone, Copy, Debug)]
+pub struct Replay<'a> {
+    /// The files.
+    pub chain: &'a Chain,
+    /// Where it stops.
+    pub target: Target,
+    /// The last entry of the history that no restore has rolled back.
+    last_kept: u64,
+}
+
+impl Replay<'_> {
+    /// Explains a replay that has only `reached` an earlier point.
+    ///
+    /// # Errors
+    /// When a restore has rolled that point back, so that `--allow-partial` cannot undo a rollback.
+    pub fn explain_miss(&self, history: &History, reached: Point, why: &str) -> Result<String, Refusal> {
+        let Self { target, last_kept, .. } = *self;
+        let has_target = |it: &&Backup| it.position.is_some_and(|at| target == Target::Revision(at.revision));
+        let why = match history.backups.iter().find(has_target) {
+            Some(backup) => format!("{why}; the backup {} has that revision (--key)", backup.file.key),
+            None => why.to_owned(),
+        };
+        if last_kept == u64::MAX {
+            return Ok(why);
+        }
+        let why =
+            format!("{target} is from the time of an earlier cluster ID, {}, where {why}", history.id());
+        if reached.index > last_kept { Err(Refusal::RolledBack(why)) } else { Ok(why) }
+    }
 }
 
 /// Why there is no plan.
@@ -61,6 +95,26 @@ pub enum Refusal {
         "{0} is before the recovery window, which starts with {1}: choose a later point, or an older backup"
     )]
     TooEarly(Target, Point),
+    /// The archive of an earlier cluster ID ends before the target, in data that the current one does not have.
+    #[error(
+        "{0}. The last reachable point is one that a restore has rolled back: choose a point that `outrigger backup list --archive` shows"
+    )]
+    RolledBack(String),
+    /// No history has the cluster IDs that the user has named.
+    #[error(
+        "it has no files of the cluster ID {0}: see `outrigger backup list --archive` for those that it has"
+    )]
+    UnknownCluster(String),
+    /// Without this record, a replaced history may look current.
+    #[error(
+        "the record {key} cannot be read ({problem}): put it back or take it out of the archive tier, or set --latest (restoreFrom.from.latest) to the folder of your cluster's ID"
+    )]
+    UnreadableRecord {
+        /// Its key.
+        key: String,
+        /// The store's error.
+        problem: String,
+    },
     /// Several folders fit.
     #[error("{problem}: set --latest (restoreFrom.from.latest) to one of {}", candidates.join(", "))]
     Ambiguous {
@@ -88,7 +142,7 @@ pub enum Refusal {
 
 /// Plans a restore of the target, or else of the newest state.
 ///
-/// Unless `clusters` is empty, a target is looked for only in those cluster IDs, and before their start in their predecessors.
+/// Unless `clusters` is empty, a target belongs to those cluster IDs instead of the current one.
 ///
 /// # Errors
 /// [`Refusal`].
@@ -103,9 +157,14 @@ pub fn plan<'a>(
         let reason = format!("chose {}: {}", history.describe(), why_current(catalog, history));
         return Ok(Plan { history, reason, step: end::step(catalog, history)? });
     };
-    let (history, why) = point::history(catalog, target, clusters)?;
-    let reason = format!("chose {}: {why}", history.describe());
-    Ok(Plan { history, reason, step: Step::Replay(point::chain(history, target)?, target) })
+    let named: Vec<&History> = clusters.iter().filter_map(|id| catalog.named(id)).collect();
+    if named.is_empty() && !clusters.is_empty() {
+        return Err(Refusal::UnknownCluster(clusters.join(", ")));
+    }
+    let point::Owner { history, reason, last_kept } = point::owner(catalog, target, &named)?;
+    let reason = format!("chose {}: {reason}", history.describe());
+    let chain = point::chain(history, target)?;
+    Ok(Plan { history, reason, step: Step::Replay(Replay { chain, target, last_kept }) })
 }
 
 /// The history whose end `latest` means.
@@ -117,8 +176,9 @@ pub fn current(catalog: &Catalog) -> Result<&History, Refusal> {
     match catalog.current().as_slice() {
         [only] => Ok(only),
         [] if catalog.histories.is_empty() => Err(Refusal::Empty),
-        [] => Err(ambiguous("its cluster IDs have replaced each other", &catalog.histories)),
+        [] => Err(ambiguous(catalog, "its cluster IDs have replaced each other", &catalog.histories)),
         several => Err(ambiguous(
+            catalog,
             "it has cluster IDs of which none has replaced the others, as after a drill or an empty recreation",
             several.iter().copied(),
         )),
@@ -133,9 +193,9 @@ pub fn of_command<'a>(catalog: &'a Catalog, clusters: &[String]) -> Result<&'a H
     check(catalog)?;
     match (clusters.first(), catalog.histories.as_slice()) {
         (_, []) => Err(Refusal::Empty),
-        (Some(id), all) => all.iter().find(|it| it.id() == id).ok_or_else(|| Refusal::Unarchived(id.clone())),
+        (Some(id), _) => catalog.named(id).ok_or_else(|| Refusal::UnknownCluster(id.clone())),
         (None, [only]) => Ok(only),
-        (None, all) => Err(ambiguous("command numbers repeat in its cluster IDs", all)),
+        (None, all) => Err(ambiguous(catalog, "command numbers repeat in its cluster IDs", all)),
     }
 }
 
@@ -147,7 +207,7 @@ pub fn predict(catalog: &Catalog, cluster: &str) -> Option<String> {
         Ok(Plan { history, .. }) if history.id() != cluster => format!("it selects {}", history.describe()),
         Ok(Plan { history, step: Step::End(end), .. }) => {
             let best = end.sources.first().filter(|best| best.history.folder == history.folder);
-            best.is_none_or(|best| Some(best.index) < end.index).then_some(end.obstacle)?
+            end.lost_log.or(best.is_none_or(|best| Some(best.index) < end.index).then_some(end.obstacle))?
         }
         Ok(_) => return None,
         Err(refusal) => refusal.to_string(),
@@ -174,6 +234,7 @@ pub fn superseding<'a>(own: &'a Catalog, origin: Origin<'_>, discarded: &[String
         // Without an ancestry, any newer history may have come from there.
         history.descends_from(origin.id) || (history.ancestry().is_none() && last > origin.taken)
     };
+    let discarded: Vec<String> = discarded.iter().flat_map(|text| cluster_ids(text)).collect();
     let mut others = own
         .current()
         .into_iter()
@@ -195,14 +256,22 @@ fn check(catalog: &Catalog) -> Result<(), Refusal> {
     }
     match &catalog.unreadable {
         Some((key, problem)) if catalog.histories.len() > 1 => {
-            Err(ambiguous(&format!("the record {key} cannot be read ({problem})"), &catalog.histories))
+            Err(Refusal::UnreadableRecord { key: key.clone(), problem: problem.clone() })
         }
         Some(_) | None => Ok(()),
     }
 }
 
-fn ambiguous<'a>(problem: &str, histories: impl IntoIterator<Item = &'a History>) -> Refusal {
-    let mut candidates: Vec<String> = histories.into_iter().map(History::describe).collect();
+fn ambiguous<'a>(
+    catalog: &Catalog,
+    problem: &str,
+    histories: impl IntoIterator<Item = &'a History>,
+) -> Refusal {
+    let describe = |history: &History| {
+        let state = if catalog.is_current(history) { "" } else { " [replaced]" };
+        format!("{}{state}", history.describe())
+    };
+    let mut candidates: Vec<String> = histories.into_iter().map(describe).collect();
     candidates.drain(..candidates.len().saturating_sub(MAX_NAMED));
     Refusal::Ambiguous { problem: problem.to_owned(), candidates }
 }

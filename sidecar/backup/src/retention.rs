@@ -1,6 +1,9 @@
 //! Which files no promised point needs.
 //!
 //! Log indexes order the files. A file counts as old only if both its name and the store say so.
+//!
+//! A drill at production's site looks like its successor. So the files of another cluster ID never leave by a count alone, but only once
+//! that ID has stored nothing for the whole retention period.
 
 use crate::archive::{Base, Point};
 use crate::history::{Backup, History};
@@ -18,6 +21,8 @@ pub struct Keep {
 }
 
 const DAY_SECONDS: i64 = 86_400;
+/// The retention period for the backups of replaced histories, if [`Keep::days`] names none.
+const REPLACED_DAYS: u32 = 7;
 
 /// The histories that a writer may delete from.
 #[derive(Clone, Copy, Debug)]
@@ -41,12 +46,19 @@ impl Retention<'_> {
         self.now.min(stored).saturating_sub(i64::from(days) * DAY_SECONDS)
     }
 
+    /// The replaced histories that have stored nothing since this Unix time.
+    fn silent_since(&self, since: i64) -> impl Iterator<Item = &History> {
+        self.replaced.iter().copied().filter(move |history| history.last_stored() < since)
+    }
+
     /// The scheduled backups to delete, oldest first.
     #[must_use]
     pub fn backups(&self, keep: Keep) -> Vec<&Backup> {
         let is_written = |backup: &Backup| Some(backup.file.key.as_str()) == self.written;
+        let period_start = self.days_ago(if keep.days == 0 { REPLACED_DAYS } else { keep.days });
+        let replaced = self.silent_since(period_start.min(keep.since.unwrap_or(i64::MAX)));
         let mut surplus = Vec::new();
-        for history in self.replaced.iter().copied().chain([self.own]) {
+        for history in replaced.chain([self.own]) {
             let scheduled =
                 history.backups.iter().filter(|it| relative(&it.file.key).starts_with("scheduled/"));
             let mut scheduled: Vec<&Backup> = scheduled.collect();
@@ -77,11 +89,14 @@ impl Retention<'_> {
             let is_repeated = |point: Point| point.chain == needed.chain && point < needed;
             let bases = chain.bases.iter().filter(|base| is_old(base.point) || is_repeated(base.point));
             expired.bases.extend(bases.map(|base| base.file.key.clone()));
-            let segments = chain.segments.iter().filter(|segment| is_old(segment.end));
+            // If the archiver has died, the last segment shows where the log ends, and lets further bases be stored.
+            let last = chain.segments.iter().max().filter(|last| last.end.chain == needed.chain);
+            let segments =
+                chain.segments.iter().filter(|segment| is_old(segment.end) && Some(*segment) != last);
             expired.segments.extend(segments.map(|segment| segment.key(&chain.cluster)));
         }
         // The writer's own archive covers the whole window.
-        for chain in self.replaced.iter().flat_map(|history| &history.chains) {
+        for chain in self.silent_since(self.days_ago(days)).flat_map(|history| &history.chains) {
             expired.bases.extend(chain.bases.iter().map(|base| base.file.key.clone()));
             expired.segments.extend(chain.segments.iter().map(|segment| segment.key(&chain.cluster)));
         }
@@ -151,6 +166,27 @@ mod tests {
     fn a_burst_of_files_does_not_push_out_those_of_the_last_days() {
         let files: Vec<_> = (1..9).map(|day| (day, None)).collect();
         assert_eq!(deleted_days(&files, Keep { last: 3, days: 0, since: Some(2 * DAY_SECONDS) }), [1]);
+    }
+
+    #[test]
+    fn a_replaced_clusters_backups_leave_only_once_it_was_silent_for_the_whole_period() {
+        for (silent_days, days, since_days, expected) in [
+            (1, 0, None, 0),
+            (6, 0, None, 0),
+            (8, 0, None, 2),
+            (8, 0, Some(9), 0),
+            (3, 2, None, 2),
+            (1, 2, None, 0),
+        ] {
+            let (mut files, now) = (Files::default(), 100 * DAY_SECONDS);
+            files.backup(1, DAY_SECONDS, Some(1), None);
+            files.backup(1, now - silent_days * DAY_SECONDS, Some(2), None);
+            let (written, catalog) = (files.backup(2, now, Some(1), None), files.catalog());
+            let [replaced, own] = &catalog.histories[..] else { panic!("two histories") };
+            let retention = Retention { own, replaced: &[replaced], written: Some(&written), now };
+            let keep = Keep { last: 1, days, since: since_days.map(|days: i64| now - days * DAY_SECONDS) };
+            assert_eq!(retention.backups(keep).len(), expected, "{silent_days} {keep:?}");
+        }
     }
 
     #[test]

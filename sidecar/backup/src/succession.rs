@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use outrigger_proto::ancestry::Ancestry;
 
-use crate::archive::Point;
 use crate::catalog::Catalog;
 use crate::history::History;
 use crate::record::{Basis, FORMAT, Record, Replacement, Seen, relative};
@@ -24,8 +23,6 @@ pub struct Writer {
     pub ancestry: Option<Ancestry>,
     /// Where the cluster runs, such as a fingerprint of its Kubernetes cluster.
     pub site: Option<String>,
-    /// An archiver without a site may run anywhere, because only `backup save` needs one.
-    pub is_archiver: bool,
     /// A person has confirmed that it replaces the other clusters of its name.
     pub takes_over: bool,
     /// The last committed entry, if a quorum has confirmed it after the catalog was read.
@@ -74,6 +71,22 @@ impl History {
         // The names of backups have whole seconds.
         theirs.end() / 1000 <= own.start() / 1000
             && revisions.is_none_or(|(own, theirs)| own.start() > theirs.end())
+            && self.continues_site_of(other)
+    }
+
+    /// Whether it has run at the other one's site, or a person has confirmed that it takes over.
+    fn continues_site_of(&self, other: &Self) -> bool {
+        if other.sites().next().is_none() {
+            return self.sites().next().is_none() || self.marks().any(|mark| mark.is_none());
+        }
+        // At another site, a backup is confirmed only after a take-over.
+        self.sites().any(|site| other.sites().any(|theirs| theirs == site))
+            || self.marks().flatten().any(|mark| mark.is_confirmed)
+    }
+
+    /// Whether a record says that it has replaced the other one, and no inference was needed for that.
+    fn is_recorded_successor_of(&self, other: &Self) -> bool {
+        self.replaces(other) >= Some(Basis::Restored)
     }
 }
 
@@ -88,19 +101,6 @@ impl Catalog {
     #[must_use]
     pub fn is_current(&self, history: &History) -> bool {
         self.histories.iter().all(|new| new.replaces(history).is_none())
-    }
-
-    /// Whether the point is the end of the history's archive, and a recorded successor started with other data.
-    #[must_use]
-    pub fn has_rolled_back(&self, history: &History, point: Point) -> bool {
-        let successors = self.histories.iter().filter(|new| new.replaces(history).is_some());
-        let lacks = |origin: &Ancestry| match origin.from.iter().position(|id| id == history.id()) {
-            Some(0) => origin.index < point.index,
-            Some(_) => false,
-            None => true,
-        };
-        history.newest_chain().is_some_and(|chain| chain.end().index <= point.index)
-            && successors.filter_map(History::ancestry).any(lacks)
     }
 
     /// A history, followed by all that it replaces, also through others.
@@ -171,7 +171,7 @@ impl Writer {
             found.retain(|id, _| own.replacements().all(|known| known.cluster != *id));
         }
         for other in catalog.histories.iter().filter(|_| self.takes_over).filter(may_replace) {
-            if own.replaces(other) < Some(Basis::Restored) {
+            if !own.is_recorded_successor_of(other) {
                 found
                     .entry(other.id())
                     .and_modify(|it| *it = Basis::TakenOver.max(*it))
@@ -201,13 +201,12 @@ impl Writer {
     fn succeeds(&self, ancestry: &Ancestry, catalog: &Catalog, other: &History) -> bool {
         let is_related =
             |old: &&History| ancestry.from.iter().any(|id| id == old.id() || old.descends_from(id));
-        // A missing site matches any other only in the files of an older release, and before the first backup.
-        let is_legacy = other.ancestry().is_none();
         let is_here = match (&self.site, other.sites().next()) {
             (None, None) => true,
             (Some(_), Some(_)) => self.shares_site(other),
-            (Some(_), None) => is_legacy || other.marks().next().is_none(),
-            (None, Some(_)) => is_legacy && !self.is_archiver,
+            // An archiver needs no site, so the other's is unknown until its first backup.
+            (Some(_), None) => other.marks().next().is_none(),
+            (None, Some(_)) => false,
         };
         is_here && catalog.line(other).iter().any(is_related)
     }
@@ -237,19 +236,11 @@ impl Writer {
     #[must_use]
     pub fn warning(&self, catalog: &Catalog, is_restored: bool) -> Option<String> {
         if let Some((key, problem)) = &catalog.unreadable {
-            return Some(format!("cannot read the record {key}: {problem}; put it back or delete it"));
-        }
-        let (own, id, home) = (catalog.history(&self.cluster)?, &self.cluster, &catalog.folder);
-        let take_over = format!(
-            "annotate the RaftCluster with outrigger.dev/take-over-backups={id} (--take-over) and take another backup"
-        );
-        if let Some(History { folder, .. }) = self.original(catalog) {
             return Some(format!(
-                "this backup is unconfirmed, because {folder} has backups from another site (Kubernetes cluster), so a restore of the \
-                 latest backup is refused. For a drill, back up to another prefix and delete {}. If this cluster replaces the other, {take_over}",
-                own.folder
+                "cannot read the record {key}: {problem}; put it back, or take it out of the archive tier"
             ));
         }
+        let (own, id, home) = (catalog.history(&self.cluster)?, &self.cluster, &catalog.folder);
         let mut rivals = self.rivals(catalog);
         if let Some(History { folder, .. }) = rivals.iter().find(|other| other.is_after(id)) {
             return Some(format!(
@@ -257,15 +248,25 @@ impl Writer {
                  the latest backup is refused: give one of the two another prefix, and move its folder out of {home}"
             ));
         }
-        if is_restored && self.ancestry.as_ref().is_some_and(|ancestry| ancestry.from.is_empty()) {
+        let original = self.original(catalog);
+        let started_empty = self.ancestry.as_ref().is_some_and(|ancestry| ancestry.from.is_empty());
+        if is_restored && started_empty && original.is_none() {
             rivals.retain(|other| !other.records.is_empty());
         }
-        let folders: Vec<&str> = rivals.iter().take(MAX_NAMED).map(|other| other.folder.as_str()).collect();
-        if !folders.is_empty() {
+        if !rivals.is_empty() {
+            let folders =
+                Vec::from_iter(rivals.iter().take(MAX_NAMED).map(|other| other.folder.as_str())).join(", ");
+            let cause = match original {
+                Some(_) => format!(
+                    "this backup is unconfirmed, because {folders} has backups from another site (Kubernetes cluster)"
+                ),
+                None => format!("another cluster with this name has backups in {folders}"),
+            };
             return Some(format!(
-                "another cluster with this name has backups in {}, so a restore of the latest backup in {home} is refused: to recover that \
-                 data, restore the latest backup in such a folder; otherwise move or delete it, or {take_over}",
-                folders.join(", ")
+                "{cause}, so a restore of the latest backup in {home} is refused unless it names a cluster ID's folder. If this cluster is a \
+                 drill, back up to another prefix and delete {}. If it replaces the other, take a backup with --take-over; on Kubernetes, \
+                 annotate the RaftCluster with outrigger.dev/take-over-backups={id} and take a backup",
+                own.folder
             ));
         }
         // An older release may have recreated this cluster empty.
@@ -276,7 +277,7 @@ impl Writer {
             .rfind(|old| is_doubtful && own.replaces(old) == Some(Basis::Inferred))?;
         Some(format!(
             "another cluster with this name has backups in {}, and the latest backup in {home} is now this cluster's: to recover that data, \
-             restore the latest backup in that folder; otherwise move or delete it",
+             restore the latest backup in that folder; otherwise move it out of {home}",
             earlier.folder
         ))
     }
@@ -286,7 +287,7 @@ impl Writer {
     pub fn prunable<'a>(&self, catalog: &'a Catalog) -> Vec<&'a History> {
         let own = catalog.current().into_iter().find(|own| own.id() == self.cluster);
         let Some(own) = own.filter(|_| catalog.unreadable.is_none()) else { return Vec::new() };
-        let replaced = catalog.histories.iter().filter(|old| own.replaces(old) >= Some(Basis::Restored));
+        let replaced = catalog.histories.iter().filter(|old| own.is_recorded_successor_of(old));
         replaced.filter(|old| self.takes_over || self.shares_site(old)).collect()
     }
 }

@@ -31,9 +31,9 @@ impl Trouble {
     }
 }
 
-/// Whether a retry may succeed. S3 and STS send some of these errors with status 400.
+/// Whether a retry may succeed. S3 and STS send some of these errors with status 400. A full store sends 507, and needs retention instead.
 pub(crate) fn is_transient(status: u16, code: &str) -> bool {
-    matches!(status, 408 | 429 | 500 | 502..)
+    matches!(status, 408 | 429 | 500 | 502..=506 | 508..)
         || matches!(code, "RequestTimeout" | "Throttling" | "IDPCommunicationError")
 }
 

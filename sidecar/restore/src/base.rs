@@ -1,18 +1,23 @@
 //! The archive of one cluster ID, for its writers: where it ends, and a new base.
 
 use std::fs::File;
+use std::time::Duration;
 
 use outrigger_backup::archive::{Base, Point, Segment, base_folder, log_folder};
 use outrigger_backup::name::Mark;
 use outrigger_backup::{ConnectRetry, Store, StoreError, Stored};
 use outrigger_shell::archive::base;
+use tokio::time::{Instant, sleep};
 
 use super::connection::{Connector, Content};
 use super::error::RestoreError;
 use super::files::{Upload, file_error, is_encrypted, unusable};
 use super::members::Candidate;
 use super::options::SaveOptions;
+use super::verify::ARCHIVER_WAIT;
 use super::{now_millis, work_file};
+
+const LIST_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Archive<'a> {
     pub(super) store: &'a Store,
@@ -67,6 +72,21 @@ impl Archive<'_> {
         Ok(is_listed)
     }
 
+    /// Waits until the log has reached a base. Returns a warning if it does not, because then no archiver is uploading.
+    pub(super) async fn await_log(&self, base: Point) -> Option<String> {
+        let deadline = Instant::now() + ARCHIVER_WAIT;
+        // The base is stored, even if a listing fails.
+        while !self.reaches(base).await.ok()? {
+            if Instant::now() >= deadline {
+                return Some(format!(
+                    "the log has not reached the base with {base}, so only backups and bases can be restored since its end: check that the archiver runs and can upload"
+                ));
+            }
+            sleep(LIST_INTERVAL).await;
+        }
+        None
+    }
+
     /// Stores a member's state as a base of the newest chain.
     pub(super) async fn add_base(
         &self,
@@ -74,7 +94,7 @@ impl Archive<'_> {
         member: &Candidate,
         args: &SaveOptions<'_>,
         mark: Option<Mark<'_>>,
-    ) -> Result<(), RestoreError> {
+    ) -> Result<Point, RestoreError> {
         // The chain must exist before the state is taken, or the entries in between would be missing.
         let newest = async || {
             self.end(&self.bases().await?).await?.segment.ok_or_else(|| {
@@ -87,6 +107,8 @@ impl Archive<'_> {
         let retry = ConnectRetry::within(args.connect_retry);
         let end = retry.run(newest, |error| matches!(error, RestoreError::Incomplete(_))).await?.end;
         let file = work_file(args.work_dir, "base")?;
+        // A restore by time takes the base as proof that there was no later commit, so the download must not count.
+        let millis = now_millis();
         member.receive(connector, Content::Base, true, &file.0).await?;
         let summary = base::summary(&mut File::open(&file.0).map_err(file_error(&file.0, "read"))?);
         let base::Summary { index, revision, .. } =
@@ -97,9 +119,9 @@ impl Archive<'_> {
                 self.folder
             )));
         }
-        let point = Point { chain: end.chain, index, revision, millis: now_millis() };
+        let point = Point { chain: end.chain, index, revision, millis };
         let upload = Upload::new(file, args.recipients)?;
         let key = Base::key(&self.folder, point, upload.checksum(), args.recipients.fingerprint(), mark);
-        upload.send(self.store, &key, args.reporter).await.map(drop)
+        upload.send(self.store, &key, args.reporter).await.map(|_| point)
     }
 }

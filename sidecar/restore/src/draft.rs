@@ -1,15 +1,19 @@
 //! A local file that appears complete or not at all.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::error::RestoreError;
 
+const SUFFIX: &str = ".part";
+
 /// The file under a temporary name until it is complete and synced.
 ///
-/// If this is dropped before, the temporary file is removed.
+/// If this is dropped before, the temporary file is removed. Its name is random, because another command may write the same target.
 #[derive(Debug)]
 pub struct Draft {
     file: File,
@@ -20,7 +24,7 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Creates `TARGET.part`.
+    /// Creates `TARGET.RANDOM.part`.
     ///
     /// # Errors
     /// When the target is not a regular file, or the disk fails.
@@ -32,14 +36,16 @@ impl Draft {
                 "{target:?} is not a file name: name the file to write"
             )));
         }
-        name.push(".part");
+        name.push(".");
+        remove_abandoned(directory(target), &name);
+        name.push(format!("{:016x}{SUFFIX}", rand::random::<u64>()));
         let draft = target.with_file_name(name);
-        // It has every key: for its owner alone, from the beginning. What an interrupted run left may have other rights.
-        let removed = std::fs::remove_file(&draft);
-        drop(removed);
+        // It has every key: for its owner alone, from the beginning.
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&draft);
         let file =
             file.map_err(|source| RestoreError::File { path: draft.clone(), done: "created", source })?;
+        // On a file system without locks, no draft counts as abandoned either.
+        drop(file.try_lock());
         Ok(Self { file, draft, target: target.to_owned(), written: 0, finished: false })
     }
 
@@ -92,9 +98,7 @@ impl Draft {
         self.file.sync_all().map_err(|source| self.failed(source))?;
         std::fs::rename(&self.draft, &self.target).map_err(|source| self.failed(source))?;
         // Until the directory is synced, a power cut could undo the rename.
-        let directory = self.target.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let synced =
-            File::open(directory.unwrap_or(Path::new("."))).and_then(|directory| directory.sync_all());
+        let synced = File::open(directory(&self.target)).and_then(|directory| directory.sync_all());
         synced.map_err(|source| self.failed(source))?;
         self.finished = true;
         Ok(self.written)
@@ -102,6 +106,25 @@ impl Draft {
 
     fn failed(&self, source: std::io::Error) -> RestoreError {
         RestoreError::File { path: self.draft.clone(), done: "written", source }
+    }
+}
+
+fn directory(file: &Path) -> &Path {
+    file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Removes the drafts that killed commands have left. A running command locks its draft before it writes to it.
+fn remove_abandoned(directory: &Path, prefix: &OsStr) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let random =
+            name.as_bytes().strip_prefix(prefix.as_bytes()).and_then(|it| it.strip_suffix(SUFFIX.as_bytes()));
+        if random.is_some_and(|random| random.len() == 16 && random.iter().all(u8::is_ascii_hexdigit))
+            && entry.metadata().is_ok_and(|found| found.is_file() && found.len() > 0)
+            && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok())
+        {
+            drop(std::fs::remove_file(entry.path()));
+        }
     }
 }
 
@@ -147,6 +170,22 @@ mod tests {
         assert_eq!(draft.finish(6).unwrap(), 6);
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(std::fs::read(&path).unwrap(), b"abcdef");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn two_drafts_of_one_file_do_not_mix_and_an_abandoned_one_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("backup");
+        std::fs::write(dir.path().join("backup.0123456789abcdef.part"), "killed").unwrap();
+        let mut first = Draft::create(&path).unwrap();
+        first.write(b"one").unwrap();
+        let mut second = Draft::create(&path).unwrap();
+        second.write(b"two").unwrap();
+        for (draft, expected) in [(first, b"one"), (second, b"two")] {
+            draft.finish(3).unwrap();
+            assert_eq!(&std::fs::read(&path).unwrap(), expected);
+        }
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 

@@ -35,6 +35,15 @@ pub enum RestoreError {
     /// An archive does not have what was asked for.
     #[error("{0}")]
     Incomplete(String),
+    /// A backup was stored without the base that was asked for.
+    #[error("the backup {backup} is stored, but no base")]
+    NoBase {
+        /// Its key.
+        backup: String,
+        /// Why the base failed.
+        #[source]
+        source: Box<Self>,
+    },
     /// A local file cannot be read or written.
     #[error("{path:?} could not be {done}")]
     File {
@@ -113,6 +122,7 @@ impl RestoreError {
         match self {
             Self::Store(error) => error.is_temporary(),
             Self::Member(error) => error.kind == MemberErrorKind::Temporary,
+            Self::NoBase { source, .. } => source.is_temporary(),
             Self::CutShort { .. } | Self::NoSnapshot { .. } | Self::Altered { .. } => true,
             Self::Usage(_)
             | Self::Key { .. }

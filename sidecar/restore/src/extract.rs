@@ -41,14 +41,14 @@ pub fn extract<'a>(
     take: &'a mut dyn FnMut(Extracted) -> io::Result<()>,
 ) -> Pending<'a, Summary> {
     Box::pin(async move {
-        let (values, scratch) = files.scratch_values()?;
+        let (store, scratch) = files.scratch_store()?;
         let wanted = Wanted { point, sha256: None, quota_bytes: None, to: &scratch.path().join("backup.db") };
-        let state = select(files, &mut files.catalog(folder).await?, wanted).await?.state;
+        let state = select(files, &mut files.find(folder).await?, wanted).await?.state;
         let view = match &state {
             State::Replayed(replayed, _) => replayed.replay.state().view(),
             State::Backup(backup) => {
                 Verified::open(backup.draft.path(), Some(1), u64::MAX, scratch.path())?
-                    .load(values.store)?
+                    .load(store.with_scratch_for_import().new_values().store)?
                     .view
             }
         };

@@ -12,7 +12,7 @@ pub fn fetch<'a>(files: &'a Files, from: Source<'a>, wanted: Wanted<'a>) -> Pend
     Box::pin(async move {
         let restored = match from {
             Source::Key(key) => wanted.file(files, key).await?,
-            Source::Latest(folder) => wanted.latest(files, files.catalog(folder).await?).await?,
+            Source::Latest(folder) => wanted.latest(files, files.find(folder).await?).await?,
         };
         Ok(restored.report())
     })

@@ -11,7 +11,6 @@ use outrigger_backup::encryption::{Identities, KeyError, MAGIC, Recipients};
 use outrigger_backup::name::Checksum;
 use outrigger_backup::{ConnectRetry, Store, StoreError};
 use outrigger_core::types::ClusterId;
-use outrigger_core::values::Values;
 use outrigger_etcd_file::{self as etcd_file, FileError};
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::snapshot_store::{SnapshotStore, snapshot_dir};
@@ -100,6 +99,8 @@ impl Upload {
 pub struct Files {
     pub(super) store: Store,
     pub(super) reporter: Box<dyn Reporter>,
+    /// The prefix that the store's settings give to new backups.
+    pub(super) prefix: String,
     identities: Identities,
     work_dir: PathBuf,
 }
@@ -107,8 +108,14 @@ pub struct Files {
 impl Files {
     /// `identities` decrypt the files, and `work_dir` holds temporary copies.
     #[must_use]
-    pub fn new(store: Store, identities: Identities, work_dir: &Path, reporter: Box<dyn Reporter>) -> Self {
-        Self { store, reporter, identities, work_dir: work_dir.to_owned() }
+    pub fn new(
+        store: Store,
+        prefix: &str,
+        identities: Identities,
+        work_dir: &Path,
+        reporter: Box<dyn Reporter>,
+    ) -> Self {
+        Self { store, reporter, prefix: prefix.to_owned(), identities, work_dir: work_dir.to_owned() }
     }
 
     /// A private directory that is deleted on drop.
@@ -121,11 +128,11 @@ impl Files {
     }
 
     /// A place for the values of a state, and its directory.
-    pub(super) fn scratch_values(&self) -> Result<(Values, TempDir), RestoreError> {
+    pub(super) fn scratch_store(&self) -> Result<(SnapshotStore, TempDir), RestoreError> {
         let scratch = self.scratch()?;
         std::fs::create_dir(snapshot_dir(scratch.path())).map_err(file_error(scratch.path(), "written"))?;
         let store = SnapshotStore::new(RealFs::shared(), scratch.path(), ClusterId(0));
-        Ok((store.with_scratch().new_values(), scratch))
+        Ok((store, scratch))
     }
 
     pub(super) async fn catalog(&self, folder: &str) -> Result<Catalog, RestoreError> {

@@ -13,6 +13,7 @@ mod error;
 mod extract;
 mod fetch;
 mod files;
+mod listing;
 mod log;
 mod members;
 mod options;

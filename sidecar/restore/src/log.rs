@@ -93,9 +93,13 @@ async fn read(
                 continue;
             }
             match Replayed::start(files, base).await {
-                Ok(started) => problems.extend(
-                    started.advance(files, chain, Target::Index(last), Some(&mut show)).await?.shortfall,
-                ),
+                Ok(started) => {
+                    let ended = started.advance(files, chain, Target::Index(last), Some(&mut show)).await?;
+                    for pause in &ended.pauses {
+                        files.reporter.warn(&format!("{pause}, so they are listed at the later time"));
+                    }
+                    problems.extend(ended.shortfall);
+                }
                 Err(error) if is_unusable(&error) => problems.push(error_chain(&error)),
                 Err(error) => return Err(error),
             }
@@ -112,16 +116,22 @@ async fn read(
         let unlisted =
             if chain.bases.is_empty() { chain.points().min().unwrap_or_default() } else { archived };
         problems.extend(chain.problem().filter(|_| overlaps(args, unlisted, chain.end())));
+        if let Some(lag) = newest.log_lag().filter(|_| problems.is_empty()) {
+            files.reporter.warn(&lag);
+        }
     } else {
         files
             .reporter
             .warn(&format!("the changes of {} are not listed, because it has no archive", newest.describe()));
     }
     if problems.is_empty() {
-        Ok(())
-    } else {
-        Err(RestoreError::Incomplete(format!("the list is incomplete: {}", problems.join("; "))))
+        return Ok(());
     }
+    // Rows were printed already, so it does not start again by itself.
+    if files.catalog(&catalog.folder).await.is_ok_and(|later| catalog.has_lost_files_in(&later)) {
+        problems = vec!["retention has deleted files meanwhile, so run the command again".to_owned()];
+    }
+    Err(RestoreError::Incomplete(format!("the list is incomplete: {}", problems.join("; "))))
 }
 
 /// The entries that may pass the filter, judging by the names of the segments.

@@ -97,7 +97,7 @@ pub struct RestorePoint<'a> {
     pub before_command: Option<u64>,
     /// Whether the last reachable point will do if the archive does not reach the target.
     pub allow_partial: bool,
-    /// The cluster IDs whose archives may have the target; empty for all.
+    /// The cluster IDs that the target belongs to; empty for the current one.
     pub cluster_ids: &'a [String],
 }
 
@@ -120,8 +120,6 @@ pub struct StageOptions<'a> {
     pub quota_bytes: Option<u64>,
     /// Whether an empty folder is a success.
     pub allow_none: bool,
-    /// The store's prefix. With `allow_none`, the same folder under it must be empty too.
-    pub prefix: &'a str,
     /// The folder of this cluster's own backups. It must have nothing newer than the source, and with `allow_none` be empty too.
     pub own_folder: Option<&'a str>,
     /// The cluster IDs in that folder whose data a person has given up.

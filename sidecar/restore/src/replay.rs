@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use futures::StreamExt as _;
-use outrigger_backup::archive::{self, Base, Chain, Point, Sighting, Target};
+use outrigger_backup::archive::{self, Base, Chain, Point, Sighting, Target, Unseen};
 use outrigger_core::level::Level;
 use outrigger_shell::archive::{ArchiveError, Batch, Change, Position, Replay, Segment};
 use outrigger_text::error_chain;
@@ -28,6 +28,8 @@ pub(super) struct Replayed {
     pub(super) previous_revision: i64,
     /// Why it stopped before its target.
     pub(super) shortfall: Option<String>,
+    /// The pauses of the archiver that it has passed.
+    pub(super) pauses: Vec<Unseen>,
     /// When other archivers saw the entries of the current segment. Only an observer needs that.
     also_seen: Vec<Sighting>,
     _scratch: TempDir,
@@ -51,7 +53,9 @@ impl Replayed {
     }
 
     pub(super) async fn start(files: &Files, base: &Base) -> Result<Self, RestoreError> {
-        let (key, (values, scratch)) = (&base.file.key, files.scratch_values()?);
+        let key = &base.file.key;
+        let (store, scratch) = files.scratch_store()?;
+        let values = store.with_scratch().new_values();
         let replay = Replay::start(files.download(key).await?, values, Level::UNDERSTOOD)
             .map_err(|error| invalid(key, &error))?;
         Ok(Self {
@@ -59,6 +63,7 @@ impl Replayed {
             point: base.point,
             previous_revision: base.point.revision,
             shortfall: None,
+            pauses: Vec::new(),
             also_seen: Vec::new(),
             _scratch: scratch,
         })
@@ -171,6 +176,12 @@ impl Replayed {
         let Some(last) = entries.last().map(|entry| entry.index.0) else {
             return Ok(());
         };
+        let unseen = Unseen { from: batch.in_sync_millis, to: batch.seen_millis };
+        if unseen.is_pause() {
+            // All batches of one catching up begin at the same time.
+            self.pauses.pop_if(|last| last.from == unseen.from);
+            self.pauses.push(unseen);
+        }
         let may_stop_inside = match target {
             Target::Time(_) => true,
             Target::Revision(revision) => batch.revision == 0 || batch.revision >= revision,

@@ -84,7 +84,7 @@ impl Wanted<'_> {
 
     pub(super) async fn download(self, files: &Files, key: &str) -> Result<Downloaded, RestoreError> {
         let mut draft = Draft::create(self.to)?;
-        // The member takes no longer one either.
+        // A member would reject a file this large, so stop downloading.
         let limit_bytes = etcd_file::longest(self.quota_bytes.unwrap_or(u64::MAX));
         let progress = files.reporter.progress("Downloading");
         let read = files.read(key, |piece| {

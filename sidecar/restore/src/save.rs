@@ -54,18 +54,9 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
         let sha256 = upload.send(store, &key, args.reporter).await?;
         let position = Position { index: found.index.unwrap_or(0), revision: found.revision }.key(&key);
         record::put(store, &position, name.as_bytes(), args.work_dir).await?;
-        if args.base
-            && let Err(error) = archive.add_base(connector, &member, args, mark(is_confirmed)).await
-        {
-            // The backups of repeated attempts would push out older ones.
-            if store.delete(&key).await.is_ok() {
-                drop(store.delete(&position).await);
-            }
-            return Err(error);
-        }
-        Ok((key, sha256))
+        Ok((key, sha256, is_confirmed))
     };
-    let (key, sha256) = match stored.await {
+    let (key, sha256, is_confirmed) = match stored.await {
         // The store may be full. A shorter retention then makes room for the next attempt.
         Err(RestoreError::Store(error)) if !error.is_temporary() => {
             prune(args, &writer, None).await;
@@ -74,7 +65,18 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
         stored => stored?,
     };
     let mut warnings = Vec::from_iter(writer.warning(&catalog, args.restored).into_iter().chain(plaintext));
+    let base = if args.base {
+        Some(archive.add_base(connector, &member, args, mark(is_confirmed)).await)
+    } else {
+        None
+    };
+    // The backup stays and retention runs without a base too, so that a broken archive does not end all backups.
     warnings.extend(prune(args, &writer, Some(&key)).await);
+    if let Some(base) = base {
+        let base =
+            base.map_err(|source| RestoreError::NoBase { backup: key.clone(), source: source.into() })?;
+        warnings.extend(archive.await_log(base).await);
+    }
     // The backup is complete even if this listing fails.
     let listed = Catalog::read(store, home.path()).await.ok();
     let restore_problem = listed.and_then(|catalog| predict(&catalog, &writer.cluster));

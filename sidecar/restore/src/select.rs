@@ -3,7 +3,7 @@
 mod command;
 
 use outrigger_backup::StoreError;
-use outrigger_backup::archive::{Chain, Located, Point, Sightings, Target};
+use outrigger_backup::archive::{Chain, Doubt, Located, Point, Sightings, Target};
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::history::{Backup, History};
 use outrigger_backup::plan::{End, Input, Plan, Refusal, Source, Step, plan};
@@ -12,6 +12,7 @@ use outrigger_text::error_chain;
 
 use super::error::RestoreError;
 use super::files::{Files, is_unusable, unusable};
+use super::options::RestorePoint;
 use super::replay::{Replayed, sightings};
 use super::restore::{Downloaded, Restored, Wanted};
 
@@ -42,7 +43,21 @@ impl State {
 /// A state, and why it is not the target, if it is not.
 struct Reached {
     state: State,
-    shortfall: Option<String>,
+    shortfall: Option<Shortfall>,
+}
+
+enum Shortfall {
+    /// The state is not the target, or the store shows that it may not be. The restore fails unless the user accepts less.
+    Certain(String),
+    /// The state is the best that the files have, but commits may be missing from those. The restore warns.
+    Possible(String),
+}
+
+/// The source that has got furthest so far.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    source: Source<'a>,
+    reached_index: u64,
 }
 
 struct Selector<'a> {
@@ -78,95 +93,90 @@ pub(super) async fn select(
     if let Some(number) = wanted.point.before_command {
         return command::before(files, catalog, wanted.point.cluster_ids, number).await;
     }
-    let mut selector = Selector { files, wanted, inspected: None };
-    let (Reached { state, shortfall }, choice) = loop {
-        let Plan { history, reason, step } = plan(catalog, wanted.point.target, wanted.point.cluster_ids)
-            .map_err(|why| refused(&catalog.folder, &why))?;
-        match step {
-            Step::Inspect(backup) => {
-                let (key, position) = (backup.file.key.clone(), selector.inspect(history, backup).await?);
-                catalog.set_position(&key, position);
-            }
-            Step::End(end) => {
-                let named = wanted.point.cluster_ids;
-                if !named.is_empty() && named.iter().all(|id| id != history.id()) {
-                    files.reporter.warn(
-                        "--cluster-ids has no effect without --to-time or --to-revision: for the end of one cluster ID, set --latest to its folder",
-                    );
-                }
-                break (selector.end(history, end).await?, reason);
-            }
-            Step::Replay(chain, target) => {
-                let mut reached = selector.replay(chain, target).await?;
-                if let Some(why) = reached.shortfall.take() {
-                    let miss = Miss { history, target, reached: reached.state.point(), why };
-                    reached.shortfall = Some(miss.explain(catalog, wanted.point.cluster_ids)?);
-                }
-                break (reached, reason);
-            }
+    let mut relistings = 0;
+    let (Reached { state, shortfall }, mut choice) = loop {
+        let attempt = Selector { files, wanted, inspected: None }.follow_plan(catalog).await;
+        let is_whole =
+            attempt.as_ref().is_ok_and(|(it, _)| !matches!(it.shortfall, Some(Shortfall::Certain(_))));
+        if is_whole || !files.relist(catalog, &mut relistings).await {
+            break attempt?;
         }
     };
     files.reporter.note(&choice);
-    let Some(why) = shortfall else { return Ok(Selected { state, choice, is_partial: false }) };
-    let problem = format!("{why}. The last reachable point is {}", state.point());
-    if !wanted.point.allow_partial {
+    let (problem, is_partial) = match shortfall {
+        None => return Ok(Selected { state, choice, is_partial: false }),
+        Some(Shortfall::Possible(problem)) => (problem, false),
+        Some(Shortfall::Certain(why)) => {
+            (format!("{why}. The last reachable point is {}", state.point()), true)
+        }
+    };
+    if is_partial && !wanted.point.allow_partial {
         return Err(RestoreError::Incomplete(format!(
             "{problem}: to stop there, set --allow-partial (restoreFrom.from.allowPartial)"
         )));
     }
     files.reporter.warn(&problem);
-    Ok(Selected { state, choice: format!("{choice}, but {problem}"), is_partial: true })
-}
-
-/// A replay that has ended before its target.
-struct Miss<'a> {
-    history: &'a History,
-    target: Target,
-    reached: Point,
-    why: String,
-}
-
-impl Miss<'_> {
-    /// Fails if the target may be in a successor that never had the reached state, so that `--allow-partial` cannot undo a rollback.
-    fn explain(self, catalog: &Catalog, cluster_ids: &[String]) -> Result<String, RestoreError> {
-        let Self { history, target, reached, mut why } = self;
-        let has_target = |it: &&Backup| it.position.is_some_and(|at| target == Target::Revision(at.revision));
-        if let Some(backup) = history.backups.iter().find(has_target) {
-            why = format!("{why}; the backup {} has that revision (--key)", backup.file.key);
-        }
-        let Some(later) = catalog.current().pop().filter(|later| later.folder != history.folder) else {
-            return Ok(why);
-        };
-        // Revisions jump at a restore, so a mistyped one selects the history that the restore discarded.
-        let (earlier, described) = (&history.folder, later.describe());
-        let why = format!(
-            "{target} selects {earlier}, an earlier cluster ID than {described}. For the earlier one, {why}"
-        );
-        if catalog.has_rolled_back(history, reached) && cluster_ids.iter().all(|id| id != history.id()) {
-            return Err(RestoreError::Incomplete(format!(
-                "{why}. The last reachable point is {reached}, which a restore has rolled back: to stop there, set --latest \
-                 (restoreFrom.from.latest) to {earlier}, and set --allow-partial (restoreFrom.from.allowPartial)"
-            )));
-        }
-        Ok(why)
-    }
+    choice += &format!(", but {problem}");
+    Ok(Selected { state, choice, is_partial })
 }
 
 pub(super) fn refused(folder: &str, refusal: &Refusal) -> RestoreError {
     match refusal {
         Refusal::Empty => StoreError::Missing(format!("{folder}/…")).into(),
-        Refusal::Ambiguous { .. } => {
+        Refusal::RolledBack(_) => RestoreError::Incomplete(refusal.to_string()),
+        Refusal::Ambiguous { .. } | Refusal::UnreadableRecord { .. } => {
             RestoreError::Usage(format!("{folder:?} is ambiguous, because {refusal}"))
         }
         Refusal::NoBase
         | Refusal::Unarchived(_)
         | Refusal::TooEarly(..)
         | Refusal::Clock(_)
+        | Refusal::UnknownCluster(_)
         | Refusal::Unordered { .. } => unusable(folder, refusal),
     }
 }
 
 impl Selector<'_> {
+    /// Also returns the plan's reason.
+    async fn follow_plan(mut self, catalog: &mut Catalog) -> Result<(Reached, String), RestoreError> {
+        let RestorePoint { target, cluster_ids, .. } = self.wanted.point;
+        loop {
+            let refusal = |why: Refusal| refused(&catalog.folder, &why);
+            let Plan { history, reason, step } = plan(catalog, target, cluster_ids).map_err(refusal)?;
+            let reached = match step {
+                Step::Inspect(backup) => {
+                    let (key, position) = (backup.file.key.clone(), self.inspect(history, backup).await?);
+                    catalog.set_position(&key, position);
+                    continue;
+                }
+                Step::End(end) => {
+                    if cluster_ids
+                        .first()
+                        .is_some_and(|id| catalog.named(id).is_none_or(|it| it.id() != history.id()))
+                    {
+                        self.files.reporter.warn(
+                            "--cluster-ids has no effect without --to-time or --to-revision: for the end of one cluster ID, set --latest to its folder",
+                        );
+                    }
+                    self.end(history, end).await?
+                }
+                Step::Replay(replay) => {
+                    let mut reached = self.replay(replay.chain, replay.target).await?;
+                    if let Some(Shortfall::Certain(why)) = &mut reached.shortfall {
+                        *why = replay.explain_miss(history, reached.state.point(), why).map_err(refusal)?;
+                    }
+                    reached
+                }
+            };
+            for unknown in cluster_ids.iter().filter(|id| catalog.named(id).is_none()) {
+                self.files
+                    .reporter
+                    .warn(&format!("{} has no files of the cluster ID {unknown}", catalog.folder));
+            }
+            return Ok((reached, reason));
+        }
+    }
+
     async fn download(&mut self, backup: &Backup) -> Result<Downloaded, RestoreError> {
         if let Some(inspected) = self.inspected.take().filter(|it| it.restored.key == backup.file.key) {
             return Ok(inspected);
@@ -189,11 +199,12 @@ impl Selector<'_> {
     }
 
     async fn end(&mut self, history: &History, end: End<'_>) -> Result<Reached, RestoreError> {
-        let (mut best, mut problem): (Option<(Source<'_>, u64)>, _) = (None, None);
+        let mut best: Option<Candidate<'_>> = None;
+        let mut problem = None;
         let mut held = None;
         for source in end.sources {
-            if best.is_some_and(|(best, index)| {
-                best.history.folder != source.history.folder || index >= source.index
+            if best.is_some_and(|best| {
+                best.source.history.folder != source.history.folder || best.reached_index >= source.index
             }) {
                 break;
             }
@@ -201,16 +212,20 @@ impl Selector<'_> {
             drop(held.take());
             match self.load(source).await {
                 Ok(Reached { state, shortfall }) => {
-                    problem = problem.or(shortfall.map(RestoreError::Incomplete));
-                    if best.is_none_or(|(_, index)| state.point().index > index) {
-                        (best, held) = (Some((source, state.point().index)), Some(state));
+                    if let Some(Shortfall::Certain(why)) = shortfall {
+                        problem.get_or_insert(RestoreError::Incomplete(why));
+                    }
+                    let reached_index = state.point().index;
+                    if best.is_none_or(|best| reached_index > best.reached_index) {
+                        best = Some(Candidate { source, reached_index });
+                        held = Some(state);
                     }
                 }
                 Err(error) if is_unusable(&error) => problem = problem.or(Some(error)),
                 Err(error) => return Err(error),
             }
         }
-        let Some((source, index)) = best else {
+        let Some(Candidate { source, reached_index }) = best else {
             return Err(problem.unwrap_or(RestoreError::Incomplete(end.obstacle)));
         };
         let state = match held {
@@ -224,12 +239,14 @@ impl Selector<'_> {
                 "{why}, so only the data that it started with is left, in {}",
                 source.history.folder
             ))
-        } else if Some(index) < end.index {
+        } else if Some(reached_index) < end.index {
             problem.or(Some(end.obstacle))
         } else {
             problem.inspect(|problem| self.files.reporter.warn(problem));
-            None
+            end.lost_log
         };
+        let shortfall =
+            shortfall.map(Shortfall::Certain).or_else(|| history.log_lag().map(Shortfall::Possible));
         Ok(Reached { state, shortfall })
     }
 
@@ -244,13 +261,14 @@ impl Selector<'_> {
     }
 
     async fn replay(&self, chain: &Chain, mut target: Target) -> Result<Reached, RestoreError> {
-        let (mut read, mut unseen) = (Sightings::new(), None);
+        let mut read = Sightings::new();
+        let mut doubt = None;
         while let Target::Time(millis) = target {
             match chain.locate(millis, &read) {
                 Located::Unread(segment) => {
                     drop(read.insert(segment, sightings(self.files, chain, &segment).await?))
                 }
-                Located::At { index, shortfall } => (target, unseen) = (Target::Index(index), shortfall),
+                Located::At { index, doubt: found } => (target, doubt) = (Target::Index(index), found),
                 Located::Contradictory => return Err(refused(&chain.cluster, &Refusal::Clock(target))),
                 Located::TooEarly => {
                     let first = chain.bases.first().map(|first| first.point).unwrap_or_default();
@@ -265,7 +283,11 @@ impl Selector<'_> {
                 "{target} is inside one log entry, such as the expiry of several leases: choose revision {before} or {after}"
             )));
         }
-        let shortfall = replayed.shortfall.take().or(unseen);
+        let doubt = doubt.map(|doubt| match doubt {
+            Doubt::Shortfall(why) => Shortfall::Certain(why),
+            Doubt::Brief(unseen) => Shortfall::Possible(format!("{unseen}, and they are left out")),
+        });
+        let shortfall = replayed.shortfall.take().map(Shortfall::Certain).or(doubt);
         Ok(Reached { state: State::Replayed(replayed, chain.cluster.clone()), shortfall })
     }
 }

@@ -42,20 +42,25 @@ async fn work(
     let file = work_file(args.work_dir, "db")?;
     let wanted =
         Wanted { point: args.point, sha256: args.sha256, quota_bytes: args.quota_bytes, to: &file.0 };
+    let mut own = args.own_folder.map(|folder| folder.trim_matches('/'));
     let restored = match args.from {
         Source::Key(key) => wanted.file(files, key).await?,
         Source::Latest(folder) => {
-            let catalog = files.catalog(folder).await?;
+            let catalog = files.find(folder).await?;
+            // The end of the cluster's own folder is its newest data.
+            own.take_if(|own| args.point.is_end() && *own == catalog.folder);
             // Files with other names may be snapshots too, so they do not count as an empty folder.
             if args.allow_none && args.point.is_end() && catalog.is_empty() {
-                let meant = [Some(name::under(args.prefix, folder)), args.own_folder.map(str::to_owned)];
+                let meant = [Some(name::under(&files.prefix, folder)), args.own_folder.map(str::to_owned)];
                 confirm_none(&files.store, folder, meant.iter().flatten()).await?;
                 return Ok(None);
             }
             wanted.latest(files, catalog).await?
         }
     };
-    ensure_nothing_newer(files, &args, &restored).await?;
+    if let Some(own) = own {
+        ensure_nothing_newer(files, own, args.discarded, &restored).await?;
+    }
     let mut source = args.source.unwrap_or(&restored.key).to_owned();
     while source.len() > MAX_SOURCE_BYTES {
         source.pop();
@@ -76,17 +81,14 @@ async fn work(
 /// Fails if the source was restored before, and the cluster has stored newer data since. The source may be a leftover in a manifest.
 async fn ensure_nothing_newer(
     files: &Files,
-    args: &StageOptions<'_>,
+    own: &str,
+    discarded: &[String],
     source: &Restored,
 ) -> Result<(), RestoreError> {
-    let Some(own) = args.own_folder.map(|folder| folder.trim_matches('/')) else { return Ok(()) };
-    if args.point.is_end() && matches!(args.from, Source::Latest(folder) if folder.trim_matches('/') == own) {
-        return Ok(());
-    }
     let id = source.found.cluster.map_or_else(|| file_id(source.sha256.as_ref()), cluster_id);
     let origin = Origin { id: &id, taken: source.found.taken.map(u64::cast_signed) };
     let catalog = files.catalog(own).await?;
-    let Some(newer) = superseding(&catalog, origin, args.discarded) else { return Ok(()) };
+    let Some(newer) = superseding(&catalog, origin, discarded) else { return Ok(()) };
     Err(RestoreError::Usage(format!(
         "this cluster has newer data than {} in {}: to restore that, set restoreFrom.from.latest (--latest) to {own}, without a time or \
          revision; to give it up, add {:?} to restoreFrom.discardClusterIDs (--discard-cluster-ids)",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use outrigger_backup::archive::{Chain, Target};
+use outrigger_backup::archive::{Chain, Target, Unseen};
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::encryption::KeyError;
 use outrigger_backup::history::History;
@@ -24,7 +24,7 @@ use super::restore::Wanted;
 use super::select::refused;
 
 /// A running archiver uploads a commit within 10 s.
-const ARCHIVER_WAIT: Duration = Duration::from_secs(15);
+pub(super) const ARCHIVER_WAIT: Duration = Duration::from_secs(15);
 const LIST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Restores the newest backup in a folder and replays its archives, in a scratch directory.
@@ -35,23 +35,40 @@ pub fn verify<'a>(files: &'a Files, folder: &'a str) -> Pending<'a, Verified> {
 /// Lists a folder. While a base is ahead of the log, waits for as long as the archiver makes progress toward it.
 pub(super) async fn settled_catalog(files: &Files, folder: &str) -> Result<Catalog, RestoreError> {
     let (mut archived, mut since) = (0, Instant::now());
+    let mut catalog = files.find(folder).await?;
     loop {
-        let catalog = files.catalog(folder).await?;
-        let behind = current(&catalog).ok().and_then(History::newest_chain).filter(|chain| chain.is_behind());
+        let behind = current(&catalog)
+            .ok()
+            .and_then(History::newest_chain)
+            .filter(|chain| chain.is_behind() && !chain.segments.is_empty());
         match behind.map(Chain::archived) {
             Some(now) if now > archived => (archived, since) = (now, Instant::now()),
             Some(_) if since.elapsed() < ARCHIVER_WAIT => {}
             Some(_) | None => return Ok(catalog),
         }
         sleep(LIST_INTERVAL).await;
+        catalog = files.catalog(&catalog.folder).await?;
     }
 }
 
 async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
     let mut catalog = settled_catalog(files, folder).await?;
+    let mut relistings = 0;
+    loop {
+        let verified = check(files, &mut catalog).await;
+        if verified.is_ok() || !files.relist(&mut catalog, &mut relistings).await {
+            return verified;
+        }
+        // The backup that ran the retention has stored a base, which the log may not have reached yet.
+        catalog = settled_catalog(files, folder).await?;
+    }
+}
+
+async fn check(files: &Files, catalog: &mut Catalog) -> Result<Verified, RestoreError> {
+    let folder = &catalog.folder.clone();
     let refusal =
         |why: Refusal| if why == Refusal::Empty { unusable(folder, why) } else { refused(folder, &why) };
-    let history = current(&catalog).map_err(refusal)?;
+    let history = current(catalog).map_err(refusal)?;
     if let Some(problem) = history.newest_chain().and_then(Chain::problem) {
         return Err(unusable(&history.folder, problem));
     }
@@ -59,18 +76,19 @@ async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
         history.newest_backup().ok_or_else(|| unusable(&history.folder, Refusal::Empty))?.file.key.clone();
     let position = restore_backup(files, &key).await?;
     position.inspect(|position| catalog.set_position(&key, *position));
-    let history = plan(&catalog, None, &[]).map_err(refusal)?.history;
+    let history = plan(catalog, None, &[]).map_err(refusal)?.history;
     let mut checksums_only = position.is_none();
+    let mut pauses = Vec::new();
     for chain in catalog.histories.iter().flat_map(|it| &it.chains).filter(|chain| !chain.bases.is_empty()) {
         match replay(files, chain).await {
             Err(error) if lacks_key(&error) => {
                 checksums_only = true;
                 checksums(files, chain).await?;
             }
-            replayed => replayed?,
+            replayed => pauses.extend(replayed?),
         }
     }
-    if let Some(problem) = predict(&catalog, history.id()) {
+    if let Some(problem) = predict(catalog, history.id()) {
         return Err(RestoreError::Incomplete(problem));
     }
     let mut verified = if checksums_only {
@@ -91,6 +109,10 @@ async fn work(files: &Files, folder: &str) -> Result<Verified, RestoreError> {
             verified += "; warning: the log is stored in plaintext, although other files are encrypted";
         }
     }
+    let last_pause = pauses.last().map(|last| format!("{last} (pauses in all: {})", pauses.len()));
+    for warning in history.log_lag().into_iter().chain(last_pause) {
+        verified += &format!("; warning: {warning}");
+    }
     Ok(Verified { verified, checksums_only })
 }
 
@@ -110,10 +132,11 @@ const fn lacks_key(error: &RestoreError) -> bool {
     matches!(error, RestoreError::Key { source: KeyError::Missing, .. })
 }
 
-/// Replays from each base to the next, which has the hash that a member computed there.
-async fn replay(files: &Files, chain: &Chain) -> Result<(), RestoreError> {
+/// Replays from each base to the next, which has the hash that a member computed there. Returns the pauses of the archiver.
+async fn replay(files: &Files, chain: &Chain) -> Result<Vec<Unseen>, RestoreError> {
     let hash = |replayed: &Replayed| KeySpace::digest(&replayed.replay.state().view());
     let mut expected = None;
+    let mut pauses = Vec::new();
     for (base, end) in spans(chain) {
         let started = Replayed::start(files, base).await?;
         if expected.is_some_and(|expected| expected != hash(&started)) {
@@ -129,8 +152,9 @@ async fn replay(files: &Files, chain: &Chain) -> Result<(), RestoreError> {
             )));
         }
         expected = (replayed.point.index == end.index).then(|| hash(&replayed));
+        pauses.extend(replayed.pauses);
     }
-    Ok(())
+    Ok(pauses)
 }
 
 async fn checksums(files: &Files, chain: &Chain) -> Result<(), RestoreError> {

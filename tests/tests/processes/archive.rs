@@ -49,7 +49,7 @@ async fn a_deleted_prefix_is_found_and_put_back_after_members_and_the_archiver_f
     backups
         .refuses("backup save --base --label=a --connect-retry=0s", "start `outrigger backup archive` first")
         .await?;
-    ensure!(backups.json("backup list").await? == json!([]), "a failed base left a backup");
+    restores(&backups, "", 0).await.context("a failed base has left no backup")?;
 
     let mut archiver = backups.archiver()?;
     backups.base().await?;
@@ -75,7 +75,7 @@ async fn a_deleted_prefix_is_found_and_put_back_after_members_and_the_archiver_f
     let deletion = backups.json("backup log --prefix=orders/ --deletes --since=1d").await?;
     ensure!(deletion["count"] == 4 && deletion["revision"] == before + 1, "{deletion}");
     ensure!(backups.run("backup log --by-user=nobody -o json").await?.is_empty());
-    backups.refuses("backup fetch --to-revision=2 out.db", "with --latest").await?;
+    ensure!(backups.json("backup fetch --to-revision=2 out.db").await?["keys"] == 1, "--name is ignored");
     restores(&backups, "", 1).await?;
     restores(&backups, &format!("--to-time={time}"), 4).await?;
     let mut etcdutl = Command::new(binaries::etcdutl()?);
@@ -273,7 +273,7 @@ async fn a_time_inside_an_outage_is_refused_and_retention_keeps_the_window() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_point_beyond_an_earlier_clusters_archive_names_the_newer_one() -> Result<()> {
+async fn a_time_of_an_unrelated_earlier_cluster_needs_its_id() -> Result<()> {
     let (folder, earlier, backups) = start(1).await?;
     let archiver = backups.archiver()?;
     backups.base().await?;
@@ -287,14 +287,20 @@ async fn a_point_beyond_an_earlier_clusters_archive_names_the_newer_one() -> Res
         Ok(())
     };
     earlier.seen("the next second", has_passed).await?;
+    // In decimal, as `etcdctl -w json` prints it.
+    let earlier_id = earlier.leader_status().await?.cluster_id;
     drop((archiver, earlier));
 
     let (_volumes, newer, _) = start(1).await?;
     let backups = Backups::of(&newer, folder.path())?;
     let _archiver = backups.archiver()?;
-    backups.run("backup save --base --label=a").await?;
+    backups.run("backup save --base --label=a --take-over").await?;
     for command in [FETCH, "backup extract --prefix=a"] {
-        backups.refuses(&format!("{command} --to-time={between}"), "an earlier cluster ID").await?;
+        backups.refuses(&format!("{command} --to-time={between}"), "before the recovery window").await?;
     }
-    restores(&backups, &format!("--to-time={between} --allow-partial"), 1).await
+    backups
+        .refuses(&format!("{FETCH} --to-time={between} --allow-partial"), "before the recovery window")
+        .await?;
+    let named = format!("--to-time={between} --allow-partial --cluster-ids={earlier_id}");
+    restores(&backups, &named, 1).await
 }

@@ -163,6 +163,11 @@ async fn a_drill_neither_prunes_nor_becomes_the_latest_backup_until_it_takes_ove
     let report = save("c", &[take_over]).await?;
     ensure!(report["warnings"] == json!([]) && scheduled.exists(), "pruning is opt-in: {report}");
     let report = save("d", &[take_over, prune]).await?;
+    ensure!(scheduled.exists(), "the store says that it was written just now: {report}");
+    for file in [&scheduled, &requested] {
+        fs::File::open(file)?.set_modified(std::time::UNIX_EPOCH)?;
+    }
+    let report = save("e", &[take_over, prune]).await?;
     ensure!(!scheduled.exists() && requested.exists(), "{report}");
 
     let mut fetch = Command::new(binaries::outrigger()?);

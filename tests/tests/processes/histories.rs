@@ -112,9 +112,11 @@ async fn an_idle_time_restores_and_a_dead_archiver_fails_the_verification() -> R
     restores(&backups, &format!("--to-time={idle}"), 1).await?;
     archiver.kill()?;
     put(&cluster, "b").await?;
-    backups.base().await?;
+    let saved = backups.json("backup save --base --label=a").await?;
+    ensure!(saved["warnings"].to_string().contains("check that the archiver runs"), "{saved}");
     let refuses = |command| backups.refuses(command, "check that the archiver runs");
     tokio::try_join!(refuses("backup verify"), refuses("backup log"))?;
+    ensure!(backups.json(FETCH).await?["choice"].to_string().contains("check that the archiver runs"));
     restores(&backups, "", 2).await
 }
 

@@ -69,7 +69,8 @@ pub struct KeepSpec {
     #[serde(default)]
     #[schemars(range(min = 0, max = 36_500))]
     pub days: i32,
-    /// Count and delete the scheduled backups of the cluster IDs that a restore or a recovery has replaced, too. By default they stay.
+    /// Also delete the scheduled backups of a cluster ID that a restore or a recovery has replaced, once it has stored nothing for `days`, or
+    /// else for a week. By default they stay.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune_replaced_clusters: bool,
 }

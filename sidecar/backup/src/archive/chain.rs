@@ -49,6 +49,8 @@ pub struct Chain {
     pub segments: Vec<Segment>,
     /// The size of the largest segment.
     pub max_segment_bytes: u64,
+    /// When its newest segment was stored, as a Unix time by the store's clock.
+    pub last_upload: i64,
 }
 
 impl Chain {
@@ -121,6 +123,14 @@ impl Chain {
             return Some(
                 "the newest part of the archive has no base: run `outrigger backup save --base`".to_owned(),
             );
+        }
+        // A base is stored only for a chain that has a segment, and retention keeps the last one.
+        if self.segments.is_empty() {
+            return Some(format!(
+                "all segments are missing in {}/log, so there may have been commits after {}: put them back, or start the archiver and take a base",
+                self.cluster,
+                self.end()
+            ));
         }
         self.is_behind().then(|| {
             format!(

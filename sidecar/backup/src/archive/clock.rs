@@ -3,12 +3,17 @@
 //! Only an archiver sees a commit when it happens. A base is dated by another machine, so its time counts only where no archiver knows better.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use super::{Chain, Target};
 use crate::archive_name::{Segment, time_text};
 
-/// A shorter pause of the archiver, as in an election, is no outage.
-const MAX_UNSEEN_MILLIS: i64 = 10_000;
+/// A restore by time may silently lack the commits of this last moment.
+const PRECISION_MILLIS: i64 = 100;
+/// The members of 0.2.0 and 0.3.0 confirm an idle log only once a second, so a shorter interval need not be a pause of the archiver.
+const MAX_POLL_MILLIS: i64 = 2_500;
+/// The first entries of a segment are at most this much older than its end.
+const MAX_SEGMENT_MILLIS: i64 = 10_000;
 /// Clocks that differ by less than this agree.
 const MAX_SKEW_MILLIS: i64 = 1_000;
 
@@ -35,6 +40,47 @@ impl Sighting {
     }
 }
 
+/// An interval in which the archiver did not see when commits happened. Its ends are Unix times in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unseen {
+    /// When it last had every commit.
+    pub from: i64,
+    /// When it received the next one.
+    pub to: i64,
+}
+
+impl Unseen {
+    /// Whether it is longer than the time between two reads of a running archiver.
+    #[must_use]
+    pub const fn is_pause(self) -> bool {
+        self.to - self.from > MAX_POLL_MILLIS
+    }
+}
+
+impl fmt::Display for Unseen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the archive does not date the commits from {} to {}",
+            time_text(self.from),
+            time_text(self.to)
+        )?;
+        if self.is_pause() {
+            f.write_str(", when an archiver was not following the cluster")?;
+        }
+        Ok(())
+    }
+}
+
+/// Why a restore by time may lack commits from before that time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    /// The restore fails unless the user accepts less.
+    Shortfall(String),
+    /// The next commit was seen so soon afterwards that the restore only warns.
+    Brief(Unseen),
+}
+
 /// The segments that were read. An unusable one has no sightings.
 pub type Sightings = BTreeMap<Segment, Vec<Sighting>>;
 
@@ -48,7 +94,7 @@ pub enum Located {
         /// Its index.
         index: u64,
         /// Why later entries may have been committed by then too.
-        shortfall: Option<String>,
+        doubt: Option<Doubt>,
     },
     /// Every base is later.
     TooEarly,
@@ -77,9 +123,8 @@ impl Chain {
         }
         self.segments.iter().any(|Segment { after, end, .. }| {
             first_seen.get(after).is_some_and(|before| {
-                // The segment's first entries are a few seconds older than its end.
                 *before > end.millis + MAX_SKEW_MILLIS
-                    && (end.millis - MAX_UNSEEN_MILLIS..=*before).contains(&millis)
+                    && (end.millis - MAX_SEGMENT_MILLIS..=*before).contains(&millis)
             })
         })
     }
@@ -100,7 +145,7 @@ impl Search<'_> {
         let is_exact = match seen {
             Some(seen) => {
                 windows.iter().any(|(from, to)| (from.index..=to.index).contains(&seen))
-                    && self.shortfall(seen)?.is_none()
+                    && !matches!(self.doubt(seen)?, Some(Doubt::Shortfall(_)))
             }
             None => false,
         };
@@ -113,7 +158,7 @@ impl Search<'_> {
         if self.is_later(index)? {
             return Ok(Located::Contradictory);
         }
-        Ok(Located::At { index, shortfall: self.shortfall(index)? })
+        Ok(Located::At { index, doubt: self.doubt(index)? })
     }
 
     /// The last entry that any archiver had seen at the time, from the entry `seen` up to the next missing segment.
@@ -158,22 +203,26 @@ impl Search<'_> {
         Ok(earliest.is_some_and(|earliest| earliest - MAX_SKEW_MILLIS > self.millis))
     }
 
-    fn shortfall(&self, index: u64) -> Result<Option<String>, Segment> {
+    fn doubt(&self, index: u64) -> Result<Option<Doubt>, Segment> {
         let next_seen = self.sightings_of(index + 1)?.iter().map(|next| next.seen_millis).min();
         let Some((absent, seen)) = self.absent_until(index + 1)?.zip(next_seen) else {
             let is_known =
                 self.chain.points().any(|point| point.index == index && point.millis >= self.millis);
-            return Ok((!is_known).then(|| self.chain.obstacle(index, Target::Time(self.millis))));
+            return Ok(
+                (!is_known).then(|| Doubt::Shortfall(self.chain.obstacle(index, Target::Time(self.millis))))
+            );
         };
-        let idle =
-            self.chain.bases.iter().filter(|base| base.point.index == index && base.point.millis < seen);
-        let known = idle.map(|base| base.point.millis).fold(absent, i64::max);
-        Ok((seen - known > MAX_UNSEEN_MILLIS && self.millis - known > MAX_SKEW_MILLIS).then(|| {
-            format!(
-                "the archiver was not following the cluster from {} to {}, so only a revision can select a commit in between",
-                time_text(known),
-                time_text(seen)
-            )
-        }))
+        // A base and an empty segment show that there was no later commit at their time.
+        let empty = self.chain.segments.iter().filter(|it| it.after == it.end.index).map(|it| it.end);
+        let idle = self.chain.bases.iter().map(|base| base.point).chain(empty);
+        let idle = idle.filter(|point| point.index == index && point.millis < seen);
+        let unseen = Unseen { from: idle.map(|point| point.millis).fold(absent, i64::max), to: seen };
+        Ok(match self.millis - unseen.from {
+            ..=PRECISION_MILLIS => None,
+            _ if unseen.is_pause() => {
+                Some(Doubt::Shortfall(format!("{unseen}, so only a revision can select one of them")))
+            }
+            _ => Some(Doubt::Brief(unseen)),
+        })
     }
 }

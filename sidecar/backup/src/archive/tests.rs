@@ -62,7 +62,9 @@ fn located(sightings: &[Sighting], bases: &[(u64, i64)], times: &[i64]) -> Strin
     }
     let chain = &files.catalog().histories[0].chains[0];
     let result = |seconds: &i64| match chain.locate(seconds * 1000, &files.sightings) {
-        Located::At { index, shortfall } => format!("{index}{}", shortfall.map_or("", |_| "?")),
+        Located::At { index, doubt: None } => index.to_string(),
+        Located::At { index, doubt: Some(Doubt::Brief(_)) } => format!("{index}~"),
+        Located::At { index, doubt: Some(Doubt::Shortfall(_)) } => format!("{index}?"),
         other @ (Located::Unread(_) | Located::TooEarly | Located::Contradictory) => format!("{other:?}"),
     };
     Vec::from_iter(times.iter().map(result)).join(" ")
@@ -80,7 +82,18 @@ fn the_earliest_sighting_dates_an_entry() {
 #[test]
 fn a_later_base_proves_an_idle_time_and_dates_an_outage() {
     assert_eq!(located(&[seen(1, 2, 119, 120)], &[(1, 100), (2, 500)], &[300, 500, 501]), "2 2 2?");
-    assert_eq!(located(&[seen(1, 9, 100, 900)], &[(1, 100), (5, 500)], &[499, 500, 501, 502]), "1? 5 5 5?");
+    assert_eq!(located(&[seen(1, 9, 100, 900)], &[(1, 100), (5, 500)], &[499, 500, 501, 502]), "1? 5 5? 5?");
+}
+
+#[test]
+fn a_time_in_any_pause_is_refused_or_warned_of_unless_an_empty_segment_shows_it_idle() {
+    let times = [100, 101, 107];
+    assert_eq!(located(&[seen(1, 2, 100, 108)], &[(1, 100)], &times), "1 1? 1?");
+    assert_eq!(located(&[seen(1, 2, 100, 102)], &[(1, 100)], &times), "1 1~ 2?");
+    assert_eq!(
+        located(&[seen(1, 1, 0, 100), seen(1, 1, 0, 107), seen(1, 2, 100, 120)], &[(1, 100)], &times),
+        "1 1 1"
+    );
 }
 
 #[test]
@@ -109,5 +122,5 @@ fn a_time_in_the_first_segment_after_a_missing_one_has_that_segments_earlier_com
     files.base(1, 1, 4);
     files.segment_at(1, 4, point(1, 7), vec![seen(4, 5, 5, 5), seen(5, 6, 6, 6), seen(6, 7, 7, 7)]);
     let located = files.catalog().histories[0].chains[0].locate(6_000, &files.sightings);
-    assert_eq!(located, Located::At { index: 6, shortfall: None });
+    assert_eq!(located, Located::At { index: 6, doubt: None });
 }

@@ -19,6 +19,8 @@ pub struct End<'a> {
     pub sources: Vec<Source<'a>>,
     /// Why the end is out of reach, if no source has it.
     pub obstacle: String,
+    /// Set if the store proves that segments are missing, which may have had commits after every source.
+    pub lost_log: Option<String>,
 }
 
 /// One way to restore a state.
@@ -76,15 +78,9 @@ pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Ste
             missing.revision
         );
     }
-    let parents = std::iter::successors(parent(catalog, history), |(child, _)| parent(catalog, child));
-    sources.extend(parents.take(catalog.histories.len()).flat_map(|(parent, last)| sources_of(parent, last)));
-    Ok(Step::End(End { index, sources, obstacle }))
-}
-
-/// The history that the child was restored from, and the last entry that it has inherited.
-fn parent<'a>(catalog: &'a Catalog, child: &History) -> Option<(&'a History, u64)> {
-    let ancestry = child.ancestry()?;
-    Some((catalog.history(ancestry.from.first()?)?, ancestry.index))
+    sources.extend(catalog.parents(history).flat_map(|(parent, last)| sources_of(parent, last)));
+    let lost_log = chain.filter(|chain| chain.segments.is_empty()).and_then(Chain::problem);
+    Ok(Step::End(End { index, sources, obstacle, lost_log }))
 }
 
 /// Whether the one with the lower index is clearly the later one. A chain's number is the time of its start.

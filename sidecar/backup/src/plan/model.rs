@@ -102,6 +102,7 @@ impl World {
         let id = self.clusters.len();
         let mut ancestry = Ancestry { cluster: cluster_id(id as u64), ..Ancestry::default() };
         if let Some((parent, index)) = source {
+            ancestry.revision = self.clusters[parent].first_revision + index as i64;
             let parent = self.clusters[parent].writer.ancestry.clone().unwrap();
             (ancestry.from, ancestry.index) = ([vec![parent.cluster], parent.from].concat(), index);
         }
@@ -142,7 +143,7 @@ impl World {
 
     fn start_archiver(&mut self, id: usize, has_gap: bool) {
         let (skew, last) = (self.skew(), self.last_segment(id));
-        self.record(id, &Writer { is_archiver: true, ..self.clusters[id].writer.clone() }, skew);
+        self.record(id, &self.clusters[id].writer.clone(), skew);
         let (chain, cursor) = last.filter(|_| !has_gap).unwrap_or_else(|| {
             let chain = ((self.now + skew) as u64).max(last.map_or(0, |(chain, _)| chain + 1));
             let start = self.clusters[id].point(chain, self.now + skew);

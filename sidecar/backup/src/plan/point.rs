@@ -1,69 +1,143 @@
-//! The history and the chain that have a time or a revision.
+//! Finds the history and the chain that have a time or a revision.
+//!
+//! Revisions can repeat after a restore, and two clusters can run at the same time. So a point belongs to the current cluster ID, or to the
+//! one that the user has named, whenever that one may have had it. Only a point from before its start is looked for in its predecessors.
 
-use std::ops::RangeInclusive;
+use std::ptr;
 
 use super::{Refusal, ambiguous};
 use crate::archive::{Chain, Point, Target};
 use crate::catalog::Catalog;
 use crate::history::{History, span};
 
-/// The history, and why it was chosen.
-pub(super) fn history<'a>(
-    catalog: &'a Catalog,
-    target: Target,
-    clusters: &[String],
-) -> Result<(&'a History, String), Refusal> {
-    let (scope, wanted) = (scope(catalog, target, clusters), value(target));
-    let several =
-        |histories: Vec<&History>| ambiguous(&format!("several cluster IDs may have {target}"), histories);
-    let started: Vec<(&History, RangeInclusive<i64>)> = scope
-        .iter()
-        .filter_map(|history| Some((*history, extent(history, target)?)))
-        .filter(|(_, extent)| *extent.start() <= wanted)
-        .collect();
-    let covering = started.iter().filter(|(_, extent)| extent.contains(&wanted)).map(|(history, _)| *history);
-    let (chosen, why) = match covering.collect::<Vec<_>>().as_slice() {
-        [only] => (*only, format!("no other cluster ID has {target}")),
-        [] => match started.iter().max_by_key(|(_, extent)| extent.end()) {
-            Some((nearest, _)) => (*nearest, format!("it comes nearest to {target}")),
-            None => return Err(too_early(scope.into_iter(), target)),
-        },
-        more => return Err(several(more.to_vec())),
-    };
-    if matches!(target, Target::Time(_)) && clusters.iter().all(|id| !chosen.folder.ends_with(id)) {
-        // An idle cluster writes nothing, so a history may have any time until its successor starts.
-        let had_started = |it: &History| it.started_millis() <= Some(wanted) || chosen.descends_from(it.id());
-        let was_replaced = |old: &History| {
-            catalog.histories.iter().any(|new| had_started(new) && new.replaces(old).is_some())
-        };
-        let mut rivals = scope;
-        rivals.retain(|it| it.folder != chosen.folder && had_started(it) && !was_replaced(it));
-        let has_ended = extent(chosen, target).is_none_or(|extent| *extent.end() < wanted);
-        if let [successor] = rivals.as_slice()
-            && has_ended
-            && was_replaced(chosen)
-        {
-            return Ok((successor, format!("it was running at {target}")));
-        }
-        if !rivals.is_empty() {
-            rivals.push(chosen);
-            return Err(several(rivals));
-        }
-    }
-    Ok((chosen, why))
+/// The history that a point belongs to.
+pub(super) struct Owner<'a> {
+    pub(super) history: &'a History,
+    /// Why it was chosen.
+    pub(super) reason: String,
+    /// Its last entry that no restore has rolled back.
+    pub(super) last_kept: u64,
 }
 
-/// The histories in which the target is looked for.
-fn scope<'a>(catalog: &'a Catalog, target: Target, clusters: &[String]) -> Vec<&'a History> {
-    let is_named = |it: &&History| clusters.is_empty() || clusters.iter().any(|id| it.folder.ends_with(id));
-    let named: Vec<&History> = catalog.histories.iter().filter(is_named).collect();
-    if named.iter().filter_map(|it| extent(it, target)).any(|extent| *extent.start() <= value(target)) {
-        return named;
+/// `named` are the histories of `--cluster-ids`. Without any, the search starts at the current ones.
+pub(super) fn owner<'a>(
+    catalog: &'a Catalog,
+    target: Target,
+    named: &[&'a History],
+) -> Result<Owner<'a>, Refusal> {
+    let starts = if named.is_empty() { catalog.current() } else { unreplaced(named.to_vec()) };
+    let is_chosen = |history: &History| named.iter().chain(&starts).any(|it| ptr::eq(*it, history));
+    let mut owners = unreplaced(if named.is_empty() && starts.len() > 1 {
+        // Nobody has said which cluster ID is current, so none has the first claim.
+        catalog.histories.iter().filter(|history| may_have(history, target)).collect()
+    } else {
+        starts.iter().flat_map(|start| claimants(catalog, start, target, named)).collect()
+    });
+    if let (Target::Time(millis), [owner]) = (target, owners.as_slice())
+        && !named.iter().any(|it| ptr::eq(*it, *owner))
+    {
+        // If a replaced cluster ID has a later commit, both were running, or a clock was wrong.
+        let has_later_commit = |old: &&History| {
+            let seen = span(old.chains.iter().flat_map(Chain::points).map(|point| point.millis));
+            seen.is_some_and(|seen| seen.contains(&millis))
+        };
+        owners.extend(predecessors(catalog, owner, named).into_iter().filter(has_later_commit));
     }
-    let lines: Vec<&History> = named.iter().flat_map(|it| catalog.line(it)).collect();
-    let is_earlier =
-        |old: &&History| lines.iter().any(|it| it.folder == old.folder || it.descends_from(old.id()));
-    catalog.histories.iter().filter(is_earlier).collect()
+    if let Target::Revision(revision) = target
+        && !owners.iter().any(|owner| is_chosen(owner))
+    {
+        // Of several earlier cluster IDs, those count that have stored the revision.
+        let has_stored =
+            |old: &&History| old.extent.revisions.as_ref().is_some_and(|it| it.contains(&revision));
+        if owners.iter().any(has_stored) {
+            owners.retain(has_stored);
+        }
+    }
+    let history = match owners.as_slice() {
+        [only] => *only,
+        [] => return Err(too_early(&starts, target)),
+        _ => return Err(ambiguous(catalog, &format!("several cluster IDs may have {target}"), owners)),
+    };
+    if is_chosen(history) {
+        let role = if named.is_empty() { "current" } else { "one of the named cluster IDs" };
+        let reason = format!("it is {role}, and no later one has {target}");
+        return Ok(Owner { history, reason, last_kept: u64::MAX });
+    }
+    let inherited = starts.iter().flat_map(|start| catalog.parents(start));
+    let inherited = inherited.filter(|(parent, _)| ptr::eq(*parent, history)).map(|(_, last)| last);
+    let reason = format!("{target} is from before the start of the later cluster IDs");
+    Ok(Owner { history, reason, last_kept: inherited.min().unwrap_or(0) })
+}
+
+/// The histories that may have had the target, as seen from `start`.
+fn claimants<'a>(
+    catalog: &'a Catalog,
+    start: &'a History,
+    target: Target,
+    named: &[&'a History],
+) -> Vec<&'a History> {
+    let mut heir = start;
+    if let Target::Revision(revision) = target {
+        // The record says which revisions a history has inherited. Their owner is its parent, whatever else has run in between.
+        for _ in &catalog.histories {
+            let Some(origin) = heir.ancestry().filter(|origin| revision <= origin.revision) else { break };
+            match origin.from.first().and_then(|parent| catalog.history(parent)) {
+                Some(parent) => heir = parent,
+                None if !origin.from.is_empty()
+                    && revision >= first_revision(origin.index, origin.revision) =>
+                {
+                    return Vec::new();
+                }
+                None => break,
+            }
+        }
+    }
+    if may_have(heir, target) {
+        return vec![heir];
+    }
+    predecessors(catalog, start, named).into_iter().filter(|old| may_have(old, target)).collect()
+}
+
+/// The earlier histories of the same data. A cluster that was recreated empty has none, unless the user names them.
+fn predecessors<'a>(catalog: &'a Catalog, history: &'a History, named: &[&'a History]) -> Vec<&'a History> {
+    let line = catalog.line(history);
+    let is_predecessor = |old: &&History| {
+        let is_replaced = line.iter().any(|it| ptr::eq(*it, *old) || it.descends_from(old.id()));
+        let is_named = named.iter().any(|it| ptr::eq(*it, *old));
+        !ptr::eq(history, *old) && is_replaced && (is_named || history.may_share_data_with(old))
+    };
+    catalog.histories.iter().filter(is_predecessor).collect()
+}
+
+/// Each history once, without those that another of them has replaced.
+fn unreplaced(mut histories: Vec<&History>) -> Vec<&History> {
+    histories.sort_by_key(|history| &history.folder);
+    histories.dedup_by_key(|history| &history.folder);
+    let is_replaced = |old: &History| histories.iter().any(|new| new.replaces(old).is_some());
+    histories.iter().copied().filter(|history| !is_replaced(history)).collect()
+}
+
+/// Whether the history had started by then. Its end proves nothing, because its archiver may have stopped before it did.
+fn may_have(history: &History, target: Target) -> bool {
+    match target {
+        Target::Time(millis) => history.started_millis().is_none_or(|started| started <= millis),
+        Target::Revision(revision) => {
+            let earliest = history.points().min_by_key(|point| point.revision);
+            let has_started =
+                earliest.is_none_or(|point| revision >= first_revision(point.index, point.revision));
+            match history.ancestry() {
+                Some(origin) if origin.from.is_empty() => true,
+                Some(origin) => has_started && revision >= origin.revision,
+                None => has_started,
+            }
+        }
+        Target::Index(_) => true,
+    }
+}
+
+/// The lowest revision that a cluster can have started with, if it had this one at this log index: each revision takes a log entry.
+const fn first_revision(index: u64, revision: i64) -> i64 {
+    revision.saturating_sub_unsigned(index)
 }
 
 /// The chain that has the target, or else comes nearest to it.
@@ -97,26 +171,13 @@ pub(super) fn chain(history: &History, target: Target) -> Result<&Chain, Refusal
     // A Job's clock may be ahead of the archiver's, so `locate` decides whether a time is too early.
     let first =
         history.chains.iter().find(|chain| !chain.bases.is_empty() && matches!(target, Target::Time(_)));
-    nearest.or(first).ok_or_else(|| too_early([history].into_iter(), target))
+    nearest.or(first).ok_or_else(|| too_early(&[history], target))
 }
 
-fn too_early<'a>(histories: impl Iterator<Item = &'a History>, target: Target) -> Refusal {
-    let first =
-        histories.flat_map(History::bases).map(|base| base.point).min_by_key(|at| coordinate(*at, target));
+fn too_early(histories: &[&History], target: Target) -> Refusal {
+    let bases = histories.iter().flat_map(|history| history.bases());
+    let first = bases.map(|base| base.point).min_by_key(|at| coordinate(*at, target));
     first.map_or(Refusal::NoBase, |first| Refusal::TooEarly(target, first))
-}
-
-/// The range that the history's files cover, in the target's unit.
-fn extent(history: &History, target: Target) -> Option<RangeInclusive<i64>> {
-    let archived = history.chains.iter().flat_map(Chain::points).map(|point| coordinate(point, target));
-    span(archived).or_else(|| match target {
-        Target::Time(_) => history.extent.millis.clone(),
-        Target::Revision(_) => history.extent.revisions.clone().map(|stored| {
-            let started_empty = history.ancestry().is_some_and(|ancestry| ancestry.from.is_empty());
-            if started_empty { 1..=*stored.end() } else { stored }
-        }),
-        Target::Index(_) => None,
-    })
 }
 
 const fn value(target: Target) -> i64 {

@@ -15,6 +15,8 @@ use crate::record::Position;
 use crate::succession::{Previous, Writer};
 
 const HOME: &str = "shop/db";
+/// The site of [`writer`].
+const HERE: Mark<'static> = Mark { site: "a", is_confirmed: true };
 
 /// Entry N has revision 10 N, and was seen at second N.
 pub(crate) fn point(chain: u64, index: u64) -> Point {
@@ -59,7 +61,8 @@ impl Files {
     }
 
     pub(crate) fn base(&mut self, cluster: u64, chain: u64, index: u64) {
-        self.base_at(cluster, point(chain, index));
+        let key = Base::key(&folder(cluster), point(chain, index), Checksum::default(), None, Some(HERE));
+        self.add(key, index as i64);
     }
 
     pub(crate) fn segment_at(
@@ -159,7 +162,8 @@ fn without_records_the_newest_cluster_is_chosen_only_if_all_evidence_agrees() {
     for (revision, expected) in [(1, None), (91, Some(2))] {
         let mut files = Files::default();
         files.archive(1, 2, 9);
-        files.base_at(2, Point { revision, ..point(1, 20) });
+        let base = Point { revision, ..point(1, 20) };
+        files.add(Base::key(&folder(2), base, Checksum::default(), None, Some(HERE)), 20);
         assert_eq!(files.chosen(None, &[]), expected, "a successor at revision {revision}");
     }
 }
@@ -228,7 +232,7 @@ fn a_point_selects_the_cluster_that_ran_then() {
 #[test]
 fn several_names_and_a_damaged_record_are_ambiguous() {
     let mut files = Files::default();
-    let key = files.backup(1, 1, Some(1), None);
+    let key = files.backup(1, 1, Some(1), Some(HERE));
     files.record(&writer(2, &[1]), 0);
     assert_eq!(current(&files.catalog_of("shop")).map(number), Ok(2));
     files.add(key.replace(HOME, "shop/db/old"), 9);
@@ -268,7 +272,7 @@ fn retention_does_not_act_on_an_inferred_replacement() {
 fn an_archiver_without_a_site_leaves_the_decision_to_the_first_backup() {
     let mut files = Files::default();
     files.record(&writer(1, &[]), 0);
-    files.record(&Writer { site: None, is_archiver: true, ..writer(2, &[1]) }, 0);
+    files.record(&Writer { site: None, ..writer(2, &[1]) }, 0);
     assert_eq!(files.chosen(None, &[]), None);
     files.record(&writer(2, &[1]), 0);
     assert_eq!(files.chosen(None, &[]), Some(2));
@@ -290,6 +294,38 @@ fn a_cluster_without_a_site_and_one_with_a_site_do_not_replace_each_other() {
         }
         assert_eq!(files.chosen(None, &[]), expected, "{first:?} {second:?}");
     }
+}
+
+#[test]
+fn without_an_ancestry_no_successor_is_inferred_across_sites() {
+    for (first, second, expected) in [(None, None, Some(2)), (None, Some("b"), None), (Some("a"), None, None)]
+    {
+        for has_ancestry in [false, true] {
+            let mut files = Files::default();
+            let mark = |site: Option<&'static str>| site.map(|site| Mark { site, is_confirmed: true });
+            files.backup(1, 1, Some(5), mark(first));
+            let own = Writer { site: second.map(str::to_owned), ..writer(2, &[1]) };
+            files.record(&Writer { ancestry: own.ancestry.clone().filter(|_| has_ancestry), ..own }, 2_000);
+            files.backup(2, 2, Some(9), mark(second));
+            assert_eq!(files.chosen(None, &[]), expected, "{first:?} {second:?} {has_ancestry}");
+        }
+    }
+}
+
+#[test]
+fn a_revision_that_the_current_cluster_may_have_had_is_never_taken_from_another() {
+    let mut files = Files::default();
+    let at = |index: u64| Point { revision: index as i64, ..point(1, index) };
+    for (cluster, first, last) in [(1, 2, 21), (2, 11, 15)] {
+        files.record(&Writer { takes_over: true, ..writer(cluster, &[]) }, 0);
+        files.base_at(cluster, at(first));
+        files.segment_at(cluster, first, at(last), Vec::new());
+    }
+    let chosen =
+        |clusters| [5, 12, 18].map(|revision| files.chosen(Some(Target::Revision(revision)), clusters));
+    assert_eq!(chosen(&[]), [None, Some(2), Some(2)]);
+    assert_eq!(chosen(&[1]), [Some(1); 3]);
+    assert_eq!(chosen(&[7]), [None; 3]);
 }
 
 #[test]

@@ -73,7 +73,7 @@ pub(crate) struct PointArgs {
     /// If the archive does not reach the point, use the last reachable one and lose the writes after it
     #[arg(long)]
     pub(crate) allow_partial: bool,
-    /// Look for that time or revision only in the archives of these cluster IDs and, before their start, of their predecessors; for a command, only in the first
+    /// The cluster IDs that the time or revision belongs to, instead of the current one, in hexadecimal or decimal; for a command, only the first
     #[arg(long, value_name = "HEX,…", env = "OUTRIGGER_CLUSTER_IDS", value_delimiter = ',')]
     pub(crate) cluster_ids: Vec<String>,
 }

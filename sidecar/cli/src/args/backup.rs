@@ -87,7 +87,8 @@ pub(crate) struct SaveArgs {
     /// Confirm that this cluster replaces the other clusters of its name, also those at other sites
     #[arg(long, env = "OUTRIGGER_TAKE_OVER")]
     pub(crate) take_over: bool,
-    /// With --keep-last or --keep-days: also delete the scheduled backups of replaced cluster IDs. Needs --restored and --site, or --take-over
+    /// With --keep-last or --keep-days: also delete the scheduled backups of a replaced cluster ID that has stored nothing for --keep-days, or else
+    /// for a week. Needs --restored and --site, or --take-over
     #[arg(long, env = "OUTRIGGER_PRUNE_REPLACED_CLUSTERS")]
     pub(crate) prune_replaced_clusters: bool,
     /// Also store a base for the log that `outrigger backup archive` uploads
@@ -134,11 +135,14 @@ pub(crate) struct FetchArgs {
     #[command(flatten)]
     pub(crate) store: StoreArgs,
     /// The backup's key, as `outrigger backup list` shows it
-    #[arg(long, value_name = "KEY", required_unless_present_any = ["latest", "to_time", "to_revision", "before_command"])]
+    #[arg(long, value_name = "KEY", required_unless_present_any = ["latest", "name", "to_time", "to_revision", "before_command"])]
     pub(crate) key: Option<String>,
     /// The newest state in this folder of the store, as PREFIX/NAMESPACE/CLUSTER: its last backup, or the end of its archive
     #[arg(long, value_name = "PREFIX", conflicts_with = "key")]
     pub(crate) latest: Option<String>,
+    /// Without --key and --latest: the newest state of this cluster, under the store's prefix
+    #[arg(long, value_name = "NAMESPACE/CLUSTER", env = "OUTRIGGER_CLUSTER")]
+    pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) point: PointArgs,
     #[command(flatten)]

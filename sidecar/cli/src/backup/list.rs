@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use outrigger_backup::archive::{Chain, time_text};
+use outrigger_backup::archive::time_text;
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::history::History;
 use outrigger_backup::name::Home;
@@ -20,11 +20,16 @@ pub(super) async fn list(args: &ListArgs, output: &mut Output) -> Result<(), Cli
     let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
     let home = Home::new(prefix, &args.name)?;
     let catalog = Catalog::read(&store, home.path()).await?;
-    if let Err(why @ Refusal::Ambiguous { .. }) = current(&catalog) {
+    if let Err(why @ (Refusal::Ambiguous { .. } | Refusal::UnreadableRecord { .. })) = current(&catalog) {
         note(&format!(
             "warning: a restore of the latest backup in {} is refused, because {why}",
             home.path()
         ));
+    }
+    for history in catalog.current() {
+        if let Some(problem) = history.log_lag().or_else(|| history.newest_chain()?.problem()) {
+            note(&format!("warning: {problem}"));
+        }
     }
     if args.archive {
         if catalog.histories.iter().all(|history| history.chains.is_empty()) {
@@ -78,11 +83,6 @@ fn list_windows(catalog: &Catalog, output: &mut Output) -> std::io::Result<()> {
             rows.push(vec![start, end, format!("{}-{}", from.revision, to.revision), folder.clone()]);
         }
     }
-    let newest = catalog.current().into_iter().filter_map(History::newest_chain);
-    newest
-        .filter(|chain| chain.bases.is_empty())
-        .filter_map(Chain::problem)
-        .for_each(|it| note(&format!("warning: {it}")));
     if output.format() == Format::Json {
         return output.json(&documents);
     }

@@ -24,22 +24,22 @@ struct Fetched<'a> {
 pub(super) async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
     let report = Report::open(&args.report)?;
     let work = async {
-        let (store, _) = store::open_with(&args.store, Duration::ZERO)?;
+        let (store, prefix) = store::open_with(&args.store, Duration::ZERO)?;
         let beside = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let files = store::files(store, &args.identity, beside.unwrap_or(Path::new(".")))?;
+        let files = store::files(store, prefix, &args.identity, beside.unwrap_or(Path::new(".")))?;
         let wanted = Wanted {
             point: args.point.restore_point(),
             sha256: args.sha256.as_deref(),
             quota_bytes: args.quota_bytes,
             to: &args.file,
         };
-        let latest = store::path(&args.store, args.latest.as_deref())?.map(Source::Latest);
-        let from = store::path(&args.store, args.key.as_deref())?.map(Source::Key).or(latest);
-        let from = from.ok_or_else(|| {
-            CliError::Usage(
-                "name the folder of the archive with --latest PREFIX/NAMESPACE/CLUSTER".to_owned(),
-            )
-        })?;
+        let folder;
+        let from = if let Some(key) = store::path(&args.store, args.key.as_deref())? {
+            Source::Key(key)
+        } else {
+            folder = store::folder(&args.store, prefix, args.latest.as_deref(), args.name.as_deref())?;
+            Source::Latest(&folder)
+        };
         let saved = outrigger_restore::fetch(&files, from, wanted).await?;
         Ok::<_, CliError>(Fetched { file: &args.file, saved })
     };
@@ -66,7 +66,7 @@ pub(super) async fn stage(
     let work = async {
         let member = connect::address("--member", &args.member)?;
         let (store, prefix) = store::open(&args.store)?;
-        let files = store::files(store, &args.identity, &args.work_dir)?;
+        let files = store::files(store, prefix, &args.identity, &args.work_dir)?;
         let folder = store::path(&args.store, args.latest.as_deref())?.unwrap_or_default();
         let options = StageOptions {
             from: store::path(&args.store, args.key.as_deref())?.map_or(Source::Latest(folder), Source::Key),
@@ -74,7 +74,6 @@ pub(super) async fn stage(
             sha256: args.sha256.as_deref(),
             quota_bytes: args.quota_bytes,
             allow_none: args.allow_none,
-            prefix,
             own_folder: args.own_folder.as_deref(),
             discarded: &args.discard_cluster_ids,
             member: &member,

@@ -34,8 +34,10 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
         return Ok((Store::folder(folder)?, &args.folder_path));
     }
     let variable = |name: &str| {
-        let file = args.credentials_dir.as_ref().and_then(|dir| std::fs::read_to_string(dir.join(name)).ok());
-        file.or_else(|| std::env::var(name).ok())
+        let file = |name: &str| std::fs::read_to_string(args.credentials_dir.as_ref()?.join(name)).ok();
+        // A variable keeps its value until the pod restarts, so its token may belong to a former key.
+        let is_stale = name == "AWS_SESSION_TOKEN" && file("AWS_ACCESS_KEY_ID").is_some();
+        file(name).or_else(|| std::env::var(name).ok().filter(|_| !is_stale))
     };
     let (bucket, prefix) = location(args)?;
     let (provider, endpoint) = match args.azure_account.clone().filter(|_| args.azure_container.is_some()) {
@@ -129,19 +131,43 @@ pub(super) fn recipients(args: &EncryptArgs) -> Result<Recipients, CliError> {
     Recipients::parse(&args.encrypt_to).map_err(|error| CliError::Usage(error.to_string()))
 }
 
-pub(super) fn files(store: Store, args: &IdentityArgs, work_dir: &Path) -> Result<Files, CliError> {
+pub(super) fn files(
+    store: Store,
+    prefix: &str,
+    args: &IdentityArgs,
+    work_dir: &Path,
+) -> Result<Files, CliError> {
     let identities = args.identity.as_deref().map(identities).transpose()?.unwrap_or_default();
-    Ok(Files::new(store, identities, work_dir, Box::new(Terminal)))
+    Ok(Files::new(store, prefix, identities, work_dir, Box::new(Terminal)))
+}
+
+/// The folder of `--latest`, or else that of the cluster `--name` under the prefix.
+pub(super) fn folder(
+    args: &StoreArgs,
+    prefix: &str,
+    latest: Option<&str>,
+    name: Option<&str>,
+) -> Result<String, CliError> {
+    match (path(args, latest)?, name) {
+        // A URL and a name say where they begin, so the prefix is not tried for them.
+        (Some(folder), _) => {
+            Ok(if latest == Some(folder) { folder.to_owned() } else { format!("/{folder}") })
+        }
+        (None, Some(name)) => Ok(format!("/{}", Home::new(prefix, name)?.path())),
+        (None, None) => Err(CliError::Usage(
+            "name the cluster with --name NAMESPACE/CLUSTER, or its folder with --latest".to_owned(),
+        )),
+    }
 }
 
 /// The files of the store, and the folder that the arguments name.
 pub(super) fn source(args: &SourceArgs) -> Result<(Files, String), CliError> {
     let (store, prefix) = open_with(&args.store, Duration::ZERO)?;
-    let folder = match path(&args.store, args.latest.as_deref())? {
-        Some(folder) => folder.to_owned(),
-        None => Home::new(prefix, args.name.as_deref().unwrap_or_default())?.path().to_owned(),
-    };
-    Ok((files(store, &args.identity, &args.work_dir.clone().unwrap_or_else(std::env::temp_dir))?, folder))
+    let folder = folder(&args.store, prefix, args.latest.as_deref(), args.name.as_deref())?;
+    Ok((
+        files(store, prefix, &args.identity, &args.work_dir.clone().unwrap_or_else(std::env::temp_dir))?,
+        folder,
+    ))
 }
 
 fn identities(path: &Path) -> Result<Identities, CliError> {

@@ -20,7 +20,7 @@ use crate::{now_millis, record};
 /// The name that `--log-level` directives use for this module.
 const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver::follow";
 
-/// A member waits up to a second for an entry, and another for a quorum.
+/// A member waits up to a second for a quorum. One of 0.2.0 or 0.3.0 first waits as long for an entry.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The member that still has the entries may be restarting.
 const ROUNDS_BEFORE_GAP: u32 = 3;
@@ -92,12 +92,7 @@ impl Archiver<'_> {
         let confirmed_index =
             end.await.ok().filter(|end| end.confirmed).and_then(|end| Some(end.last?.index));
         let previous = self.progress.borrow().previous.clone();
-        let writer = Writer {
-            is_archiver: true,
-            confirmed_index,
-            previous,
-            ..record::writer(&member.status, self.site)
-        };
+        let writer = Writer { confirmed_index, previous, ..record::writer(&member.status, self.site) };
         record::update(&store, &mut catalog, &writer, self.work_dir).await?;
         let archive = Archive { store: &store, folder: self.home.cluster_folder(cluster_id) };
         let bases = archive.bases().await?;

@@ -34,8 +34,8 @@ use super::{Pending, now_millis};
 /// The name that `--log-level` directives use for this module.
 const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver";
 
-/// The pause between two reads, which is the precision of times.
-const TICK: Duration = Duration::from_millis(100);
+/// The pause between two reads. With the time of a read, it stays below the 0.1 s to which commits are dated.
+const TICK: Duration = Duration::from_millis(80);
 const RETRY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
@@ -87,7 +87,7 @@ async fn run(
     let stop = async {
         stop.await;
         // For the commits just before the signal.
-        sleep(3 * TICK).await;
+        sleep(4 * TICK).await;
     };
     tokio::select! {
         () = stop => {}
@@ -97,6 +97,8 @@ async fn run(
         () = archiver.watch_store() => {}
         _ = join_all(archiver.members.iter().map(|member| archiver.report_to(member))) => {}
     }
+    archiver.seal()?;
+    archiver.progress.borrow_mut().record_idle_time();
     archiver.seal()?;
     timeout(STOP_TIMEOUT, archiver.upload_all()).await.map_err(|_| {
         RestoreError::Incomplete(

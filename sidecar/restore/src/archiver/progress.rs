@@ -185,6 +185,17 @@ impl<F> Progress<F> {
         batch
     }
 
+    /// Opens an empty segment, which shows that there was no commit since the last one. No segment may be open.
+    ///
+    /// Otherwise only the next batch would record that, and an archiver that stops never sees it.
+    pub(super) fn record_idle_time(&mut self) {
+        let in_sync = self.current.in_sync;
+        if let Some(head) = self.current.head.as_mut().filter(|head| head.end.millis < in_sync) {
+            (head.after, head.has_decisions, head.end.millis) = (head.end.index, false, in_sync);
+            self.open = Some(Vec::new());
+        }
+    }
+
     /// Whether the open segment must be sealed.
     pub(super) fn is_due(&self, now: i64) -> bool {
         let Some(batches) = &self.open else { return false };

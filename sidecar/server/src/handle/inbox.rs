@@ -99,11 +99,6 @@ impl NodeHandle {
         self.archive.upgrade()
     }
 
-    /// See [`Publication::applied_beyond`].
-    pub async fn applied_beyond(&self, index: Index) {
-        self.published.applied_beyond(index).await;
-    }
-
     /// Proposes a command and waits for its applied result.
     ///
     /// The caller checks the command's size and form.

@@ -180,17 +180,6 @@ impl Publication {
         *self.summary.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until an entry after this one is applied.
-    pub async fn applied_beyond(&self, index: Index) {
-        loop {
-            let next = self.published.notified();
-            if self.summary().is_some_and(|summary| summary.applied > index) {
-                return;
-            }
-            next.await;
-        }
-    }
-
     /// Whether this member has had a state of its cluster since it started.
     #[must_use]
     pub fn has_state(&self) -> bool {

@@ -263,6 +263,13 @@ impl SnapshotStore {
         Self { sink: Some(Arc::new(values::Scratch::new(Arc::clone(&self.fs), self.dir.clone()))), ..self }
     }
 
+    /// As [`Self::with_scratch`], for an import, which fails if a value is left in memory.
+    #[must_use]
+    pub fn with_scratch_for_import(self) -> Self {
+        let scratch = values::Scratch::new(Arc::clone(&self.fs), self.dir.clone()).without_memory();
+        Self { sink: Some(Arc::new(scratch)), ..self }
+    }
+
     /// Where the values of a self-contained snapshot go when it is restored.
     #[must_use]
     pub fn new_values(&self) -> Values {

@@ -9,7 +9,7 @@ use super::{DAY_MILLIS, KEEP, Kind, World};
 use crate::archive::{Chain, Located, Target};
 use crate::catalog::Catalog;
 use crate::plan::tests::number;
-use crate::plan::{Input, Plan, Refusal, Step, plan, predict};
+use crate::plan::{Input, Plan, Refusal, Replay, Step, plan, predict};
 use crate::record::Position;
 
 /// How many different outcomes [`World::meet`] is given.
@@ -122,7 +122,7 @@ impl World {
     }
 
     fn check_latest(&mut self, catalog: &Catalog) {
-        let Some(id) = self.clusters.iter().rposition(|it| !it.is_drill && it.stored_since.is_some()) else {
+        let Some(id) = self.stored_production() else {
             return;
         };
         let is_backed_up = |id: usize| predict(catalog, &self.clusters[id].writer.cluster).is_none();
@@ -158,23 +158,63 @@ impl World {
                 self.trace
             );
         }
-        assert_eq!(is_backed_up, best.is_some() && best == end.index, "{}", self.trace);
+        assert_eq!(
+            is_backed_up,
+            best.is_some() && best == end.index && end.lost_log.is_none(),
+            "{}",
+            self.trace
+        );
         self.meet(if is_backed_up { "latest restored" } else { "latest incomplete" });
+    }
+
+    /// The last production cluster that the store knows of.
+    fn stored_production(&self) -> Option<usize> {
+        self.clusters.iter().rposition(|it| !it.is_drill && it.stored_since.is_some())
+    }
+
+    /// Whether a restore must find the points of this cluster although the user does not name it.
+    fn needs_no_name(&self, id: usize) -> bool {
+        let first_ancestor = |id: usize| {
+            let ancestry = self.clusters[id].writer.ancestry.as_ref().unwrap();
+            ancestry.from.last().unwrap_or(&ancestry.cluster)
+        };
+        self.stored_production().is_some_and(|production| {
+            // Without a file that names a revision, a cluster may have had any.
+            let has_point = |later: usize| {
+                self.clusters[later].is_drill
+                    || self.contents_of(later).any(|it| it.kind != Kind::Backup { is_complete: false })
+            };
+            !self.may_be_ambiguous()
+                && first_ancestor(id) == first_ancestor(production)
+                && id <= production
+                && (id..=production).all(has_point)
+        })
     }
 
     fn check_revision(&mut self, catalog: &Catalog, id: usize, index: u64) {
         let first = self.clusters[id].first_revision;
         let is_shared = self.clusters.iter().filter(|it| it.first_revision == first).count() > 1;
         let target = Target::Revision(first + index as i64);
-        match plan(catalog, Some(target), &[]) {
-            Err(Refusal::Ambiguous { .. }) if is_shared => {}
-            Ok(Plan { history, step: Step::Replay(chain, _), .. })
-                if number(history) == id as u64 && replays(chain, target) =>
-            {
-                self.meet("revision restored");
+        let chosen = |named: &[String]| match plan(catalog, Some(target), named) {
+            Ok(Plan { history, step: Step::Replay(Replay { chain, .. }), .. }) if replays(chain, target) => {
+                Some(number(history) as usize)
             }
-            other => panic!("entry {index} of {id}: {:?}; {}", other.map(|plan| plan.reason), self.trace),
-        }
+            Ok(_) | Err(_) => None,
+        };
+        let named = chosen(&[self.clusters[id].writer.cluster.clone()]);
+        assert_eq!(named, Some(id), "entry {index}; {}", self.trace);
+        let is_production = self.stored_production() == Some(id);
+        let is_right = match chosen(&[]) {
+            Some(found) => found == id || (is_shared && !is_production),
+            None => (is_shared && !is_production) || !self.needs_no_name(id),
+        };
+        assert!(
+            is_right,
+            "entry {index} of {id}: {:?}; {}",
+            plan(catalog, Some(target), &[]).map(|it| it.reason),
+            self.trace
+        );
+        self.meet("revision restored");
     }
 
     /// Asks for the time of an entry, or for a later one.
@@ -192,10 +232,10 @@ impl World {
             {
                 return self.meet("time ambiguous");
             }
-            Ok(Plan { history, step: Step::Replay(chain, _), .. }) => match chain
+            Ok(Plan { history, step: Step::Replay(Replay { chain, .. }), .. }) => match chain
                 .locate(millis, &self.files.sightings)
             {
-                Located::At { index, shortfall: None } if replays(chain, Target::Index(index)) => {
+                Located::At { index, doubt: None } if replays(chain, Target::Index(index)) => {
                     Some((number(history) as usize, index))
                 }
                 Located::At { .. } | Located::TooEarly => None,
@@ -209,9 +249,10 @@ impl World {
             |millis| (then, cluster.commits.iter().rposition(|at| *at <= millis).unwrap_or(0) as u64);
         let is_due = id == then
             && delay == 0
+            && self.needs_no_name(id)
             && cluster.seen_live.contains(&(chain, index))
             && self.replayable(id).contains(&(chain, index - 1));
-        let allowed = last_at(millis - if is_due { 0 } else { 10_000 })..=last_at(millis);
+        let allowed = last_at(millis - if is_due { 0 } else { 100 })..=last_at(millis);
         assert!(
             found.map_or(!is_due, |found| allowed.contains(&found)),
             "{found:?}, not {allowed:?}; {}",

@@ -5,7 +5,9 @@ use super::*;
 /// The number of the chain that a restore of the target replays.
 fn chain(files: &Files, target: Target) -> Result<u64, Refusal> {
     let catalog = files.catalog();
-    let Step::Replay(chain, _) = plan(&catalog, Some(target), &[])?.step else { panic!("no replay") };
+    let Step::Replay(Replay { chain, .. }) = plan(&catalog, Some(target), &[])?.step else {
+        panic!("no replay")
+    };
     Ok(chain.end().chain)
 }
 
@@ -74,8 +76,9 @@ fn a_time_selects_a_successor_only_after_its_predecessors_last_commit() {
         [6, 8, 9, 10].map(|seconds| files.chosen(Some(Target::Time(seconds * 1000)), clusters).unwrap_or(0))
     };
     assert_eq!(chosen(&[]), [1, 0, 0, 2]);
-    assert_eq!(chosen(&[2]), [1, 0, 0, 2]);
-    assert_eq!(chosen(&[1, 2]), [1; 4]);
+    assert_eq!(chosen(&[2]), [1, 2, 2, 2]);
+    assert_eq!(chosen(&[1]), [1; 4]);
+    assert_eq!(chosen(&[1, 2]), [1, 2, 2, 2]);
 }
 
 #[test]

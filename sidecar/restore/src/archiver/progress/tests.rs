@@ -51,6 +51,19 @@ fn an_idle_cluster_needs_neither_segments_nor_bases() {
 }
 
 #[test]
+fn a_stop_records_the_idle_time_since_the_last_commit_once() {
+    let mut progress = following();
+    progress.add(response(5, 0), 9_000, 9_010);
+    for expected in [Some((5, 5, 9_000)), None] {
+        progress.record_idle_time();
+        seal(&mut progress);
+        let name = progress.next_upload().map(|sealed| sealed.name);
+        assert_eq!(name.map(|name| (name.after, name.end.index, name.end.millis)), expected);
+        progress.uploaded();
+    }
+}
+
+#[test]
 fn a_store_outage_shows_as_lag_and_fills_a_bounded_spool() {
     let mut progress = following();
     for index in 6..70 {

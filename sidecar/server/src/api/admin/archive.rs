@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use outrigger_core::level::Level;
-use outrigger_core::types::Index;
 use outrigger_proto::v1;
 use outrigger_shell::archive::{Link, Tail, TailError, tail};
 use outrigger_text::{LogThrottle, error_chain};
@@ -19,7 +18,7 @@ use crate::etcd_file;
 use crate::handle::archive::{ArchiveSource, StateQuery};
 use crate::handle::lifecycle_commands::SnapshotFile;
 
-/// The longest wait for a new entry, and again for a quorum.
+/// The longest wait for a quorum.
 const WAIT: Duration = Duration::from_secs(1);
 /// Three values of 1 MiB fit, and a full segment with one more batch is still uploaded in a single request.
 const BATCH_BYTES: usize = 7 << 19;
@@ -41,7 +40,6 @@ pub(super) async fn read_log(
     context.check_cluster(cluster_id)?;
     let after = after.map(|v1::LogLink { index, term, checksum }| Link { index, term, checksum });
     let index = after.map_or(0, |after| after.index);
-    timeout(WAIT, node.applied_beyond(Index(index))).await.ok();
     // Applied entries are committed. A quorum is needed only to know that there are no more.
     let confirmed = !is_behind && matches!(timeout(WAIT, node.read_barrier()).await, Ok(Ok(_)));
     let applied = source.ask(StateQuery::Position).await.ok_or_else(stopping)?;

@@ -33,6 +33,11 @@ impl Scratch {
         log.table.skip_ids(IDS_ABOVE);
         Self { log, offered_bytes: AtomicU64::new(0), unlinked: AtomicU64::new(0) }
     }
+
+    /// Makes it accept the first values too.
+    pub(in crate::snapshot_store) fn without_memory(self) -> Self {
+        Self { offered_bytes: AtomicU64::new(IN_MEMORY_BYTES), ..self }
+    }
 }
 
 impl ValueStore for Scratch {
