@@ -163,7 +163,7 @@ ci-upgrade: deps ci-release
 	@{ $(call test-processes,upgrades); } | awk '{ print; fflush() } /^test result: .* [1-9][0-9]* (passed|failed)/ { ran = 1 } \
 	  END { if (!ran) { print "ci-upgrade: no test ran that matches $(FILTER)" >"/dev/stderr"; exit 1 } }'
 ci-e2e:
-	@$(MAKE) e2e E2E_FLAGS="story replace secure rest"
+	@$(MAKE) e2e E2E_FLAGS="story replace secure restore rest"
 
 # Some process tests need the fail points of the test build.
 ci-integration-all:
