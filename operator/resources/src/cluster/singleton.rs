@@ -22,7 +22,7 @@ use super::plan::Decision;
 use super::rollout::Leader;
 use super::status::{Findings, Severity};
 use super::validate;
-use crate::crd::conditions::{Reason, Verdict};
+use crate::crd::conditions::{DEGRADED, Reason, Verdict};
 use crate::crd::singleton::{ProgramState, SingletonStatus, TrialFailure, TrialStatus};
 
 /// This many handovers within [`HANDOVER_WINDOW`] make the cluster `Degraded`.
@@ -221,8 +221,10 @@ pub fn find(findings: &mut Findings, status: &SingletonStatus) {
     let verdict = problem(status).map(|message| Verdict::no(Reason::ProgramNotReady, message));
     if matches!(status.state, Some(ProgramState::Starting | ProgramState::Stopping)) {
         findings.raise(Severity::Changing, verdict);
-    } else if verdict.is_some() {
-        findings.raise(Severity::Crashing, verdict);
+    } else if let Some(verdict) = verdict {
+        // If the pod's node is lost, `Ready` names the repair, and only this says how long clients must wait.
+        findings.advise(DEGRADED, verdict.message.clone());
+        findings.raise(Severity::Crashing, Some(verdict));
         findings.degrade_phase();
     }
     findings.degrade((status.handovers.len() >= REPEATED_HANDOVERS).then(|| {

@@ -3,7 +3,7 @@ use serde_json::json;
 
 use super::*;
 use crate::cluster::status::{self, Context};
-use crate::crd::conditions::{DEGRADED, READY};
+use crate::crd::conditions::READY;
 use crate::crd::{self, RaftCluster, RaftClusterStatus};
 
 /// Candidates as pod, token and phase, on a lease of 5 s that was just renewed.
@@ -81,6 +81,16 @@ fn the_cluster_is_ready_only_while_the_program_is() {
         assert_eq!(status.phase, Some(phase), "{found}");
         assert_eq!(reconcile(facts, None, &status, 1), status, "one failed call changes nothing");
     }
+}
+
+#[test]
+fn a_lost_member_does_not_hide_when_the_lease_ends() {
+    let mut facts = healthy(3);
+    facts.pods.remove(&PodId::main(2));
+    let held =
+        SingletonResponse { ttl_seconds: 120, left_seconds: 100, ..response(&[("orders-2", 5, "held")]) };
+    let found = condition(&reconcile(facts, Some(held), &RaftClusterStatus::default(), 0), DEGRADED);
+    assert!(found.starts_with("True") && found.contains("expires at 1970-01-01T00:01:41Z"), "{found}");
 }
 
 #[test]
