@@ -62,9 +62,16 @@ impl Backups {
     /// # Errors
     /// When it cannot be spawned.
     pub fn archiver(&self) -> Result<Process> {
-        let mut spec = Spec::new("archiver", &self.program, self.folder.join("archiver.log"))
-            .argument("backup")
-            .argument("archive");
+        self.spawn("archiver", "backup archive")
+    }
+
+    /// Starts `outrigger` with these space-separated arguments, and with the log file `NAME.log`.
+    ///
+    /// # Errors
+    /// When it cannot be spawned.
+    pub fn spawn(&self, name: &str, arguments: &str) -> Result<Process> {
+        let spec = Spec::new(name, &self.program, self.folder.join(format!("{name}.log")));
+        let mut spec = arguments.split_whitespace().fold(spec, Spec::argument);
         spec.environment = self.variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
         Process::spawn(spec)
     }
@@ -115,6 +122,20 @@ impl Backups {
             output.status
         );
         ensure!(!error.contains("AGE-SECRET-KEY"), "{error}");
+        Ok(())
+    }
+
+    /// Runs a command that must succeed, and print this text on either stream.
+    ///
+    /// # Errors
+    /// When it does anything else.
+    pub async fn warns(&self, arguments: &str, text: &str) -> Result<()> {
+        let Output { status, stdout, stderr } = self.output(arguments).await?;
+        let printed = String::from_utf8([stdout, stderr].concat())?;
+        ensure!(
+            status.success() && printed.contains(text),
+            "{arguments}: expected {text:?}, got {status}: {printed}"
+        );
         Ok(())
     }
 

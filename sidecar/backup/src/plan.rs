@@ -87,7 +87,7 @@ pub enum Refusal {
     NoBase,
     /// The history in this folder has the target, but no base.
     #[error(
-        "there is no archive with a base backup in {0}, the cluster ID of that point: restore one of its backups with --key, and turn on continuous backup (spec.backup.continuous, or `backup archive` and `backup save --base`)"
+        "there is no archive with a base backup in {0}, the cluster ID of that point: restore one of its backups with --key, and turn on continuous backup (spec.backup.continuous, or `backup archive` and `backup save --base`). `outrigger backup list --archive` shows the points of other cluster IDs, which need their own folder in --latest"
     )]
     Unarchived(String),
     /// All bases are later.

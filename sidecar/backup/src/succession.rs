@@ -244,8 +244,9 @@ impl Writer {
         let mut rivals = self.rivals(catalog);
         if let Some(History { folder, .. }) = rivals.iter().find(|other| other.is_after(id)) {
             return Some(format!(
-                "another cluster with this name, such as a drill, was restored into {folder} while this one is running, so a restore of \
-                 the latest backup is refused: give one of the two another prefix, and move its folder out of {home}"
+                "another cluster with this name, such as a drill, has started in {folder} while this one is running, so a restore of the \
+                 latest backup is refused, also after a take-over. Give that cluster another prefix (--s3-prefix or --folder-path), and move \
+                 its folder out of {home}"
             ));
         }
         let original = self.original(catalog);
@@ -264,7 +265,7 @@ impl Writer {
             };
             return Some(format!(
                 "{cause}, so a restore of the latest backup in {home} is refused unless it names a cluster ID's folder. If this cluster is a \
-                 drill, back up to another prefix and delete {}. If it replaces the other, take a backup with --take-over; on Kubernetes, \
+                 drill, back up to another prefix (--s3-prefix or --folder-path) and delete {}. If it replaces the other, take a backup with --take-over; on Kubernetes, \
                  annotate the RaftCluster with outrigger.dev/take-over-backups={id} and take a backup",
                 own.folder
             ));

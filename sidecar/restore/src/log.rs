@@ -51,9 +51,9 @@ impl<'a> ChangeLog<'a> {
         Box::pin(async move {
             let catalog = settled_catalog(files, folder).await?;
             if catalog.histories.iter().flat_map(History::bases).next().is_none() {
-                return Err(unusable(folder, Refusal::NoBase));
+                return Err(unusable(&catalog.folder, Refusal::NoBase));
             }
-            current(&catalog).map_err(|why| refused(folder, &why))?;
+            current(&catalog).map_err(|why| refused(&catalog.folder, &why))?;
             Ok(Self { files, catalog })
         })
     }

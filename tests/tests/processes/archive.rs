@@ -247,6 +247,9 @@ async fn a_time_inside_an_outage_is_refused_and_retention_keeps_the_window() -> 
     caught_up(&cluster).await?;
     backups.refuses(&format!("{FETCH} --to-time={}", time_text(last + 12_000)), "was not following").await?;
     restores(&backups, "--to-revision=3", 2).await?;
+    for command in ["backup verify", "backup log", "backup list --archive"] {
+        backups.warns(command, "was not following").await?;
+    }
 
     backups.base().await?;
     put(&cluster, "c").await?;

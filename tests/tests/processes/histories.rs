@@ -96,8 +96,56 @@ async fn a_drill_and_an_empty_recreation_are_ambiguous_until_a_person_decides() 
     let of_empty = Backups::of(&empty, folder.path())?;
     of_empty.run("backup save --label=a").await?;
     backups.refuses(FETCH, "started empty").await?;
+    backups.refuses(&format!("{FETCH} --store-prefix=drill"), "use --folder-path").await?;
     ensure!(of_empty.json("backup save --label=b --take-over").await?["warnings"] == json!([]));
     restores(&backups, "", 0).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_folder_is_found_under_the_prefix_unless_the_top_has_backups_too() -> Result<()> {
+    let (_folder, cluster, top) = start(1).await?;
+    let mut prefixed = top.clone();
+    prefixed.variables.insert("OUTRIGGER_FOLDER_PATH", "prod".to_owned());
+    prefixed.run("backup save --label=a").await?;
+    restores(&prefixed, "", 0).await?;
+    put(&cluster, "a").await?;
+    top.run("backup save --label=a").await?;
+    prefixed.refuses(FETCH, "backups in both shop/orders and prod/shop/orders").await?;
+    let decimal = cluster.leader_status().await?.cluster_id;
+    for (flag, keys) in [
+        ("--name=shop/orders", 0),
+        ("--latest=/shop/orders", 1),
+        (&format!("--latest=/shop/orders/{decimal}"), 1),
+    ] {
+        ensure!(prefixed.json(&format!("backup fetch {flag} out.db")).await?["keys"] == keys, "{flag}");
+    }
+    top.refuses(&format!("{FETCH} --to-revision=1 --cluster-ids=abc"), "no files of the cluster ID abc").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_verification_starts_again_if_retention_overtakes_it() -> Result<()> {
+    let (folder, cluster, backups) = start(1).await?;
+    let _archiver = backups.archiver()?;
+    for _ in 0..2 {
+        backups.base().await?;
+        writes::pad_log(cluster.member(0)?.address, 4 << 20).await?;
+        caught_up(&cluster).await?;
+    }
+    let scratch = folder.path().join("scratch");
+    fs::create_dir(&scratch)?;
+    let mut verify = backups.spawn("verify", &format!("backup verify --work-dir={}", scratch.display()))?;
+    // Its first scratch file shows that it has listed the folder. It reads the bases only after the newest backup.
+    while fs::read_dir(&scratch)?.next().is_none() {
+        ensure!(verify.log().is_empty(), "it has ended too early: {}", verify.log());
+    }
+    verify.pause()?;
+    fs::remove_file(backups.files("base")?.first().context("no base")?)?;
+    verify.resume()?;
+    let has_passed = async || {
+        ensure!(verify.log().contains("matching hashes"), "{}", verify.log());
+        Ok(())
+    };
+    cluster.seen("the verification", has_passed).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -116,7 +164,9 @@ async fn an_idle_time_restores_and_a_dead_archiver_fails_the_verification() -> R
     ensure!(saved["warnings"].to_string().contains("check that the archiver runs"), "{saved}");
     let refuses = |command| backups.refuses(command, "check that the archiver runs");
     tokio::try_join!(refuses("backup verify"), refuses("backup log"))?;
-    ensure!(backups.json(FETCH).await?["choice"].to_string().contains("check that the archiver runs"));
+    for command in [FETCH, "backup list"] {
+        backups.warns(command, "check that the archiver runs").await?;
+    }
     restores(&backups, "", 2).await
 }
 
@@ -163,6 +213,9 @@ async fn members_keep_the_wal_until_the_archiver_has_working_credentials() -> Re
     ]);
     let set_secret = |secret| fs::write(folder.path().join("AWS_SECRET_ACCESS_KEY"), secret);
     set_secret(SECRET)?;
+    fs::write(folder.path().join("AWS_ACCESS_KEY_ID"), KEY)?;
+    // The server rejects any token. This one is left from a former Secret.
+    backups.variables.insert("AWS_SESSION_TOKEN", "expired".to_owned());
     let mut killed = backups.archiver()?;
     backups.base().await?;
     killed.kill()?;

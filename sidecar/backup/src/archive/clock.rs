@@ -41,7 +41,7 @@ impl Sighting {
 }
 
 /// An interval in which the archiver did not see when commits happened. Its ends are Unix times in milliseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Unseen {
     /// When it last had every commit.
     pub from: i64,

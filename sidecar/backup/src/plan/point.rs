@@ -59,8 +59,11 @@ pub(super) fn owner<'a>(
         _ => return Err(ambiguous(catalog, &format!("several cluster IDs may have {target}"), owners)),
     };
     if is_chosen(history) {
-        let role = if named.is_empty() { "current" } else { "one of the named cluster IDs" };
-        let reason = format!("it is {role}, and no later one has {target}");
+        let reason = match (catalog.histories.as_slice(), named) {
+            ([_], _) => "it is the only cluster ID in the folder".to_owned(),
+            (_, []) => format!("it is current, and was running at {target}"),
+            _ => format!("it was named, and was running at {target}"),
+        };
         return Ok(Owner { history, reason, last_kept: u64::MAX });
     }
     let inherited = starts.iter().flat_map(|start| catalog.parents(start));
@@ -177,7 +180,11 @@ pub(super) fn chain(history: &History, target: Target) -> Result<&Chain, Refusal
 fn too_early(histories: &[&History], target: Target) -> Refusal {
     let bases = histories.iter().flat_map(|history| history.bases());
     let first = bases.map(|base| base.point).min_by_key(|at| coordinate(*at, target));
-    first.map_or(Refusal::NoBase, |first| Refusal::TooEarly(target, first))
+    match (first, histories) {
+        (Some(first), _) => Refusal::TooEarly(target, first),
+        (None, [only]) => Refusal::Unarchived(only.folder.clone()),
+        (None, _) => Refusal::NoBase,
+    }
 }
 
 const fn value(target: Target) -> i64 {

@@ -151,3 +151,12 @@ async fn a_failed_precondition_without_an_object_is_not_taken_for_an_earlier_upl
     let Upload { result, .. } = upload(Bucket { rejects_condition, ..Bucket::default() }, SMALL).await;
     assert!(matches!(result, Err(StoreError::Precondition(_))), "{result:?}");
 }
+
+/// `backup save` runs retention only after an error that no retry can cure.
+#[tokio::test]
+async fn a_full_store_is_no_temporary_error() {
+    let full =
+        Bucket { rejects_condition: Some(Reply::Error(507, "XMinioStorageFull")), ..Bucket::default() };
+    let error = upload(full, SMALL).await.result.unwrap_err();
+    assert!(!error.is_temporary() && error.to_string().contains("XMinioStorageFull"), "{error}");
+}

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use outrigger_backup::archive::time_text;
 use outrigger_backup::catalog::Catalog;
+use outrigger_backup::encryption::Identities;
 use outrigger_backup::history::History;
 use outrigger_backup::name::Home;
 use outrigger_backup::plan::{Refusal, current};
-use outrigger_restore::rfc3339;
+use outrigger_restore::{Files, longest_pauses, rfc3339};
 use serde_json::json;
 
 use super::store::open_with;
+use super::terminal::Terminal;
 use crate::args::backup::ListArgs;
 use crate::error::CliError;
 use crate::output::{Format, Output, note};
@@ -36,6 +38,11 @@ pub(super) async fn list(args: &ListArgs, output: &mut Output) -> Result<(), Cli
             note(&format!("{} has no archive", home.path()));
         }
 
+        let files =
+            Files::new(store, prefix, Identities::default(), &std::env::temp_dir(), Box::new(Terminal));
+        for chain in catalog.current().into_iter().filter_map(History::newest_chain) {
+            longest_pauses(&files, chain).await.iter().for_each(|pause| note(&format!("warning: {pause}")));
+        }
         return Ok(list_windows(&catalog, output)?);
     }
     let mut backups = Vec::new();
