@@ -82,6 +82,13 @@ class Model:
             assert done.returncode in (1, 2) and len(re.findall(r"\. [A-Z]", done.stderr.splitlines()[-1])) < 3, done.stderr
         return done
 
+    def is_released(self, restored):
+        """Whether a restore has returned an inherited state of a released store, of which the model knows only the end."""
+        released = self.clusters[0]
+        if released.member or f"chose {NAME}/{released.id} " not in restored.stderr:
+            return False
+        return restored.revision < released.states[0].revision
+
     def check_latest(self, *flags):
         done, cluster = self.restore("latest", *flags), self.current
         if done.returncode:
@@ -100,10 +107,8 @@ class Model:
             return self.follow_advice(done, (f"--to-revision={revision}", *flags), lambda folder: self.check_revision(revision, folder))
         # The current cluster's own revision comes first, then an inherited one, and only then one that a restore has left behind.
         kept = [state for state in cluster.kept() if state.revision == revision]
-        released = self.clusters[0]
-        if not kept and released.member is None and revision < released.states[0].revision and f"chose {NAME}/{released.id} " in done.stderr:
-            # The model knows only the end of a released store.
-            assert done.revision == revision and released.states[0] in cluster.kept()
+        if not kept and self.is_released(done):
+            assert done.revision == revision
             return
         candidates = kept[-1:] or [other.at(revision) for other in self.clusters if other.at(revision)]
         assert done.revision == revision and done.keys in [state.keys for state in candidates]
@@ -130,4 +135,5 @@ class Model:
             done = self.restore("partial", *flags, "--allow-partial")
             assert done.returncode == 0 and f"The last reachable point is revision {done.revision} " in advice
             kept = [state for other in self.clusters if other is cluster or other.is_rival for state in other.kept()]
-            assert any((state.revision, state.keys) == (done.revision, done.keys) for state in kept), "the advice has undone a rollback"
+            is_kept = any((state.revision, state.keys) == (done.revision, done.keys) for state in kept)
+            assert is_kept or (self.is_released(done) and self.clusters[0].states[0] in kept), "the advice has undone a rollback"

@@ -25,14 +25,16 @@ pub(super) fn owner<'a>(
     target: Target,
     named: &[&'a History],
 ) -> Result<Owner<'a>, Refusal> {
-    let starts = if named.is_empty() { catalog.current() } else { unreplaced(named.to_vec()) };
+    let starts = if named.is_empty() { catalog.current() } else { unreplaced(named) };
     let is_chosen = |history: &History| named.iter().chain(&starts).any(|it| ptr::eq(*it, history));
-    let mut owners = unreplaced(if named.is_empty() && starts.len() > 1 {
-        // Nobody has said which cluster ID is current, so none has the first claim.
-        catalog.histories.iter().filter(|history| may_have(history, target)).collect()
+    let mut owners = if named.is_empty() && starts.len() > 1 && matches!(target, Target::Time(_)) {
+        // Nobody has said which cluster ID is current, so any that was running may have been production.
+        unreplaced(&Vec::from_iter(catalog.histories.iter().filter(|history| may_have(history, target))))
     } else {
-        starts.iter().flat_map(|start| claimants(catalog, start, target, named)).collect()
-    });
+        starts.iter().flat_map(|start| unreplaced(&claimants(catalog, start, target, named))).collect()
+    };
+    owners.sort_by_key(|history| &history.folder);
+    owners.dedup_by_key(|history| &history.folder);
     if let (Target::Time(millis), [owner]) = (target, owners.as_slice())
         && !named.iter().any(|it| ptr::eq(*it, *owner))
     {
@@ -112,10 +114,8 @@ fn predecessors<'a>(catalog: &'a Catalog, history: &'a History, named: &[&'a His
     catalog.histories.iter().filter(is_predecessor).collect()
 }
 
-/// Each history once, without those that another of them has replaced.
-fn unreplaced(mut histories: Vec<&History>) -> Vec<&History> {
-    histories.sort_by_key(|history| &history.folder);
-    histories.dedup_by_key(|history| &history.folder);
+/// The histories without those that another of them has replaced.
+fn unreplaced<'a>(histories: &[&'a History]) -> Vec<&'a History> {
     let is_replaced = |old: &History| histories.iter().any(|new| new.replaces(old).is_some());
     histories.iter().copied().filter(|history| !is_replaced(history)).collect()
 }

@@ -326,6 +326,15 @@ fn a_revision_that_the_current_cluster_may_have_had_is_never_taken_from_another(
     assert_eq!(chosen(&[]), [None, Some(2), Some(2)]);
     assert_eq!(chosen(&[1]), [Some(1); 3]);
     assert_eq!(chosen(&[7]), [None; 3]);
+
+    let mut moved = Writer { site: Some("b".to_owned()), ..writer(3, &[1]) };
+    moved.ancestry.as_mut().unwrap().revision = 20;
+    files.record(&moved, 0);
+    assert_eq!(
+        files.chosen(Some(Target::Revision(12)), &[]),
+        None,
+        "another current cluster has inherited it"
+    );
 }
 
 #[test]
