@@ -77,7 +77,14 @@ async fn watcher_prints(kubectl: &Kubectl, text: &str) -> Result<()> {
 async fn recreate_after_a_rollback(world: &World, db: &Subject) -> Result<()> {
     let kubectl = &db.kubectl;
     world.plugin(kubectl, &["recover", "db", "--from-backup", "b1", "--yes"]).await?;
-    db.ready().await?;
+    let id = db.ready().await?.cluster_id.context("no cluster ID")?;
+    // The operator backs up a recovered cluster at once. The next write must be in no backup.
+    db.until("the first backup", |status| {
+        let key = status.backup.as_ref().and_then(|backup| backup.key.as_deref()).unwrap_or_default();
+        ensure!(key.contains(&id), "the last backup is {key:?}");
+        Ok(())
+    })
+    .await?;
     etcdctl(kubectl, POD, &["put", "cfg", "rolled-back"]).await?;
     let served = contents(kubectl, POD, &[]).await?.revision;
     let command = ["/etcdctl", "--endpoints=db-client:2379", "watch", "cfg", &format!("--rev={served}")];
