@@ -44,6 +44,9 @@ class Life:
             if fetched.returncode:
                 return None
             revision = json.loads(fetched.stdout)["revision"]
+            if parent.member is None and parent.has_lost_files and not parent.at(revision):
+                # The end of this released store is gone, and the model knows none of its other states.
+                return None
             # With a small bump, the new cluster repeats revisions of the old one.
             flags = [f"--restore-from={file}", *self.draw.choice([[], [], ["--restore-revision-bump=2"]])]
         started = time.time()
