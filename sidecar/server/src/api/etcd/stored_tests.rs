@@ -285,9 +285,16 @@ async fn stalled_responses_hold_a_bounded_amount_and_delay_nobody() {
                 stalled(channel, &path, pb::RangeRequest { key, ..Default::default() }, 1000).await
             });
         }
-        let held = member.disk.held_bytes.load(SeqCst);
+        // The last response is still being read from the disk until its window is full. What a stalled one holds is never released.
+        let held = || member.disk.held_bytes.load(SeqCst);
         let limit = ClientBuffers::FULL.held_value_bytes + LARGE_VALUES / 2 * allowed_bytes;
-        assert!(held <= limit, "{path}: {held} bytes are held");
+        let within_limit = async {
+            while held() > limit {
+                tokio::task::yield_now().await;
+            }
+        };
+        let waited = tokio::time::timeout(std::time::Duration::from_secs(60), within_limit).await;
+        assert!(waited.is_ok(), "{path}: {} bytes are held", held());
 
         // The first value is shared with a stalled response, and the last one is read in parts.
         for number in [0, LARGE_VALUES - 1] {
