@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 from collections import Counter
 
+import pytest
 from checks import fails
 from cluster import Member, leader_of
 from driver import PADDING, Build, Driver
@@ -14,12 +15,15 @@ from test_batches import stalled, sums, wait_received
 MIB = 1 << 20
 
 
-def test_the_excess_is_refused_and_a_burst_that_fits_is_not(language: str, member: Member) -> None:
+@pytest.mark.parametrize("verb", ["slow", "busy"])
+def test_the_excess_is_refused_and_a_burst_that_fits_is_not(language: str, verb: str, member: Member) -> None:
     replica = Driver(language, member).ready()
-    assert sums([replica.send("propose", command="slow 20") for _ in range(150)]) == list(range(1, 151))
-    pending = [replica.send("propose", command="slow 20", timeout=5) for _ in range(600)]
+    assert sums([replica.send("propose", command=f"{verb} 20") for _ in range(150)]) == list(range(1, 151))
+    pending = [replica.send("propose", command=f"{verb} 20", timeout=5) for _ in range(600)]
     kinds = Counter(getattr(each.exception(PATIENCE_SECONDS), "kind", "ok") for each in pending)
-    assert kinds["ok"] > 0 and kinds["timeout"] >= 300 and set(kinds) <= {"ok", "timeout", "unknown"}, kinds
+    assert kinds["timeout"] >= 300 and set(kinds) <= {"ok", "timeout", "unknown"}, kinds
+    # Nearly all that the replica applies is reported as applied. How many that is depends on the machine, but its window alone holds 10.
+    assert kinds["ok"] >= max(10, 10 * kinds["unknown"]), kinds
     assert 0 <= replica.value() - 150 - kinds["ok"] <= kinds["unknown"]
     assert member.metric("outrigger_app_overload_refusals_total") >= 300
 

@@ -6,16 +6,23 @@ import asyncio
 import json
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import outrigger
 
 
 class Counter:
     value = 0
+    # Set in the one replica that computes. The others stand for pods on other nodes, and must not take its CPU.
+    is_offering = False
 
     def apply(self, command: bytes) -> bytes:
         if command == b"slow":
             time.sleep(0.01)
+        elif command == b"busy" and self.is_offering:
+            end = time.thread_time() + 0.01
+            while time.thread_time() < end:
+                pass
         self.value += len(command)
         return self.value.to_bytes(8, "little")
 
@@ -42,32 +49,46 @@ async def measure(clients: int, command_bytes: int, seconds: float) -> dict[str,
     return {"clients": clients, "requests": len(latencies), "seconds": elapsed, **percentiles}
 
 
-async def offer(rate: float, seconds: float, timeout: float) -> dict[str, float]:
-    outcomes = dict.fromkeys(["succeeded", "refused", "unknown"], 0)
+def offer(command: str, threads: bool, rate: float, seconds: float, timeout: float) -> dict[str, float]:
+    Counter.is_offering = True
+    begin = time.monotonic()
+    due = [begin + number / rate for number in range(int(rate * seconds))]
+    outcomes, read_ms = offer_from_threads(command.encode(), due, timeout) if threads else asyncio.run(offer_from_tasks(command.encode(), due, timeout))
+    kinds = {"succeeded": bytes, "refused": TimeoutError, "unknown": outrigger.OutcomeUnknown}
+    counts = {name: sum(isinstance(outcome, kind) for outcome in outcomes) for name, kind in kinds.items()}
+    if sum(counts.values()) != len(outcomes):
+        raise RuntimeError(f"unexpected outcomes among {set(map(type, outcomes))}")
+    return {**counts, "read_ms": read_ms, "seconds": time.monotonic() - begin}
 
-    async def call() -> None:
-        try:
-            await application.propose(b"slow", timeout=timeout)
-            outcomes["succeeded"] += 1
-        except TimeoutError:
-            outcomes["refused"] += 1
-        except outrigger.OutcomeUnknown:
-            outcomes["unknown"] += 1
 
-    begin, calls = time.monotonic(), []
-    for number in range(int(rate * seconds)):
-        if (early := begin + number / rate - time.monotonic()) > 0:
+async def offer_from_tasks(command: bytes, due: list[float], timeout: float) -> tuple[list[bytes | BaseException], float]:
+    calls = []
+    for when in due:
+        if (early := when - time.monotonic()) > 0:
             await asyncio.sleep(early)
-        calls.append(asyncio.ensure_future(call()))
+        calls.append(asyncio.ensure_future(application.propose(command, timeout=timeout)))
     ended = time.monotonic()
     await application.read(lambda _: None)
     read_ms = (time.monotonic() - ended) * 1000
-    await asyncio.gather(*calls)
-    return {**outcomes, "read_ms": read_ms, "seconds": time.monotonic() - begin}
+    return await asyncio.gather(*calls, return_exceptions=True), read_ms
+
+
+def offer_from_threads(command: bytes, due: list[float], timeout: float) -> tuple[list[bytes | BaseException], float]:
+    """The calls share the replica's process, and so its interpreter lock."""
+    with outrigger.connect() as client, ThreadPoolExecutor(len(due)) as pool:
+        calls = []
+        for when in due:
+            if (early := when - time.monotonic()) > 0:
+                time.sleep(early)
+            calls.append(pool.submit(client.propose, command, timeout=timeout))
+        ended = time.monotonic()
+        asyncio.run(application.read(lambda _: None))
+        read_ms = (time.monotonic() - ended) * 1000
+        return [call.exception() or call.result() for call in calls], read_ms
 
 
 application = outrigger.aio.start(Counter)
 for line in sys.stdin:
     load = json.loads(line)
-    print(json.dumps(asyncio.run(offer(**load) if "rate" in load else measure(**load))), flush=True)
+    print(json.dumps(offer(**load) if "rate" in load else asyncio.run(measure(**load))), flush=True)
 application.stop()

@@ -90,6 +90,12 @@ func (m *Machine) ApplyVersion(c outrigger.ApplyContext, command []byte, version
 		}
 		m.value++
 		return strconv.AppendUint(nil, m.value, 10)
+	case err == nil && verb == "busy":
+		for end := time.Now().Add(time.Duration(number) * time.Millisecond); time.Now().Before(end); {
+			continue
+		}
+		m.value++
+		return strconv.AppendUint(nil, m.value, 10)
 	case err == nil && verb == "large":
 		return bytes.Repeat([]byte("x"), int(number))
 	case err == nil && verb == "fill":

@@ -10,17 +10,26 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	outrigger "outrigger.dev/client"
 )
 
 // counter adds up the bytes of its commands.
+// isOffering is set in the one replica that computes. The others stand for pods on other nodes, and must not take its CPU.
+var isOffering atomic.Bool
+
 type counter struct{ bytes uint64 }
 
 func (c *counter) Apply(command []byte) []byte {
 	if string(command) == "slow" {
 		time.Sleep(10 * time.Millisecond)
+	}
+	if string(command) == "busy" && isOffering.Load() {
+		for end := time.Now().Add(10 * time.Millisecond); time.Now().Before(end); {
+			continue
+		}
 	}
 	c.bytes += uint64(len(command))
 	return c.Save()
@@ -39,6 +48,7 @@ type load struct {
 	Clients      int     `json:"clients"`
 	CommandBytes int     `json:"command_bytes"`
 	Seconds      float64 `json:"seconds"`
+	Command      string  `json:"command"`
 	Rate         float64 `json:"rate"`
 	Timeout      float64 `json:"timeout"`
 }
@@ -86,6 +96,7 @@ func measure(app *outrigger.Application, load load) map[string]any {
 
 // offer proposes at a fixed rate, whatever the outcomes are.
 func offer(app *outrigger.Application, load load) map[string]any {
+	isOffering.Store(true)
 	begin, outcomes := time.Now(), make([]error, int(load.Rate*load.Seconds))
 	var calls sync.WaitGroup
 	for number := range outcomes {
@@ -93,7 +104,7 @@ func offer(app *outrigger.Application, load load) map[string]any {
 		calls.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(load.Timeout*float64(time.Second)))
 			defer cancel()
-			_, outcomes[number] = app.Propose(ctx, []byte("slow"))
+			_, outcomes[number] = app.Propose(ctx, []byte(load.Command))
 		})
 	}
 	ended := time.Now()

@@ -204,7 +204,8 @@ async fn proposals_share_log_entries_and_a_full_log_refuses_only_those_that_do_n
     batches.send(1..41, &[7; 256], 0..0).await?;
     let status = until(&cluster, 0, |status| status.last_command == 40).await?;
     let entries = cluster.status(0).await?.applied_index - before;
-    ensure!(entries < 10, "40 commands took {entries} entries");
+    // The member assumes 5 ms for a command at first, so its window of 200 ms takes all of them at once.
+    ensure!(entries == 1, "40 commands took {entries} entries");
     answer(&mut replica, 40, 0).await?;
     let mut outcomes = Vec::new();
     while outcomes.len() < 40 {

@@ -18,6 +18,7 @@ from .connection import Connection
 from .options import DEFAULTS, Options
 from .protocol import message
 from .replica import Replica
+from .sharing import WORK_SECONDS, Sharing
 from .snapshot import Snapshot, Spool
 
 log = logging.getLogger("outrigger")
@@ -49,6 +50,7 @@ class Applier:
         self.is_replayed = False
         self._replay_up_to: int | None = None
         self._last_failure = ""
+        self._sharing = Sharing()
         methods = self.replica.methods
         self.machine_name = methods.name.encode()[:256].decode(errors="ignore")
         if methods.missing:
@@ -84,13 +86,17 @@ class Applier:
     def apply(self, commands: Any, send: Send) -> None:
         answers: list[dict[str, Any]] = []
         size, replica, total = 0, self.replica, len(commands)
+        sharing = self._sharing
         # `_changing` would cost more for each command than all the rest.
         with self._connection.blocking("`apply`"):
             for count, command in enumerate(commands, 1):
+                if sharing.worked_seconds >= WORK_SECONDS:
+                    sharing.let_others_run()
+                started = time.monotonic()
                 # Only between commits: a durable machine must not be left with an open transaction.
                 if not answers:
                     self._connection.check_open()
-                    due = time.monotonic() + ANSWERS_SECONDS
+                    due = started + ANSWERS_SECONDS
                 with self.lock:
                     try:
                         result, is_key_reused = replica.apply(command)
@@ -99,7 +105,9 @@ class Applier:
                         if is_key_reused:
                             answers[-1]["key_reused"] = True
                         size += len(result)
-                        if count < total and size < ANSWERS_BYTES and time.monotonic() < due:
+                        ended = time.monotonic()
+                        sharing.worked_seconds += ended - started
+                        if count < total and size < ANSWERS_BYTES and ended < due:
                             continue
                         replica.commit()
                     except BaseException as error:

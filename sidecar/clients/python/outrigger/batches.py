@@ -268,6 +268,11 @@ class Stream:
         _wake([*unsent.values(), *in_flight.values()])
 
 
+def has_open_stream() -> bool:
+    """Whether this process has had concurrent proposals within the last second."""
+    return bool(_streams)
+
+
 def _wake(attempts: list[Batched]) -> None:
     """Wakes each event loop once, because that takes a system call."""
     futures = defaultdict(list)

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
@@ -86,17 +87,25 @@ pub(super) struct Report {
     pub(super) p99_ms: f64,
 }
 
-/// Counts the bytes of its commands. One that begins with `size ` makes the state as large as it says, and `slow` takes time.
+/// Counts the bytes of its commands. One that begins with `size ` makes the state as large as it says, `slow` sleeps, and `busy` computes.
 #[derive(Debug, Default)]
 pub(super) struct Counter {
     bytes: u64,
     rest: Vec<u8>,
+    /// Set in the one replica that computes. The others stand for pods on other nodes, and must not take its CPU.
+    pub(super) is_offering: AtomicBool,
 }
 
 impl StateMachine for Counter {
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
         if command == b"slow" {
             std::thread::sleep(overload::COST);
+        }
+        if command == b"busy" && self.is_offering.load(Ordering::Relaxed) {
+            let end = std::time::Instant::now() + overload::COST;
+            while std::time::Instant::now() < end {
+                std::hint::spin_loop();
+            }
         }
         self.bytes += command.len() as u64;
         let size =
@@ -116,7 +125,7 @@ impl StateMachine for Counter {
 
     fn load(state: &[u8]) -> Result<Self, LoadError> {
         let (bytes, rest) = state.split_first_chunk().ok_or("fewer than 8 bytes")?;
-        Ok(Self { bytes: u64::from_le_bytes(*bytes), rest: rest.to_vec() })
+        Ok(Self { bytes: u64::from_le_bytes(*bytes), rest: rest.to_vec(), ..Self::default() })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Offers more commands than a replica can apply, at a fixed rate and whatever their outcomes are.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -12,13 +13,22 @@ use super::applications::{Counter, Language, with_apps};
 use super::table::{Better, Table};
 use super::{Group, Kind, Run, Side};
 
-/// The time of the command `slow`, also in `tests/counters`.
+/// The time of the commands `slow` and `busy`, also in `tests/counters`.
 pub(super) const COST: Duration = Duration::from_millis(10);
-const LANGUAGES: [Language; 3] = [Language::Python, Language::Go, Language::Rust];
+/// Each column's title, its language, and whether its callers are threads.
+const COLUMNS: [(&str, Language, bool); 4] = [
+    ("Python, asyncio", Language::Python, false),
+    ("Python, threads", Language::Python, true),
+    ("Go", Language::Go, false),
+    ("Rust", Language::Rust, false),
+];
 
 /// The programs in `tests/counters` read it as JSON.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Offer {
+    command: &'static str,
+    /// Python only: each call has a thread instead of an asyncio task.
+    threads: bool,
     rate: f64,
     seconds: f64,
     timeout: f64,
@@ -36,18 +46,22 @@ pub(super) struct Outcomes {
 }
 
 pub(super) async fn overload(run: &Run, sides: &[Side]) -> Result<Table> {
-    let mut run = run.apart("overload", LANGUAGES.map(|language| format!("{language:?}")).into());
+    let mut run = run.apart("overload", COLUMNS.map(|(title, ..)| title.to_owned()).into());
     let side = sides.iter().rfind(|side| side.kind == Kind::Outrigger).context("this needs outrigger")?;
     let (capacity, repetitions) =
         (1.0 / COST.as_secs_f64(), run.options.repetitions(Group::Overload) as usize);
-    for (place, language) in LANGUAGES.into_iter().enumerate().cycle().take(LANGUAGES.len() * repetitions) {
+    for (place, (_, language, threads)) in
+        COLUMNS.into_iter().enumerate().cycle().take(COLUMNS.len() * repetitions)
+    {
         let folder = run.fresh_folder();
         let (system, mut apps) = with_apps(side, &folder, language, &[]).await?;
-        for factor in [2.0, 10.0] {
-            let offer = Offer { rate: factor * capacity, seconds: 16.0, timeout: 2.0 };
+        for (command, verb, factor) in
+            [("slow", "sleeps", 2.0), ("slow", "sleeps", 10.0), ("busy", "computes", 2.0)]
+        {
+            let offer = Offer { command, threads, rate: factor * capacity, seconds: 16.0, timeout: 2.0 };
             let Outcomes { succeeded, refused, unknown, seconds, read_ms } =
                 apps.offer(system.leader().await?, offer).await?;
-            let label = format!("{factor} × capacity");
+            let label = format!("{verb}, {factor} × capacity");
             run.table.add(
                 place,
                 &label,
@@ -69,6 +83,7 @@ pub(super) async fn overload(run: &Run, sides: &[Side]) -> Result<Table> {
 }
 
 pub(super) async fn offer(replica: Arc<Application<Counter>>, offer: Offer) -> Result<Outcomes> {
+    replica.read(|counter| counter.is_offering.store(true, Ordering::Relaxed)).await?;
     let (begin, mut calls) = (Instant::now(), JoinSet::new());
     let options = Options::new().timeout(Duration::from_secs_f64(offer.timeout));
     for due in (0_u32..).map(|number| f64::from(number) / offer.rate).take_while(|due| *due < offer.seconds) {
@@ -76,7 +91,7 @@ pub(super) async fn offer(replica: Arc<Application<Counter>>, offer: Offer) -> R
             tokio::time::sleep(early).await;
         }
         let replica = Arc::clone(&replica);
-        calls.spawn(async move { replica.propose_with(b"slow", options).await });
+        calls.spawn(async move { replica.propose_with(offer.command.as_bytes(), options).await });
     }
     let ended = Instant::now();
     replica.read(|_| ()).await?;

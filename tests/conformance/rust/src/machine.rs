@@ -66,6 +66,14 @@ impl<const IS_OTHER: bool> Machine<IS_OTHER> {
                 let parts = [context.version.into(), context.fencing_token()];
                 self.record(&parts)
             }
+            ("busy", millis) => {
+                let end = std::time::Instant::now() + std::time::Duration::from_millis(millis.parse().ok()?);
+                while std::time::Instant::now() < end {
+                    std::hint::spin_loop();
+                }
+                self.value += 1;
+                self.value.to_string()
+            }
             ("slow", millis) => {
                 std::thread::sleep(std::time::Duration::from_millis(if is_odd {
                     0
