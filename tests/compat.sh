@@ -20,7 +20,7 @@ for language in go rust python node java; do
 done
 bash tests/consumers/run.sh
 bash tests/ecosystem/run.sh
-for module in go etcd35; do
+for module in go etcd35 etcd36; do
   CGO_ENABLED=0 go vet -C "tests/ecosystem/$module" -trimpath -gcflags 'all=-N -l -dwarf=false' .
 done
 bash tests/etcd/common.sh

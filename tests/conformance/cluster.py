@@ -71,6 +71,11 @@ class Member:
         self.sidecar.kill()
         self.start()
 
+    def upgrade(self, program: str, *flags: str) -> None:
+        """Restarts the sidecar with another binary."""
+        self._program, self._flags = program, [*self._flags, *flags]
+        self.restart()
+
     def environment(self) -> dict[str, str]:
         """What `outrigger-local` gives an application."""
         return {"OUTRIGGER_APP": f"{self.host}:2382", "POD_NAME": self.name, "POD_IP": self.host}

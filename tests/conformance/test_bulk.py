@@ -10,7 +10,7 @@ from driver import PADDING, Driver
 from processes import PATIENCE_SECONDS, until
 
 
-def many(driver: Driver, commands: list[str], **fields: float) -> list[str]:
+def many(driver: Driver, commands: list[str], **fields: float | str) -> list[str]:
     return driver.call("propose_many", command=",".join(commands), **fields).split(",")
 
 

@@ -8,7 +8,7 @@ import signal
 from checks import REMEMBERED_SESSIONS, assert_agreement, fails, start_replicas
 from cluster import Member
 from driver import PADDING, Driver
-from processes import PATIENCE_SECONDS, ROOT, run, until
+from processes import ROOT, run, until
 from test_batches import MAX_IN_FLIGHT, add, stalled, sums, wait_received
 
 # A command that is no SessionCommand changes nothing, and its response has the count.
@@ -72,26 +72,6 @@ def test_a_key_and_its_result_outlast_the_sessions_of_many_processes(language: s
         member.restart()
         caller = replicas[index].replaced() if index else replicas[index]
         assert (caller.propose("add 100", key="payment"), caller.value()) == ("100", 100)
-
-
-def test_a_key_waits_for_the_only_voter_that_remembers_it(language: str, start_cluster) -> None:
-    members = start_cluster(3, limit="16MiB")
-    replicas = start_replicas([language, "go", "go"], members)
-    assert replicas[0].propose("add 100", key="payment") == "100"
-    script(CROWD, members[1])
-    assert_agreement(members)
-    members[2].sidecar.child.send_signal(signal.SIGSTOP)
-    for member in members[:2]:
-        member.sidecar.kill()
-    for member in members[:2]:
-        member.start()
-    until("a quorum", lambda: replicas[0].send("propose", command="add 0").exception(PATIENCE_SECONDS) is None)
-    # Longer than a round of requests to both voters.
-    refusal = replicas[0].send("propose", command="add 100", key="payment", timeout=6).exception(PATIENCE_SECONDS)
-    assert refusal and refusal.kind == "timeout", refusal
-    members[2].sidecar.child.send_signal(signal.SIGCONT)
-    assert replicas[0].propose("add 100", key="payment", timeout=20) == "100"
-    assert (replicas[0].propose("add 1", key="another"), replicas[0].value()) == ("101", 101)
 
 
 def test_new_keys_are_accepted_after_all_sidecars_have_restarted(start_cluster) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
+
 import pytest
 from checks import assert_agreement, start_replicas
-from cluster import Member
-from driver import LANGUAGES, PADDING, Build, Driver, Failed
+from cluster import Member, leader_of
+from driver import LANGUAGES, PADDING, V1, V2, Build, Driver, Failed
 from processes import PATIENCE_SECONDS, until
 
 
@@ -80,3 +82,25 @@ def test_outgrown_state_can_be_shrunk(language: str, proposer_mode: str, member:
     assert proposer.propose(PADDING) == "bad"
     assert member.application()["snapshot_command"] > 0
     assert replica.read() == "1 0 0"
+
+
+def test_an_arbiter_that_is_down_blocks_no_skip_and_no_rise_after_all_others_have_restarted(members: list[Member]) -> None:
+    leader = leader_of(members)
+    arbiter, other = (member for member in members if member is not leader)
+    pods, before = [leader, other], leader.status()["last_index"]
+    arbiter.upgrade(os.environ["OUTRIGGER_BIN"], "--arbiter")
+    until("the log to record the arbiter", lambda: leader.status()["applied_index"] > before)
+    replicas = [Driver("go", member, build=V1).ready() for member in pods]
+    client = Driver("go", pods[0], "client")
+    client.send("propose", command="poison", key="payment")
+    for replica in replicas:
+        assert replica.process.child.wait(PATIENCE_SECONDS) != 0
+    client.process.kill()
+    for member in members:
+        member.sidecar.kill()
+    for member in pods:
+        member.start()
+    pods[0].retry("app", "skip", "1")
+    replicas = [Driver("go", member, build=V2).ready() for member in pods]
+    pods[0].raise_version(2)
+    assert (replicas[0].propose("add 1", key="payment"), replicas[1].version()) == ("1", 2)

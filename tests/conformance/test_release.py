@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import signal
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
@@ -26,7 +27,8 @@ from example import Example, Program
 from load import Stamp, trail_of
 from processes import PATIENCE_SECONDS, ROOT, Process, holds, run, until
 from programs import build_from_trees, declare_versions
-from test_bulk import assert_ordered
+from test_bulk import assert_ordered, many
+from test_bursts import CROWD, script
 from test_python import deposit, request
 
 pytestmark = pytest.mark.release
@@ -296,3 +298,51 @@ def test_a_declaring_library_runs_at_version_0_on_the_released_sidecar(release: 
     assert replica.loads() == 0
     replica = replica.replaced()
     assert (replica.read(), replica.loads()) == (f"0 {trail_of(stamps)} 0", 1)
+
+
+def upgrade(members: list[Member], *flags: str) -> None:
+    """Restarts the members with the current sidecar, one at a time."""
+    for member in members:
+        member.upgrade(os.environ["OUTRIGGER_BIN"], *flags)
+        until(f"{member.name} to be ready", lambda member=member: member.get("/readyz"))
+
+
+def test_below_level_4_a_key_waits_for_the_only_voter_that_remembers_it(language: str, start_cluster) -> None:
+    members = start_cluster(3, limit="16MiB", program=released_sidecar(LATEST))
+    upgrade(members)
+    replicas = start_replicas([language, "go", "go"], members)
+    assert replicas[0].propose("add 100", key="payment") == "100"
+    script(CROWD, members[1])
+    assert_agreement(members)
+    members[2].sidecar.child.send_signal(signal.SIGSTOP)
+    for member in members[:2]:
+        member.sidecar.kill()
+    for member in members[:2]:
+        member.start()
+    until("a quorum", lambda: replicas[0].send("propose", command="add 0").exception(PATIENCE_SECONDS) is None)
+    # Longer than a round of requests to both voters.
+    refusal = replicas[0].send("propose", command="add 100", key="payment", timeout=6).exception(PATIENCE_SECONDS)
+    assert refusal and refusal.kind == "timeout", refusal
+    members[2].sidecar.child.send_signal(signal.SIGCONT)
+    assert replicas[0].propose("add 100", key="payment", timeout=20) == "100"
+    assert (replicas[0].propose("add 1", key="another"), replicas[0].value()) == ("101", 101)
+
+
+def test_keys_from_before_level_4_outlast_a_restart_after_the_next_save(language: str, start_cluster) -> None:
+    members = start_cluster(3, limit="16MiB", program=released_sidecar(LATEST))
+    replicas = start_replicas([language, "go", "go"], members)
+    assert replicas[0].propose("add 100", key="payment") == "100"
+    assert many(replicas[0], ["add 1"], key="import") == ["unsupported"]
+    script(CROWD, members[1])
+    members[1].save()
+    for member, replica in zip(members, replicas, strict=True):
+        upgrade([member], "--raise-level-after=0s")
+        assert replica.propose("add 100", key="payment") == "100"
+    until("level 4", lambda: all(member.status()["level"] == 4 for member in members))
+    replicas[0].propose("add 0")
+    members[0].save()
+    for member in members:
+        member.sidecar.kill()
+    for member in members:
+        member.start()
+    assert (replicas[0].propose("add 100", key="payment"), replicas[0].value()) == ("100", 100)

@@ -75,9 +75,21 @@ class Server:
     def ctl(self, *arguments):
         return run([ETCDCTL, f"--endpoints={self.url}", "--dial-timeout=60s", "--command-timeout=60s", *arguments])
 
-    def phase(self):
+    def status(self):
         with HTTP.open(f"http://{self.host}:2381/cluster", timeout=PATIENCE_SECONDS) as response:
-            return json.load(response)["phase"]
+            return json.load(response)
+
+    def phase(self):
+        return self.status()["phase"]
+
+    def leases(self):
+        """The granted TTL of each lease."""
+        found = (self.call("lease/timetolive", ID=lease["ID"]) for lease in self.call("lease/leases").get("leases", []))
+        return {int(lease["ID"]): int(lease["grantedTTL"]) for lease in found if "grantedTTL" in lease}
+
+    def renew(self, lease):
+        with self.open("lease/keepalive", {"ID": lease}) as stream:
+            stream.readline()
 
 
 class Site:
@@ -101,6 +113,21 @@ class Site:
         server.url = client
         until("etcd to serve", lambda: "ready to serve client requests" in server.process.log())
         return server
+
+    def etcd_cluster(self, *flags, program=ETCD, snapshots=(None, None, None)):
+        """Three members, each of which may start from a snapshot file."""
+        hosts = list(itertools.islice(self.hosts, 3))
+        peers = "--initial-cluster=" + ",".join(f"e{number}=http://{host}:2380" for number, host in enumerate(hosts))
+        servers = []
+        for number, (host, snapshot) in enumerate(zip(hosts, snapshots, strict=True)):
+            own = [f"--name=e{number}", f"--data-dir={self.folder / host}", f"--initial-advertise-peer-urls=http://{host}:2380", peers]
+            if snapshot:
+                run([ETCD.with_name("etcdutl"), "snapshot", "restore", snapshot, *own])
+            urls = [f"--listen-client-urls=http://{host}:2379", f"--advertise-client-urls=http://{host}:2379", f"--listen-peer-urls=http://{host}:2380"]
+            servers.append(Server(host, self.start(host, [program, *own, *urls, *flags])))
+        for server in servers:
+            until("etcd to serve", lambda server=server: "ready to serve client requests" in server.process.log())
+        return servers
 
     def members(self, size, *flags, found=False):
         hosts = list(itertools.islice(self.hosts, size))

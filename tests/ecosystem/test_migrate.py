@@ -5,13 +5,19 @@ import random
 import re
 import shutil
 import signal
+import subprocess
 import time
 
 import pytest
 from processes import until
-from servers import ETCD, b64, debian_etcd, go
+from servers import ETCD, ETCDCTL, b64, debian_etcd, go
 
-VERSIONS = {"3.4": lambda: debian_etcd() / "bin/etcd", "3.5": lambda: go("etcd35", "build"), "3.7": lambda: ETCD}
+VERSIONS = {
+    "3.4": lambda: debian_etcd() / "bin/etcd",
+    "3.5": lambda: go("etcd35", "build"),
+    "3.6": lambda: go("etcd36", "build"),
+    "3.7": lambda: ETCD,
+}
 
 
 def write_randomly(servers, draw, leases, steps):
@@ -67,7 +73,7 @@ def test_kept_revisions_answer_every_read_and_watch_as_etcd_does(site, version, 
 
 
 @pytest.mark.gate
-def test_a_later_write_is_named_and_an_ended_lease_is_not_a_write(site):
+def test_a_later_write_is_named_and_stays_in_the_status_until_it_is_accepted(site):
     etcd, members = site.etcd(), site.members(1)
     etcd.call("lease/grant", ID=7, TTL=3000)
     etcd.put("lock", lease=7)
@@ -80,8 +86,10 @@ def test_a_later_write_is_named_and_an_ended_lease_is_not_a_write(site):
     assert "compacted" in members[0].events(last, last)
 
     members[0].put("order/new")
+    assert "no client has written" in site.migrate(etcd, members) and "migration_problem" not in members[0].status()
     etcd.call("lease/revoke", ID=7)
-    assert 'warning: etcd has deleted "lock"' in site.migrate(etcd, members)
+    assert "7 was revoked with at least 29" in site.migrate(etcd, members, code=1)
+    assert "last check failed" in members[0].status()["migration_problem"]
     assert "without --keep-revisions" in site.migrate(etcd, members, "--keep-revisions", code=1)
     etcd.ctl("compact", str(etcd.revision()))
     assert "perhaps by an expired lease" in site.migrate(etcd, members, code=1)
@@ -92,6 +100,91 @@ def test_a_later_write_is_named_and_an_ended_lease_is_not_a_write(site):
     etcd.ctl("compact", str(etcd.revision()))
     output = site.migrate(etcd, members, code=1)
     assert "deletions are unknown" in output and '"order/2" was written' in output
+    assert "Accepted" in site.migrate(etcd, members, "--accept") and "migration_problem" not in members[0].status()
+    assert f"since revision {etcd.revision()}" in site.migrate(etcd, members)
+    revisions = [etcd.put(f"many/{number}") for number in range(30)]
+    output = site.migrate(etcd, members, code=1)
+    assert f"--rev {revisions[0]}`" in output and "order/2" not in output
+
+
+@pytest.mark.gate
+def test_a_lease_holder_is_named_and_its_copied_lease_waits_for_the_switch(site):
+    etcd, members = site.etcd(), site.members(1)
+    holder = site.start("holder", [ETCDCTL, f"--endpoints={etcd.url}", "lock", "--ttl=3", "billing"])
+    (lock,) = until("the lock", etcd.keys)
+    assert 'was renewed, and holds "billing/' in site.migrate(etcd, members, code=1)
+    holder.kill()
+    until("the lease to expire in etcd", lambda: not etcd.keys())
+    assert members[0].keys() == [lock] and "do not expire" in members[0].status()["migration_problem"]
+
+    etcd.call("lease/grant", ID=7, TTL=12)
+    etcd.put("service", lease=7)
+    assert "run the command again in" in site.migrate(etcd, members)
+    assert int(members[0].call("lease/timetolive", ID=7)["TTL"]) > int(etcd.call("lease/timetolive", ID=7)["TTL"])
+    assert (members[0].keys(), members[0].leases()) == (etcd.keys(), {7: 12}) and "migration_problem" not in members[0].status()
+    until("the lease to expire in both", lambda: not etcd.keys() and not members[0].keys())
+    assert 'warning: etcd has deleted "service"' in site.migrate(etcd, members)
+
+
+@pytest.mark.parametrize("version", [pytest.param("3.7", marks=pytest.mark.gate), "3.4", "3.5", "3.6"])
+def test_a_prepared_copy_is_brought_up_to_date_exactly(site, version):
+    (etcd, *_), members = site.etcd_cluster(program=VERSIONS[version]()), site.members(3)
+    draw, leases = random.Random(1), []
+    for is_compacted in False, False, True:
+        write_randomly([etcd], draw, leases, 60)
+        if is_compacted:
+            etcd.call("kv/compaction", revision=etcd.revision())
+        output = site.migrate(etcd, members, "--prepare", answer="")
+        assert "Do not switch" in output and ("compacted" in output) == is_compacted and "warning" not in output
+        assert "unfinished" in members[1].status()["migration_problem"]
+    write_randomly([etcd], draw, leases, 60)
+    assert "Compared" not in site.migrate(etcd, members, "--yes")
+    members[2].process.kill()
+    assert (members[1].keys(), members[1].leases()) == (etcd.keys(), etcd.leases())
+    members[0].ctl("snapshot", "save", site.folder / "backup.db")
+    (restored,) = site.members(1, f"--restore-from={site.folder / 'backup.db'}", found=True)
+    assert restored.keys() == etcd.keys() and "migration_problem" not in restored.status()
+
+
+@pytest.mark.parametrize("early", [("kv/put", {"key": b64("order")}), ("lease/grant", {"ID": 9, "TTL": 300}), ("lease/revoke", {"ID": 7})])
+def test_a_prepared_copy_that_a_client_has_changed_fails_and_is_left_alone(site, early):
+    etcd, members = site.etcd(), site.members(1)
+    etcd.call("lease/grant", ID=7, TTL=3000)
+    site.migrate(etcd, members, "--prepare")
+    members[0].call(early[0], **early[1])
+    before = members[0].keys(), members[0].leases()
+    for flag in "--yes", "--prepare", "--yes":
+        output = site.migrate(etcd, members, flag, code=1)
+        assert "in the new cluster before the switch" in output and "--accept" in output
+        assert (members[0].keys(), members[0].leases()) == before
+        etcd.put("order", "old")
+
+
+def test_a_value_that_is_too_large_to_copy_later_is_named_until_it_is_gone(site):
+    etcd, members = site.etcd("--max-request-bytes=6000000"), site.members(1, "--max-request-bytes=6MiB")
+    site.migrate(etcd, members, "--prepare")
+    etcd.put("large", os.urandom(5 << 20))
+    assert '"large" was written with more than 4 MiB' in site.migrate(etcd, members, code=1)
+    etcd.put("large", os.urandom(3 << 20))
+    site.migrate(etcd, members)
+    assert members[0].keys() == etcd.keys()
+
+
+@pytest.mark.parametrize("differs_in", ["revision", pytest.param("hash", marks=pytest.mark.gate)])
+def test_a_diverged_member_is_named_and_an_unreachable_one_too(site, differs_in):
+    snapshots = [site.folder / "odd.db", site.folder / "usual.db"]
+    for snapshot, values in zip(snapshots, [["open"] * (differs_in == "hash"), ["paid"]], strict=True):
+        source = site.etcd()
+        for value in ["open", *values]:
+            source.put("order", value)
+        source.ctl("snapshot", "save", snapshot)
+    odd, usual, _ = site.etcd_cluster(snapshots=[*snapshots, snapshots[1]])
+    members = site.members(1)
+    for endpoint in odd, usual:
+        output = site.migrate(endpoint, members, code=1)
+        assert 'the member "e0"' in output and '"e1"' not in output and members[0].phase() == "empty"
+    odd.process.kill()
+    assert '"e0" could not be reached' in site.migrate(usual, members)
 
 
 def test_kept_revisions_do_not_allow_the_end_of_a_lease(site):
@@ -121,6 +214,15 @@ def test_an_interrupted_migration_is_completed_and_compared_by_the_next_run(site
     command.kill()
     members[2].process.child.send_signal(signal.SIGCONT)
     assert "equal: keys 5000" in site.migrate(etcd, members)
+
+
+def test_a_run_that_starts_while_the_member_loads_the_snapshot_continues(site):
+    etcd, members = site.etcd(), site.members(1)
+    fill(etcd, 20_000)
+    command = site.start("migrate", site.migration(etcd, members, "--yes"))
+    until("the load", lambda: "bootstrapping" in command.log())
+    command.kill()
+    assert "equal: keys 20000" in site.migrate(etcd, members)
 
 
 def test_the_checks_name_settings_with_which_the_migration_succeeds(site):
@@ -161,10 +263,12 @@ def test_users_move_over_mutual_tls(site, version):
     output = site.migrate(etcd, members, *tls, "--user=root", answer="secret\nyes\n")
     assert "equal: keys 1, leases 0, users 3" in output and '"robot"' in output
     assert members[0].ctl("--user=app:app", "get", "app/1", "--print-value-only") == "one"
-    # etcd 3.4 does not report its auth revision.
-    if version != "3.4":
-        etcd.ctl(*tls, "--user=root:secret", "user", "delete", "robot")
-        assert "a user" in site.migrate(etcd, members, *tls, "--user=root:secret", code=1)
+    root = [*tls, "--user=root:secret"]
+    assert "no client has written" in site.migrate(etcd, members, *root)
+    subprocess.run([ETCDCTL, f"--endpoints={etcd.url}", *root, "user", "passwd", "app", "--interactive=false"], input=b"new\n", check=True)
+    assert "a password" in site.migrate(etcd, members, *root, code=1)
+    etcd.ctl(*root, "auth", "disable")
+    assert "authentication was disabled" in site.migrate(etcd, members, *root, code=1)
 
 
 def test_what_is_ambiguous_is_refused(site):
@@ -193,16 +297,22 @@ def fill(etcd, keys, value_bytes=1024):
 
 
 @pytest.mark.benchmark
+@pytest.mark.parametrize("is_prepared", [True, False])
 @pytest.mark.parametrize("keys,runs", [(100_000, 3), (1_000_000, 1)])
-def test_pause(site, keys, runs, capsys):
+def test_pause(site, keys, runs, is_prepared, capsys):
+    """Between the two steps of a prepared migration, clients change 1 % of the keys."""
     etcd = site.etcd("--quota-backend-bytes=8000000000")
     fill(etcd, keys)
     for _ in range(runs):
-        members, started = site.members(3, "--quota-bytes=4GiB", "--memory-limit=1GiB"), time.monotonic()
-        assert f"equal: keys {keys}" in site.migrate(etcd, members, "--yes")
+        members = site.members(3, "--quota-bytes=4GiB", "--memory-limit=1GiB")
+        if is_prepared:
+            assert f"equal: keys {keys}" in site.migrate(etcd, members, "--prepare")
+            fill(etcd, keys // 100)
+        started = time.monotonic()
+        assert "Switch the clients" in site.migrate(etcd, members, "--yes")
         members[0].put("first")
         with capsys.disabled():
-            print(f"{keys} keys of 1 KiB: {time.monotonic() - started:.1f} s")
+            print(f"{keys} keys of 1 KiB, {'prepared' if is_prepared else 'in one step'}: {time.monotonic() - started:.1f} s")
         for member in members:
             member.process.kill()
             shutil.rmtree(site.folder / member.host)

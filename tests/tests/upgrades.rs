@@ -116,7 +116,7 @@ async fn automatic_compactions_stay_readable_for_696bd0b_until_level_2() -> Resu
         version.select(cluster);
         cluster.spawn_all()
     };
-    for (raise_level_after, level) in [("1h", 1), ("0s", 3)] {
+    for (raise_level_after, level) in [("1h", 1), ("0s", 4)] {
         switch(&mut cluster, &Version { raise_level_after, ..Version::current()? })?;
         cluster.until(0, "the feature level", |status| status.level == level).await?;
         // One compaction ends up in a snapshot, and one in the WAL after it.
@@ -150,7 +150,7 @@ async fn values_of_696bd0b_move_to_files_only_at_level_2() -> Result<()> {
     let (data, mut all) = (cluster.member(0)?.data.clone(), Values { numbers: 0..0, value_bytes: 20_000 });
     let (waiting, raising) =
         (Version { raise_level_after: "1h", ..Version::current()? }, Version::current()?);
-    for (version, level) in [(&old, 1), (&waiting, 1), (&old, 1), (&raising, 3), (&raising, 3)] {
+    for (version, level) in [(&old, 1), (&waiting, 1), (&old, 1), (&raising, 4), (&raising, 4)] {
         cluster.kill_all()?;
         version.select(&mut cluster);
         cluster.spawn_all()?;

@@ -308,6 +308,8 @@ pub struct Report {
     pub staged: Option<Staged>,
     /// Whether the sidecar can exclude keys from a restore.
     pub can_exclude_keys: bool,
+    /// Why the cluster may differ from the etcd that it was migrated from; empty if nothing is known against it.
+    pub migration_problem: String,
     /// What an archiver has recently reported to it.
     pub archive: Option<Archive>,
     /// How many keys it excluded, if this process bootstrapped the cluster with exclusions.

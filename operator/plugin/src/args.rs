@@ -343,7 +343,8 @@ pub(super) struct Migrate {
     #[arg(value_parser = name)]
     pub(super) name: String,
     /// etcd's client URLs, as the cluster's pods reach them.
-    #[arg(long, value_name = "URL,...", value_delimiter = ',', required = true, env = "ETCDCTL_ENDPOINTS")]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', env = "ETCDCTL_ENDPOINTS")]
+    #[arg(required_unless_present = "accept")]
     pub(super) endpoints: Vec<String>,
     /// The CA certificates to verify etcd with, on this machine.
     #[arg(long, value_name = "FILE", env = "ETCDCTL_CACERT")]
@@ -379,7 +380,13 @@ pub(super) struct Migrate {
     /// Only check the limits, users and versions. Writers can keep running.
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// The writers are stopped: copy without asking.
+    /// Copy and compare while etcd's clients still run. The next run then copies only what has changed.
+    #[arg(long, conflicts_with_all = ["keep_revisions", "dry_run", "accept"])]
+    pub(super) prepare: bool,
+    /// Keep the cluster as it is, although its migration is unfinished or has failed a check.
+    #[arg(long, conflicts_with_all = ["keep_revisions", "dry_run"])]
+    pub(super) accept: bool,
+    /// etcd's writers and lease holders are stopped: copy without asking.
     #[arg(short, long)]
     pub(super) yes: bool,
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
+use outrigger_proto::migration::LEASES_HELD;
 use outrigger_resources::backup::{UPLOADED, staged_for};
 use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::crd::RaftCluster;
-use outrigger_resources::crd::conditions::{READY, Reason, WaitReason};
+use outrigger_resources::crd::conditions::{DEGRADED, READY, Reason, WaitReason};
 use outrigger_resources::crd::user::RaftUser;
 use outrigger_resources::output;
 use outrigger_resources::users::plan::ROOT;
@@ -26,12 +27,24 @@ use super::operator::Operator;
 use super::upload::{START, waits};
 
 pub(super) async fn migrate(reader: &ClusterReader<'_>, how: &Migrate) -> Result<(), PluginError> {
+    if how.accept {
+        return run(reader, how, Input::default(), "--accept").await;
+    }
     let credentials = credentials(how)?;
+    if how.prepare {
+        return run(reader, how, credentials, "--prepare").await;
+    }
     if how.dry_run {
         return run(reader, how, credentials, "--dry-run").await;
     }
-    if !how.yes && waits(&reader.cluster().await?) {
-        run(reader, how, credentials.clone(), "--dry-run").await?;
+    let cluster = reader.cluster().await?;
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    let is_unfinished =
+        conditions.any(|found| found.type_ == DEGRADED && found.message.contains(LEASES_HELD));
+    if !how.yes && (waits(&cluster) || is_unfinished) {
+        if !is_unfinished {
+            run(reader, how, credentials.clone(), "--dry-run").await?;
+        }
         output::line(&mut io::stderr(), PROMPT).ok();
         let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await;
         if !matches!(answer, Ok(Some(Ok(line))) if line.trim().eq_ignore_ascii_case("yes")) {
@@ -74,7 +87,8 @@ async fn run(
     let input = Input { managed: managed(reader, &cluster).await?, ..credentials };
     let (endpoints, timeout) =
         (format!("--endpoints={}", how.endpoints.join(",")), format!("--timeout={}", how.timeout));
-    let mut command = vec!["migrate", "--from-plugin", &endpoints, &timeout, mode];
+    let mut command = vec!["migrate", "--from-plugin", &timeout, mode];
+    command.extend((!how.accept).then_some(endpoints.as_str()));
     command.extend(how.keep_revisions.then_some("--keep-revisions"));
     let pod = ClusterName(how.name.clone()).pod(PodId::main(0));
     if ask::attached(&reader.pods(), &pod, &command, &serde_json::json!(input).to_string()).await? {
@@ -85,6 +99,8 @@ async fn run(
     let is_old = version.starts_with("0.1.") || version.starts_with("0.2.");
     let remedy = if is_old {
         "set spec.sidecar.image to 0.3.0 or later"
+    } else if version.starts_with("0.3.") && (how.prepare || how.accept) {
+        "set spec.sidecar.image to 0.4.0 or later"
     } else {
         "it is safe to run it again, once that pod is running"
     };

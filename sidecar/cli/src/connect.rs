@@ -182,6 +182,16 @@ impl Endpoints {
         })
     }
 
+    /// Another member of the same cluster, with the same credentials and TLS settings; `None` if the URL is invalid.
+    pub(super) fn at(&self, url: &str) -> Option<Self> {
+        let address = host_port("--endpoint", url).ok()?;
+        Some(Self {
+            client: Some(vec![address]),
+            client_port: self.client_port.with_own_token(),
+            ..self.clone()
+        })
+    }
+
     pub(super) async fn kv(&self) -> Result<Asked<KvClient<ClientChannel>>, CliError> {
         let client = |channel| KvClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
         self.client_port(client).await

@@ -110,6 +110,12 @@ fn of_node(status: &StatusJson) -> Vec<(&'static str, String)> {
         ),
         ("size", format!("keys {} bytes, log {} bytes", status.db_size_bytes, status.wal_bytes)),
     ];
+    if !status.migration_problem.is_empty() {
+        lines.push((
+            "migration",
+            format!("{}: {}", status.migration_problem, outrigger_proto::migration::REMEDY),
+        ));
+    }
     if !status.writes_refused.is_empty() {
         lines.push(("writes", format!("refused: {}", status.writes_refused)));
     }

@@ -3,8 +3,13 @@ package outrigger
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"outrigger.dev/client/wire"
 )
@@ -24,10 +29,28 @@ const (
 // It returns a result for each command that is known to be applied, also with an error. After [ErrUnknown], up to 32 further commands may be applied.
 // After [ErrResultLost] all are applied, and the lost results are nil.
 func (c *Client) ProposeMany(ctx context.Context, commands [][]byte) ([][]byte, error) {
+	return c.proposeMany(ctx, nil, commands)
+}
+
+// ProposeManyAs is ProposeMany with an idempotency key of 1 to 256 bytes. A later call with the same key and commands, on any member, applies only those
+// that are missing, and returns the first results of the others. Other commands under that key fail with [ErrKeyReused]. It needs feature level 4.
+func (c *Client) ProposeManyAs(ctx context.Context, key string, commands [][]byte) ([][]byte, error) {
+	if key == "" || len(key) > maxNameBytes {
+		return nil, badKey(key)
+	}
+	for _, command := range commands {
+		if err := checkLength(len(command) + len(key) + framingBytes); err != nil {
+			return nil, err
+		}
+	}
+	return c.proposeMany(ctx, []byte(key), commands)
+}
+
+func (c *Client) proposeMany(ctx context.Context, key []byte, commands [][]byte) ([][]byte, error) {
 	if isInCallback(c.address) {
 		return nil, ErrReentrant
 	}
-	b, largest := bulk{client: c, commands: commands, by: newApplyBy(ctx)}, requestBytes
+	b, largest := bulk{client: c, key: key, commands: commands, by: newApplyBy(ctx)}, requestBytes
 	for _, command := range commands {
 		largest = max(largest, len(command)+framingBytes)
 	}
@@ -35,17 +58,22 @@ func (c *Client) ProposeMany(ctx context.Context, commands [][]byte) ([][]byte, 
 		return nil, err
 	}
 	defer c.slots.release(largest)
+	if key != nil {
+		b.digest = bulkDigest(commands)
+	}
 	for isRetry := false; len(b.results) < len(commands); isRetry = true {
-		if isRetry {
+		if key != nil {
+			b.next = uint64(len(b.results)) + 1
+		} else if isRetry {
 			b.session, b.next = []byte(rand.Text()), 1
 		} else {
 			b.session, b.next = c.idle.take()
 		}
 		b.offered, b.inDoubt = b.next-1, 0
 		hasExpired, err := b.applyInSession(ctx)
-		if !hasExpired {
+		if !hasExpired && key == nil {
 			c.idle.put(b.session, b.offered)
-		} else if isRetry && err == nil {
+		} else if hasExpired && isRetry && err == nil {
 			err = c.rest(ctx)
 		}
 		if err != nil {
@@ -55,13 +83,14 @@ func (c *Client) ProposeMany(ctx context.Context, commands [][]byte) ([][]byte, 
 	return b.results, b.lost
 }
 
-// bulk is one call of ProposeMany. Its commands have consecutive sequence numbers of one session.
+// bulk is one call of ProposeMany. Its commands have consecutive sequence numbers of one session, or consecutive positions under one key.
 type bulk struct {
 	client            *Client
 	by                applyBy
 	commands, results [][]byte
 	lost              error
-	session           []byte
+	session, key      []byte
+	digest            uint64
 	// A failed attempt may have applied the numbers up to inDoubt, even if its retry took fewer.
 	next, offered, inDoubt uint64
 }
@@ -84,6 +113,8 @@ func (b *bulk) applyInSession(ctx context.Context) (hasExpired bool, err error) 
 		if err != nil {
 			if b.next <= b.inDoubt && !mayBeApplied {
 				err = fmt.Errorf("%w: %s", ErrUnknown, err.Error())
+			} else if b.key != nil && !mayBeApplied && status.Code(err) == codes.Unimplemented {
+				err = fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 			}
 			return false, err
 		}
@@ -95,6 +126,9 @@ func (b *bulk) applyInSession(ctx context.Context) (hasExpired bool, err error) 
 			switch {
 			case result.status == wire.SessionResult_APPLIED:
 				b.results = append(b.results, append([]byte{}, result.data...))
+			case result.status == wire.SessionResult_EXPIRED && b.key != nil && begun+maxSessions > each.GetSessionsBegun():
+				// An older member passes the command on without a session, so it expires although its session count is recent.
+				return true, errNoBulkKeys
 			case result.status == wire.SessionResult_EXPIRED || err != nil && !errors.Is(err, ErrResultLost):
 				return true, err
 			default:
@@ -114,11 +148,25 @@ func (b *bulk) request(begun uint64) (proposal, error) {
 			break
 		}
 		b.offered = b.next + uint64(i)
-		command, err := (&wire.SessionCommand{Session: b.session, Sequence: b.offered, Data: data, Begun: begun}).MarshalVT()
+		wrapped := &wire.SessionCommand{Session: b.session, Sequence: b.offered, Data: data, Begun: begun}
+		if b.key != nil {
+			wrapped = &wire.SessionCommand{Data: data, Begun: begun, Digest: b.digest, BulkKey: b.key, BulkPosition: b.offered, IsBulk: true}
+		}
+		command, err := wrapped.MarshalVT()
 		if err != nil {
 			return proposal{}, err
 		}
 		encoded = append(encoded, command)
 	}
 	return proposal{command: encoded[0], following: encoded[1:]}, nil
+}
+
+// bulkDigest is SessionCommand.Digest for the commands of a bulk call.
+func bulkDigest(commands [][]byte) uint64 {
+	digest := sha256.New()
+	for _, command := range commands {
+		digest.Write(binary.LittleEndian.AppendUint64(nil, uint64(len(command))))
+		digest.Write(command)
+	}
+	return max(binary.LittleEndian.Uint64(digest.Sum(nil)), 1)
 }

@@ -108,6 +108,12 @@ func (a *Application) ProposeMany(ctx context.Context, commands [][]byte) ([][]b
 	return results, a.explain(err)
 }
 
+// ProposeManyAs is ProposeMany with an idempotency key; see [Client.ProposeManyAs].
+func (a *Application) ProposeManyAs(ctx context.Context, key string, commands [][]byte) ([][]byte, error) {
+	results, err := a.client.ProposeManyAs(ctx, key, commands)
+	return results, a.explain(err)
+}
+
 // Watch reports the leader and the members; see [Client.Watch].
 func (a *Application) Watch(ctx context.Context, tell func(*wire.WatchResponse)) {
 	a.client.Watch(ctx, tell)

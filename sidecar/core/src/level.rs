@@ -18,11 +18,13 @@ impl Level {
     /// The level of release c27cb4c8, which is closed too. It adds automatic compactions with a summary, users and roles, the time, seed,
     /// reserve and skipping of application commands, value files, and snapshot formats 2 and 3.
     pub const SECOND: Self = Self(2);
-    /// The level of release d33a03ca (0.2.0), which is closed too. It adds lost values, application versions, batches of application
+    /// The level of releases d33a03ca (0.2.0) and a75ce7b6 (0.3.0), which is closed too. It adds lost values, application versions, batches of application
     /// commands, and snapshot format 4.
     pub const THIRD: Self = Self(3);
+    /// The open level. It adds idempotency keys with snapshot format 5, the list of arbiters, and the amendment of a migrated keyspace.
+    pub const FOURTH: Self = Self(4);
     /// The highest level that this build understands.
-    pub const UNDERSTOOD: Self = Self::THIRD;
+    pub const UNDERSTOOD: Self = Self::FOURTH;
 
     /// Converts the number of the wire and disk formats, in which an absent number means [`Level::ZERO`].
     #[must_use]

@@ -145,7 +145,7 @@ impl SavedState {
     /// The [`founding_header`] of a cluster that begins with this state.
     ///
     /// Users and roles need feature level 2 from the start, so that members that cannot enforce them do not join. So do stamped or skipped
-    /// application commands, and values in files. Application versions need level 3.
+    /// application commands, and values in files. Application versions need level 3, and idempotency keys level 4.
     #[must_use]
     pub fn founding_header(
         &self,
@@ -159,7 +159,14 @@ impl SavedState {
             || self.view.stored_bytes() > 0)
             && let Some(membership) = Membership::decode(&header.membership)
         {
-            let level = if self.view.app_log().versions().is_empty() { Level::SECOND } else { Level::THIRD };
+            let log = self.view.app_log();
+            let level = if !log.keys().is_unused() {
+                Level::FOURTH
+            } else if log.versions().is_empty() {
+                Level::SECOND
+            } else {
+                Level::THIRD
+            };
             header.membership = Membership { level, ..membership }.encode();
         }
         header
@@ -170,7 +177,7 @@ impl SavedState {
     /// # Errors
     /// [`MembershipRefusal::InvalidMetadata`]: no cluster can have it, or not beside the others.
     pub fn add_metadata(&mut self, key: String, value: Bytes) -> Result<(), MembershipRefusal> {
-        membership::check_metadata(&self.metadata, &key, Some(&value))?;
+        membership::metadata::check(&self.metadata, &key, Some(&value), Level::UNDERSTOOD)?;
         self.metadata.insert(key, value);
         Ok(())
     }

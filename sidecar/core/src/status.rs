@@ -29,7 +29,7 @@ pub struct MemberStatus {
     pub voter: bool,
     /// Whether it is a learner, now or after the joint configuration is left.
     pub learner: bool,
-    /// Whether it has said that it is an arbiter.
+    /// Whether it has said that it is an arbiter, or the log says so.
     pub arbiter: bool,
     /// The replication progress; only the leader knows it.
     pub progress: Option<ProgressStatus>,
@@ -171,6 +171,8 @@ pub struct NodeStatus {
     pub roster: Vec<RosterEntry>,
     /// Ids of removed members, which are never accepted again.
     pub tombstones: Vec<MemberId>,
+    /// The members that the log records as arbiters. They feed no replica, also if they have restarted since.
+    pub arbiters: Vec<MemberId>,
     /// The cluster's metadata: JSON values by key.
     pub metadata: std::collections::BTreeMap<String, bytes::Bytes>,
     /// Ticks since a leader was last known; 0 while there is one.

@@ -13,7 +13,9 @@ use serde::de::IgnoredAny;
 
 use super::errors::Problem;
 use super::open::Buckets;
-use super::{APP_COMMANDS, APP_STATE, APP_STATE_AT, MEMBERS, METADATA, OWN, TAKEN, stamps, versions};
+use super::{
+    APP_COMMANDS, APP_STATE, APP_STATE_AT, MEMBERS, METADATA, OWN, TAKEN, idempotency, stamps, versions,
+};
 
 const NO_COMMAND: Problem = Problem::Content("the application's state is of no command");
 
@@ -41,6 +43,7 @@ impl Extras {
     pub(super) fn check(buckets: &Buckets<'_>) -> Result<Self, Problem> {
         let extras = Self::read(buckets, |_| {}, |_| {})?;
         stamps::read(buckets, extras.state_at.unwrap_or(0), extras.commands as u64, |_, _| {})?;
+        idempotency::read(buckets)?;
         Ok(extras)
     }
 
@@ -69,6 +72,7 @@ impl Extras {
             log = log.with_time(stamps::resumed_time(time_millis, extras.taken, SystemTime::now()));
         }
         log.restore_versions(extras.versions);
+        log.set_keys(idempotency::read(buckets)?);
         Ok(SavedState { view: view.with_app_log(log), ..extras.saved })
     }
 

@@ -1,7 +1,7 @@
 //! The key space as a snapshot file of etcd: what `etcdctl snapshot save` writes and `etcdutl snapshot restore` reads.
 //!
 //! It is a file of bbolt. The bucket `key` has each version by its revision, `lease` the leases, `auth*` the users and roles, `meta` how far the history is compacted;
-//! etcd leaves the buckets `outrigger`, which has the cluster's metadata and says whose it is, `outrigger_commands`, `outrigger_stamps` and `outrigger_state` alone. After the file comes its SHA-256. A restore takes only live keys:
+//! etcd leaves the buckets `outrigger`, which has the cluster's metadata and says whose it is, `outrigger_commands`, `outrigger_keys`, `outrigger_stamps` and `outrigger_state` alone. After the file comes its SHA-256. A restore takes only live keys:
 //! a new cluster begins at a higher revision, so that no client meets one revision with two contents. A migration can keep the history.
 
 mod auth;
@@ -9,6 +9,7 @@ mod draft;
 mod errors;
 mod exclusions;
 mod extras;
+mod idempotency;
 mod keys;
 mod needs;
 mod open;

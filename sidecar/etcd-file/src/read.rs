@@ -61,6 +61,8 @@ pub struct Found {
     pub cluster: Option<u64>,
     /// Whether auth is enabled.
     pub has_users: bool,
+    /// It rises with each change of a user or role.
+    pub auth_revision: u64,
     /// The number of users.
     pub users: usize,
     /// The number of roles.
@@ -294,6 +296,7 @@ fn scan(opened: &Opened<'_>) -> Result<(Found, LiveKeys, Extras), Problem> {
         index: extras.index,
         cluster: extras.cluster.filter(|_| !extras.has_members),
         has_users: auth.is_enabled(),
+        auth_revision: auth.revision(),
         users: auth.user_count(),
         roles: auth.role_count(),
     };

@@ -21,13 +21,21 @@ const TIME_KEY: &[u8] = b"time";
 const FORMAT: [u8; 8] = 2_u64.to_be_bytes();
 /// It also has [versions](super::versions).
 const VERSIONED_FORMAT: [u8; 8] = 3_u64.to_be_bytes();
+/// It also has [idempotency keys](super::idempotency).
+const KEYED_FORMAT: [u8; 8] = 4_u64.to_be_bytes();
 
 const INVALID: Problem =
     Problem::Content("the timestamps of the application's commands are missing or invalid");
 
 /// The pairs for the bucket `outrigger`.
 pub(super) fn own_pairs(log: &AppLog) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let format = if log.versions().current() > 0 { VERSIONED_FORMAT } else { FORMAT };
+    let format = if !log.keys().is_empty() {
+        KEYED_FORMAT
+    } else if log.versions().current() > 0 {
+        VERSIONED_FORMAT
+    } else {
+        FORMAT
+    };
     let pairs = [(FORMAT_KEY, format), (TIME_KEY, log.time_millis().to_be_bytes())];
     let pairs = pairs.into_iter().filter(|_| log.needs_level_two());
     pairs.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
@@ -61,7 +69,7 @@ pub(super) fn read(
     mut take: impl FnMut(Stamp, bool),
 ) -> Result<Option<u64>, Problem> {
     let Some(format) = buckets.get(OWN, FORMAT_KEY)? else { return Ok(None) };
-    if format != FORMAT && format != VERSIONED_FORMAT {
+    if format != FORMAT && format != VERSIONED_FORMAT && format != KEYED_FORMAT {
         return Err(Problem::Content(
             "its format is of a newer version of outrigger; read it with that version",
         ));

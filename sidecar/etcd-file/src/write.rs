@@ -226,6 +226,7 @@ pub(super) fn write<W: Write + Seek>(
         APP_COMMANDS,
         commands.map(|applied| Ok::<_, WriteError>((applied.at.number.to_be_bytes(), applied.delivered()))),
     )?;
+    super::idempotency::write(view.app_log(), &mut file)?;
     super::stamps::write(view.app_log(), after, &mut file)?;
     let pieces = (0_u64..).zip(app_state.into_iter().flat_map(|state| state.pieces()));
     file.bucket(APP_STATE, pieces.map(|(place, piece)| Ok::<_, WriteError>((place.to_be_bytes(), piece))))?;

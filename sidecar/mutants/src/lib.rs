@@ -331,6 +331,22 @@ mutants! {
     ArbiterSwapUnordered = "arbiter-swap-unordered",
     /// the arbiter is removed while the application keeps a surplus pod
     ApplicationLosesArbiter = "application-loses-arbiter",
+    /// a snapshot loses the list of arbiters
+    ArbitersForgotten = "arbiters-forgotten",
+    /// an arbiter is recorded in the log below feature level 4
+    ArbiterRecordedBelowLevel = "arbiter-recorded-below-level",
+    /// a command whose idempotency key is known is accepted again
+    KeyRepeatAccepted = "key-repeat-accepted",
+    /// a command of a bulk call is accepted out of order
+    KeyPositionUnchecked = "key-position-unchecked",
+    /// a key that may have expired during its call counts as new
+    KeyExpiryUnchecked = "key-expiry-unchecked",
+    /// the key of a command that the log has refused counts as used
+    KeyOfRefusedCommandKept = "key-of-refused-command-kept",
+    /// the key of a skipped command stays used
+    KeyOutlivesSkip = "key-outlives-skip",
+    /// a snapshot loses the idempotency keys
+    KeysForgotten = "keys-forgotten",
 }
 
 static ALIVE: AtomicU8 = AtomicU8::new(u8::MAX);

@@ -56,6 +56,9 @@ pub struct StatusJson {
     pub applied_index: u64,
     /// Why it refuses writes that grow the state, and the remedy; empty if it accepts them.
     pub writes_refused: String,
+    /// Why the cluster may differ from the etcd that it was migrated from.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub migration_problem: String,
     /// Whether its disk has no room for what log and snapshot need. Writes go on while a majority has.
     pub disk_full: bool,
     /// First index of its log: from this leader, a member whose log ends before it gets a snapshot.
@@ -281,6 +284,7 @@ impl From<&v1::StatusResponse> for StatusJson {
             commit_index: status.commit_index,
             applied_index: status.applied_index,
             writes_refused: status.writes_refused.clone(),
+            migration_problem: status.migration_problem.clone(),
             disk_full: status.disk_full,
             integrity: status.integrity.map(IntegrityJson::from),
             can_exclude_keys: status.can_exclude_keys,

@@ -212,6 +212,7 @@ fn describe(op: &KvOp) -> Option<(&'static str, String)> {
         KvOp::LeaseRevoke(revoke) => ("lease-revoke", lease_hex(revoke.id)),
         KvOp::Compact(compact) => ("compact", compact.revision.to_string()),
         KvOp::AppCommand(_) | KvOp::AppBatch(_) => ("command", String::new()),
+        KvOp::Amend(_) => ("migrate", String::new()),
         KvOp::SetAppVersion(_) => ("app-version", String::new()),
         KvOp::Auth(auth) => match auth.op.as_ref()? {
             AuthOp::SetEnabled(true) => ("auth-enable", String::new()),
@@ -235,6 +236,7 @@ fn describe(op: &KvOp) -> Option<(&'static str, String)> {
         | KvOp::SaveApp(_)
         | KvOp::AutoCompact(_)
         | KvOp::SkipApp(_)
+        | KvOp::RememberKeys(_)
         | KvOp::DeclareLoss(_) => return None,
     })
 }

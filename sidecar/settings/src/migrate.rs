@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The question between the checks and the copy.
-pub const PROMPT: &str = "Stop everything that writes to etcd, then type yes:";
+pub const PROMPT: &str = "Stop everything that writes to etcd or holds a lease in it, then type yes:";
 /// The error for another answer.
 pub const NOT_CONFIRMED: &str = "nothing was copied: stop the writers, then type yes or pass --yes";
 

@@ -33,6 +33,7 @@ var (
 		ProposeAs(context.Context, string, []byte) ([]byte, error)
 		ProposeWith(context.Context, []byte, outrigger.ProposeOptions) ([]byte, error)
 		ProposeMany(context.Context, [][]byte) ([][]byte, error)
+		ProposeManyAs(context.Context, string, [][]byte) ([][]byte, error)
 		Version(context.Context) (uint32, error)
 	}
 	// started is closed once app and proposer are set.
@@ -102,7 +103,13 @@ func serve(r request) (result []byte, err error) {
 		}
 		return proposer.ProposeWith(ctx, []byte(r.Command), options)
 	case "propose_many":
-		results, err := proposer.ProposeMany(ctx, bytes.Split([]byte(r.Command), []byte(",")))
+		propose := proposer.ProposeMany
+		if r.Key != nil {
+			propose = func(ctx context.Context, commands [][]byte) ([][]byte, error) {
+				return proposer.ProposeManyAs(ctx, *r.Key, commands)
+			}
+		}
+		results, err := propose(ctx, bytes.Split([]byte(r.Command), []byte(",")))
 		result = []byte(kindOf(err))
 		for _, each := range results {
 			if each == nil {

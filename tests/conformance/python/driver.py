@@ -71,6 +71,12 @@ class State:
             time.sleep(0 if IS_ODD else int(argument) / 1000)
             self.value += 1
             result = str(self.value)
+        elif verb == "busy":
+            end = time.thread_time() + int(argument) / 1000
+            while time.thread_time() < end:
+                pass
+            self.value += 1
+            result = str(self.value)
         elif verb == "large":
             result = "x" * int(argument)
         elif verb == "get":
@@ -160,7 +166,7 @@ def perform(request: dict[str, Any]) -> str:
         return str(app.propose(request["command"].encode(), request.get("key"), timeout, **options).decode())
     if op == "propose_many":
         try:
-            results, kind = app.propose_many(request["command"].encode().split(b","), timeout), "ok"
+            results, kind = app.propose_many(request["command"].encode().split(b","), timeout, key=request.get("key")), "ok"
         except Exception as error:
             results, kind = vars(error)["results"], kind_of(error)
         return ",".join([kind, *("lost" if result is None else result.decode() for result in results)])

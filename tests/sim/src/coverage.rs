@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 /// Steps of membership and of the life of a cluster that every set of runs has to have met.
-pub const STEPS: [&str; 68] = [
+pub const STEPS: [&str; 69] = [
     "founded",
     "founded with a snapshot",
     "joined",
@@ -73,6 +73,7 @@ pub const STEPS: [&str; 68] = [
     "batch of commands accepted",
     "command proposed with an earlier time",
     "command skipped",
+    "repeated key rejected",
     "held command released",
     "command overtaken by a revocation",
     "anonymous command overtaken by enabling auth",
@@ -129,15 +130,20 @@ pub const VALUES: [&str; 25] = [
 ];
 
 /// What happens only while a cluster has two versions; every set of runs has to have met each.
-pub const VERSIONS: [&str; 3] =
-    ["older version put back", "feature level rose", "older version stopped at a level"];
+pub const VERSIONS: [&str; 4] = [
+    "older version put back",
+    "feature level rose",
+    "feature level rose from 3",
+    "older version stopped at a level",
+];
 
 /// What happens only in runs with learners; every set of runs has to have met each.
 pub const LEARNERS: [&str; 4] =
     ["learner joined", "learner removed", "all learners lost", "leader left with only learners"];
 
 /// What happens only in runs with an arbiter; every set of runs has to have met each.
-pub const ARBITERS: [&str; 3] = ["arbiter led", "arbiter replaced a pod", "arbiter removed"];
+pub const ARBITERS: [&str; 4] =
+    ["arbiter led", "arbiter recorded", "arbiter replaced a pod", "arbiter removed"];
 
 /// What happens only in runs with a database; every set of runs has to have met each.
 pub const DATABASE: [&str; 11] = [

@@ -39,9 +39,9 @@ async fn a_roll_to_the_next_level_can_be_taken_back_until_the_level_rises() -> R
         replace(&mut cluster, &load, place).await?;
     }
     for member in &cluster.members {
-        wait::until_ok(&format!("level 4 at {}", member.name), STEP, async || {
+        wait::until_ok(&format!("level 5 at {}", member.name), STEP, async || {
             let level = member.status().await?.level;
-            ensure!(level == 4, "it is {level}");
+            ensure!(level == 5, "it is {level}");
             anyhow::Ok(())
         })
         .await?;
@@ -59,7 +59,7 @@ async fn a_roll_to_the_next_level_can_be_taken_back_until_the_level_rises() -> R
     })
     .await?;
     assert_eq!(status.fault_kind(), FaultKind::Undecodable, "its volume is kept");
-    assert!(status.fault.contains("feature level to 4"), "{}", status.fault);
+    assert!(status.fault.contains("feature level to 5"), "{}", status.fault);
     progress(&load, "without the outdated member").await?;
 
     cluster.extra_environment.clone_from(&new);

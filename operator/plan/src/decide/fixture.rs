@@ -75,6 +75,7 @@ pub fn empty(ordinal: u8) -> Report {
         staged: None,
         archive: None,
         can_exclude_keys: true,
+        migration_problem: String::new(),
         excluded_keys: None,
         previous: None,
     }

@@ -60,6 +60,7 @@ pub enum Reason {
     LocalUserHasNoAccess,
     MemoryLimit,
     MemoryLow,
+    MigrationUnverified,
     MinorityDiverged,
     MultipleBudgets,
     NameTaken,

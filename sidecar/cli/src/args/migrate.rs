@@ -14,7 +14,7 @@ pub(crate) struct MigrateArgs {
         long,
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
-        required_unless_present = "from_plugin"
+        required_unless_present_any = ["from_plugin", "accept"]
     )]
     pub(crate) members: Vec<String>,
     /// Keep etcd's revisions and history, so that watchers resume. Safe only if etcd's revision never rises again
@@ -23,7 +23,13 @@ pub(crate) struct MigrateArgs {
     /// Only check the limits, users and versions. Writers can keep running
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// The writers are stopped: copy without asking
+    /// Copy and compare while etcd's clients still run. The next run then copies only what has changed
+    #[arg(long, conflicts_with_all = ["keep_revisions", "dry_run", "accept"])]
+    pub(crate) prepare: bool,
+    /// Keep the cluster as it is, although its migration is unfinished or has failed a check
+    #[arg(long, conflicts_with_all = ["keep_revisions", "dry_run"])]
+    pub(crate) accept: bool,
+    /// etcd's writers and lease holders are stopped: copy without asking
     #[arg(short, long)]
     pub(crate) yes: bool,
     /// Read the credentials from standard input, and leave the bootstrap to the operator

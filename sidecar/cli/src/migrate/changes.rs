@@ -1,75 +1,200 @@
-//! Finds what was written to etcd after its snapshot.
+//! Finds what clients have changed in etcd since the copy. [`super::classify`] decides what each observation means.
 
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use outrigger_etcd_file::Verified;
 use outrigger_proto::etcdserverpb::RangeRequest;
+use outrigger_proto::migration::{Leases, Record};
 use outrigger_text::lease_hex;
 
+use super::classify::{KeyChange, LeaseChange, Observed, key_change};
+use super::download::Download;
 use super::findings::{Findings, quoted};
-use super::store::{NO_BOUND, Store, key_after};
+use super::store::{NO_BOUND, PAGE_KEYS, REQUESTS_AT_ONCE, Store, key_after};
 use crate::error::CliError;
+use crate::output::note;
 
-const PAGE_KEYS: i64 = 5000;
+/// How often the leases are read before the command gives up on a short one, or on an etcd that keeps electing leaders.
+const MAX_LEASE_ROUNDS: usize = 5;
+/// How many keys of a lease are named.
+const NAMED_KEYS: usize = 3;
 
-/// Where etcd stood at the snapshot.
+/// What etcd's API shows of its users and roles.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Baseline {
-    pub(super) revision: i64,
-    pub(super) auth_revision: u64,
-    pub(super) keeps_revisions: bool,
+pub(super) struct AuthState {
+    pub(super) revision: u64,
+    pub(super) is_enabled: bool,
 }
 
-/// The end of a lease is only a warning, because it ends in the new cluster too. With kept revisions it is a problem: both would use one
-/// revision for different events.
-pub(super) async fn since(etcd: &Store, baseline: Baseline) -> Result<Findings, CliError> {
-    let (mut findings, current) = (Findings::default(), etcd.header().await?.revision);
-    if etcd.auth_revision().await? != baseline.auth_revision {
+/// etcd 3.4 has no request for this, so it is read from a snapshot, which is stored in `dir` meanwhile.
+pub(super) async fn auth_state(etcd: &Store, dir: &Path) -> Result<AuthState, CliError> {
+    if let Some(status) = etcd.auth_status().await? {
+        return Ok(AuthState { revision: status.auth_revision, is_enabled: status.enabled });
+    }
+    if etcd.users(|_| true).await?.is_empty() && etcd.roles(|_| true).await?.is_empty() {
+        return Ok(AuthState { revision: 1, is_enabled: false });
+    }
+    let download = Download::from(etcd, etcd.status().await?.db_size.unsigned_abs(), dir).await?;
+    let path = download.path();
+    let read = tokio::task::spawn_blocking(move || {
+        Verified::open_checked(&path, None, u64::MAX).map(|file| file.found)
+    });
+    let found = read.await.map_err(|error| CliError::Runtime(error.into()))??;
+    Ok(AuthState { revision: found.auth_revision, is_enabled: found.has_users })
+}
+
+pub(super) fn auth(now: AuthState, record: &Record, findings: &mut Findings) {
+    if record.auth_revision != 0 && now.revision != record.auth_revision {
         findings.problem("a user, a password or a role was changed".to_owned());
     }
-    let revisions = format!("etcd is at revision {current}, and the snapshot at {}", baseline.revision);
-    if current < baseline.revision {
+    if record.auth_enabled.is_some_and(|was_enabled| was_enabled != now.is_enabled) {
+        findings
+            .problem(format!("authentication was {}", if now.is_enabled { "enabled" } else { "disabled" }));
+    }
+}
+
+/// Reads all leases. If etcd elects a leader meanwhile, they are read again.
+pub(super) async fn observe(etcd: &Store) -> Result<Observed, CliError> {
+    for _ in 0..MAX_LEASE_ROUNDS {
+        let term = etcd.header().await?.raft_term;
+        let from_millis = now_millis();
+        let lifetime = async |id| Ok::<_, CliError>(etcd.lifetime(id).await?.map(|lease| (id, lease)));
+        let read = stream::iter(etcd.leases().await?).map(lifetime).buffer_unordered(REQUESTS_AT_ONCE);
+        let leases = read.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+        let until_millis = now_millis() + 1;
+        if etcd.header().await?.raft_term == term {
+            return Ok(Observed { term, from_millis, until_millis, leases });
+        }
+    }
+    Err(unstable())
+}
+
+/// Finds the leases that clients have changed. It waits for the next renewal of those up to `max_ttl_seconds`.
+///
+/// A new leader of etcd renews every lease, so after an election `baseline` is replaced and the wait starts over.
+pub(super) async fn leases(
+    etcd: &Store,
+    baseline: &mut Leases,
+    max_ttl_seconds: i64,
+    findings: &mut Findings,
+) -> Result<(), CliError> {
+    for round in 1..=MAX_LEASE_ROUNDS {
+        let now = observe(etcd).await?;
+        for (id, change) in now.changes_since(baseline) {
+            if !findings.is_full() {
+                findings.problem(describe(etcd, id, change).await?);
+            }
+        }
+        let has_elected = now.term != baseline.term;
+        if findings.has_problem() {
+            return Ok(());
+        } else if has_elected {
+            *baseline = now.baseline();
+        }
+        match now.renewals_due(max_ttl_seconds).max() {
+            Some(_) if round == MAX_LEASE_ROUNDS && has_elected => break,
+            Some(due) if round < MAX_LEASE_ROUNDS => {
+                note(&format!(
+                    "Waiting {:.1} s to see whether a client still renews a lease in etcd",
+                    due.as_secs_f64()
+                ));
+                tokio::time::sleep(due).await;
+            }
+            Some(_) | None => {
+                warn_of_holders(&now, findings);
+                return Ok(());
+            }
+        }
+    }
+    Err(unstable())
+}
+
+async fn describe(etcd: &Store, id: i64, change: LeaseChange) -> Result<String, CliError> {
+    let keys = etcd.attached_keys(id).await?;
+    let mut named = Vec::from_iter(keys.iter().take(NAMED_KEYS).map(|key| quoted(key)));
+    named.extend((keys.len() > NAMED_KEYS).then(|| "more".to_owned()));
+    let holding = if named.is_empty() { String::new() } else { format!(", and holds {}", named.join(", ")) };
+    let id = lease_hex(id);
+    Ok(match change {
+        LeaseChange::Granted => format!("the lease {id} was granted{holding}"),
+        LeaseChange::Renewed => format!("the lease {id} was renewed{holding}"),
+        LeaseChange::Revoked { early_seconds } => {
+            format!("the lease {id} was revoked with at least {early_seconds} s left")
+        }
+    })
+}
+
+fn warn_of_holders(now: &Observed, findings: &mut Findings) {
+    let due = Vec::from_iter(now.renewals_due(i64::MAX));
+    if let Some(longest) = due.iter().max() {
+        findings.warn(format!(
+            "leases that a client may still hold, because their next renewal is not due yet: {}; unless you know that those clients are stopped, run the command again in {} s before you switch",
+            due.len(),
+            (*longest + Duration::from_millis(999)).as_secs()
+        ));
+    }
+}
+
+fn unstable() -> CliError {
+    CliError::Incomplete("etcd keeps electing leaders, so its leases cannot be checked: run the command again once it is stable".to_owned())
+}
+
+fn now_millis() -> i64 {
+    i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(0)
+}
+
+/// Finds the keys that were changed after the record's revision.
+///
+/// An expiry is only a warning, because the lease ends in the new cluster too. With kept revisions it is a problem: both would use one
+/// revision for different events.
+pub(super) async fn keys(etcd: &Store, record: &Record, findings: &mut Findings) -> Result<(), CliError> {
+    let current = etcd.header().await?.revision;
+    let keeps_revisions = record.first_revision == record.revision;
+    let settled = record.settled_revision();
+    let revisions = format!("etcd is at revision {current}, and the copy at {settled}");
+    if current < settled {
         findings.problem(format!("{revisions}: etcd was restored or recreated"));
     }
-    if current <= baseline.revision {
-        return Ok(findings);
+    if current <= settled {
+        return Ok(());
     }
-    let (leases, mut events) = (etcd.leases().await?, etcd.events_from(baseline.revision + 1).await?);
+    let mut events = etcd.events_from(settled + 1).await?;
     while !findings.is_full() {
         let Some(response) = etcd.next(&mut events).await?.filter(|response| !response.canceled) else {
             findings.problem(format!("{revisions}; it has compacted those revisions, so its deletions are unknown, and may only be expired leases"));
-            written_since(etcd, baseline.revision, &mut findings).await?;
-            break;
+            return written_since(etcd, settled, findings).await;
         };
+        let leases = etcd.leases().await?;
         let mut reached = 0;
-        for event in response.events {
-            let has_previous = event.prev_kv.is_some();
-            let (kv, lease) = (event.kv.unwrap_or_default(), event.prev_kv.map_or(0, |kv| kv.lease));
+        for event in &response.events {
+            let Some(kv) = &event.kv else { continue };
             let key = quoted(&kv.key);
             reached = kv.mod_revision;
-            if kv.version > 0 {
-                findings.problem(format!("{key} was written"));
-            } else if !has_previous {
-                findings.problem(format!(
+            match key_change(event, &leases) {
+                KeyChange::Written => findings.problem(format!("{key} was written")),
+                KeyChange::Deleted => findings.problem(format!("{key} was deleted")),
+                KeyChange::DeletedOrExpired => findings.problem(format!(
                     "{key} was deleted, perhaps by an expired lease: etcd has compacted its last version"
-                ));
-            } else if reached > current && !baseline.keeps_revisions && lease != 0 {
-                // The list of leases is older than this event.
-            } else if lease == 0 || leases.contains(&lease) {
-                findings.problem(format!("{key} was deleted"));
-            } else if baseline.keeps_revisions {
-                findings.problem(format!(
-                    "{key} was deleted with its lease, which --keep-revisions does not allow"
-                ));
-            } else {
-                findings.warn(format!(
+                )),
+                KeyChange::EndedWithLease(_) if keeps_revisions => {
+                    findings.problem(format!(
+                        "{key} was deleted with its lease, which --keep-revisions does not allow"
+                    ));
+                }
+                KeyChange::EndedWithLease(lease) => findings.warn(format!(
                     "etcd has deleted {key} with the lease {}; the copy expires unless a client renews it",
                     lease_hex(lease)
-                ));
+                )),
             }
         }
         if reached >= current && !response.fragment {
             break;
         }
     }
-    Ok(findings)
+    findings.list_all_with(format!("etcdctl watch --prefix '' --rev {}", settled + 1));
+    Ok(())
 }
 
 /// Names the newer keys that still exist. With `min_mod_revision`, etcd would load all its values at once.

@@ -1,7 +1,6 @@
 //! Compares what etcd and the new cluster serve. It shares no code with the import.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use futures::stream::{self, FuturesOrdered};
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
@@ -12,13 +11,13 @@ use outrigger_settings::migrate::Managed;
 use outrigger_text::{Progress, lease_hex};
 use tonic::Streaming;
 
+use super::classify::{Lifetime, Observed};
 use super::findings::{Findings, quoted};
-use super::store::{NO_BOUND, Store, key_after};
+use super::store::{NO_BOUND, REQUESTS_AT_ONCE, Store, key_after};
 use crate::error::CliError;
 
 /// Each is held twice, within the sidecar's memory limit.
 const PAGES_AT_ONCE: usize = 3;
-const LEASES_AT_ONCE: usize = 32;
 /// How many keys that the copy lacks are read with each page.
 const EXTRA_KEYS: i64 = 10;
 
@@ -59,32 +58,32 @@ impl Comparison<'_> {
         Ok(count)
     }
 
-    /// Returns the number of leases. `age` gives the longest time that the copy can have been running.
-    pub(super) async fn leases(&mut self, age: impl Fn() -> Duration) -> Result<usize, CliError> {
-        let (etcd, copy, mut count) = (self.etcd, self.copy, 0);
-        let both =
-            async |id| Ok::<_, CliError>((id, copy.granted_ttl(id).await?, etcd.granted_ttl(id).await?));
-        let mut pairs = stream::iter(etcd.leases().await?).map(both).buffered(LEASES_AT_ONCE);
-        while let Some((id, copied, original)) = pairs.try_next().await? {
-            let id = lease_hex(id);
-            match (original, copied) {
-                (None, _) => {}
-                (Some(ttl), Some(copied)) if ttl == copied => count += 1,
-                (Some(ttl), Some(copied)) => self
-                    .findings
-                    .problem(format!("the lease {id} has a TTL of {copied} s instead of {ttl} s")),
-                (Some(ttl), None) if age().as_secs() >= ttl.unsigned_abs() => {
-                    self.findings
-                        .warn(format!("the lease {id} is alive only in etcd: its client has not switched"));
+    /// Returns the number of leases. A later check finds those that etcd has granted or ended since `expected` was read.
+    pub(super) async fn leases(&mut self, expected: &Observed) -> Result<usize, CliError> {
+        let copy = self.copy;
+        let both = async |(id, original): (&i64, &Lifetime)| {
+            Ok::<_, CliError>((*id, *original, copy.lifetime(*id).await?))
+        };
+        let mut pairs = stream::iter(&expected.leases).map(both).buffered(REQUESTS_AT_ONCE);
+        let mut count = 0;
+        while let Some((id, Lifetime { granted_seconds: ttl, .. }, copied)) = pairs.try_next().await? {
+            match copied.map(|lease| lease.granted_seconds) {
+                Some(copied) if copied == ttl => count += 1,
+                None if self.etcd.lifetime(id).await?.is_none() => {}
+                None => self.findings.problem(format!("the lease {} is missing", lease_hex(id))),
+                Some(copied) => {
+                    self.findings.problem(format!(
+                        "the lease {} has a TTL of {copied} s instead of {ttl} s",
+                        lease_hex(id)
+                    ));
                 }
-                (Some(_), None) => self.findings.problem(format!("the lease {id} is missing")),
             }
         }
         Ok(count)
     }
 
     /// Returns the number of users. The operator may have added others by now.
-    pub(super) async fn users(&mut self, managed: &Managed) -> Result<usize, CliError> {
+    pub(super) async fn users(&mut self, managed: &Managed, is_enabled: bool) -> Result<usize, CliError> {
         let (users, roles) =
             (self.etcd.users(|name| !managed.users.contains(name)).await?, self.etcd.roles(|_| true).await?);
         let copied_users = self.copy.users(|name| users.contains_key(name)).await?;
@@ -94,10 +93,8 @@ impl Comparison<'_> {
                 self.findings.problem(format!("the {kind} {name:?} is missing or has other permissions"));
             }
         }
-        let both = self.etcd.auth_status().await?.zip(self.copy.auth_status().await?);
-        if managed.auth_enabled.is_none()
-            && both.is_some_and(|(original, copy)| original.enabled != copy.enabled)
-        {
+        let copied = self.copy.auth_status().await?;
+        if managed.auth_enabled.is_none() && copied.is_some_and(|copy| copy.enabled != is_enabled) {
             self.findings.problem("authentication is enabled in only one of them".to_owned());
         }
         Ok(users.len())

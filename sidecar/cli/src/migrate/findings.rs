@@ -27,6 +27,17 @@ impl Findings {
         self.problems.len() > MAX_LISTED
     }
 
+    /// If not all problems are printed, says which command lists the changed keys.
+    pub(super) fn list_all_with(&mut self, command: String) {
+        if let Some(last) = self.problems.get_mut(MAX_LISTED) {
+            *last = format!("and more: on etcd, `{command}` lists all changed keys");
+        }
+    }
+
+    pub(super) const fn has_problem(&self) -> bool {
+        !self.problems.is_empty()
+    }
+
     /// Prints the warnings, and fails if there is a problem.
     pub(super) fn conclude(self, headline: &str, remedy: &str) -> Result<(), CliError> {
         self.warnings.iter().for_each(|text| note(&format!("warning: {text}")));

@@ -1,20 +1,25 @@
 //! `outrigger migrate`: checks, copies and compares a running etcd (ADR 23). `kubectl outrigger migrate` runs it in the first pod.
+//!
+//! The new cluster's record says how far a migration is, so every run continues where the last one ended. [`copy`] bootstraps the empty members
+//! from etcd's snapshot. [`verify`] brings that copy up to date, compares it, and looks for clients that still use etcd.
 
+mod catch_up;
 mod changes;
 mod checks;
+mod classify;
 mod compare;
+mod copy;
 mod download;
 mod findings;
 mod input;
+mod members;
 mod source;
 mod store;
 mod target;
+mod verify;
 
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use outrigger_etcd_file::{Found, Verified};
-use outrigger_proto::ancestry::cluster_id;
 use outrigger_proto::migration::Record;
 use outrigger_proto::v1;
 use outrigger_settings::migrate::Managed;
@@ -22,11 +27,6 @@ use outrigger_sidecar::net::admin_socket;
 use outrigger_text::error_chain;
 use tonic::Code;
 
-use self::changes::Baseline;
-use self::compare::Comparison;
-use self::download::Download;
-use self::findings::Findings;
-use self::store::Store;
 use self::target::Target;
 use crate::args::endpoints::EndpointArgs;
 use crate::args::migrate::MigrateArgs;
@@ -34,24 +34,27 @@ use crate::connect::Endpoints;
 use crate::error::CliError;
 use crate::output::{Format, Output, note};
 
-const REFUSED: &str = "etcd cannot be migrated yet";
-const UNCHANGED: &str = "Nothing was copied.";
+/// Released scripts look for these words, although a lease or a user may be what has changed.
 const WRITTEN: &str = "etcd was written after its snapshot";
+/// How often a run is repeated because etcd did not serve, as during an election.
+const MAX_RETRIES: usize = 8;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// An etcd that has not served for this long has no quorum.
+const MAX_OUTAGE: Duration = Duration::from_secs(15);
 
 struct Migration<'a> {
     args: &'a MigrateArgs,
+    /// All of `--endpoints`.
+    endpoints: Endpoints,
+    /// The member of etcd that is read.
     source: Endpoints,
     target: Target,
     /// `None` without an operator.
     managed: Option<Managed>,
-}
-
-/// etcd's snapshot, and the members that are to take it.
-struct Snapshot {
-    download: Download,
-    version: String,
-    origin: v1::Migration,
-    members: Vec<v1::StatusResponse>,
+    /// Whether the person has said that etcd's clients are stopped.
+    is_confirmed: bool,
+    /// When etcd last served at the start of an attempt.
+    served_at: Option<Instant>,
 }
 
 pub(super) async fn migrate(
@@ -61,14 +64,20 @@ pub(super) async fn migrate(
 ) -> Result<(), CliError> {
     let managed = if args.from_plugin {
         Some(input::from_plugin(&mut flags)?)
+    } else if args.accept {
+        None
     } else {
         input::from_user(&mut flags).map(|()| None)?
     };
-    let source = Endpoints::new(&flags, None)?;
-    let target = Target(source.on_socket(args.data_dir.join(admin_socket::NAME)));
-    let mut migration = Migration { args, source, target, managed };
-    let record = match migration.run().await {
-        Ok(record) => record,
+    let endpoints = Endpoints::new(&flags, None)?;
+    let target = Target(endpoints.on_socket(args.data_dir.join(admin_socket::NAME)));
+    let source = endpoints.clone();
+    let mut migration =
+        Migration { args, endpoints, source, target, managed, is_confirmed: args.yes, served_at: None };
+    let record =
+        if args.accept { migration.accept().await.map(Some) } else { migration.run_with_retries().await };
+    let record = match record {
+        Ok(record) => record.map(|record| Record { leases: None, ..record }),
         Err(error) => return Err(migration.explain(error).await),
     };
     if output.format() == Format::Json {
@@ -76,159 +85,103 @@ pub(super) async fn migrate(
     }
     Ok(output.line(&match record {
         None => "The checks passed. Nothing was copied yet.".to_owned(),
-        Some(Record { revision, first_revision, .. }) if revision == first_revision => format!(
+        Some(Record { revision, .. }) if args.accept => format!(
+            "Accepted without a check. What etcd has changed after revision {revision} was not copied, and no later run copies it. Leases now count down."
+        ),
+        Some(Record { revision, verified: false, .. }) => format!(
+            "Prepared, up to revision {revision}. Do not switch any client yet. Stop everything that writes to etcd or holds a lease in it, then run the command without --prepare."
+        ),
+        Some(Record { revision, first_revision, accepted_revision, .. }) if revision == first_revision && accepted_revision <= revision => format!(
             "Migrated, and etcd is still at revision {revision}. Stop etcd now, then switch the clients: a watcher that gets one more event from etcd would miss one here."
         ),
-        Some(Record { revision, .. }) => format!("Migrated, and no client has written to etcd since revision {revision}. Switch the clients; watchers will list again."),
+        Some(record) => format!("Migrated, and no client has written to etcd since revision {}. Switch the clients; watchers will list again.", record.settled_revision()),
     })?)
 }
 
 impl Migration<'_> {
+    async fn run_with_retries(&mut self) -> Result<Option<Record>, CliError> {
+        let mut failing_since = Instant::now();
+        for _ in 0..MAX_RETRIES {
+            let started = Instant::now();
+            match self.run().await {
+                Err(error) if self.may_pass(&error) => {
+                    if self.served_at >= Some(started) {
+                        failing_since = Instant::now();
+                    } else if failing_since.elapsed() > MAX_OUTAGE {
+                        return Err(error);
+                    }
+                    let cause = error_chain(&error);
+                    note(&format!("Trying again: {}", cause.lines().next().unwrap_or_default()));
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                ended => return ended,
+            }
+        }
+        self.run().await
+    }
+
+    /// Whether an election, the restart of a member or a compaction explains the error. An endpoint that never worked is a typo.
+    fn may_pass(&self, error: &CliError) -> bool {
+        if error.is_transport() || error.is_stale_token() {
+            return self.served_at.is_some();
+        }
+        matches!(error, CliError::Refused { code: Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::OutOfRange, text, .. } if !text.contains("learner"))
+    }
+
     /// Continues from where the new cluster stands. Returns `None` if nothing was copied.
     async fn run(&mut self) -> Result<Option<Record>, CliError> {
-        self.source = source::choose(&self.source).await?;
-        let mut copied_at = None;
-        if self.target.status().await?.phase() == v1::Phase::Empty {
-            if self.args.dry_run || !self.args.yes {
-                self.check(&self.snapshot().await?).await?;
-                if self.args.dry_run {
-                    return Ok(None);
-                }
-                input::confirm()?;
-            }
-            let snapshot = self.snapshot().await?;
-            copied_at = Some(Instant::now());
-            self.copy(snapshot).await?;
-        } else if self.args.dry_run {
+        self.source = source::choose(&self.endpoints).await?;
+        self.served_at = Some(Instant::now());
+        let status = self.target.status().await?;
+        // The operator bootstraps from a staged file by itself.
+        let is_empty =
+            status.phase() == v1::Phase::Empty && !(status.is_staged_migration && self.managed.is_some());
+        if self.args.dry_run && !is_empty {
             return Err(CliError::Incomplete(
                 "the members have data already: run the command without --dry-run to verify a migration"
                     .to_owned(),
             ));
         }
+        if self.args.dry_run {
+            return self.check_only().await.map(|()| None);
+        }
+        let baseline = match is_empty {
+            false => None,
+            true => match self.copy().await {
+                Ok(baseline) => Some(baseline),
+                // A member looks empty while it loads the snapshot of an interrupted run.
+                Err(_) if self.target.status().await?.phase() != v1::Phase::Empty => None,
+                Err(error) => return Err(error),
+            },
+        };
         let record = self.target.serving(self.managed.is_none()).await?;
-        self.verify(record, copied_at).await.map(Some)
+        if !record.verified && !self.args.prepare {
+            self.confirm()?;
+        }
+        self.verify(record, baseline).await.map(Some)
     }
 
-    async fn snapshot(&self) -> Result<Snapshot, CliError> {
-        let members = self.target.empty_members(&self.args.members).await?;
-        let etcd = Store::connect(&self.source).await?;
-        let (status, mut findings) = (etcd.status().await?, Findings::default());
-        checks::source(&status, &mut findings);
-        findings.conclude(REFUSED, UNCHANGED)?;
-        let keep_revisions = self.args.keep_revisions;
-        let origin = v1::Migration {
-            source_cluster_id: etcd.header().await?.cluster_id,
-            auth_revision: etcd.auth_revision().await?,
-            keep_revisions,
-        };
-        let download = Download::from(&etcd, status.db_size.unsigned_abs(), &self.args.data_dir).await?;
-        Ok(Snapshot { download, version: status.version, origin, members })
-    }
-
-    /// Checks that the members can take the snapshot. Returns its revision.
-    async fn check(&self, Snapshot { download, version, members, .. }: &Snapshot) -> Result<i64, CliError> {
-        let (path, keep_revisions) = (download.path(), self.args.keep_revisions);
-        let measured = tokio::task::spawn_blocking(move || {
-            let mut file = Verified::open_checked(&path, None, u64::MAX)?;
-            if keep_revisions {
-                file.keep_revisions()?;
-            }
-            file.needs().map(|needs| (needs, file.found))
-        });
-        let (needs, found) = measured.await.map_err(|error| CliError::Runtime(error.into()))??;
-        let Found { keys, leases, users, revision, .. } = found;
-        note(&format!("etcd {version} at revision {revision}: keys {keys}, leases {leases}, users {users}"));
-        let mut findings = Findings::default();
-        for member in members {
-            checks::limits(&needs, member, self.managed.is_some(), &mut findings);
+    fn confirm(&mut self) -> Result<(), CliError> {
+        if !self.is_confirmed {
+            input::confirm()?;
         }
-        checks::users(&found, &needs, self.managed.as_ref(), &mut findings);
-        if keep_revisions && leases > 0 {
-            findings.warn("with --keep-revisions, no leased key may expire in etcd between the copy and etcd's shutdown".to_owned());
-        }
-        findings.conclude(REFUSED, UNCHANGED)?;
-        Ok(revision)
-    }
-
-    /// The checks run during the transfer, whose end waits for them.
-    async fn copy(&self, snapshot: Snapshot) -> Result<(), CliError> {
-        let (approve, approval) = mpsc::channel();
-        let v1::Migration { auth_revision, keep_revisions: keeps_revisions, .. } = snapshot.origin;
-        let checked = async {
-            // A failed check drops it, which ends the transfer.
-            let approve = approve;
-            let baseline =
-                Baseline { revision: self.check(&snapshot).await?, auth_revision, keeps_revisions };
-            changes::since(&Store::connect(&self.source).await?, baseline)
-                .await?
-                .conclude(WRITTEN, "Nothing was copied. Stop the writers, and run the command again.")?;
-            // If the transfer has failed, that is the error.
-            approve.send(()).unwrap_or_default();
-            Ok(())
-        };
-        let source = self.managed.as_ref().map_or("etcd", |managed| &managed.source).to_owned();
-        let first = v1::StageRequest { source, migration: Some(snapshot.origin), ..<_>::default() };
-        let (checked, staged) = tokio::join!(checked, self.target.stage(&snapshot.download, first, approval));
-        let staged = checked.and(staged)?;
-        drop(snapshot.download);
-        note(&format!("Copied {} bytes; bootstrapping the cluster", staged.bytes));
-        if self.managed.is_none() {
-            self.target.bootstrap(&snapshot.members, staged).await?;
-        }
+        self.is_confirmed = true;
         Ok(())
     }
 
-    async fn verify(&self, mut record: Record, copied_at: Option<Instant>) -> Result<Record, CliError> {
-        let etcd = &Store::connect(&self.source).await?;
-        let source = cluster_id(etcd.header().await?.cluster_id);
-        if source != record.source {
-            return Err(CliError::Incomplete(format!(
-                "this cluster was migrated from the etcd cluster {}, but --endpoints names {source}: correct it, or migrate into a new cluster",
-                record.source
-            )));
-        }
-        let keeps_revisions = record.first_revision == record.revision;
-        let reset = if self.managed.is_some() {
-            "delete the RaftCluster and its sidecars' PVCs"
-        } else {
-            "restart the members on empty data directories"
-        };
-        let remedy = format!(
-            "The new cluster is not a complete copy. If no client has switched to it yet, stop the writers, {reset}, and migrate again. Otherwise, keep it and repeat those changes there."
-        );
-        if self.args.keep_revisions && !keeps_revisions {
-            return Err(CliError::Incomplete(format!(
-                "this cluster was migrated without --keep-revisions: omit the flag, or {reset} and migrate again"
-            )));
-        }
-        let compared =
-            if record.verified { Ok(()) } else { self.compare(etcd, &record, copied_at, &remedy).await };
-        // A write explains a difference, and a compaction after it a failed read, so it is reported first.
-        let baseline =
-            Baseline { revision: record.revision, auth_revision: record.auth_revision, keeps_revisions };
-        changes::since(etcd, baseline).await?.conclude(WRITTEN, &remedy)?;
-        compared?;
-        if !std::mem::replace(&mut record.verified, true) {
-            self.target.store(&record).await?;
-        }
+    async fn accept(&self) -> Result<Record, CliError> {
+        let status = self.target.status().await?;
+        let record = if status.formed { self.target.record(&status).await.ok() } else { None };
+        let record = record.ok_or_else(|| {
+            CliError::Incomplete(format!(
+                "{} has no migrated data to accept: run the command without --accept",
+                status.name
+            ))
+        })?;
+        let record = record.accepted();
+        self.target.store(&record).await?;
+        self.target.release_leases().await?;
         Ok(record)
-    }
-
-    async fn compare(
-        &self,
-        etcd: &Store,
-        record: &Record,
-        copied_at: Option<Instant>,
-        remedy: &str,
-    ) -> Result<(), CliError> {
-        let copy = &Store::connect(&self.target.0).await?;
-        let mut comparison = Comparison { etcd, copy, findings: Findings::default() };
-        let leases = comparison.leases(|| copied_at.map_or(Duration::MAX, |time| time.elapsed())).await?;
-        let users = comparison.users(&self.managed.clone().unwrap_or_default()).await?;
-        let keys = comparison.keys(record).await?;
-        comparison.findings.conclude("the new cluster differs from etcd", remedy)?;
-        note(&format!("Compared and equal: keys {keys}, leases {leases}, users {users}"));
-        Ok(())
     }
 
     /// Replaces the remedies that are meant for Outrigger's own members.

@@ -1,23 +1,30 @@
-//! Reads etcd or the new cluster through the etcd API. Nothing here writes.
+//! Reads etcd or the new cluster through the etcd API. Only [`Store::grant`] and [`Store::revoke`] write, and they are for the new cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use outrigger_proto::etcdserverpb::auth_client::AuthClient;
+use outrigger_proto::etcdserverpb::cluster_client::ClusterClient;
 use outrigger_proto::etcdserverpb::kv_client::KvClient;
 use outrigger_proto::etcdserverpb::lease_client::LeaseClient;
 use outrigger_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::etcdserverpb::{self as pb, watch_request};
+use outrigger_proto::mvccpb::KeyValue;
 use tokio_stream::StreamExt as _;
 use tonic::{Code, Streaming};
 
+use super::classify::Lifetime;
 use crate::client_port::ClientChannel;
 use crate::connect::{Asked, Endpoints};
 use crate::error::CliError;
 
 /// The first key, and as the end of a range, no end.
 pub(super) const NO_BOUND: Bytes = Bytes::from_static(&[0]);
+/// For a scan without values.
+pub(super) const PAGE_KEYS: i64 = 5000;
+/// For requests that name one key or lease each.
+pub(super) const REQUESTS_AT_ONCE: usize = 32;
 /// The command may run within a sidecar's memory limit.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
@@ -54,6 +61,22 @@ impl Store {
 
     pub(super) async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, CliError> {
         Ok(self.0.read(self.kv().range(request)).await?.into_inner())
+    }
+
+    /// The key at a revision, with version 0 if it does not exist.
+    pub(super) async fn get(&self, key: Bytes, revision: i64) -> Result<KeyValue, CliError> {
+        let request = pb::RangeRequest { key: key.clone(), revision, serializable: true, ..<_>::default() };
+        Ok(self.range(request).await?.kvs.pop().unwrap_or(KeyValue { key, ..KeyValue::default() }))
+    }
+
+    pub(super) async fn members(&self) -> Result<Vec<pb::Member>, CliError> {
+        let mut client = ClusterClient::new(self.0.client.clone());
+        Ok(self.0.read(client.member_list(pb::MemberListRequest::default())).await?.into_inner().members)
+    }
+
+    pub(super) async fn hash(&self, revision: i64) -> Result<pb::HashKvResponse, CliError> {
+        let mut client = MaintenanceClient::new(self.0.client.clone());
+        Ok(self.0.read(client.hash_kv(pb::HashKvRequest { revision })).await?.into_inner())
     }
 
     pub(super) async fn all_keys(
@@ -104,12 +127,34 @@ impl Store {
         Ok(listed.get_ref().leases.iter().map(|lease| lease.id).collect())
     }
 
-    /// The TTL that a lease was granted with; `None` if it has ended.
-    pub(super) async fn granted_ttl(&self, id: i64) -> Result<Option<i64>, CliError> {
+    /// `None` if the lease has ended.
+    pub(super) async fn lifetime(&self, id: i64) -> Result<Option<Lifetime>, CliError> {
+        let lease = self.time_to_live(pb::LeaseTimeToLiveRequest { id, keys: false }).await?;
+        Ok((lease.granted_ttl > 0)
+            .then_some(Lifetime { granted_seconds: lease.granted_ttl, left_seconds: lease.ttl }))
+    }
+
+    pub(super) async fn attached_keys(&self, id: i64) -> Result<Vec<Bytes>, CliError> {
+        Ok(self.time_to_live(pb::LeaseTimeToLiveRequest { id, keys: true }).await?.keys)
+    }
+
+    async fn time_to_live(
+        &self,
+        request: pb::LeaseTimeToLiveRequest,
+    ) -> Result<pb::LeaseTimeToLiveResponse, CliError> {
+        let mut client =
+            LeaseClient::new(self.0.client.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        Ok(self.0.read(client.lease_time_to_live(request)).await?.into_inner())
+    }
+
+    pub(super) async fn grant(&self, id: i64, ttl: i64) -> Result<(), CliError> {
         let mut client = LeaseClient::new(self.0.client.clone());
-        let lease =
-            self.0.read(client.lease_time_to_live(pb::LeaseTimeToLiveRequest { id, keys: false })).await?;
-        Ok(Some(lease.get_ref().granted_ttl).filter(|ttl| *ttl > 0))
+        self.0.read(client.lease_grant(pb::LeaseGrantRequest { id, ttl })).await.map(drop)
+    }
+
+    pub(super) async fn revoke(&self, id: i64) -> Result<(), CliError> {
+        let mut client = LeaseClient::new(self.0.client.clone());
+        self.0.read(client.lease_revoke(pb::LeaseRevokeRequest { id })).await.map(drop)
     }
 
     /// `None` before etcd 3.5.
@@ -119,10 +164,6 @@ impl Store {
             Err(CliError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
             response => Ok(Some(response?.into_inner())),
         }
-    }
-
-    pub(super) async fn auth_revision(&self) -> Result<u64, CliError> {
-        Ok(self.auth_status().await?.map_or(0, |status| status.auth_revision))
     }
 
     pub(super) async fn users(&self, is_wanted: impl Fn(&String) -> bool) -> Result<Grants, CliError> {

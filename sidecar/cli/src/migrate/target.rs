@@ -3,8 +3,12 @@
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use bytes::Bytes;
+use outrigger_core::membership::metadata::MIGRATING_KEY;
+use outrigger_proto::Message as _;
 use outrigger_proto::ancestry::cluster_id;
 use outrigger_proto::migration::{METADATA_KEY, Record};
+use outrigger_proto::mvccpb::KeyValue;
 use outrigger_proto::v1::{self, Phase};
 use outrigger_settings::PEER_PORT;
 use outrigger_sidecar::lifecycle::draw;
@@ -171,23 +175,53 @@ impl Target {
         }
     }
 
-    async fn record(&self, status: &v1::StatusResponse) -> Result<Record, CliError> {
-        let (admin, request) =
-            (self.0.admin().await?, v1::GetMetadataRequest { key: METADATA_KEY.to_owned() });
-        let record = match admin.read(admin.client.clone().get_metadata(request)).await {
-            Err(CliError::Refused { code: Code::NotFound, .. }) => None,
-            response => serde_json::from_slice::<Record>(&response?.get_ref().value).ok(),
-        };
+    pub(super) async fn record(&self, status: &v1::StatusResponse) -> Result<Record, CliError> {
+        let record =
+            self.get(METADATA_KEY).await?.and_then(|json| serde_json::from_slice::<Record>(&json).ok());
         record
             .filter(|record| record.cluster == cluster_id(status.cluster_id))
             .ok_or_else(|| not_empty(status))
     }
 
     pub(super) async fn store(&self, record: &Record) -> Result<(), CliError> {
-        let request = v1::SetMetadataRequest {
-            key: METADATA_KEY.to_owned(),
-            value: Some(serde_json::json!(record).to_string().into()),
-        };
+        self.set(METADATA_KEY, Some(serde_json::json!(record).to_string().into())).await
+    }
+
+    /// Whether the cluster still waits for the end of its migration. One that release 0.3.0 has bootstrapped never does.
+    pub(super) async fn is_migrating(&self) -> Result<bool, CliError> {
+        Ok(self.get(MIGRATING_KEY).await?.is_some())
+    }
+
+    /// Ends the migration. Every lease starts to count down from its full TTL.
+    pub(super) async fn release_leases(&self) -> Result<(), CliError> {
+        if self.is_migrating().await? { self.set(MIGRATING_KEY, None).await } else { Ok(()) }
+    }
+
+    pub(super) async fn amend(
+        &self,
+        revision: i64,
+        pairs: impl Iterator<Item = &KeyValue>,
+    ) -> Result<(), CliError> {
+        let request =
+            v1::AmendRequest { revision, pairs: pairs.map(|pair| pair.encode_to_vec().into()).collect() };
+        let mut admin = self.0.admin().await?;
+        let response = admin.within.answer(admin.client.amend(request)).await;
+        response.map(drop).map_err(|status| admin.refused(&status))
+    }
+
+    async fn get(&self, key: &str) -> Result<Option<Bytes>, CliError> {
+        let admin = self.0.admin().await?;
+        match admin
+            .read(admin.client.clone().get_metadata(v1::GetMetadataRequest { key: key.to_owned() }))
+            .await
+        {
+            Err(CliError::Refused { code: Code::NotFound, .. }) => Ok(None),
+            response => Ok(Some(response?.into_inner().value)),
+        }
+    }
+
+    async fn set(&self, key: &str, value: Option<Bytes>) -> Result<(), CliError> {
+        let request = v1::SetMetadataRequest { key: key.to_owned(), value };
         let mut admin = self.0.admin().await?;
         let response = admin.within.answer(admin.client.set_metadata(request)).await;
         response.map(drop).map_err(|status| admin.refused(&status))

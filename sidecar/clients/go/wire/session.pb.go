@@ -89,7 +89,14 @@ type SessionCommand struct {
 	// Opts in to Answer.key_reused: the first 8 bytes of the SHA-256 of `data`, little-endian, or 1 in place of 0.
 	Digest uint64 `protobuf:"fixed64,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	// `session` is an idempotency key. Replicas ignore this. Members remember such keys apart from the sessions, if it is encoded as the last field.
-	IsKey         bool `protobuf:"varint,6,opt,name=is_key,json=isKey,proto3" json:"is_key,omitempty"`
+	IsKey bool `protobuf:"varint,6,opt,name=is_key,json=isKey,proto3" json:"is_key,omitempty"`
+	// The idempotency key of a bulk call. Leave `session` empty, so that the command expires unless a member of feature level 4 has admitted it.
+	// `digest` then covers all commands of the call: the SHA-256 is of each one's length (8 bytes, little-endian) and data.
+	BulkKey []byte `protobuf:"bytes,7,opt,name=bulk_key,json=bulkKey,proto3" json:"bulk_key,omitempty"`
+	// The command's position in that call, from 1.
+	BulkPosition uint64 `protobuf:"varint,8,opt,name=bulk_position,json=bulkPosition,proto3" json:"bulk_position,omitempty"`
+	// Must be set with `bulk_key`, and encoded as the last field.
+	IsBulk        bool `protobuf:"varint,9,opt,name=is_bulk,json=isBulk,proto3" json:"is_bulk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -162,6 +169,27 @@ func (x *SessionCommand) GetDigest() uint64 {
 func (x *SessionCommand) GetIsKey() bool {
 	if x != nil {
 		return x.IsKey
+	}
+	return false
+}
+
+func (x *SessionCommand) GetBulkKey() []byte {
+	if x != nil {
+		return x.BulkKey
+	}
+	return nil
+}
+
+func (x *SessionCommand) GetBulkPosition() uint64 {
+	if x != nil {
+		return x.BulkPosition
+	}
+	return 0
+}
+
+func (x *SessionCommand) GetIsBulk() bool {
+	if x != nil {
+		return x.IsBulk
 	}
 	return false
 }
@@ -384,14 +412,17 @@ var File_outrigger_v1_session_proto protoreflect.FileDescriptor
 
 const file_outrigger_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x1aoutrigger/v1/session.proto\x12\foutrigger.v1\"\x9f\x01\n" +
+	"\x1aoutrigger/v1/session.proto\x12\foutrigger.v1\"\xf8\x01\n" +
 	"\x0eSessionCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
 	"\x05begun\x18\x04 \x01(\x04R\x05begun\x12\x16\n" +
 	"\x06digest\x18\x05 \x01(\x06R\x06digest\x12\x15\n" +
-	"\x06is_key\x18\x06 \x01(\bR\x05isKey\"\xac\x01\n" +
+	"\x06is_key\x18\x06 \x01(\bR\x05isKey\x12\x19\n" +
+	"\bbulk_key\x18\a \x01(\fR\abulkKey\x12#\n" +
+	"\rbulk_position\x18\b \x01(\x04R\fbulkPosition\x12\x17\n" +
+	"\ais_bulk\x18\t \x01(\bR\x06isBulk\"\xac\x01\n" +
 	"\rSessionResult\x12:\n" +
 	"\x06status\x18\x01 \x01(\x0e2\".outrigger.v1.SessionResult.StatusR\x06status\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"K\n" +

@@ -49,6 +49,28 @@ func (m *SessionCommand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.IsBulk {
+		i--
+		if m.IsBulk {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.BulkPosition != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BulkPosition))
+		i--
+		dAtA[i] = 0x40
+	}
+	if len(m.BulkKey) > 0 {
+		i -= len(m.BulkKey)
+		copy(dAtA[i:], m.BulkKey)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.BulkKey)))
+		i--
+		dAtA[i] = 0x3a
+	}
 	if m.IsKey {
 		i--
 		if m.IsKey {
@@ -293,6 +315,16 @@ func (m *SessionCommand) SizeVT() (n int) {
 	if m.IsKey {
 		n += 2
 	}
+	l = len(m.BulkKey)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.BulkPosition != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.BulkPosition))
+	}
+	if m.IsBulk {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -535,6 +567,79 @@ func (m *SessionCommand) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.IsKey = bool(v != 0)
+		case 7:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BulkKey", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.BulkKey = append(m.BulkKey[:0], dAtA[iNdEx:postIndex]...)
+			if m.BulkKey == nil {
+				m.BulkKey = []byte{}
+			}
+			iNdEx = postIndex
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BulkPosition", wireType)
+			}
+			m.BulkPosition = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BulkPosition |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IsBulk", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IsBulk = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

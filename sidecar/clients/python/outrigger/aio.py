@@ -62,8 +62,8 @@ class Application(BaseApplication, Generic[M]):
     ) -> bytes:
         return await _run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
 
-    async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
-        return await _run(self._proposer.propose_many(commands, timeout))
+    async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
+        return await _run(self._proposer.propose_many(commands, timeout, key))
 
     async def read(self, look: Callable[[M], T], timeout: float | None = 10.0) -> T:
         return (await _run(self._reader.read(look, timeout))).get()
@@ -96,8 +96,8 @@ class Client:
     ) -> bytes:
         return await _run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
 
-    async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
-        return await _run(self._proposer.propose_many(commands, timeout))
+    async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
+        return await _run(self._proposer.propose_many(commands, timeout, key))
 
     def watch(self) -> AsyncGenerator[Any, None]:
         return _watch(self._connection)

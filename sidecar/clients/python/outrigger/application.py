@@ -121,13 +121,16 @@ class Application(BaseApplication, Generic[M]):
         """
         return steps.run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
 
-    def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
+    def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
         """Applies the commands in their order, each at most once, and returns their results. Other callers' commands may come between them.
 
         It raises what `propose` raises. The exception's `results` has an item for each command that is known to be applied, with None for a lost
         result. After `OutcomeUnknown`, up to 32 further commands may be applied. After `ResultLost`, all are.
+
+        With an idempotency `key`, a later call with the same key and commands applies only those that are missing, and returns the first results
+        of the others. Other commands under that key raise `KeyReused`.
         """
-        return steps.run(self._proposer.propose_many(commands, timeout))
+        return steps.run(self._proposer.propose_many(commands, timeout, key))
 
     def read(self, look: Callable[[M], T], timeout: float | None = 10.0) -> T:
         """Returns `look(machine)` once the machine has every command that was acknowledged before this call.

@@ -1,4 +1,4 @@
-"""The progress of `propose_many`, whose commands have consecutive sequence numbers of one session."""
+"""The progress of `propose_many`, whose commands have consecutive sequence numbers of one session, or consecutive positions under one key."""
 
 from __future__ import annotations
 
@@ -6,8 +6,16 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from .errors import ResultLost
-from .sessions import APPLIED, EXPIRED, SessionCommand, decode_result
+from .errors import ResultLost, Unsupported
+from .sessions import (
+    APPLIED,
+    EXPIRED,
+    MAX_SESSIONS,
+    SessionCommand,
+    bulk_digest,
+    decode_result,
+    key_name,
+)
 
 # The most that a member takes from one request.
 REQUEST_COMMANDS = 32
@@ -21,17 +29,20 @@ class BulkTimeoutError(TimeoutError):
 
 
 class Bulk:
-    def __init__(self, commands: Iterable[bytes]) -> None:
+    def __init__(self, commands: Iterable[bytes], key: str | bytes | None = None) -> None:
         if isinstance(commands, (bytes, str)):
             raise TypeError(f"`commands` is one {type(commands).__name__} object: pass a list of bytes")
         self._commands = list(commands)
         self._results: list[bytes | None] = []
         with self.reporting():
+            self.key = key_name(key)
+            max_bytes = MAX_BYTES - len(self.key or b"")
             for index, command in enumerate(self._commands):
                 if not isinstance(command, bytes):
                     raise TypeError(f"a command is bytes, and commands[{index}] is {type(command).__name__}")
-                if len(command) > MAX_BYTES:
-                    raise ValueError(f"a command has at most {MAX_BYTES} bytes, and commands[{index}] has {len(command)}")
+                if len(command) > max_bytes:
+                    raise ValueError(f"a command has at most {max_bytes} bytes, and commands[{index}] has {len(command)}")
+        self._digest = bulk_digest(self._commands) if self.key else 0
         self.request_bytes = max([REQUEST_BYTES, *map(len, self._commands)])
 
     def begin(self, session: bytes, last: int) -> None:
@@ -54,7 +65,12 @@ class Bulk:
             size += len(data)
             if encoded and size > REQUEST_BYTES:
                 break
-            encoded.append(SessionCommand(session=self.session, sequence=sequence, data=data, begun=begun).SerializeToString())
+            if self.key:
+                position = first + len(encoded) + 1
+                command = SessionCommand(data=data, begun=begun, digest=self._digest, bulk_key=self.key, bulk_position=position, is_bulk=True)
+            else:
+                command = SessionCommand(session=self.session, sequence=sequence, data=data, begun=begun)
+            encoded.append(command.SerializeToString())
         self.offered = self.applied + len(encoded)
         return encoded
 
@@ -72,6 +88,11 @@ class Bulk:
                 self._results.append(None)
             self.applied += 1
         return True
+
+    def check_supported(self, expired: Any, begun: int) -> None:
+        """An older member passes a keyed command on without a session, so it expires although its session count is recent."""
+        if self.key and begun + MAX_SESSIONS > expired.sessions_begun:
+            raise Unsupported("nothing was applied: a key for `propose_many` needs sidecars of feature level 4")
 
     def all_results(self) -> list[bytes]:
         kept = [result for result in self._results if result is not None]

@@ -34,9 +34,9 @@ class Client:
         """Works like `Application.propose`. Raises `Unsupported` if it needs a newer sidecar or replica."""
         return steps.run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
 
-    def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0) -> list[bytes]:
+    def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
         """Works like `Application.propose_many`."""
-        return steps.run(self._proposer.propose_many(commands, timeout))
+        return steps.run(self._proposer.propose_many(commands, timeout, key))
 
     def version(self, timeout: float | None = 10.0) -> int:
         """Works like `Application.version`."""

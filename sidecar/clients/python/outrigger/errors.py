@@ -22,4 +22,4 @@ class ReentrantCall(RuntimeError):
 
 
 class Unsupported(RuntimeError):
-    """The sidecar or the connected replica is too old for clients that only propose. The command was not applied."""
+    """The sidecar or the connected replica is too old for clients that only propose, or for a bulk call with a key. The command was not applied."""

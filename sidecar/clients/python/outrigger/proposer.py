@@ -16,10 +16,10 @@ from .protocol import message
 from .sessions import (
     APPLIED,
     EXPIRED,
-    MAX_NAME_BYTES,
     SessionCommand,
     command_digest,
     decode_result,
+    key_name,
 )
 from .slots import Slots
 from .steps import Call, Deadline, Pause, Steps
@@ -35,11 +35,7 @@ class Proposal:
     def __init__(self, command: bytes, key: str | bytes | None, shrinks: bool, check_key: bool) -> None:
         if not isinstance(command, bytes):
             raise TypeError(f"a command is bytes, not {type(command).__name__}")
-        name = key.encode() if isinstance(key, str) else key
-        if name is not None and not isinstance(name, bytes):
-            raise TypeError(f"a key is str or bytes, not {type(key).__name__}")
-        if name is not None and not 1 <= len(name) <= MAX_NAME_BYTES:
-            raise ValueError(f"a key has 1 to {MAX_NAME_BYTES} bytes, and this one {len(name)}")
+        name = key_name(key)
         self.command, self.key, self.shrinks = command, name, bool(shrinks)
         self.digest = command_digest(command) if check_key and name is not None else 0
 
@@ -93,17 +89,18 @@ class Proposer:
             raise ResultLost("the command was applied before, and its result is not kept any more")
         return result.data
 
-    def propose_many(self, commands: Iterable[bytes], timeout: float | None) -> Steps[list[bytes]]:
+    def propose_many(self, commands: Iterable[bytes], timeout: float | None, key: str | bytes | None = None) -> Steps[list[bytes]]:
         self._connection.check_not_reentrant("propose_many")
-        bulk, deadline, pool = Bulk(commands), Deadline(timeout), self._pool()
+        bulk, deadline, pool = Bulk(commands, key), Deadline(timeout), self._pool()
         terms = _Terms(deadline, deadline.for_applying(), False)
         with bulk.reporting():
             count = yield from pool.slots.acquire(bulk.request_bytes, terms.apply_by)
-            bulk.begin(*pool.take_session())
+            bulk.begin(*((b"", 0) if bulk.key else pool.take_session()))
             try:
                 yield from self._apply_all(bulk, terms)
             finally:
-                pool.idle.append((bulk.session, bulk.offered))
+                if not bulk.key:
+                    pool.idle.append((bulk.session, bulk.offered))
                 pool.slots.release(count)
             return bulk.all_results()
 
@@ -122,6 +119,7 @@ class Proposer:
             command, *following = bulk.offer(begun)
             response, is_in_doubt = yield from self._send(command, terms, following, bulk.is_in_doubt())
             if not bulk.record(response, is_in_doubt):
+                bulk.check_supported(response, begun)
                 yield from _start_over(response, local is None and bulk.applied == 0, has_expired, terms.apply_by)
                 begun, has_expired = None, True
                 bulk.begin(os.urandom(16), 0)
@@ -171,6 +169,8 @@ class Proposer:
                 is_too_late = error.code() == grpc.StatusCode.DEADLINE_EXCEEDED and _is_not_proposed(error) and terms.deadline.is_finite
                 is_final, why = error.code() in FINAL, reason(error, why)
                 if is_final and not may_be_applied:
+                    if error.code() == grpc.StatusCode.UNIMPLEMENTED and "feature level" in error.details():
+                        raise Unsupported(f"the member refuses: {error.details()}") from error
                     raise ValueError(f"the member refuses: {error.details()}") from error
                 if is_final or is_too_late or not (terms.deadline if may_be_applied else terms.apply_by).allows_retry():
                     if may_be_applied:

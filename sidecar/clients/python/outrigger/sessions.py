@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -35,6 +35,25 @@ def command_digest(data: bytes) -> int:
     return int.from_bytes(hashlib.sha256(data).digest()[:8], "little") or 1
 
 
+def bulk_digest(commands: Iterable[bytes]) -> int:
+    """SessionCommand.digest for the commands of a bulk call."""
+    digest = hashlib.sha256()
+    for command in commands:
+        digest.update(len(command).to_bytes(8, "little"))
+        digest.update(command)
+    return int.from_bytes(digest.digest()[:8], "little") or 1
+
+
+def key_name(key: str | bytes | None) -> bytes | None:
+    """Validates an idempotency key."""
+    name = key.encode() if isinstance(key, str) else key
+    if name is not None and not isinstance(name, bytes):
+        raise TypeError(f"a key is str or bytes, not {type(key).__name__}")
+    if name is not None and not 1 <= len(name) <= MAX_NAME_BYTES:
+        raise ValueError(f"a key has 1 to {MAX_NAME_BYTES} bytes, and this one {len(name)}")
+    return name
+
+
 def parse_command(command: bytes) -> Any:
     """Parses a SessionCommand. Malformed bytes give one without a session, which is refused."""
     try:
@@ -46,7 +65,7 @@ def parse_command(command: bytes) -> Any:
 def decode_result(response: Any, may_be_applied: bool) -> Any:
     """The SessionResult in a ProposeResponse. It is EXPIRED only if no attempt can have been applied."""
     if response.key_reused:
-        raise KeyReused("this key was first used for a different command, so this one was not applied: use a new key")
+        raise KeyReused("this key was first used for a different command or list, so this one was not applied: use a new key")
     if response.result_too_large:
         raise ResultLost("the result has more than 512 KiB")
     try:

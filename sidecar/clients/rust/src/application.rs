@@ -116,7 +116,32 @@ impl<M: StateMachine> Application<M> {
         timeout: Duration,
     ) -> Result<Vec<Bytes>, BulkError> {
         let commands = commands.iter().map(AsRef::as_ref).collect();
-        let results = self.proposer.propose_many(commands, timeout, Some(&self.shared.link)).await;
+        self.propose_all(None, commands, timeout).await
+    }
+
+    /// Like [`propose_many`](Self::propose_many), with an idempotency key of 1 to 256 bytes. It needs feature level 4.
+    ///
+    /// A later call with the same key and commands, at any member, applies only those that are missing, and returns the first results of the others.
+    ///
+    /// # Errors
+    /// As [`propose_many`](Self::propose_many). The cause is [`Error::is_key_reused`] if the key was first used for other commands.
+    pub async fn propose_many_as(
+        &self,
+        key: &[u8],
+        commands: &[impl AsRef<[u8]> + Sync],
+        timeout: Duration,
+    ) -> Result<Vec<Bytes>, BulkError> {
+        let commands = commands.iter().map(AsRef::as_ref).collect();
+        self.propose_all(Some(key), commands, timeout).await
+    }
+
+    async fn propose_all(
+        &self,
+        key: Option<&[u8]>,
+        commands: Vec<&[u8]>,
+        timeout: Duration,
+    ) -> Result<Vec<Bytes>, BulkError> {
+        let results = self.proposer.propose_many(key, commands, timeout, Some(&self.shared.link)).await;
         results.map_err(|error| BulkError { cause: lock(&self.shared.link).explain(error.cause), ..error })
     }
 

@@ -65,7 +65,21 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<Bytes>, BulkError> {
         let commands = commands.iter().map(AsRef::as_ref).collect();
-        self.0.propose_many(commands, timeout, None).await
+        self.0.propose_many(None, commands, timeout, None).await
+    }
+
+    /// Like [`Application::propose_many_as`](crate::Application::propose_many_as).
+    ///
+    /// # Errors
+    /// [`BulkError`] says which commands are applied.
+    pub async fn propose_many_as(
+        &self,
+        key: &[u8],
+        commands: &[impl AsRef<[u8]> + Sync],
+        timeout: Duration,
+    ) -> Result<Vec<Bytes>, BulkError> {
+        let commands = commands.iter().map(AsRef::as_ref).collect();
+        self.0.propose_many(Some(key), commands, timeout, None).await
     }
 
     /// Like [`Application::version`](crate::Application::version).

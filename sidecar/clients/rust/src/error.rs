@@ -71,7 +71,7 @@ impl Error {
     }
 
     /// Whether this is [`Refused`](Self::Refused) because the sidecar, or the library of the pod's replica, is too old for a
-    /// [`Client`](crate::Client).
+    /// [`Client`](crate::Client) or for a bulk call with a key.
     #[must_use]
     pub fn is_unsupported(&self) -> bool {
         self.is_refused_with(Code::Unimplemented)
@@ -106,6 +106,10 @@ impl Error {
         Self::Refused(Status::failed_precondition(format!(
             "a proposal or read from inside {callback} would wait for itself: make the call after {callback} has returned"
         )))
+    }
+
+    pub(crate) fn no_bulk_keys() -> Self {
+        Self::Refused(Status::unimplemented("a key for a bulk call needs sidecars of feature level 4"))
     }
 
     pub(crate) fn unsupported() -> Self {

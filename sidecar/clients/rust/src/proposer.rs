@@ -156,13 +156,7 @@ impl Proposer {
         link: Option<&Mutex<Link>>,
     ) -> Result<Bytes, Error> {
         callback::forbid_reentry(&self.member)?;
-        if let Some(length) =
-            options.key.map(<[u8]>::len).filter(|length| !(1..=MAX_NAME_BYTES).contains(length))
-        {
-            return Err(Error::invalid(format!(
-                "a key has 1 to {MAX_NAME_BYTES} bytes, and this one {length}"
-            )));
-        }
+        check_key(options.key)?;
         let digest = if options.check_key && options.key.is_some() { sessions::digest(command) } else { 0 };
         let deadline = Deadline::after(options.timeout.unwrap_or(TIMEOUT));
         let _slot = self.slot(command.len(), options.shrinks, deadline.apply_by).await?;
@@ -293,6 +287,15 @@ impl Proposer {
                 return Err(if may_be_applied { Error::OutcomeUnknown(text) } else { Error::Timeout(text) });
             }
         }
+    }
+}
+
+fn check_key(key: Option<&[u8]>) -> Result<(), Error> {
+    match key.map(<[u8]>::len).filter(|length| !(1..=MAX_NAME_BYTES).contains(length)) {
+        Some(length) => {
+            Err(Error::invalid(format!("a key has 1 to {MAX_NAME_BYTES} bytes, and this one {length}")))
+        }
+        None => Ok(()),
     }
 }
 

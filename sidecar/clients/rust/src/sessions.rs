@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use crate::wire::session_result::Status;
 use crate::wire::{Session, SessionCommand, SessionResult, SessionState};
 
-const MAX_SESSIONS: u64 = 16_384;
+pub(crate) const MAX_SESSIONS: u64 = 16_384;
 /// The longest name of a session, in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 256;
 const MAX_RESULT_BYTES: usize = 16 * 1024;
@@ -36,6 +36,16 @@ pub(crate) fn digest(command: &[u8]) -> u64 {
     Sha256::digest(command).first_chunk().map_or(0, |prefix| u64::from_le_bytes(*prefix)).max(1)
 }
 
+/// `SessionCommand.digest` for the commands of a bulk call.
+pub(crate) fn bulk_digest(commands: &[&[u8]]) -> u64 {
+    let mut digest = Sha256::new();
+    for command in commands {
+        digest.update((command.len() as u64).to_le_bytes());
+        digest.update(command);
+    }
+    digest.finalize().first_chunk().map_or(0, |prefix| u64::from_le_bytes(*prefix)).max(1)
+}
+
 impl Sessions {
     /// Whether `command` repeats its session's last sequence number with other data. Both commands must have a digest.
     pub(crate) fn is_key_reused(&self, command: &SessionCommand) -> bool {
@@ -54,7 +64,7 @@ impl Sessions {
     ) -> SessionResult {
         let refused = |status: Status| SessionResult { status: status.into(), data: Bytes::new() };
         let applied = |data| SessionResult { status: Status::Applied.into(), data };
-        let SessionCommand { session: name, sequence, data, begun, digest, is_key: _ } = command;
+        let SessionCommand { session: name, sequence, data, begun, digest, .. } = command;
         let number = self.by_name.get(&name).copied();
         if let Some(known) = number.and_then(|number| self.known.get(&number)) {
             if sequence <= known.sequence {
@@ -221,6 +231,7 @@ mod tests {
                 begun: sessions.begun,
                 data,
                 is_key: true,
+                ..SessionCommand::default()
             };
             assert_eq!(sessions.is_key_reused(&command), step["key_reused"], "{step}");
             let before = sessions.applied;

@@ -9,6 +9,8 @@
 
 mod admission;
 mod commands;
+mod keys;
+mod results;
 mod saved;
 mod skip;
 mod versions;
@@ -21,6 +23,9 @@ use outrigger_mutants::mutant;
 pub use self::admission::{MAX_RESERVE_BYTES, ReserveUse};
 pub(crate) use self::admission::{Proposal, Rejected};
 use self::commands::{Commands, Kept};
+pub(crate) use self::keys::KeyRejected;
+pub use self::keys::{KeyRecords, KeyUse, Keys, MAX_KEY_BYTES, MAX_NEWER_KEYS, UsedKey};
+pub use self::results::{KeyResult, KeyResults};
 pub use self::saved::AppSnapshot;
 pub(crate) use self::skip::Blocked;
 pub use self::skip::{Hold, SkipRefusal};
@@ -128,6 +133,7 @@ pub struct AppLog {
     blocked: Vec<Blocked>,
     needs_level_two: bool,
     versions: Versions,
+    keys: Arc<Keys>,
 }
 
 impl AppLog {
@@ -164,6 +170,19 @@ impl AppLog {
     #[must_use]
     pub const fn needs_level_two(&self) -> bool {
         self.needs_level_two
+    }
+
+    /// The idempotency keys.
+    #[must_use]
+    pub fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// Replaces the idempotency keys.
+    pub fn set_keys(&mut self, keys: Keys) {
+        // Every format that has keys also has the time.
+        self.needs_level_two |= !keys.is_empty();
+        self.keys = Arc::new(keys);
     }
 
     /// Where the last command stands.
@@ -235,7 +254,9 @@ impl AppLog {
             let last_skip = log.blocked.last().map(|blocked| blocked.id);
             (log.last, log.before, first, log.limit_bytes, saved, log.progress(), log.hold, last_skip)
         };
-        known(self) != known(other) || self.versions != other.versions
+        let has_same_keys =
+            Arc::ptr_eq(&self.keys, &other.keys) || (self.keys.is_unused() && other.keys.is_unused());
+        known(self) != known(other) || self.versions != other.versions || !has_same_keys
     }
 
     fn kept_after(&self, number: u64) -> impl Iterator<Item = &Kept> + Send + '_ {

@@ -3,6 +3,8 @@
 //! A skip is safe only if no replica has applied the command. So it takes two entries: a hold stops the delivery of the command on every member, and
 //! the skip follows once every member has confirmed that its replica is still before it.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::{AppLog, Applied};
@@ -118,6 +120,7 @@ impl AppLog {
             if let Some(kept) = self.commands.get_mut(number) {
                 kept.applied.skipped = true;
             }
+            Arc::make_mut(&mut self.keys).skip(number, &command);
         }
         let until_millis = time_millis.max(self.time_millis).saturating_add(BLOCK_SECONDS * 1000);
         self.block(Blocked { id, until_millis, command });

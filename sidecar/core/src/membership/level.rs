@@ -119,6 +119,7 @@ mod tests {
         assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 4");
         assert_eq!(tags_of(Level::SECOND), [11, 12, 13], "a new command needs level 4");
         assert_eq!(tags_of(Level::THIRD), [14, 16, 17], "a new command needs level 4");
+        assert_eq!(tags_of(Level::FOURTH), [18, 19]);
         assert_eq!(known_tags::<AuthCommand>(), Vec::from_iter(1..=11), "a new auth command needs level 4");
         assert_eq!(known_tags::<SkipApp>(), [1, 2, 3, 4], "a new step of a skip needs level 4");
         assert_eq!(known_tags::<DeclareLoss>(), [1, 2, 3, 4], "a new field of a loss needs level 4");
@@ -139,7 +140,7 @@ mod tests {
             wire::MembershipCommand::decode(only_field(*tag).as_slice())
                 .is_ok_and(|command| command.op.is_some())
         };
-        assert_eq!((1..1000).filter(is_change).collect::<Vec<_>>(), [2, 3, 4, 5, 6, 9], "{REMEDY}");
+        assert_eq!((1..1000).filter(is_change).collect::<Vec<_>>(), [2, 3, 4, 5, 6, 9, 10], "{REMEDY}");
     }
 
     #[test]

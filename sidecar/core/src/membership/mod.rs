@@ -3,6 +3,7 @@
 pub(crate) mod decide;
 pub(crate) mod level;
 mod liveness;
+pub mod metadata;
 pub(crate) mod reconcile;
 #[cfg(test)]
 mod tests;
@@ -20,17 +21,9 @@ use crate::roster::{RosterEntry, RosterRole, Route};
 use crate::types::{ClusterId, Index, MemberId};
 pub(crate) use liveness::Liveness;
 
-use crate::wire::{AdmitWire, FormWire, MembershipOp, MetadataWire, RaiseWire, RosterWire, RouteWire};
-
-/// Largest metadata key, in bytes.
-const MAX_METADATA_KEY_BYTES: usize = 256;
-/// Largest metadata value, in bytes.
-const MAX_METADATA_VALUE_BYTES: usize = 64 << 10;
-/// Largest number of metadata keys.
-const MAX_METADATA_KEYS: usize = 256;
-/// Largest sum of all metadata keys and values, in bytes: they are in memory on every member, and in the header of every
-/// snapshot, which is sent as one message.
-const MAX_METADATA_BYTES: usize = 1 << 20;
+use crate::wire::{
+    AdmitWire, ArbiterWire, FormWire, MembershipOp, MetadataWire, RaiseWire, RosterWire, RouteWire,
+};
 
 /// The replicated membership, as of an applied index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +36,8 @@ pub struct Membership {
     pub routes: BTreeMap<MemberId, Route>,
     /// Ids of removed members, which are never accepted again.
     pub tombstones: BTreeSet<MemberId>,
+    /// The members that run as arbiters, from feature level 4 on. Such a member feeds no replica until it has left this set.
+    pub arbiters: BTreeSet<MemberId>,
     /// The cluster's metadata keys.
     pub metadata: BTreeMap<String, Bytes>,
     /// Whether the `Formed` entry is applied.
@@ -71,6 +66,8 @@ struct MembershipWire {
     configuration_index: u64,
     #[prost(uint32, tag = "8")]
     level: u32,
+    #[prost(fixed64, repeated, tag = "9")]
+    arbiters: Vec<u64>,
 }
 
 impl Membership {
@@ -111,6 +108,7 @@ impl Membership {
             formed: self.formed,
             configuration_index: self.configuration_index.0,
             level: self.level.0,
+            arbiters: self.arbiters.iter().filter(|_| !mutant!(ArbitersForgotten)).map(|id| id.0).collect(),
         };
         Bytes::from(wire.encode_to_vec())
     }
@@ -132,6 +130,7 @@ impl Membership {
             formed: wire.formed,
             configuration_index: Index(wire.configuration_index),
             level: Level::from_wire(wire.level),
+            arbiters: wire.arbiters.into_iter().map(MemberId).collect(),
         })
     }
 
@@ -163,6 +162,13 @@ impl Membership {
             }
             MembershipOp::Raise(RaiseWire { level }) => self.raise(Level::from_wire(*level)),
             MembershipOp::Announce(route) => self.announce(route.clone().into()),
+            MembershipOp::Arbiter(ArbiterWire { id, is_arbiter }) => {
+                if *is_arbiter && self.routes.contains_key(&MemberId(*id)) {
+                    self.arbiters.insert(MemberId(*id));
+                } else {
+                    self.arbiters.remove(&MemberId(*id));
+                }
+            }
             MembershipOp::Metadata(MetadataWire { key, value }) => {
                 // Checked again: other metadata may have been applied since the leader accepted the request.
                 self.check_metadata(key, value.as_deref())?;
@@ -183,7 +189,7 @@ impl Membership {
     /// # Errors
     /// The refusal that the caller gets.
     pub(crate) fn check_metadata(&self, key: &str, value: Option<&[u8]>) -> Result<(), MembershipRefusal> {
-        check_metadata(&self.metadata, key, value)
+        metadata::check(&self.metadata, key, value, self.level)
     }
 
     fn raise(&mut self, level: Level) {
@@ -246,37 +252,8 @@ impl Membership {
         for id in gone {
             self.tombstones.insert(id);
             self.routes.remove(&id);
+            self.arbiters.remove(&id);
         }
         self.configuration_index = index;
     }
-}
-
-/// Whether a key beside those that are `held` may have this value, or be deleted.
-///
-/// # Errors
-/// [`MembershipRefusal::InvalidMetadata`].
-pub(crate) fn check_metadata(
-    held: &BTreeMap<String, Bytes>,
-    key: &str,
-    value: Option<&[u8]>,
-) -> Result<(), MembershipRefusal> {
-    let invalid = |reason: &'static str| Err(MembershipRefusal::InvalidMetadata { reason: reason.into() });
-    if key.is_empty() || key.len() > MAX_METADATA_KEY_BYTES {
-        return invalid("a key must have 1 to 256 bytes");
-    }
-    let Some(value) = value else { return Ok(()) };
-    if value.len() > MAX_METADATA_VALUE_BYTES {
-        return invalid("a value must be at most 64 KiB");
-    }
-    let others = || held.iter().filter(|(other, _)| *other != key);
-    if others().count() >= MAX_METADATA_KEYS {
-        return invalid("there are 256 keys already: delete one first");
-    }
-    let size_bytes: usize = others().map(|(key, value)| key.len() + value.len()).sum();
-    if size_bytes + key.len() + value.len() > MAX_METADATA_BYTES {
-        return invalid(
-            "all keys and values together must be at most 1 MiB: delete one first, or put large values into the store",
-        );
-    }
-    Ok(())
 }

@@ -446,3 +446,15 @@ proptest! {
         prop_assert_eq!(Membership::decode(&membership.encode()).unwrap(), membership);
     }
 }
+
+#[test]
+fn from_level_four_the_ancestry_takes_no_room_from_users() {
+    let mut held: BTreeMap<_, _> = (0..255).map(|n| (format!("k{n}"), Bytes::new())).collect();
+    held.insert("outrigger.dev/ancestry".to_owned(), Bytes::new());
+    for key in ["last", metadata::MIGRATING_KEY] {
+        assert_eq!(
+            [Level::THIRD, Level::FOURTH].map(|level| metadata::check(&held, key, Some(b"1"), level).is_ok()),
+            [false, true]
+        );
+    }
+}

@@ -49,6 +49,9 @@ pub(super) fn digest(view: &View) -> u64 {
     if !view.app_log.versions().is_empty() {
         digest.bytes(&view.app_log.versions().encode());
     }
+    for records in view.app_log.keys().records(32 << 10) {
+        digest.bytes(&prost::Message::encode_to_vec(&records));
+    }
     for current in view.current.iter() {
         digest.row(&current.row);
     }

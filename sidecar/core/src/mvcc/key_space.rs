@@ -150,6 +150,13 @@ impl KeySpace {
             KvOp::SetAlarm(change) => state.alarms.set(change).map(|()| OpAnswer::Done),
             KvOp::AppCommand(command) => command.apply(self.term, &mut state.app_log).map(OpAnswer::Accepted),
             KvOp::AppBatch(batch) => batch.apply(self.term, &mut state.app_log).map(OpAnswer::Accepted),
+            KvOp::RememberKeys(records) => {
+                let mut keys = state.app_log.keys().clone();
+                keys.remember(records);
+                state.app_log.set_keys(keys);
+                Ok(OpAnswer::Done)
+            }
+            KvOp::Amend(amend) => amend.apply(state, &mut self.spill, self.index).map(|()| OpAnswer::Done),
             KvOp::SkipApp(step) => step.apply(&mut state.app_log).map(|()| OpAnswer::Done),
             KvOp::DeclareLoss(loss) => {
                 state.declare(loss);

@@ -23,6 +23,7 @@ mod versions;
 
 pub use apply::txn::MAX_COMPARED_KEYS;
 pub use commands::alarm_command::{AlarmKind, SetAlarm};
+pub use commands::amend_command::{Amend, MAX_AMENDED_KEYS};
 pub use commands::app_command::*;
 pub use commands::auto_compact_command::{AutoCompact, HistorySummary, SummaryEntry};
 pub use commands::check::{validate, validate_range, validate_within};

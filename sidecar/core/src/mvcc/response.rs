@@ -140,6 +140,12 @@ pub enum KvRefusal {
     /// The command has the same bytes as a recently skipped one.
     #[error("the command was skipped by an administrator")]
     AppCommandSkipped,
+    /// The command's idempotency key was used since the member checked it, or may have expired.
+    #[error("the idempotency key was used by another proposal, or may have expired")]
+    AppKeyRejected,
+    /// The cluster has a history of its own, or the keys are not from its past.
+    #[error("the keys cannot be amended, because a client has written to this cluster")]
+    NotAmendable,
     /// The sender is not authorized, or an auth change is invalid.
     #[error(transparent)]
     Auth(#[from] AuthRefusal),

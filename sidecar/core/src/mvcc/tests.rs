@@ -1,6 +1,8 @@
 //! The key space against tables of etcd's rules, and against a model that keeps every state whole.
 
 mod alarms;
+mod amend;
+mod app_keys;
 mod app_log;
 mod app_stamps;
 mod app_versions;

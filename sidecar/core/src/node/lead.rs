@@ -164,6 +164,10 @@ impl Node {
 
     /// Announces this member's address until the log's address map has it.
     fn announce(&mut self) {
+        // A leader sends no report to itself.
+        if self.elections.now().is_multiple_of(u64::from(self.config.election_ticks)) {
+            self.record_arbiter(self.config.own.id, self.config.is_arbiter);
+        }
         let own = &self.config.own;
         let known = self.members.membership().routes.get(&own.id);
         let is_known = known.is_none_or(|known| known == own || known.address_version > own.address_version);

@@ -258,6 +258,7 @@ impl Node {
                     MembershipOp::Form(_)
                     | MembershipOp::Raise(_)
                     | MembershipOp::Announce(_)
+                    | MembershipOp::Arbiter(_)
                     | MembershipOp::Metadata(_),
                 )
                 | None => AdminReply::Done,

@@ -47,6 +47,7 @@ pub(super) fn status(node: &Node) -> NodeStatus {
         members: members(node),
         roster: membership.roster_entries(),
         tombstones: membership.tombstones.iter().copied().collect(),
+        arbiters: membership.arbiters.iter().copied().collect(),
         metadata: membership.metadata.clone(),
         leaderless_ticks: node.elections.leaderless_ticks(),
         campaigns: node.elections.campaigns(),

@@ -183,6 +183,15 @@ pub(crate) struct RaiseWire {
     pub(crate) level: u32,
 }
 
+/// It needs feature level 4.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct ArbiterWire {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) id: u64,
+    #[prost(bool, tag = "2")]
+    pub(crate) is_arbiter: bool,
+}
+
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub(crate) enum MembershipOp {
     #[prost(message, tag = "2")]
@@ -198,6 +207,8 @@ pub(crate) enum MembershipOp {
     Learner(RouteWire),
     #[prost(message, tag = "9")]
     Raise(RaiseWire),
+    #[prost(message, tag = "10")]
+    Arbiter(ArbiterWire),
 }
 
 /// What a membership entry carries, and the context of a conf change.
@@ -210,7 +221,7 @@ pub(crate) struct MembershipCommand {
     pub(crate) origin: u64,
     #[prost(fixed64, tag = "7")]
     pub(crate) request: u64,
-    #[prost(oneof = "MembershipOp", tags = "2, 3, 4, 5, 6, 9")]
+    #[prost(oneof = "MembershipOp", tags = "2, 3, 4, 5, 6, 9, 10")]
     pub(crate) op: Option<MembershipOp>,
 }
 

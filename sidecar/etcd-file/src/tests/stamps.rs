@@ -1,6 +1,6 @@
 //! Format 2: the times, seeds and skip flags of the application's commands.
 
-use outrigger_core::app_log::{Applied, Stamp, Versions};
+use outrigger_core::app_log::{Applied, KeyRecords, KeyResult, Keys, Stamp, UsedKey, Versions};
 use outrigger_core::mvcc::View;
 
 use super::*;
@@ -57,7 +57,7 @@ fn a_log_of_level_one_is_written_in_the_first_format() {
 fn a_newer_format_and_invalid_stamps_are_rejected() {
     let pair = |key: &[u8], number: u64| [key, &number.to_be_bytes()].concat();
     for (old, new, reason) in [
-        (pair(b"format", 2), pair(b"format", 4), "newer version"),
+        (pair(b"format", 2), pair(b"format", 5), "newer version"),
         (pair(b"time", 2_000), pair(b"time", 1_999), "timestamps"),
         (pair(&4_u64.to_be_bytes(), 2_000), pair(&4_u64.to_be_bytes(), 999), "timestamps"),
         (b"outrigger_stamps".to_vec(), b"outrigger_stampz".to_vec(), "timestamps"),
@@ -84,6 +84,25 @@ fn versions_are_restored_and_need_format_three() {
         let (found, state) = restore(file.path(), None, QUOTA).unwrap();
         assert_eq!((found.app_version, found.metadata), (7, 0));
         assert_eq!([2, 3, 4].map(|number| state.view.app_log().versions().at(number)), [0, 7, 7]);
+    }
+}
+
+#[test]
+fn idempotency_keys_are_restored_and_need_format_four() {
+    let key = UsedKey { name: "order-1".into(), digest: 9, first: 1, last: 1, ..UsedKey::default() };
+    let result = KeyResult { first: 1, position: 0, data: "paid".into() };
+    let mut keys = Keys::default();
+    assert!(keys.restore(&KeyRecords { keys: vec![key], results: vec![result], is_complete: true, uses: 1 }));
+    let mut log = restored(&with_checksum(&pages_of(&commands()))).unwrap();
+    log.set_keys(keys.clone());
+    let state = SavedState { view: View::default().with_app_log(log), ..SavedState::default() };
+    let pages = write::write(&state, ORIGIN, std::time::SystemTime::now(), Cursor::new(Vec::new()))
+        .unwrap()
+        .into_inner();
+    assert!(pages.windows(14).any(|pair| pair == b"format\0\0\0\0\0\0\0\x04"));
+    let fixture = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/format-4.db.gz")).unwrap();
+    for file in [with_checksum(&pages), saved(&fixture)] {
+        assert!(restored(&file).unwrap().keys().records(100).eq(keys.records(100)));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use outrigger_core::membership::metadata::{MIGRATING_KEY, migrating_value};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::ClusterId;
 use outrigger_proto::ancestry::{Ancestry, METADATA_KEY, cluster_id, file_id};
@@ -58,10 +59,15 @@ pub(super) fn record_migration(
         revision,
         auth_revision: from.auth_revision,
         first_revision: state.view.revision().0,
-        verified: false,
+        problem: if from.marks_end { migration::UNFINISHED.to_owned() } else { String::new() },
+        ..migration::Record::default()
     };
     let json = serde_json::json!(record).to_string();
-    if let Err(error) = state.add_metadata(migration::METADATA_KEY.to_owned(), json.into()) {
+    let mut added = state.add_metadata(migration::METADATA_KEY.to_owned(), json.into());
+    if from.marks_end {
+        added = added.and_then(|()| state.add_metadata(MIGRATING_KEY.to_owned(), migrating_value(cluster)));
+    }
+    if let Err(error) = added {
         tracing::warn!(%error, "the migration is not recorded, so it cannot be verified");
     }
 }

@@ -102,7 +102,10 @@ async fn propose_only(client: Arc<Client>, request: Request) -> Result<String> {
             let result = client.propose_with(request.command.as_bytes(), request.options()).await?;
             Ok(String::from_utf8(result.into())?)
         }
-        "propose_many" => Ok(listed(client.propose_many(&request.commands(), request.timeout()).await)),
+        "propose_many" => Ok(listed(match &request.key {
+            Some(key) => client.propose_many_as(key.as_bytes(), &request.commands(), request.timeout()).await,
+            None => client.propose_many(&request.commands(), request.timeout()).await,
+        })),
         "version" => Ok(within(request.timeout(), || client.version()).await?.to_string()),
         op => bail!("a client cannot do {op:?}"),
     }
@@ -118,7 +121,10 @@ async fn perform<M: Summary>(application: Arc<Application<M>>, request: Request)
             let result = application.propose_with(request.command.as_bytes(), request.options()).await?;
             Ok(String::from_utf8(result.into())?)
         }
-        "propose_many" => Ok(listed(application.propose_many(&request.commands(), timeout).await)),
+        "propose_many" => Ok(listed(match &request.key {
+            Some(key) => application.propose_many_as(key.as_bytes(), &request.commands(), timeout).await,
+            None => application.propose_many(&request.commands(), timeout).await,
+        })),
         "read" if request.local => within(timeout, || application.read_local(look)).await,
         "read" => {
             let read = within(timeout, || application.read(look)).await;

@@ -141,6 +141,8 @@ impl Permitted {
             KvOp::AutoCompact(_)
             | KvOp::AppCommand(_)
             | KvOp::AppBatch(_)
+            | KvOp::RememberKeys(_)
+            | KvOp::Amend(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SaveApp(_)
             | KvOp::SkipApp(_)

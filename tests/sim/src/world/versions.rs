@@ -3,12 +3,13 @@
 //! A pod begins with the older version. Each later process is of either, as while people upgrade pods and take some of that back.
 //! Once the cluster's level has risen, a process of the older version stops, and the next one goes on with its disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use outrigger_core::applier::{ApplyItem, ApplyKind};
 use outrigger_core::level::Level;
+use outrigger_core::membership::Membership;
 use outrigger_core::mvcc::Command;
-use outrigger_core::types::{ClusterId, Index};
+use outrigger_core::types::{ClusterId, Index, MemberId};
 
 use super::World;
 use super::end::Ending;
@@ -16,14 +17,12 @@ use super::event::At;
 use super::process::Running;
 use crate::random::Random;
 
-/// The level of the older version in a run with two.
-const OLDER: Level = Level::FIRST;
 /// One above this build's level, so that an upgrade enables both the real commands and the test build's.
 pub(super) const NEWER: Level = Level(Level::UNDERSTOOD.0 + 1);
 /// The level of every pod in a run with one version.
 const USUAL: Level = if cfg!(feature = "next-level") { NEWER } else { Level::UNDERSTOOD };
 
-/// Every so many seeds, a run has two versions.
+/// Every so many seeds, a run has two versions. In a third of those the older one has level 3, and otherwise level 1.
 const MIXED_EVERY: u64 = 4;
 /// Of 1000 processes after a pod's first, how many are of the newer version.
 const UPGRADED: u32 = 800;
@@ -38,16 +37,13 @@ pub(super) struct Versions {
     random: Random,
     /// What each pod's process understands.
     understood: BTreeMap<u8, Level>,
-    /// What is known of clusters whose level is above the first.
-    raised: BTreeMap<ClusterId, Raised>,
-}
-
-/// How far a cluster's level has risen.
-#[derive(Clone, Copy, Debug)]
-struct Raised {
-    level: Level,
-    /// The entry that set the level; `None` if no applier was given it before a member was recovered behind it.
-    at: Option<Index>,
+    /// The level of the older version, if versions are mixed.
+    older: Level,
+    /// Each level above the first that a cluster has reached, with the entry that set it. That is `None` if no applier was given the entry
+    /// before a member was recovered behind it.
+    raised: BTreeMap<ClusterId, BTreeMap<Level, Option<Index>>>,
+    /// The arbiters after each membership entry.
+    arbiters: BTreeMap<(ClusterId, Index), BTreeSet<MemberId>>,
 }
 
 impl Versions {
@@ -59,6 +55,8 @@ impl Versions {
             random: Random::new(seed, 0x1e7e1),
             understood: BTreeMap::new(),
             raised: BTreeMap::new(),
+            arbiters: BTreeMap::new(),
+            older: if seed % (3 * MIXED_EVERY) == MIXED_EVERY { Level::THIRD } else { Level::FIRST },
         }
     }
 
@@ -87,7 +85,7 @@ impl World {
         }
         let is_first = !versions.understood.contains_key(&pod);
         let is_newer = versions.is_over || (!is_first && versions.random.chance(UPGRADED));
-        let chosen = if is_newer { NEWER } else { OLDER };
+        let chosen = if is_newer { NEWER } else { versions.older };
         if versions.understood.insert(pod, chosen).is_some_and(|before| before > chosen) {
             self.coverage.note("older version put back");
         }
@@ -121,7 +119,7 @@ impl World {
     pub(super) fn see_recovered_level(&mut self, running: &Running) {
         let level = running.node().status().level;
         if level > Level::FIRST {
-            self.versions.raised.entry(running.cluster).or_insert(Raised { level, at: None });
+            self.versions.raised.entry(running.cluster).or_default().entry(level).or_insert(None);
         }
     }
 
@@ -129,9 +127,11 @@ impl World {
     pub(super) fn see_levels(&mut self, running: &Running, items: &[ApplyItem]) {
         let (cluster, understood) = (running.cluster, running.own.level);
         for ApplyItem { index, kind, .. } in items {
-            let raised = self.versions.raised.get(&cluster).copied();
-            let is_behind = raised.is_some_and(|raised| raised.at.is_none_or(|at| at < *index));
-            let allowed = raised.filter(|_| is_behind).map_or(Level::FIRST, |raised| raised.level);
+            let raised = self.versions.raised.entry(cluster).or_default();
+            let highest = |counts: &dyn Fn(Option<Index>) -> bool| {
+                raised.iter().rfind(|(_, at)| counts(**at)).map_or(Level::FIRST, |(level, _)| *level)
+            };
+            let allowed = highest(&|at| at.is_none_or(|at| at < *index));
             let needed = match kind {
                 ApplyKind::Command { command, .. } => {
                     let needed = Command::from_bytes(command).map_or(Level::FIRST, |command| command.needs());
@@ -142,14 +142,19 @@ impl World {
                     needed
                 }
                 ApplyKind::Membership { membership, .. } => {
-                    let level = membership.level;
-                    if level < allowed && raised.is_some_and(|raised| raised.at.is_some()) {
-                        let what = format!("{index} lowers it from {allowed} to {level}");
-                        self.broken("a level never falls", what);
-                    } else if level > allowed && raised.is_none() {
+                    let (level, reached) =
+                        (membership.level, highest(&|at| at.is_some_and(|at| at < *index)));
+                    if level < reached {
+                        self.broken(
+                            "a level never falls",
+                            format!("{index} lowers it from {reached} to {level}"),
+                        );
+                    } else if level > allowed && !raised.contains_key(&level) {
+                        raised.insert(level, Some(*index));
                         self.coverage.note("feature level rose");
-                        self.versions.raised.insert(cluster, Raised { level, at: Some(*index) });
+                        self.coverage.add("feature level rose from 3", (allowed == Level::THIRD).into());
                     }
+                    self.see_arbiters(*index, membership);
                     level
                 }
                 ApplyKind::Expiry(_) | ApplyKind::Empty => Level::FIRST,
@@ -159,6 +164,19 @@ impl World {
                     format!("{} understands {understood}, and {index} needs {needed}", running.own.name);
                 self.broken("nobody applies what it does not understand", what);
             }
+        }
+    }
+
+    /// Checks that every member has the same arbiters after an entry, and none below feature level 4.
+    fn see_arbiters(&mut self, index: Index, membership: &Membership) {
+        let arbiters = &membership.arbiters;
+        self.coverage.add("arbiter recorded", (!arbiters.is_empty()).into());
+        let first =
+            self.versions.arbiters.entry((membership.cluster, index)).or_insert_with(|| arbiters.clone());
+        if first != arbiters || (membership.level < Level::FOURTH && !arbiters.is_empty()) {
+            let what =
+                format!("{index} leaves {arbiters:?} at level {}, and elsewhere {first:?}", membership.level);
+            self.broken("the log records the arbiters from level 4 on", what);
         }
     }
 }

@@ -1,6 +1,7 @@
-//! The condition `Degraded` for damaged and lost data.
+//! The condition `Degraded` for data that is damaged, lost, or not known to be a complete copy of etcd's.
 
 use outrigger_proto::integrity::{AWAITED_VALUE_REMEDY, DAMAGE_REMEDY, LOST_KEYS_REMEDY};
+use outrigger_proto::migration;
 
 use crate::cluster::facts::{Facts, Integrity};
 use crate::crd::conditions::{Reason, Verdict};
@@ -13,6 +14,9 @@ pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
         (!pods.is_empty()).then(|| pods.join(", "))
     };
     let lost_keys = reports().map(|(_, found)| found.lost_keys).max().filter(|keys| *keys > 0);
+    // A member that is behind has an older record.
+    let newest = facts.all_reports().map(|(_, report)| report).max_by_key(|report| report.applied);
+    let migration = newest.map(|report| &report.migration_problem).filter(|problem| !problem.is_empty());
     let replacement = if facts.wanted_voters().voter_count() < 3 {
         "set spec.replicas to 3, so that it can be replaced"
     } else {
@@ -30,6 +34,9 @@ pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
                 Reason::KeysLost,
                 format!("keys whose value no member has: {keys}; {LOST_KEYS_REMEDY}"),
             )
+        }),
+        migration.map(|problem| {
+            Verdict::yes(Reason::MigrationUnverified, format!("{problem}: {}", migration::REMEDY))
         }),
         pods(|found| found.failing_for.is_some()).map(|pods| {
             Verdict::yes(Reason::VolumeFailing, format!("the volume of {pods} keeps failing: {replacement}"))

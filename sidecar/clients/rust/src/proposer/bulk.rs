@@ -1,4 +1,4 @@
-//! Proposes commands in their order, with consecutive numbers of one session.
+//! Proposes commands in their order, with consecutive numbers of one session, or consecutive positions under one key.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -6,10 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::{Deadline, Outcome, Proposer, Sent, Session, check_length, decode, start_over};
+use super::{Deadline, Outcome, Proposer, Sent, Session, check_key, check_length, decode, start_over};
 use crate::callback;
 use crate::error::{BulkError, Error};
 use crate::link::{Link, Route};
+use crate::sessions::{MAX_SESSIONS, bulk_digest};
 use crate::wire::{ProposeRequest, ProposeResponse, SessionCommand};
 
 /// The most that a member takes from one request.
@@ -21,6 +22,8 @@ const FRAMING_BYTES: usize = 48;
 /// One call's commands, and the results of those that are applied.
 struct Bulk<'a> {
     commands: Vec<&'a [u8]>,
+    key: Option<&'a [u8]>,
+    digest: u64,
     results: Vec<Option<Bytes>>,
     deadline: Deadline,
 }
@@ -28,11 +31,14 @@ struct Bulk<'a> {
 impl Proposer {
     pub(crate) async fn propose_many(
         &self,
+        key: Option<&[u8]>,
         commands: Vec<&[u8]>,
         timeout: Duration,
         link: Option<&Mutex<Link>>,
     ) -> Result<Vec<Bytes>, BulkError> {
-        let mut bulk = Bulk { commands, results: Vec::new(), deadline: Deadline::after(timeout) };
+        let digest = if key.is_some() { bulk_digest(&commands) } else { 0 };
+        let mut bulk =
+            Bulk { commands, key, digest, results: Vec::new(), deadline: Deadline::after(timeout) };
         let ended = self.apply_all(&mut bulk, link).await;
         let results =
             ended.and_then(|()| bulk.results.iter().cloned().collect::<Option<_>>().ok_or(Error::ResultLost));
@@ -41,16 +47,21 @@ impl Proposer {
 
     async fn apply_all(&self, bulk: &mut Bulk<'_>, link: Option<&Mutex<Link>>) -> Result<(), Error> {
         callback::forbid_reentry(&self.member)?;
+        check_key(bulk.key)?;
         let Some(largest) = bulk.commands.iter().map(|command| command.len()).max() else { return Ok(()) };
-        check_length(largest + FRAMING_BYTES)?;
+        check_length(largest + FRAMING_BYTES + bulk.key.map_or(0, <[u8]>::len))?;
         let _slot = self.slot(largest.max(REQUEST_BYTES), false, bulk.deadline.apply_by).await?;
         let mut is_first = true;
         loop {
             let (route, begun) = self.route(link, bulk.deadline.end).await?;
-            let mut session = self.session(None, is_first);
+            let mut session = self.session(bulk.key, is_first);
             let needs_count = session.sequence == 1 && route == Route::Other;
             let Some(expired) = self.apply_in(&mut session, begun, bulk).await? else { return Ok(()) };
             session.idle = None;
+            // An older member passes a keyed command on without a session, so it expires although its session count is recent.
+            if bulk.key.is_some() && begun + MAX_SESSIONS > expired.sessions_begun() {
+                return Err(Error::no_bulk_keys());
+            }
             start_over(&expired, needs_count, std::mem::take(&mut is_first), bulk.deadline).await?;
         }
     }
@@ -65,11 +76,23 @@ impl Proposer {
         // A failed attempt may have applied the numbers up to `in_doubt`, even if its retry took fewer.
         let (mut next, mut in_doubt) = (session.sequence, 0);
         loop {
-            let mut commands = bulk.next_commands().zip(next..).map(|(data, sequence)| {
-                let (session, data) = (session.name.clone(), Bytes::copy_from_slice(data));
-                SessionCommand { session, sequence, data, begun, ..SessionCommand::default() }
-                    .encode_to_vec()
-                    .into()
+            let mut commands = bulk.next_commands().zip(0..).map(|(data, offset)| {
+                let plain =
+                    SessionCommand { data: Bytes::copy_from_slice(data), begun, ..SessionCommand::default() };
+                let name = session.name.clone();
+                let command = if bulk.key.is_some() {
+                    let bulk_position = bulk.results.len() as u64 + offset + 1;
+                    SessionCommand {
+                        digest: bulk.digest,
+                        bulk_key: name,
+                        bulk_position,
+                        is_bulk: true,
+                        ..plain
+                    }
+                } else {
+                    SessionCommand { session: name, sequence: next + offset, ..plain }
+                };
+                command.encode_to_vec().into()
             });
             let Some(command) = commands.next() else { return Ok(None) };
             if next > in_doubt && bulk.deadline.timeout_ms() == 1 {
@@ -81,6 +104,9 @@ impl Proposer {
                 ProposeRequest { command, following: commands.collect(), ..ProposeRequest::default() };
             session.sequence = next + request.following.len() as u64;
             let Sent { response, is_in_doubt } = self.send(request, bulk.deadline, next <= in_doubt).await?;
+            if response.key_reused {
+                return Err(Error::key_reused());
+            }
             if is_in_doubt {
                 in_doubt = session.sequence;
             }

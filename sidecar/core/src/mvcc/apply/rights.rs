@@ -74,6 +74,8 @@ impl Rights<'_> {
             | KvOp::AutoCompact(_)
             | KvOp::AppCommand(_)
             | KvOp::AppBatch(_)
+            | KvOp::RememberKeys(_)
+            | KvOp::Amend(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SkipApp(_)
             | KvOp::DeclareLoss(_)

@@ -62,6 +62,15 @@ impl View {
         before
     }
 
+    /// Removes a key that has no history, and leaves no trace of it.
+    pub(in crate::mvcc) fn erase(&mut self, key: &[u8]) {
+        if let Some(Key { row, history: _ }) = self.current.remove(|known| known.row.order_key(key)) {
+            self.forget_loss(key);
+            self.leases.reattach(key, LeaseId(row.meta().lease), LeaseId(0));
+            self.size.remove(&row);
+        }
+    }
+
     fn account(&mut self, row: &Row, before: Option<&Row>) {
         self.forget_loss(row.key());
         let lease_of = |row: &Row| LeaseId(row.meta().lease);

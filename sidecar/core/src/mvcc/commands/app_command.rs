@@ -1,8 +1,11 @@
 //! What the log carries for an application's own state machine ([`crate::app_log`]).
 
 use bytes::Bytes;
+use outrigger_mutants::mutant;
 
-use crate::app_log::{AppLog, Caller, Hold, Position, Proposal, Rejected, ReserveUse, SaveProgress, Stamp};
+use crate::app_log::{
+    AppLog, Caller, Hold, KeyRejected, KeyUse, Position, Proposal, Rejected, ReserveUse, SaveProgress, Stamp,
+};
 use crate::level::Level;
 use crate::mvcc::response::KvRefusal;
 use crate::types::{MemberId, Term};
@@ -28,6 +31,9 @@ pub struct AppCommand {
     /// How far it may go beyond the limit.
     #[prost(enumeration = "ReserveUse", tag = "6")]
     pub reserve: i32,
+    /// Its idempotency key. It needs feature level 4.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub key: Option<Box<KeyUse>>,
 }
 
 /// Commands that share a log entry. It needs feature level 3.
@@ -141,17 +147,45 @@ const fn refusal(rejected: Rejected) -> KvRefusal {
     }
 }
 
+/// Records the keys of the commands, if `accept` accepts them. If one key is rejected, no command is accepted.
+fn with_keys(
+    log: &mut AppLog,
+    commands: &[AppCommand],
+    accept: impl FnOnce(&mut AppLog) -> Result<Position, Rejected>,
+) -> Result<Position, KvRefusal> {
+    if commands.iter().all(|command| command.key.is_none()) {
+        return accept(log).map_err(refusal);
+    }
+    let mut keys = log.keys().clone();
+    for (number, command) in (log.last().number + 1..).zip(commands) {
+        if let Some(used) = &command.key {
+            keys.record(used, number).map_err(|KeyRejected| KvRefusal::AppKeyRejected)?;
+        }
+    }
+    let accepted = accept(log).map_err(refusal);
+    if accepted.is_ok() || mutant!(KeyOfRefusedCommandKept) {
+        log.set_keys(keys);
+    }
+    accepted
+}
+
 impl AppBatch {
     pub(in crate::mvcc) fn apply(&self, term: Term, log: &mut AppLog) -> Result<Position, KvRefusal> {
         // The sweep after each entry would not keep up with batches.
         log.sweep(4 * self.commands.len());
-        log.accept_all(term, self.commands.iter().map(AppCommand::proposal)).map_err(refusal)
+        with_keys(log, &self.commands, |log| {
+            log.accept_all(term, self.commands.iter().map(AppCommand::proposal))
+        })
+    }
+
+    pub(in crate::mvcc) fn needs(&self) -> Level {
+        self.commands.iter().map(AppCommand::needs).fold(Level::THIRD, Level::max)
     }
 }
 
 impl AppCommand {
     pub(in crate::mvcc) fn apply(&self, term: Term, log: &mut AppLog) -> Result<Position, KvRefusal> {
-        log.accept(term, self.proposal()).map_err(refusal)
+        with_keys(log, std::slice::from_ref(self), |log| log.accept(term, self.proposal()))
     }
 
     fn proposal(&self) -> Proposal<'_> {
@@ -164,8 +198,14 @@ impl AppCommand {
     }
 
     pub(in crate::mvcc) const fn needs(&self) -> Level {
-        let Self { command: _, member: _, call: _, time_millis, seed, reserve } = self;
-        if *time_millis == 0 && *seed == 0 && *reserve == 0 { Level::FIRST } else { Level::SECOND }
+        let Self { command: _, member: _, call: _, time_millis, seed, reserve, key } = self;
+        if key.is_some() {
+            Level::FOURTH
+        } else if *time_millis == 0 && *seed == 0 && *reserve == 0 {
+            Level::FIRST
+        } else {
+            Level::SECOND
+        }
     }
 }
 

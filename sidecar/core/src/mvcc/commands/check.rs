@@ -63,6 +63,8 @@ pub fn validate_within(command: &Command, max_txn_ops: usize) -> Result<(), KvRe
             | KvOp::SetAlarm(_)
             | KvOp::AppCommand(_)
             | KvOp::AppBatch(_)
+            | KvOp::RememberKeys(_)
+            | KvOp::Amend(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SkipApp(_)
             | KvOp::DeclareLoss(_)

@@ -6,9 +6,11 @@
 use bytes::Bytes;
 
 use super::alarm_command::SetAlarm;
+use super::amend_command::Amend;
 use super::app_command::{AppBatch, AppCommand, SaveApp, SetAppLimit, SetAppVersion, SkipApp, SkipStep};
 use super::auto_compact_command::AutoCompact;
 use super::loss_command::DeclareLoss;
+use crate::app_log::KeyRecords;
 use crate::auth::{AuthCommand, AuthOp, Principal};
 use crate::level::Level;
 
@@ -296,6 +298,12 @@ pub enum KvOp {
     /// Several commands of the application.
     #[prost(message, tag = "17")]
     AppBatch(AppBatch),
+    /// Idempotency keys and results that a member knows from its replica.
+    #[prost(message, tag = "18")]
+    RememberKeys(KeyRecords),
+    /// What has changed in etcd since a migration's snapshot.
+    #[prost(message, tag = "19")]
+    Amend(Amend),
 }
 
 impl SkipApp {
@@ -346,7 +354,12 @@ impl KvOp {
     /// Whether the operation may grow the state: see [`Command::grows`].
     pub(in crate::mvcc) fn grows(&self) -> bool {
         match self {
-            Self::Put(_) | Self::LeaseGrant(_) | Self::AppCommand(_) | Self::AppBatch(_) => true,
+            Self::Put(_)
+            | Self::LeaseGrant(_)
+            | Self::AppCommand(_)
+            | Self::AppBatch(_)
+            | Self::RememberKeys(_)
+            | Self::Amend(_) => true,
             Self::Txn(txn) => txn.grows(),
             Self::SaveApp(save) => save.grows(),
             // Alarms, users and tokens have their own limits, and are needed to recover from a lack of space.
@@ -368,7 +381,7 @@ impl KvOp {
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct Command {
     /// The operation; `None` only if a newer version wrote one that this version does not know.
-    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17")]
+    #[prost(oneof = "KvOp", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19")]
     pub op: Option<KvOp>,
     /// The sender. A client's command without one is anonymous, and is refused if auth is enabled when it is applied.
     #[prost(message, optional, tag = "15")]
@@ -422,7 +435,9 @@ impl Command {
             | None => Level::FIRST,
             Some(KvOp::AppCommand(command)) => command.needs(),
             Some(KvOp::AutoCompact(_) | KvOp::Auth(_) | KvOp::SkipApp(_)) => Level::SECOND,
-            Some(KvOp::DeclareLoss(_) | KvOp::SetAppVersion(_) | KvOp::AppBatch(_)) => Level::THIRD,
+            Some(KvOp::DeclareLoss(_) | KvOp::SetAppVersion(_)) => Level::THIRD,
+            Some(KvOp::AppBatch(batch)) => batch.needs(),
+            Some(KvOp::RememberKeys(_) | KvOp::Amend(_)) => Level::FOURTH,
         }
     }
 

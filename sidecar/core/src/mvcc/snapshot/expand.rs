@@ -23,7 +23,7 @@ impl ExpandedChunk {
     /// Whether a snapshot that starts with this chunk may leave values out.
     #[must_use]
     pub fn may_omit(header: &[u8]) -> bool {
-        header.get(1) == Some(&Layout::Fifth.format())
+        header.get(1).is_some_and(|format| *format >= Layout::Fifth.format())
     }
 
     /// The chunks that replace `chunk`; `None` if it does not decode, or refers to a file that is not in `files`.

@@ -59,6 +59,13 @@
 //! | 16 application versions | [`crate::app_log::Versions::encode`], if there are any; one record, counted with kinds 13 and 14 |
 //! | 11 end | as in the fourth layout, then the number of lost keys `u64` |
 //!
+//! The sixth layout has format number 5. It is written once the table of idempotency keys is in use, which needs feature level 4.
+//! It is the fifth layout with one more kind:
+//!
+//! | kind | content |
+//! | --- | --- |
+//! | 17 idempotency keys | repeated: length `u32`, a [`crate::app_log::KeyRecords`] in protobuf encoding; counted with kinds 13 and 14 |
+//!
 //! From feature level 2 on, rows of kinds 4 and 5 may refer to value files. The snapshot file then has format version 2.
 //!
 //! A released layout must not change. Another layout needs a new format number and a new feature level.
@@ -87,6 +94,7 @@ enum Kind {
     AppBlocked,
     Lost,
     AppVersions,
+    AppKeys,
     End,
 }
 
@@ -99,6 +107,7 @@ enum Layout {
     Third,
     Fourth,
     Fifth,
+    Sixth,
 }
 
 impl Layout {
@@ -109,6 +118,7 @@ impl Layout {
             Self::Third => 2,
             Self::Fourth => 3,
             Self::Fifth => 4,
+            Self::Sixth => 5,
         }
     }
 
@@ -144,7 +154,7 @@ impl Layout {
                 (12, Kind::Auth),
                 (11, Kind::End),
             ],
-            Self::Fourth | Self::Fifth => &[
+            Self::Fourth | Self::Fifth | Self::Sixth => &[
                 (1, Kind::Header),
                 (2, Kind::Leases),
                 (3, Kind::Alarms),
@@ -160,6 +170,7 @@ impl Layout {
                 (14, Kind::AppBlocked),
                 (15, Kind::Lost),
                 (16, Kind::AppVersions),
+                (17, Kind::AppKeys),
                 (11, Kind::End),
             ],
         }
@@ -167,7 +178,8 @@ impl Layout {
 
     fn kind_of(self, byte: u8) -> Option<Kind> {
         let kind = self.kinds().iter().find_map(|(number, kind)| (*number == byte).then_some(*kind));
-        kind.filter(|kind| !matches!(kind, Kind::Lost | Kind::AppVersions) || self == Self::Fifth)
+        kind.filter(|kind| !matches!(kind, Kind::Lost | Kind::AppVersions) || self >= Self::Fifth)
+            .filter(|kind| *kind != Kind::AppKeys || self >= Self::Sixth)
     }
 
     fn byte_of(self, kind: Kind) -> u8 {
@@ -187,7 +199,7 @@ struct Counts {
     app_state_bytes: u64,
     summary_bytes: u64,
     auth: u64,
-    /// Records of the kinds [`Kind::AppTimeAndHold`], [`Kind::AppBlocked`] and [`Kind::AppVersions`].
+    /// Records of the kinds [`Kind::AppTimeAndHold`], [`Kind::AppBlocked`], [`Kind::AppVersions`] and [`Kind::AppKeys`].
     app_records: u64,
     lost: u64,
 }
@@ -210,7 +222,7 @@ impl Counts {
         let counts: &[u64] = match layout {
             Layout::First => &[leases, before, since],
             Layout::Second => &[leases, alarms, before, since, app_commands, app_state_bytes],
-            Layout::Third | Layout::Fourth | Layout::Fifth => {
+            Layout::Third | Layout::Fourth | Layout::Fifth | Layout::Sixth => {
                 &[leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes]
             }
         };
@@ -220,7 +232,7 @@ impl Counts {
             .iter()
             .chain(auth)
             .chain(is_fourth.then_some(&app_records))
-            .chain((layout == Layout::Fifth).then_some(&lost))
+            .chain((layout >= Layout::Fifth).then_some(&lost))
             .flat_map(|count| count.to_le_bytes())
             .collect()
     }

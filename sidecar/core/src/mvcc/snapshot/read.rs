@@ -27,7 +27,8 @@ pub(in crate::mvcc) fn restore(
     files: &ValueFiles,
     spill: &mut Spill,
 ) -> Result<View, RestoreError> {
-    let layouts = [Layout::Fifth, Layout::Fourth, Layout::Third, Layout::First, Layout::Second];
+    let layouts =
+        [Layout::Sixth, Layout::Fifth, Layout::Fourth, Layout::Third, Layout::First, Layout::Second];
     let mut candidates = Vec::from(layouts.map(|layout| Restoring { layout, ..Restoring::default() }));
     let mut count = 0;
     for (number, chunk) in chunks.enumerate() {
@@ -85,6 +86,7 @@ impl Restoring {
             Kind::Auth => self.auth(rest),
             Kind::Lost => self.lost(rest),
             Kind::AppVersions => self.app_versions(rest),
+            Kind::AppKeys => self.app_keys(rest),
             Kind::End => self.end(rest),
             Kind::Leases => {
                 while !rest.is_empty() {
@@ -156,7 +158,9 @@ impl Restoring {
         let (id, ttl_seconds) = (LeaseId(next()?), next()?);
         let granted_at = match self.layout {
             Layout::First => Index(0),
-            Layout::Second | Layout::Third | Layout::Fourth | Layout::Fifth => Index(next()?.cast_unsigned()),
+            Layout::Second | Layout::Third | Layout::Fourth | Layout::Fifth | Layout::Sixth => {
+                Index(next()?.cast_unsigned())
+            }
         };
         let lease = Lease { id, ttl_seconds, granted_at };
         self.counts.leases += 1;
@@ -304,6 +308,18 @@ impl Restoring {
             Versions::decode(rest, log.last().number).ok_or("the application's versions are invalid")?,
         );
         self.counts.app_records += 1;
+        Ok(())
+    }
+
+    fn app_keys(&mut self, mut rest: &[u8]) -> Result<(), &'static str> {
+        const INVALID: &str = "the idempotency keys are invalid";
+        let mut keys = self.view.app_log.keys().clone();
+        while !rest.is_empty() {
+            let records = prost::Message::decode(take_bytes(&mut rest)?).map_err(|_| INVALID)?;
+            keys.restore(&records).then_some(()).ok_or(INVALID)?;
+            self.counts.app_records += 1;
+        }
+        self.view.app_log.set_keys(keys);
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use super::super::state::row::{PLACE_BYTES, Row};
 use super::super::state::view::View;
 use super::super::stored::{rows_before, rows_since};
 use super::{Counts, Kind, Layout};
-use crate::app_log::{AppLog, AppSnapshot, Applied, Blocked};
+use crate::app_log::{AppLog, AppSnapshot, Applied, Blocked, KeyRecords};
 use crate::auth::AuthRecord;
 use crate::lease::Lease;
 use crate::level::Level;
@@ -24,6 +24,8 @@ pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 pub(super) const LENGTH_BYTES: usize = 4;
 /// The most that a command's record takes besides the command.
 const APP_COMMAND_FIELDS_BYTES: usize = 5 * 8 + 1 + 4;
+/// The idempotency keys are written in records of about this size.
+const KEY_RECORD_BYTES: usize = 32 << 10;
 
 /// One record of a chunk.
 enum Record<'a> {
@@ -42,6 +44,7 @@ enum Record<'a> {
     AppBlocked(&'a Blocked),
     Lost(&'a Bytes),
     AppVersions,
+    AppKeys(KeyRecords),
     End,
 }
 
@@ -58,6 +61,9 @@ fn pieces(state: Option<&Arc<AppSnapshot>>) -> impl Iterator<Item = &Bytes> + Se
 ///
 /// Level 0 refuses the commands that need the second layout. The view is checked anyway, so that no data is ever left out.
 fn layout_of(view: &View) -> Layout {
+    if !view.app_log.keys().is_unused() {
+        return Layout::Sixth;
+    }
     if view.level >= Level::THIRD || !view.app_log.versions().is_empty() {
         return Layout::Fifth;
     }
@@ -126,6 +132,13 @@ fn chunks<'a>(
         .chain(view.app_log.blocked().iter().map(Record::AppBlocked))
         .chain(view.lost.iter().map(Record::Lost))
         .chain(has_versions.then_some(Record::AppVersions))
+        .chain(
+            view.app_log
+                .keys()
+                .records(KEY_RECORD_BYTES)
+                .filter(|_| !mutant!(KeysForgotten))
+                .map(Record::AppKeys),
+        )
         .chain(std::iter::once(Record::End));
     Chunks { view, layout, put_row, records, pending: None, counts: Counts::default() }
 }
@@ -155,8 +168,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 Kind::Leases
             }
             Record::Alarm(kind, member) => {
-                out.put_u8(*kind as u8);
-                out.put_u64_le(member.0);
+                put_alarm(&mut out, *kind, *member);
                 Kind::Alarms
             }
             Record::Before(row) => {
@@ -204,6 +216,10 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 out = self.view.app_log.versions().encode();
                 Kind::AppVersions
             }
+            Record::AppKeys(records) => {
+                put_bytes(&mut out, &prost::Message::encode_to_vec(records));
+                Kind::AppKeys
+            }
             Record::End => {
                 out = self.counts.encode(self.layout);
                 Kind::End
@@ -223,7 +239,9 @@ impl Counts {
             Record::AppCommand(_) => self.app_commands += 1,
             Record::AppState(_, piece) => self.app_state_bytes += piece.len() as u64,
             Record::Auth(_) => self.auth += 1,
-            Record::AppTimeAndHold | Record::AppBlocked(_) | Record::AppVersions => self.app_records += 1,
+            Record::AppTimeAndHold | Record::AppBlocked(_) | Record::AppVersions | Record::AppKeys(_) => {
+                self.app_records += 1
+            }
             Record::Lost(_) => self.lost += 1,
             Record::Header | Record::AppLog | Record::Summary(_) | Record::End => {}
         }
@@ -240,6 +258,11 @@ fn put_lease(out: &mut Vec<u8>, lease: &Lease) {
     out.put_i64_le(lease.id.0);
     out.put_i64_le(lease.ttl_seconds);
     out.put_u64_le(lease.granted_at.0);
+}
+
+fn put_alarm(out: &mut Vec<u8>, kind: AlarmKind, member: MemberId) {
+    out.put_u8(kind as u8);
+    out.put_u64_le(member.0);
 }
 
 fn put_app_command(out: &mut Vec<u8>, applied: &Applied, layout: Layout) {

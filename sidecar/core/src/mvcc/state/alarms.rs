@@ -60,6 +60,8 @@ impl Alarms {
             | KvOp::LeaseRevoke(_)
             | KvOp::AppCommand(_)
             | KvOp::AppBatch(_)
+            | KvOp::RememberKeys(_)
+            | KvOp::Amend(_)
             | KvOp::SaveApp(_) => false,
         };
         if is_harmless {

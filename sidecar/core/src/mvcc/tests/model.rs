@@ -157,7 +157,9 @@ impl Model {
                 OpResponse::Done
             }
             KvOp::AutoCompact(auto) => return self.run(&KvOp::Compact(Compact { revision: auto.revision })),
-            KvOp::AppCommand(_) | KvOp::AppBatch(_) => return Err(KvRefusal::AppLogFull),
+            KvOp::AppCommand(_) | KvOp::AppBatch(_) | KvOp::RememberKeys(_) | KvOp::Amend(_) => {
+                return Err(KvRefusal::AppLogFull);
+            }
             KvOp::SaveApp(_)
             | KvOp::SkipApp(_)
             | KvOp::DeclareLoss(_)

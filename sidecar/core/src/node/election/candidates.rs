@@ -5,20 +5,33 @@
 
 use std::cmp::Reverse;
 
+use outrigger_mutants::mutant;
 use raft::StateRole;
 use raft::eraftpb::Message;
 
 use super::elections::{election_timeout, rank};
+use crate::level::Level;
 use crate::node::Node;
 use crate::types::MemberId;
+use crate::wire::{ArbiterWire, MembershipOp};
 
 /// Ticks between the timeouts of two ranks. Members' ticks are not aligned, so a single tick might be no time at all.
 const RANK_TICKS: usize = 2;
 
 impl Node {
-    /// Whether a member is an arbiter. It says so to all others at each election timeout, and that holds until it restarts.
+    /// Whether a member is an arbiter. It says so to all others at each election timeout, and from feature level 4 on the log has it too.
     pub(in crate::node) fn is_arbiter(&self, id: MemberId) -> bool {
-        self.report_of(id).arbiter
+        self.report_of(id).arbiter || (id != self.config.own.id && self.membership().arbiters.contains(&id))
+    }
+
+    /// On the leader, records in the log what a member has just said about itself, so that it is known while that member is down.
+    pub(in crate::node) fn record_arbiter(&mut self, id: MemberId, is_arbiter: bool) {
+        let membership = self.membership();
+        let is_news = membership.routes.contains_key(&id) && membership.arbiters.contains(&id) != is_arbiter;
+        let is_allowed = membership.level >= Level::FOURTH || mutant!(ArbiterRecordedBelowLevel);
+        if is_news && is_allowed && self.is_leader() {
+            self.propose_own(MembershipOp::Arbiter(ArbiterWire { id: id.0, is_arbiter }));
+        }
     }
 
     pub(in crate::node) fn rank(&self) -> usize {

@@ -8,7 +8,7 @@ use crate::applier::ApplyTask;
 use crate::effects::Reply;
 use crate::error::Refusal;
 use crate::lease::LeaseRequest;
-use crate::membership::Liveness;
+use crate::membership::{Liveness, metadata};
 use crate::node::Node;
 use crate::node::membership::peers::is_quorum;
 use crate::node::requests::reads;
@@ -49,7 +49,8 @@ impl Node {
         // A leader that receives nothing gets no renewals either, but may still be able to replicate an expiry.
         // One whose applier hangs responds to no client, and a client may wait for that before it renews its other leases.
         let is_working = self.is_leader() && self.hears_a_quorum() && !self.stalls.is_applier_waiting();
-        if is_working || (self.is_leader() && mutant!(StuckRenewalsIgnored)) {
+        let is_migrating = metadata::is_migrating(&self.membership().metadata, self.config.cluster);
+        if (is_working && !is_migrating) || (self.is_leader() && mutant!(StuckRenewalsIgnored)) {
             self.lessor.tick();
         }
     }

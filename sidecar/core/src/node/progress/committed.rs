@@ -78,6 +78,7 @@ pub(crate) fn learner_of(command: MembershipCommand) -> Option<Route> {
             | MembershipOp::Form(_)
             | MembershipOp::Raise(_)
             | MembershipOp::Announce(_)
+            | MembershipOp::Arbiter(_)
             | MembershipOp::Metadata(_),
         )
         | None => None,

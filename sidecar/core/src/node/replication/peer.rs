@@ -242,7 +242,10 @@ impl Node {
                 let answer = self.admin.leader_answered(wire.request, wire::admin_result_from_wire(wire));
                 self.answer_admin(answer);
             }
-            PeerOp::Report(report) => self.reported(from, report.into()),
+            PeerOp::Report(report) => {
+                self.record_arbiter(from, report.arbiter);
+                self.reported(from, report.into());
+            }
             PeerOp::Removed(RemovedWire { id }) => {
                 if MemberId(id) == self.config.own.id {
                     self.told_removed(from);

@@ -8,6 +8,7 @@ mod convert;
 mod integrity;
 mod leader;
 mod lost;
+mod migration;
 mod singleton;
 mod skip;
 mod staging;
@@ -454,6 +455,12 @@ impl Admin for AdminContext {
             describe(request.extensions(), || json!({ "confirm": true }));
         }
         lost::respond(&*self.node()?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn amend(&self, request: Request<v1::AmendRequest>) -> Result<Response<v1::AmendResponse>, Status> {
+        self.check_data_access(is_anonymous(&request), "no migration: use the admin socket")?;
+        migration::amend(self, logged(request, |amend| json!({ "keys": amend.pairs.len() }))).await?;
+        Ok(Response::new(v1::AmendResponse {}))
     }
 
     async fn application_version(

@@ -118,12 +118,13 @@ async fn ask_all(context: &AdminContext, status: &NodeStatus, hold: Hold) -> Vec
     unconfirmed
 }
 
-/// Whether this member leads, and the other was an arbiter when it was last heard in this term.
+/// Whether a member that does not respond is certain to have no replica.
 ///
-/// It could feed a replica only after a restart and a ReadIndex, which this leader would have noticed.
+/// One that the log records as an arbiter feeds none until a later entry says otherwise, and so applies the hold first. Below feature
+/// level 4, this member must lead and have heard the arbiter in this term: a replica would need a restart and a ReadIndex, which it would notice.
 fn is_proven_arbiter(status: &NodeStatus, id: MemberId) -> bool {
     let arbiter = status.members.iter().find(|member| member.route.id == id && member.arbiter);
-    arbiter.and_then(|member| member.progress?.last_contact_ticks).is_some()
+    status.arbiters.contains(&id) || arbiter.and_then(|member| member.progress?.last_contact_ticks).is_some()
 }
 
 async fn ask(

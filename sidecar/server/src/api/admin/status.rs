@@ -36,6 +36,7 @@ pub(crate) async fn response(
         response.archive = node.archive().and_then(|source| source.report.get());
         response.ancestry =
             status.metadata.get(outrigger_proto::ancestry::METADATA_KEY).cloned().unwrap_or_default();
+        response.migration_problem = super::migration::problem(&status);
         let changed_result = app_replay::recorded(&status).unwrap_or_default();
         let application = metrics.application().status(&node.app_log().borrow());
         response.application =
@@ -63,6 +64,7 @@ fn of_process(identity: &Identity, standing: &ProcessState) -> v1::StatusRespons
         address: identity.peer_address.clone(),
         quota_bytes: identity.quota_bytes,
         staged: standing.staged.clone().map(super::convert::staged),
+        is_staged_migration: standing.staged.is_some() && standing.migration.is_some(),
         previous: standing.previous.as_ref().map(previous),
         limits: Some(identity.limits),
         can_exclude_keys: true,

@@ -21,7 +21,7 @@ use super::calls::SMALL_RESULT_BYTES;
 use super::proposal::Proposal;
 use super::queued::Queued;
 use super::shared_entry::{Batched, Progress, SharedEntry, fitting, outcome};
-use super::{ConsensusContext, connection, session};
+use super::{ConsensusContext, connection, keys, session};
 use crate::net::listener::{Requests, Unread};
 
 /// One for each connection that the port accepts. A client that is refused makes unary calls.
@@ -124,11 +124,12 @@ impl Batches {
             }
             let request = v1::ProposeRequest { command, shrinks, timeout_ms, following: Vec::new() };
             match Queued::new(&self.context, &self.connection, request, None) {
-                Ok(queued) if queued.ticket.commands() == 0 => {
+                Ok(queued)
+                    if queued.ticket.commands() == 0
+                        || keys::decode_bulk(&queued.request.command).is_some() =>
+                {
                     let context = Arc::clone(&self.context);
-                    self.run(id, async move {
-                        Proposal::admit_in_turn(&context, queued).await?.replicate(&context).await
-                    });
+                    self.run(id, async move { Proposal::run_in_turn(&context, queued).await });
                 }
                 queued => match queued.and_then(|queued| self.admit(&mut state, queued)) {
                     Ok(proposal) => admitted.push(Batched { id, proposal }),

@@ -43,6 +43,11 @@ pub(super) async fn begin(
 ) -> Result<(AppFeed, u32), Status> {
     node.read_barrier().await.map_err(|refusal| context.refused(&refusal))?;
     let status = node.status();
+    if status.arbiters.contains(&status.member) {
+        return Err(Status::unavailable(
+            "the cluster still records this member as an arbiter: connect again",
+        ));
+    }
     if status.level >= Level::THIRD && node.app_log().borrow().is_unused() {
         // Always UNAVAILABLE: FAILED_PRECONDITION would make the replica discard its state.
         node.propose(SetAppVersion::initial(hello.version))

@@ -16,6 +16,7 @@ pub(super) struct KeyGap {
     needed: u64,
     is_fetching: bool,
     is_waiting: bool,
+    has_asked_all: bool,
 }
 
 impl KeyGap {
@@ -30,6 +31,7 @@ impl KeyGap {
             return false;
         }
         (self.needed, self.is_waiting) = (self.needed.max(number), true);
+        self.has_asked_all = false;
         !std::mem::replace(&mut self.is_fetching, true)
     }
 
@@ -59,6 +61,11 @@ impl KeyGap {
         self.complete < self.needed
     }
 
+    /// Whether the first round of requests is still running, which takes milliseconds unless a voter is frozen.
+    pub(super) const fn is_asking(&self) -> bool {
+        !self.has_asked_all && self.is_open()
+    }
+
     pub(super) const fn refuses_unknown_keys(&self) -> bool {
         self.is_waiting && self.is_open()
     }
@@ -71,6 +78,7 @@ impl KeyGap {
 
     /// Ends a round in which some voter did not respond, or its replica was behind. Returns whether this ends the wait.
     pub(super) fn round_failed(&mut self, needed: u64, waited: Duration) -> bool {
+        self.has_asked_all = true;
         let is_over = self.refuses_unknown_keys() && needed == self.needed && waited >= MAX_KEY_WAIT;
         self.is_waiting &= !is_over;
         is_over

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use outrigger_core::app_log::AppLog;
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1;
@@ -29,9 +30,11 @@ pub trait Peers: std::fmt::Debug + Send + Sync {
     async fn admin(&self, status: &NodeStatus, member: MemberId) -> Result<AdminClient<Channel>, String>;
 }
 
-/// Fetches the keys up to this command, unless they are known.
-pub(super) fn resumed(context: &ConsensusContext, after: u64) {
-    if context.replica.keys().gap.need(after) {
+/// Fetches the keys up to this command, unless they are known. With a complete table in the log, only results since the last save can be missing.
+pub(super) fn resumed(context: &ConsensusContext, log: &AppLog, after: u64) {
+    let mut keys = context.replica.keys();
+    keys.gap.cover(log.snapshot().filter(|_| log.keys().is_complete()).map_or(0, |saved| saved.at.number));
+    if keys.gap.need(after) {
         tokio::spawn(close_gap(context.clone()));
     }
 }
@@ -42,7 +45,9 @@ async fn close_gap(context: ConsensusContext) {
     loop {
         let Some(needed) = context.replica.keys().gap.next_round() else { return };
         if let Err(cause) = ask_voters(&context, needed).await {
-            if context.replica.keys().gap.round_failed(needed, started.elapsed()) {
+            let has_all_keys =
+                context.member.node().is_some_and(|node| node.app_log().borrow().keys().is_complete());
+            if context.replica.keys().gap.round_failed(needed, started.elapsed()) && !has_all_keys {
                 tracing::warn!(
                     cause,
                     "idempotency keys are still missing after {MAX_KEY_WAIT:?}: new keys are accepted, and a retry of an old one may be applied again"

@@ -3,6 +3,7 @@
 mod admission;
 mod backpressure;
 mod batches;
+mod bulk_keys;
 mod calls;
 mod demand;
 mod digests;
@@ -199,7 +200,7 @@ impl Consensus for ConsensusContext {
     ) -> Result<Response<v1::ProposeResponse>, Status> {
         let (connection, timeout) = (connection(&request)?, queued::grpc_timeout(request.metadata()));
         let queued = Queued::new(self, &connection, request.into_inner(), Some(timeout))?;
-        Proposal::admit_in_turn(self, queued).await?.replicate(self).await.map(Response::new)
+        Proposal::run_in_turn(self, queued).await.map(Response::new)
     }
 
     async fn apply(

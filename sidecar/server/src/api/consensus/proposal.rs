@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use bytes::Bytes;
 use outrigger_core::error::Refusal;
 use outrigger_core::level::Level;
 use outrigger_core::mvcc::{Answer, AppBatch, AppCommand, Command, KvOp, KvRefusal, OpAnswer};
@@ -12,9 +13,10 @@ use tonic::{Code, Status};
 
 use super::admission::MemberState;
 use super::backpressure::{Backpressure, Ticket};
+use super::bulk_keys::{self, Decision};
 use super::calls::{Call, Outcome};
-use super::keys::{self, Retry};
-use super::queued::Queued;
+use super::keys::{self, Prepared, Retry};
+use super::queued::{ENTRY_BYTES, FRAMING_BYTES, Queued};
 use super::{ConsensusContext, admission, not_proposed, with_outcome};
 use crate::handle::inbox::NodeHandle;
 use crate::net::listener;
@@ -51,39 +53,84 @@ async fn commit(backpressure: &Backpressure, node: &NodeHandle, op: KvOp) -> Res
 }
 
 impl Proposal {
-    /// Waits for the proposal's turn, and admits it.
-    pub(super) async fn admit_in_turn(context: &ConsensusContext, queued: Queued) -> Result<Self, Status> {
+    /// Waits for the proposal's turn, and for its results.
+    pub(super) async fn run_in_turn(
+        context: &ConsensusContext,
+        queued: Queued,
+    ) -> Result<v1::ProposeResponse, Status> {
         let queued = queued.wait(context).await?;
-        Self::admit(context, &MemberState::now(context)?, queued)
+        let state = MemberState::now(context)?;
+        let Some(first) = keys::decode_bulk(&queued.request.command) else {
+            return Self::admit(context, &state, queued)?.replicate(context).await;
+        };
+        let offered = 1 + queued.request.following.len();
+        let decision = {
+            let log = state.node.app_log().borrow();
+            bulk_keys::decide(&context.replica.keys(), log.keys(), state.level, &first, offered)
+        };
+        let fresh_below = match decision.map_err(not_proposed)? {
+            Decision::Respond(response) => return Ok(response),
+            Decision::Propose { fresh_below } => Some(fresh_below),
+            Decision::Expire => None,
+        };
+        let prepare = |command: Bytes| match keys::decode_bulk(&command).zip(fresh_below) {
+            Some((command, fresh_below)) => bulk_keys::prepare(command, fresh_below),
+            None => Prepared::unchanged(command),
+        };
+        let first = prepare(queued.request.command.clone());
+        Self::admit_prepared(context, &state, queued, first, prepare)?.replicate(context).await
     }
 
-    /// Admits a proposal whose turn has come, with as many following commands as its ticket and the log allow.
+    /// Admits a proposal whose turn has come, unless it belongs to a bulk call with a key.
     pub(super) fn admit(
         context: &ConsensusContext,
         state: &MemberState,
+        mut queued: Queued,
+    ) -> Result<Self, Status> {
+        let command = std::mem::take(&mut queued.request.command);
+        let prepared = keys::decode(&command).map(|keyed| {
+            let log = state.node.app_log().borrow();
+            context.replica.keys().prepare(keyed, log.keys(), state.level)
+        });
+        let first =
+            prepared.transpose().map_err(not_proposed)?.flatten().unwrap_or(Prepared::unchanged(command));
+        Self::admit_prepared(context, state, queued, first, Prepared::unchanged)
+    }
+
+    /// Admits the first command, and as many following ones as the ticket and the log allow.
+    fn admit_prepared(
+        context: &ConsensusContext,
+        state: &MemberState,
         queued: Queued,
+        mut first: Prepared,
+        prepare: impl Fn(Bytes) -> Prepared,
     ) -> Result<Self, Status> {
         let Queued { request, ticket, memory } = queued;
-
-        let admit = |command| {
+        let admit = |Prepared { command, key, retry: _ }| {
             let command = admission::admit(context, state, command, request.shrinks)?;
             let call = context.calls.begin(state.member, Some(memory.connection().clone()));
             let call = call.ok_or_else(|| context.refused(&Refusal::TooManyRequests))?;
-            Ok((AppCommand { member: state.member.0, call: call.number, ..command }, call))
+            Ok((AppCommand { member: state.member.0, call: call.number, key, ..command }, call))
         };
-        let retry =
-            keys::decode(&request.command).map(|keyed| context.replica.keys().retry(keyed)).transpose();
-        let (replacement, retry) = retry.map_err(not_proposed)?.flatten().unzip();
-        let (command, call) = admit(replacement.unwrap_or(request.command)).map_err(not_proposed)?;
+        let retry = first.retry.take();
+        let (command, call) = admit(first).map_err(not_proposed)?;
         let more = if state.level >= Level::THIRD { ticket.commands() - 1 } else { 0 };
-        let following = request.following.into_iter().take(more).map_while(|next| admit(next).ok()).collect();
+        let mut bytes = entry_bytes(&command);
+        let following = request.following.into_iter().take(more).map_while(|next| admit(prepare(next)).ok());
+        let following = following
+            .take_while(|(next, _)| {
+                bytes += entry_bytes(next);
+                bytes <= ENTRY_BYTES
+            })
+            .collect();
         context.has_waiter.notify_one();
         let node = Arc::clone(&state.node);
-        Ok(Self { node, command, call, following, retry: retry.map(Box::new), ticket, _memory: memory })
+        Ok(Self { node, command, call, following, retry, ticket, _memory: memory })
     }
 
-    pub(super) const fn command_bytes(&self) -> usize {
-        self.command.command.len()
+    /// The most that the command adds to a shared entry.
+    pub(super) fn entry_bytes(&self) -> usize {
+        entry_bytes(&self.command)
     }
 
     /// Returns the command for a shared entry. From now on it may be in the log.
@@ -159,10 +206,17 @@ impl Proposal {
     ) -> v1::ProposeResponse {
         self.ticket.is_unanswered = false;
         if let Some(retry) = &self.retry {
-            context.replica.keys().complete(retry, &mut response);
+            let log = self.node.app_log().borrow();
+            context.replica.keys().complete(retry, log.keys(), &mut response);
         }
         response
     }
+}
+
+fn entry_bytes(command: &AppCommand) -> usize {
+    command.command.len()
+        + FRAMING_BYTES
+        + command.key.as_ref().map_or(0, |key| key.name.len() + FRAMING_BYTES)
 }
 
 fn lost(context: &ConsensusContext, number: u64) -> Status {
@@ -187,6 +241,7 @@ async fn commit_alone(
             Err(not_proposed(admission::log_full(&node.app_log().borrow(), level)))
         }
         Err(KvRefusal::AppCommandSkipped) => Err(not_proposed(admission::blocked())),
+        Err(KvRefusal::AppKeyRejected) => Err(not_proposed(keys::first_use_is_pending())),
         Err(refusal) => Err(not_proposed(Status::failed_precondition(refusal.to_string()))),
     }
 }

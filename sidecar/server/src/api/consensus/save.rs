@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use outrigger_core::app_log::{AppLog, SaveProgress, SaveRefusal};
 use outrigger_core::error::Refusal;
+use outrigger_core::level::Level;
 use outrigger_core::mvcc::{Command, KvOp, KvRefusal, SaveApp, SaveBegin, SavePiece, SaveStep};
 use outrigger_proto::v1;
 use outrigger_proto::v1::SaveApplicationResponse as Saved;
@@ -167,6 +168,7 @@ async fn take(
         if message.last {
             // The replica may have been outvoted during the upload.
             divergence.check_save().map_err(Status::failed_precondition)?;
+            remember_keys(context, number).await?;
             step(context, save, SaveStep::End(place)).await?;
             context.metrics.application().saved();
             divergence.with(|detector| detector.saved(number));
@@ -202,13 +204,30 @@ fn applied(context: &ConsensusContext) -> Result<Applied, Status> {
     Ok(Applied { index, commands_bytes: log.size_bytes(), limit_bytes: log.limit_bytes() })
 }
 
-/// Does one step. One whose outcome is unknown is done again, which changes nothing.
+/// Stores the results of the keys up to this command. Replicas that load the saved state do not compute them again.
+async fn remember_keys(context: &ConsensusContext, saved: u64) -> Result<(), Status> {
+    let node = context.serving()?;
+    if node.status().level < Level::FOURTH {
+        return Ok(());
+    }
+    let table = node.app_log().borrow().keys().clone();
+    let records = context.replica.keys().records(saved);
+    for part in table.additions(records, context.piece_bytes) {
+        commit(context, KvOp::RememberKeys(part)).await?;
+    }
+    Ok(())
+}
+
 async fn step(context: &ConsensusContext, save: u64, step: SaveStep) -> Result<(), Status> {
+    commit(context, KvOp::SaveApp(SaveApp { save, step: Some(step) })).await
+}
+
+/// An operation whose outcome is unknown is proposed again, which changes nothing.
+async fn commit(context: &ConsensusContext, op: KvOp) -> Result<(), Status> {
     let mut last = Refusal::Stopped;
     for _ in 0..TRIES {
         let node = context.serving()?;
-        let command = Command::new(KvOp::SaveApp(SaveApp { save, step: Some(step.clone()) }));
-        match node.propose(command).await {
+        match node.propose(Command::new(op.clone())).await {
             Ok(answer) => {
                 return answer
                     .result

@@ -45,8 +45,9 @@ impl<'a> Present<'a> {
     ) -> Self {
         context.calls.resumed(status.member, feed.position());
         context.replica.keys().connected(status.cluster);
+        context.replica.keys().counted(feed.position(), None);
         // A worker may retry a key that the replica has yet to replay.
-        key_sync::resumed(context, log.last().number.max(feed.position()));
+        key_sync::resumed(context, log, log.last().number.max(feed.position()));
         context.position.send_replace(Some(feed.position()));
         context.replica.evidence().connected(feed.position());
         feed.one_by_one(context.metrics.application().connected(hello));
@@ -70,9 +71,9 @@ impl<'a> Present<'a> {
         let before = feed.sent();
         let loaded = outgoing.refill(feed, log);
         if let Some(number) = loaded {
-            key_sync::resumed(self.0, number);
+            key_sync::resumed(self.0, log, number);
         } else if feed.sent() > before {
-            self.0.replica.keys().sent(outgoing.last_commands());
+            self.0.replica.keys().sent(outgoing.last_commands(), log.keys());
         }
         if loaded.is_none() && feed.sent() == log.last().number && self.0.calls.is_empty() {
             pacing.caught_up(feed.sent() - before);
@@ -99,6 +100,7 @@ impl<'a> Present<'a> {
             answered(self.0, feed, digests, answer, message.sessions_begun)
                 .map(|()| count + usize::from(!is_repeat))
         });
+        self.0.replica.keys().counted(feed.position(), message.sessions_begun);
         // Callers have the results before an invalid answer, so those commands must not be skipped.
         self.fed(feed, &log.borrow());
         let count = delivered?;
@@ -119,6 +121,7 @@ impl Drop for Present<'_> {
         self.0.position.send_replace(None);
         self.0.backpressure.disconnected();
         self.0.asked.clear();
+        self.0.replica.keys().disconnected();
         self.0.replica.evidence().disconnected();
         self.0.replica.demand.disconnected();
         // Last, so that a skip or a save that follows this status also finds the replica gone.

@@ -14,7 +14,7 @@ use outrigger_proto::v1;
 use tonic::Status;
 
 use super::proposal::{Proposal, commit_together, failed};
-use super::queued::{ENTRY_BYTES, FRAMING_BYTES};
+use super::queued::ENTRY_BYTES;
 use super::{ConsensusContext, OUTCOME};
 use crate::handle::inbox::NodeHandle;
 
@@ -42,7 +42,7 @@ pub(super) enum Progress {
 pub(super) fn fitting(proposals: &[Batched]) -> usize {
     let mut bytes = 0;
     let fits = |batched: &&Batched| {
-        bytes += batched.proposal.command_bytes() + FRAMING_BYTES;
+        bytes += batched.proposal.entry_bytes();
         bytes <= ENTRY_BYTES
     };
     proposals.iter().take_while(fits).count()

@@ -153,6 +153,8 @@ fn kv(refusal: &KvRefusal) -> (Code, &'static str) {
         KvRefusal::AppCommandSkipped => {
             (Code::InvalidArgument, "the command was skipped by an administrator")
         }
+        KvRefusal::AppKeyRejected => (Code::Unavailable, "the idempotency key was used by another proposal"),
+        KvRefusal::NotAmendable => (Code::FailedPrecondition, "the keys cannot be amended"),
         KvRefusal::UnknownCommand => (
             Code::Unimplemented,
             "the command was written by a newer version: upgrade every member before using what is new",

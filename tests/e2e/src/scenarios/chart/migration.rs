@@ -42,6 +42,15 @@ pub(super) async fn run(world: &World, kubectl: &Kubectl) -> Result<()> {
         again.as_ref().is_err_and(|error| error.to_string().contains(r#""forgotten" was written"#)),
         "{again:?}"
     );
+    let degraded = cluster.told("Degraded").await?;
+    ensure!(degraded.contains("the migration's last check failed"), "{degraded}");
+    world.plugin(kubectl, &["migrate", "store", "--accept"]).await?;
+    cluster
+        .until("the accepted copy", |status| {
+            ensure!(condition(status, "Degraded").is_some_and(|(holds, _)| !holds), "it is Degraded");
+            Ok(())
+        })
+        .await?;
     seen("the guide moves etcd's keys and users; the chart refuses to take its StatefulSet's name");
 
     helm(kubectl, &["upgrade", "store", CHART], &defaults).await?;

@@ -2,6 +2,7 @@
 
 mod context;
 mod divergence;
+mod keys;
 mod reads;
 mod reserve;
 mod saves;
@@ -23,6 +24,7 @@ use outrigger_shell::app::saver::AppSaver;
 
 use self::context::Context;
 use self::divergence::Comparisons;
+use self::keys::Keys;
 use self::reads::Read;
 use self::saves::Save;
 use self::skips::Skips;
@@ -59,6 +61,7 @@ pub(super) struct Apps {
     /// The state that each save uploads.
     uploads: BTreeMap<u64, Vec<u8>>,
     skips: Skips,
+    keys: Keys,
     upgrades: Upgrades,
     /// By number, the version that the first application was given.
     versions: BTreeMap<u64, u32>,
@@ -113,6 +116,7 @@ impl Apps {
             proposed_reserves: BTreeMap::new(),
             uploads: BTreeMap::new(),
             skips: Skips::default(),
+            keys: Keys::new(seed),
             upgrades: Upgrades::new(seed),
             versions: BTreeMap::new(),
             comparisons: Comparisons::new(seed),
@@ -156,6 +160,7 @@ impl World {
         match standing.filter(|_| !self.apps.upgrades.is_stopped(pod)) {
             Some((incarnation, cluster, log, turn, applied)) => {
                 self.check_app_log(&log);
+                self.check_key_table(&log);
                 self.compare_replicas(pod, incarnation);
                 self.deploy_app(pod, &mut app, &log);
                 self.feed(pod, &mut app, (incarnation, cluster, &log));
@@ -271,7 +276,7 @@ impl World {
     /// Checks a command against the one sequence that all applications see.
     fn see_given(&mut self, app: &mut App, applied: &Applied) {
         let Position { number, .. } = applied.at;
-        let given = applied.command.as_ref().try_into().map_or(0, u64::from_le_bytes);
+        let given = applied.command.last_chunk().copied().map_or(0, u64::from_le_bytes);
         let command = if applied.skipped && applied.command.is_empty() { applied.caller.call } else { given };
         let command = if applied.skipped && command == 0 { RISE + number } else { command };
         if applied.skipped && given != 0 {
@@ -294,6 +299,7 @@ impl World {
             Some(_) => {}
             None => {
                 self.apps.sequence.push(command);
+                self.check_key(command, applied);
                 if !self.apps.seen.insert(command) {
                     self.broken("a command is applied once", format!("{command}, again as number {number}"));
                 }
@@ -322,7 +328,16 @@ impl World {
         let is_batch = level >= Some(Level::THIRD) && self.apps.random.chance(100);
         let mut stamped = |call| {
             let Stamp { time_millis, seed } = self.stamp(pod, call);
-            AppCommand { time_millis, seed, reserve: self.reserve_use(app, log, call).into(), ..plain(call) }
+            let key = if level >= Some(Level::FOURTH) { self.apps.keys.draw(call, log) } else { None };
+            let command = Keys::command(call, key.as_deref());
+            AppCommand {
+                command,
+                time_millis,
+                seed,
+                reserve: self.reserve_use(app, log, call).into(),
+                key,
+                ..plain(call)
+            }
         };
         let op = if is_batch {
             let commands = (first..=first + 2).map(stamped).collect();
@@ -366,6 +381,7 @@ impl World {
                     if refusal == KvRefusal::AppLogFull {
                         self.coverage.note("application's commands filled their space");
                     }
+                    self.coverage.add("repeated key rejected", (refusal == KvRefusal::AppKeyRejected).into());
                     self.apps.refused.extend(first..=call);
                 }
             },

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use outrigger_core::app_log::{AppLog, AppSnapshot, Position, SaveProgress};
 use outrigger_core::mvcc::{KvOp, SaveApp, SaveBegin, SavePiece, SaveStep};
 
+use super::keys::{self, Keys};
 use super::{App, COST_BYTES};
 use crate::world::World;
 
@@ -83,6 +84,9 @@ impl World {
         let Some(save) = &mut app.save else { return };
         match save.next(log, self.apps.random.chance(30)) {
             Some(step) => {
+                if matches!(step, SaveStep::End(_)) && !log.keys().is_unused() {
+                    self.propose_op(pod, Keys::results(save.number));
+                }
                 let op = KvOp::SaveApp(SaveApp { save: save.save, step: Some(step) });
                 self.propose_op(pod, op);
             }
@@ -109,7 +113,9 @@ impl World {
         self.check_limit(log);
         // An application that has just loaded the former state needs the commands after it. They go only to free half of the space.
         let dropped = log.before().number;
-        if log.snapshot().is_some_and(|saved| dropped >= saved.at.number) && used + COST_BYTES <= limit / 2 {
+        if log.snapshot().is_some_and(|saved| dropped >= saved.at.number)
+            && used + COST_BYTES + keys::MAX_ADDED_BYTES <= limit / 2
+        {
             let what =
                 format!("all up to {dropped} are dropped, and the others take {used} of {limit} bytes");
             self.broken("commands since the former saved state are kept", what);

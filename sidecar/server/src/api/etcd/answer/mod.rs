@@ -178,6 +178,8 @@ fn may_be_large(op: &KvOp) -> bool {
         | KvOp::SetAlarm(_)
         | KvOp::AppCommand(_)
         | KvOp::AppBatch(_)
+        | KvOp::RememberKeys(_)
+        | KvOp::Amend(_)
         | KvOp::SetAppLimit(_)
         | KvOp::Auth(_)
         | KvOp::SkipApp(_)

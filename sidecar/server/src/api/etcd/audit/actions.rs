@@ -83,6 +83,8 @@ impl Actions {
             KvOp::LeaseGrant(_)
             | KvOp::AppCommand(_)
             | KvOp::AppBatch(_)
+            | KvOp::RememberKeys(_)
+            | KvOp::Amend(_)
             | KvOp::SetAppLimit(_)
             | KvOp::SaveApp(_)
             | KvOp::AutoCompact(_)
