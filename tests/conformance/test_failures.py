@@ -100,6 +100,8 @@ def test_an_arbiter_that_is_down_blocks_no_skip_and_no_rise_after_all_others_hav
         member.sidecar.kill()
     for member in pods:
         member.start()
+    for member in pods:
+        assert Driver("go", member, build=V1).process.child.wait(PATIENCE_SECONDS) != 0
     pods[0].retry("app", "skip", "1")
     replicas = [Driver("go", member, build=V2).ready() for member in pods]
     pods[0].raise_version(2)

@@ -195,15 +195,26 @@ async fn streams_and_their_proposals_are_limited_and_end_with_the_member() -> Re
     Ok(())
 }
 
+/// Writes a log entry, and returns its index. The status lags by up to a tick, but its index is as new as its metadata.
+async fn mark(cluster: &Cluster, key: &str) -> Result<u64> {
+    let admin = cluster.member(0)?.admin()?;
+    let key = key.to_owned();
+    admin.clone().set_metadata(v1::SetMetadataRequest { key: key.clone(), value: Some("1".into()) }).await?;
+    let read =
+        async || anyhow::Ok(admin.clone().get_metadata(v1::GetMetadataRequest { key: key.clone() }).await?);
+    wait::until_ok("the mark in the status", STEP, read).await?;
+    Ok(cluster.status(0).await?.applied_index)
+}
+
 #[tokio::test]
 async fn proposals_share_log_entries_and_a_full_log_refuses_only_those_that_do_not_fit() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (cluster, mut replica, channel) = start(&folder).await?;
     let mut batches = Batches::open(&channel).await?;
-    let before = cluster.status(0).await?.applied_index;
+    let before = mark(&cluster, "before").await?;
     batches.send(1..41, &[7; 256], 0..0).await?;
     let status = until(&cluster, 0, |status| status.last_command == 40).await?;
-    let entries = cluster.status(0).await?.applied_index - before;
+    let entries = mark(&cluster, "after").await? - before - 1;
     // The member assumes 5 ms for a command at first, so its window of 200 ms takes all of them at once.
     ensure!(entries == 1, "40 commands took {entries} entries");
     answer(&mut replica, 40, 0).await?;
