@@ -66,7 +66,7 @@ def declaring_tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @functools.cache
 def released_sidecar(release: str) -> str:
-    return run(["bash", "tests/releases/build.sh", release]) + "/bin/outrigger"
+    return run(["bash", "tests/releases/build.sh", release, "outrigger"]) + "/bin/outrigger"
 
 
 @every_release
