@@ -1,6 +1,7 @@
 //! Checks that etcd's members agree with each other.
 //!
-//! The copy is read from one member. etcd does not check by default that the others have the same data, so that one may be the only one without it.
+//! The copy is read from one member. By default, etcd does not check that its members have the same data, so that member could lack keys
+//! that the others have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
