@@ -55,7 +55,7 @@ build() { # FOLDER OUT LDFLAGS PACKAGE=NAME...
         # Kubernetes keeps inlining, because `make scale` measures it.
         kubernetes) gcflags=(-gcflags=all=-dwarf=false) ;;
         # These use little CPU in the tests, so they are not optimized.
-        coredns | netpol | provisioner | s3 | velero) gcflags=("${unoptimized_gcflags[@]}") ;;
+        coredns | kine | netpol | provisioner | s3 | velero) gcflags=("${unoptimized_gcflags[@]}") ;;
     esac
     shift 3
     mkdir -p "$out"
@@ -88,6 +88,9 @@ version_of() { # PART: the folder's name says it
         provisioner) pinned modules/provisioner sigs.k8s.io/sig-storage-lib-external-provisioner/v13 ;;
         netpol) pinned modules/netpol github.com/cloudnativelabs/kube-router/v2 ;;
         velero) pinned modules/velero github.com/vmware-tanzu/velero ;;
+        pocketbase) pinned modules/pocketbase github.com/pocketbase/pocketbase ;;
+        kine) pinned modules/kine github.com/k3s-io/kine ;;
+        litestream) pinned modules/litestream github.com/benbjohnson/litestream ;;
         etcd) pinned ../etcd/server go.etcd.io/etcd/server/v3 ;;
         pause) echo 1 ;;
     esac
@@ -171,6 +174,20 @@ velero() {
         $module/cmd/velero=velero github.com/vmware-tanzu/$plugin/$plugin=$plugin
 }
 
+# Unmodified programs that keep their state in SQLite, for the tests of a singleton's files.
+pocketbase() {
+    build modules/pocketbase "pocketbase-$(version_of pocketbase)" "" github.com/pocketbase/pocketbase/examples/base=pocketbase
+}
+
+# Unlike PocketBase, it links SQLite's C library.
+kine() {
+    CGO_ENABLED=1 CGO_CFLAGS="-O0 -DSQLITE_ENABLE_DBSTAT_VTAB" build modules/kine "kine-$(version_of kine)" "" github.com/k3s-io/kine=kine
+}
+
+litestream() {
+    build modules/litestream "litestream-$(version_of litestream)" "" github.com/benbjohnson/litestream/cmd/litestream=litestream
+}
+
 # It is told the versions, so that it starts those that are pinned now and not another that the cache still holds.
 clusterctl() {
     local part folders=
@@ -191,10 +208,10 @@ started=$(date +%s)
 for part in "${@:-kubernetes containerd coredns helm provisioner netpol clusterctl etcd pause}"; do
     for name in $part; do
         case $name in
-            kubernetes | containerd | coredns | helm | kwok | provisioner | netpol | vet-netpol | s3 | velero | clusterctl) $name ;;
+            kubernetes | containerd | coredns | helm | kwok | provisioner | netpol | vet-netpol | s3 | velero | pocketbase | kine | litestream | clusterctl) $name ;;
             etcd) bash "$here/../etcd/build.sh" >/dev/null ;;
             pause) bash "$here/images/build.sh" pause "$cache/pause-$(version_of pause)/pause.tar" >/dev/null ;;
-            *) die "no part is named '$name': kubernetes containerd coredns helm kwok provisioner netpol vet-netpol s3 velero clusterctl etcd pause" ;;
+            *) die "no part is named '$name': kubernetes containerd coredns helm kwok provisioner netpol vet-netpol s3 velero pocketbase kine litestream clusterctl etcd pause" ;;
         esac
     done
 done

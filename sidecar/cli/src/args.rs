@@ -6,6 +6,7 @@ pub(super) mod backup;
 pub(super) mod client;
 pub(super) mod elect;
 pub(super) mod endpoints;
+pub(super) mod files;
 pub(super) mod migrate;
 pub(super) mod store;
 
@@ -51,7 +52,7 @@ pub(super) enum Verb {
     ///
     /// The program gets a fencing token in OUTRIGGER_FENCING_TOKEN. If the leadership is lost, it is stopped until this process leads again.
     /// Signals are forwarded to it. When it exits, this command resigns and exits with the same code.
-    Elect(elect::ElectArgs),
+    Elect(Box<elect::ElectArgs>),
     #[command(subcommand, hide = true)]
     ElectHook(elect::HookVerb),
     /// Print a shell completion script
@@ -109,6 +110,9 @@ pub(super) enum AskVerb {
     ///
     /// Each key is a request of its own, and gets a new revision. No key is deleted, and one whose lease has ended is skipped.
     Import(archive::ImportArgs),
+    /// The files of a program that runs under `elect --files`: status, export, import
+    #[command(subcommand)]
+    Files(files::FilesVerb),
     /// Backups and the log archive, in an object store or a folder
     #[command(subcommand, arg = client::without_key_flag())]
     Backup(Box<BackupVerb>),
@@ -151,6 +155,7 @@ impl AskVerb {
                 | Self::Watch(_)
                 | Self::Put(_)
                 | Self::Import(_)
+                | Self::Files(_)
                 | Self::Del(_)
                 | Self::Txn(_)
                 | Self::Compaction { .. }

@@ -153,6 +153,9 @@ pub(super) enum CliError {
     /// A program cannot be run or probed.
     #[error("{0:#}")]
     Elect(anyhow::Error),
+    /// A singleton's files cannot be stored or read.
+    #[error(transparent)]
+    Files(crate::files::FilesError),
     /// `lost confirm` left values or an entry undecided; the text says why.
     #[error("the loss is not decided yet: {0}")]
     LossUndecided(String),
@@ -238,6 +241,7 @@ impl CliError {
             | Self::LossUndecided(_)
             | Self::LossRefused(_)
             | Self::SaveTimedOut(_)
+            | Self::Files(_)
             | Self::Disk(_) => 1,
         }
     }
@@ -288,6 +292,7 @@ impl CliError {
             | Self::ScrubInterrupted(_)
             | Self::Unrepaired { .. }
             | Self::SaveTimedOut(_)
+            | Self::Files(_)
             | Self::Disk(_) => false,
         }
     }

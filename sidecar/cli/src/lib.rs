@@ -13,6 +13,7 @@ mod elect;
 mod error;
 mod export;
 mod failover;
+mod files;
 mod import;
 mod kv;
 mod lease;
@@ -128,6 +129,7 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
             endpoints.or_socket(async || kv::del(endpoints, args.clone(), output).await).await
         }
         AskVerb::Import(args) => import::import(endpoints, &args, output).await,
+        AskVerb::Files(verb) => files::run(endpoints, verb, output).await,
         AskVerb::Watch(args) => watch::watch(endpoints, args, output).await,
         AskVerb::Txn(args) => txn::run(endpoints, args, output).await,
         AskVerb::Compaction { revision } => {

@@ -56,6 +56,8 @@ pub enum Directive {
     Requeue(i64),
     /// The sidecar's next stop is an update in place, which the program should outlast.
     ExpectRestart,
+    /// The wrapper responds with a [`Report`](crate::files::Report) as JSON, instead of [`ACCEPTED`].
+    ReportFiles,
 }
 
 /// The response to a [`Directive`]. The wrapper of 0.3.0 closes the connection instead.

@@ -9,7 +9,7 @@ use outrigger_mutants::mutant;
 
 use super::live::Live;
 use super::wait::Wait;
-use crate::facts::{Facts, RosterRole};
+use crate::facts::{Facts, Pod, RosterRole};
 use crate::ids::{PodId, Pool};
 use crate::readiness;
 use crate::rollout::{ALLOW_DISRUPTION_ANNOTATION, Leader};
@@ -61,8 +61,8 @@ pub(super) fn before_update(live: &Live<'_>, pod: PodId) -> Option<Wait> {
     // Any running pod may be the one that is being promoted, and a crashed leader resumes while it holds its key.
     let may_take_over =
         is_leader || (!live.facts.rollout.down.contains_key(&pod) && !is_allowed(live.facts, pod));
-    let awaits_failover =
-        may_take_over && is_failing_over(live.facts) && !mutant!(ApplicationFailoverNotAwaited);
+    let is_failover_near = is_failing_over(live.facts) || is_leader_cut_off(live, pod);
+    let awaits_failover = may_take_over && is_failover_near && !mutant!(ApplicationFailoverNotAwaited);
     let as_leader = is_leader.then(|| leader_last(live, pod, is_outdated)).flatten();
     as_leader.or(awaits_failover.then_some(Wait::AwaitingFailover))
 }
@@ -143,6 +143,21 @@ fn is_failing_over(facts: &Facts) -> bool {
             facts.rollout.no_endpoint_for.is_some_and(|time| time < FAILOVER_WITHIN)
         }
     }
+}
+
+/// Whether the application's leader is in another pod than `pod`, whose member has just become unreachable.
+///
+/// Its key names it until the lease expires, and its pod is ready until the node controller notices.
+fn is_leader_cut_off(live: &Live<'_>, pod: PodId) -> bool {
+    let facts = live.facts;
+    let Leader::Pod { name, .. } = &facts.rollout.leader else { return false };
+    let is_recent = |fact: &Pod| fact.unhealthy_for < FAILOVER_WITHIN;
+    facts.name.pod_id(name).filter(|leader| *leader != pod).is_some_and(|leader| {
+        match Standing::of(facts, leader, Some(live.leader)) {
+            Standing::Unheard => true,
+            standing => standing == Standing::Silent && facts.pods.get(&leader).is_some_and(is_recent),
+        }
+    })
 }
 
 /// The reason to wait, unless the application has a leader and the pods that stay are ready.

@@ -30,6 +30,8 @@ pub(crate) enum BackupVerb {
     Log(LogArgs),
     /// Print the keys of a prefix as of a point, for `outrigger import`
     Extract(ExtractArgs),
+    /// Write a singleton's files as of a point, as ordinary files
+    ExtractFiles(super::files::ExtractFilesArgs),
     /// Restore the newest backup and replay the folder's archives in a scratch directory, and compare hashes
     ///
     /// Without the private key, only the checksums of encrypted files are verified.

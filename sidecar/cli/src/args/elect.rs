@@ -28,6 +28,8 @@ pub(crate) struct ElectArgs {
     #[arg(long, hide = true)]
     pub(crate) socket: Option<PathBuf>,
     #[command(flatten)]
+    pub(crate) stored: super::files::StoredArgs,
+    #[command(flatten)]
     pub(crate) startup: StartupArgs,
 }
 
@@ -91,12 +93,16 @@ pub(crate) struct SchedulingArgs {
     /// Run it only on these cores
     #[arg(long = "core")]
     pub(crate) cores: Vec<usize>,
+    /// Its soft limit of open files, which the wrapper has raised for the gate
+    #[arg(long)]
+    pub(crate) open_files: Option<u64>,
 }
 
 impl SchedulingArgs {
     pub(crate) fn flags(&self) -> impl Iterator<Item = String> {
         let cores = self.cores.iter().map(|core| format!("--core={core}"));
-        cores.chain(self.low_priority.then(|| "--low-priority".to_owned()))
+        let open_files = self.open_files.map(|limit| format!("--open-files={limit}"));
+        cores.chain(open_files).chain(self.low_priority.then(|| "--low-priority".to_owned()))
     }
 }
 

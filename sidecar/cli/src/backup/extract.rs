@@ -1,16 +1,19 @@
-//! `backup extract`: a line with the number of keys, and then one JSON line for each key.
+//! `backup extract`: a line with the number of keys, and then one JSON line for each key. `backup extract-files` writes a directory.
 
 use std::io;
 
 use outrigger_backup::archive::time_text;
 use outrigger_core::mvcc::{KeyRange, KeyValue};
+use outrigger_files::Keys;
 use outrigger_restore::{Extracted, Summary};
 use outrigger_text::lease_hex;
 use serde_json::{Map, json};
 
 use super::store;
 use crate::args::archive::ExtractArgs;
+use crate::args::files::ExtractFilesArgs;
 use crate::error::CliError;
+use crate::files::Export;
 use crate::kv::prefix_end;
 use crate::output::{Output, insert_bytes, note};
 
@@ -24,6 +27,24 @@ pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(
     let keys = if count == 1 { "key" } else { "keys" };
     note(&format!("{count} {keys} with the prefix {:?} extracted as of {point}", args.prefix));
     Ok(())
+}
+
+pub(super) async fn extract_files(args: &ExtractFilesArgs) -> Result<(), CliError> {
+    let mut export = Export::new(&args.to)?;
+    let (files, folder) = store::source(&args.source)?;
+    let prefix = Keys::of(&args.to.of.election).prefix().to_owned();
+    let range = KeyRange { end: prefix_end(prefix.as_bytes()), key: prefix.into() };
+    let mut failure = None;
+    let mut take = |item: Extracted| {
+        let Extracted::Key(KeyValue { key, value, .. }) = item else { return Ok(()) };
+        failure = export.push(&key, value.to_vec()).err();
+        if failure.is_some() { Err(io::ErrorKind::Other.into()) } else { Ok(()) }
+    };
+    let extracted =
+        outrigger_restore::extract(&files, &folder, args.point.restore_point(), range, &mut take).await;
+    failure.map_or(Ok(()), Err)?;
+    note(&format!("the backup was read as of {}", extracted?.point));
+    export.finish()
 }
 
 fn print(item: Extracted, output: &mut Output) -> io::Result<()> {

@@ -25,6 +25,7 @@ pub(super) async fn run(
         BackupVerb::Archive(args) => save::archive(endpoints, &args).await,
         BackupVerb::Log(args) => log::log(&args, output).await,
         BackupVerb::Extract(args) => extract::extract(&args, output).await,
+        BackupVerb::ExtractFiles(args) => extract::extract_files(&args).await,
         BackupVerb::Verify(args) => restore::verify(&args, output).await,
         BackupVerb::List(args) => list::list(&args, output).await,
         BackupVerb::Fetch(args) => restore::fetch(&args, output).await,

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use super::state::{Response, State};
 use super::{TICK, now, seconds};
 use crate::args::elect::Request;
+use crate::files::Status;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_BYTES: u64 = 16 << 10;
@@ -29,7 +30,7 @@ struct Message {
     delay: u32,
 }
 
-pub(super) fn serve(path: &Path, state: watch::Sender<State>) -> Result<()> {
+pub(super) fn serve(path: &Path, state: watch::Sender<State>, files: Status) -> Result<()> {
     // The container's previous process leaves its socket behind.
     std::fs::remove_file(path).unwrap_or_default();
     let listener = UnixListener::bind(path).with_context(|| format!("cannot listen on {path:?}"))?;
@@ -38,9 +39,10 @@ pub(super) fn serve(path: &Path, state: watch::Sender<State>) -> Result<()> {
     tokio::spawn(async move {
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => {
-                    drop(tokio::spawn(tokio::time::timeout(TIMEOUT, respond(stream, state.clone()))))
-                }
+                Ok((stream, _)) => drop(tokio::spawn(tokio::time::timeout(
+                    TIMEOUT,
+                    respond(stream, state.clone(), files.clone()),
+                ))),
                 Err(_) => tokio::time::sleep(TICK).await,
             }
         }
@@ -48,10 +50,13 @@ pub(super) fn serve(path: &Path, state: watch::Sender<State>) -> Result<()> {
     Ok(())
 }
 
-async fn respond(mut stream: UnixStream, state: watch::Sender<State>) -> Result<()> {
+async fn respond(mut stream: UnixStream, state: watch::Sender<State>, files: Status) -> Result<()> {
     let mut bytes = Vec::new();
     (&mut stream).take(MAX_BYTES).read_to_end(&mut bytes).await?;
     if let Ok(directive) = serde_json::from_slice::<Directive>(&bytes) {
+        if directive == Directive::ReportFiles {
+            return Ok(stream.write_all(&serde_json::to_vec(&files.report())?).await?);
+        }
         state.send_modify(|state| state.direct(directive, now()));
         return Ok(stream.write_all(ACCEPTED).await?);
     }

@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::process::{Resource, Rlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::args::elect::SchedulingArgs;
@@ -96,6 +97,10 @@ pub(super) fn reserve_core(limit: Limit, mut cores: Vec<usize>) -> io::Result<Ve
 
 /// Schedules this process, which is about to become the program, behind the wrapper.
 pub(super) fn give_way(args: &SchedulingArgs) -> io::Result<()> {
+    if let Some(limit) = args.open_files {
+        let maximum = rustix::process::getrlimit(Resource::Nofile).maximum;
+        rustix::process::setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum })?;
+    }
     if !args.cores.is_empty() {
         restrict_to(&args.cores)?;
     }

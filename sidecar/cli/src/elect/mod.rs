@@ -7,6 +7,7 @@ mod campaign;
 mod check;
 mod control;
 mod cpu;
+mod files;
 mod hooks;
 mod logging;
 mod preflight;
@@ -23,12 +24,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use outrigger_settings::singleton::{Container, VARIABLE};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 
 use self::campaign::Candidate;
 pub(super) use self::hooks::hook;
-use self::logging::log;
+pub(super) use self::logging::log;
 use self::run::End;
 use self::state::State;
 use self::supervisor::Supervisor;
@@ -36,6 +38,7 @@ use crate::args::elect::{ElectArgs, SchedulingArgs};
 use crate::args::endpoints::EndpointArgs;
 use crate::connect::{self, Endpoints};
 use crate::error::CliError;
+use crate::files::Files;
 
 /// The longest wait between two readings of the clock, because timers stand still during a suspend.
 const TICK: Duration = Duration::from_millis(100);
@@ -63,12 +66,16 @@ async fn take_part(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliE
         Vec::new()
     });
     // A container cannot see its pod's limit, and its share of a busy node has a similar effect.
-    let scheduling = SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores };
+    let open_files = args.stored.files.as_ref().and_then(|_| raise_open_files());
+    let scheduling = SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores, open_files };
     let state = watch::Sender::new(State::new(ttl, container));
-    let mut candidate = Candidate::new(&Endpoints::new(&flags, None)?, args, &state)?;
-    let mut supervisor = Supervisor::new(args, &state, scheduling).map_err(CliError::Elect)?;
+    let endpoints = Endpoints::new(&flags, None)?;
+    let mut candidate = Candidate::new(&endpoints, args, &state)?;
+    let files = Files::new(args, &endpoints)?;
+    let status = files.as_ref().map(|files| files.status.clone()).unwrap_or_default();
+    let mut supervisor = Supervisor::new(args, &state, scheduling, files).map_err(CliError::Elect)?;
     if let Some(socket) = &args.socket {
-        control::serve(socket, state.clone()).map_err(CliError::Elect)?;
+        control::serve(socket, state.clone(), status).map_err(CliError::Elect)?;
     }
     loop {
         let end = tokio::select! {
@@ -96,6 +103,12 @@ async fn take_part(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliE
             }
         }
     }
+}
+
+/// The gate needs two descriptors for each client. Returns the previous limit, which the program gets.
+fn raise_open_files() -> Option<u64> {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok().and(current)
 }
 
 /// What the operator says about the container. A pod template of 0.3.0 says nothing.

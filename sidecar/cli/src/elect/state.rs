@@ -73,6 +73,8 @@ pub(super) struct State {
     /// The phase of the other candidate that leads, if it reports one.
     pub(super) other_leader: Option<Phase>,
     pub(super) program: Option<Running>,
+    /// This process works on the files before or after the program's run, and shows this phase.
+    pub(super) files_phase: Option<Phase>,
     /// This process was told to stop, and starts no program any more.
     pub(super) is_stopping: bool,
     /// The token that the operator has sent to the back of the queue.
@@ -92,6 +94,7 @@ impl State {
             token: None,
             other_leader: None,
             program: None,
+            files_phase: None,
             is_stopping: false,
             requeued: None,
             shutdown_at: None,
@@ -133,7 +136,9 @@ impl State {
         if self.container.is_none() {
             return name.to_owned();
         }
-        let Some(program) = self.program else { return Phase::Standby.value(name, false) };
+        let Some(program) = self.program else {
+            return self.files_phase.unwrap_or(Phase::Standby).value(name, false);
+        };
         let progress = match program.awaited {
             Some(Kind::Startup | Kind::Readiness) => Phase::Starting,
             Some(Kind::Liveness) => Phase::Ready,
@@ -166,7 +171,7 @@ impl State {
     pub(super) fn direct(&mut self, directive: Directive, now: Duration) {
         match directive {
             Directive::Requeue(token) if self.token == Some(token) => self.requeued = Some(token),
-            Directive::Requeue(_) => {}
+            Directive::Requeue(_) | Directive::ReportFiles => {}
             Directive::ExpectRestart => self.restart_expected_until = now + HOLD,
         }
     }

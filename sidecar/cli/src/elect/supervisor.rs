@@ -2,9 +2,12 @@
 
 use std::ffi::OsString;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use outrigger_files::Fence;
+use outrigger_settings::singleton::Phase;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::sync::{mpsc, watch};
 
@@ -15,6 +18,7 @@ use super::signals::{self, Received};
 use super::state::{Deadlines, Leadership, Running, State};
 use super::{TICK, log, now, preflight, processes, seconds};
 use crate::args::elect::{ElectArgs, SchedulingArgs, TIMEOUT_VARIABLE};
+use crate::files::{Files, Session, Stage};
 
 /// The grace period outside a pod.
 const GRACE: Duration = Duration::from_secs(10);
@@ -26,7 +30,8 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct Supervisor<'a> {
     args: &'a ElectArgs,
     scheduling: SchedulingArgs,
-    state: &'a watch::Sender<State>,
+    files: Option<Arc<Files>>,
+    pub(super) state: &'a watch::Sender<State>,
     changes: watch::Receiver<State>,
     signals: mpsc::Receiver<Received>,
 }
@@ -36,11 +41,12 @@ impl<'a> Supervisor<'a> {
         args: &'a ElectArgs,
         state: &'a watch::Sender<State>,
         scheduling: SchedulingArgs,
+        files: Option<Arc<Files>>,
     ) -> Result<Self> {
         preflight::check(args.command.first().context("the command is empty")?)?;
         processes::adopt_orphans()?;
         let signals = signals::receive().context("cannot handle signals")?;
-        Ok(Self { args, scheduling, state, changes: state.subscribe(), signals })
+        Ok(Self { args, scheduling, files, state, changes: state.subscribe(), signals })
     }
 
     /// Waits for the leadership, and runs the program until none of its processes is left.
@@ -58,8 +64,11 @@ impl<'a> Supervisor<'a> {
                 state.leadership().filter(|held| now() < state.deadlines(held.token).terminate).cloned()
             };
             if let Some(held) = leadership {
-                let end = self.supervise(&held).await.context("cannot supervise the program")?;
-                self.state.send_modify(|state| state.program = None);
+                let end = self.lead(&held).await.context("cannot supervise the program")?;
+                self.state.send_modify(|state| {
+                    state.program = None;
+                    state.files_phase = None;
+                });
                 return Ok(end);
             }
             let signal = self.wait(Duration::MAX).await.map(|received| received.signal);
@@ -74,7 +83,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Waits for any event. Returns it if it is a signal for the program.
-    async fn wait(&mut self, at_most: Duration) -> Option<Received> {
+    pub(super) async fn wait(&mut self, at_most: Duration) -> Option<Received> {
         tokio::select! {
             biased;
             received = self.signals.recv() => received.filter(|received| received.signal != Signal::CHILD),
@@ -83,13 +92,33 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    async fn supervise(&mut self, leadership: &Leadership) -> Result<End> {
+    async fn lead(&mut self, held: &Leadership) -> Result<End> {
+        let Some(files) = &self.files else { return self.supervise(held, None).await };
+        let mut session = files.start(Fence { key: held.key.clone(), token: held.token })?;
+        self.state.send_modify(|state| state.files_phase = Some(Phase::Starting));
+        let end = if let Some(end) = self.await_files(&mut session, held).await {
+            end
+        } else {
+            let end = self.supervise(held, Some(&session)).await?;
+            self.state.send_modify(|state| {
+                state.program = None;
+                state.files_phase = Some(Phase::Stopping);
+            });
+            self.store_last_changes(&mut session, held).await;
+            end
+        };
+        session.end().await;
+        Ok(end)
+    }
+
+    async fn supervise(&mut self, leadership: &Leadership, session: Option<&Session>) -> Result<End> {
         let mut deadlines = self.state.borrow().deadlines(leadership.token);
         let container = self.state.borrow().container.clone();
         let program =
             Program::start(&self.args.command, leadership, &self.scheduling, deadlines.kill).await?;
         let mut active = Active {
             state: self.state,
+            session,
             token: leadership.token,
             since: now(),
             program,
@@ -133,6 +162,7 @@ fn reap() -> Option<(Pid, WaitStatus)> {
 /// One run, with the processes that the wrapper starts for it.
 struct Active<'a> {
     state: &'a watch::Sender<State>,
+    session: Option<&'a Session>,
     token: i64,
     since: Duration,
     program: Program,
@@ -185,17 +215,22 @@ impl Active<'_> {
             }
         }
         let is_unstoppable = self.audit.as_mut().is_some_and(|audit| audit.has_failed(&self.program));
+        let files = self.files_stage();
         let state = self.state.borrow();
         Ok(Observed {
             now: now(),
             deadlines,
             is_stopping: state.is_stopping,
-            is_handover_requested: state.requeued == Some(self.token),
-            has_failed: self.probes.has_failed() || is_unstoppable,
+            is_handover_requested: state.requeued == Some(self.token) || files == Stage::Superseded,
+            has_failed: self.probes.has_failed() || is_unstoppable || files == Stage::Failed,
             is_pre_stop_running: self.pre_stop.is_some(),
             exit_code: self.program.exit_code,
             is_gone: self.program.is_gone()?,
         })
+    }
+
+    fn files_stage(&self) -> Stage {
+        self.session.map_or(Stage::Serving, Session::stage)
     }
 
     fn step_probes(&mut self) {
@@ -245,6 +280,9 @@ impl Active<'_> {
         match cause {
             Cause::Deposed => {
                 "the leadership is lost or cannot be confirmed: stopping the program".to_owned()
+            }
+            Cause::HandOver | Cause::Failed if self.files_stage() != Stage::Serving => {
+                "the files are no longer stored: stopping the program".to_owned()
             }
             Cause::HandOver => "the operator has asked for a handover: stopping the program".to_owned(),
             Cause::Exited(_) if self.program.is_unguarded => {

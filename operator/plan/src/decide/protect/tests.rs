@@ -64,6 +64,14 @@ fn the_applications_leader_waits_for_a_ready_learner_that_the_raft_leader_does_n
 }
 
 #[test]
+fn no_standby_is_restarted_while_the_applications_leader_may_be_about_to_fail_over() {
+    let mut facts = led_by(with_learners(updating("", &[2]), 1), "orders-learners-0");
+    assert_eq!(act(&facts), restart(2));
+    edit(&mut facts, 1, |leader| leader.peers.last_mut().unwrap().progress.as_mut().unwrap().active = false);
+    assert_eq!(wait(&facts), Wait::AwaitingFailover);
+}
+
+#[test]
 fn the_raft_leader_hands_over_to_a_pod_that_is_not_restarted_next() {
     let transfer = Step::Transfer { pod: PodId::main(1), cluster: cluster(A), to: PodId::main(0) };
     assert_eq!(act(&updating("orders-2", &[1, 2])), transfer);

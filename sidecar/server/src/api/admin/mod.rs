@@ -404,6 +404,15 @@ impl Admin for AdminContext {
         Ok(Response::new(v1::DirectSingletonResponse {}))
     }
 
+    async fn singleton_files(
+        &self,
+        request: Request<v1::SingletonRequest>,
+    ) -> Result<Response<v1::SingletonFilesResponse>, Status> {
+        self.check_data_access(is_anonymous(&request), "no report: turn on peer TLS")?;
+        self.check_cluster(request.get_ref().cluster_id)?;
+        singleton::files().await.map(Response::new)
+    }
+
     async fn show_command(
         &self,
         request: Request<v1::ShowCommandRequest>,

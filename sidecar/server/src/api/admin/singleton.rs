@@ -1,4 +1,4 @@
-//! `Admin.Singleton` and `Admin.DirectSingleton`: the operator's way to the wrappers of `spec.singleton`.
+//! `Admin.Singleton`, `DirectSingleton` and `SingletonFiles`: the operator's way to the wrappers of `spec.singleton`.
 //!
 //! A wrapper publishes its state in its election key, which any member can read. A directive goes to the wrapper's Unix socket instead,
 //! so that a client who may write keys cannot direct it.
@@ -9,7 +9,7 @@ use outrigger_core::error::Refusal;
 use outrigger_core::lease::LeaseRequest;
 use outrigger_core::types::LeaseId;
 use outrigger_proto::v1::direct_singleton_request::Directive as WireDirective;
-use outrigger_proto::v1::{SingletonCandidate, SingletonResponse};
+use outrigger_proto::v1::{SingletonCandidate, SingletonFilesResponse, SingletonResponse};
 use outrigger_settings::singleton::{ACCEPTED, Directive, ELECTION, Phase, SOCKET};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -22,6 +22,8 @@ use crate::handle::inbox::NodeHandle;
 /// More than a cluster has pods, each with a second key that has not expired yet.
 const MAX_CANDIDATES: i64 = 128;
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// A report names a few files, each with a path of up to 4 KiB.
+const MAX_RESPONSE_BYTES: u64 = 256 << 10;
 
 /// The candidates, from a linearizable read.
 pub(super) async fn candidates(node: &NodeHandle) -> Result<SingletonResponse, Status> {
@@ -59,18 +61,28 @@ pub(super) async fn direct(directive: Option<WireDirective>) -> Result<(), Statu
         WireDirective::RequeueToken(token) => Directive::Requeue(token),
         WireDirective::ExpectRestart(_) => Directive::ExpectRestart,
     };
+    if exchange(directive).await? == ACCEPTED {
+        return Ok(());
+    }
+    Err(Status::failed_precondition("outrigger elect in this pod is too old: delete the pod"))
+}
+
+/// The report of the wrapper in this pod.
+pub(super) async fn files() -> Result<SingletonFilesResponse, Status> {
+    Ok(SingletonFilesResponse { report: exchange(Directive::ReportFiles).await?.into() })
+}
+
+async fn exchange(directive: Directive) -> Result<Vec<u8>, Status> {
     let exchange = async {
         let mut stream = UnixStream::connect(SOCKET).await?;
         stream.write_all(&serde_json::to_vec(&directive)?).await?;
         stream.shutdown().await?;
         let mut response = Vec::new();
-        stream.take(ACCEPTED.len() as u64).read_to_end(&mut response).await.map(|_| response)
+        stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await.map(|_| response)
     };
-    match tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(response) if response == ACCEPTED => Ok(()),
-        Ok(_) => Err(Status::failed_precondition("outrigger elect in this pod is too old: delete the pod")),
-        Err(error) => {
-            Err(Status::unavailable(format!("outrigger elect does not respond on {SOCKET}: {error}")))
-        }
-    }
+    let response =
+        tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    response.map_err(|error| {
+        Status::unavailable(format!("outrigger elect does not respond on {SOCKET}: {error}"))
+    })
 }

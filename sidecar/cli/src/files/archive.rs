@@ -1,0 +1,80 @@
+//! Tar archives, in which files pass through `kubectl exec`.
+
+use std::io::{self, BufRead as _, BufReader, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+use outrigger_files::{MAX_BYTES, MAX_COUNT};
+use tempfile::TempDir;
+
+use crate::error::CliError;
+
+/// In a sidecar's container only the volume is writable, and large enough.
+pub(super) fn work_directory() -> Result<TempDir, CliError> {
+    let beside_data = std::env::var_os("OUTRIGGER_DATA_DIR")
+        .and_then(|data| Some(PathBuf::from(data).parent()?.to_owned()));
+    let parent =
+        beside_data.filter(|_| std::env::var_os("TMPDIR").is_none()).unwrap_or_else(std::env::temp_dir);
+    let created = tempfile::Builder::new().prefix(".outrigger-files-").tempdir_in(&parent);
+    created.map_err(|source| CliError::File {
+        path: parent,
+        done: "used for temporary files; set TMPDIR",
+        source,
+    })
+}
+
+pub(super) fn refuse_terminal(stream: &impl IsTerminal, remedy: &str) -> Result<(), CliError> {
+    if stream.is_terminal() {
+        Err(CliError::Usage(format!("- stands for a tar archive, but this is a terminal: {remedy}")))
+    } else {
+        Ok(())
+    }
+}
+
+/// Writes a directory's contents to standard output.
+pub(super) fn pack(directory: &Path) -> io::Result<()> {
+    let mut archive = tar::Builder::new(io::BufWriter::new(io::stdout().lock()));
+    archive.follow_symlinks(false);
+    archive.append_dir_all("", directory)?;
+    io::Write::flush(&mut archive.into_inner()?)
+}
+
+/// Unpacks an archive, which may be compressed with gzip. It fails unless the whole archive has arrived.
+pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<()> {
+    let mut input = BufReader::new(input);
+    let is_gzip = input.fill_buf()?.starts_with(&[0x1f, 0x8b]);
+    let input: Box<dyn Read> =
+        if is_gzip { Box::new(flate2::bufread::MultiGzDecoder::new(input)) } else { Box::new(input) };
+    let mut archive = tar::Archive::new(input);
+    archive.set_preserve_ownerships(rustix::process::geteuid().is_root());
+    let mut bytes = 0_u64;
+    // A directory's mode could forbid creating its files.
+    let mut directories = Vec::new();
+    for (count, entry) in (0..).zip(archive.entries()?) {
+        let entry = entry?;
+        bytes = bytes.saturating_add(entry.size());
+        // WALs and ignored files do not count toward the real limits.
+        if bytes > 4 * MAX_BYTES || count > 4 * MAX_COUNT {
+            return Err(io::Error::other("it is far over the limit of 1 GiB and 100,000 files"));
+        }
+        let kind = entry.header().entry_type();
+        if kind.is_dir() {
+            directories.push(entry);
+        } else if !(kind.is_fifo() || kind.is_block_special() || kind.is_character_special()) {
+            unpack_entry(entry, directory)?;
+        }
+    }
+    directories.into_iter().rev().try_for_each(|entry| unpack_entry(entry, directory))?;
+    // An archive ends with two empty records, of which the first has been read. The rest has the checksum of gzip.
+    if io::copy(&mut archive.into_inner(), &mut io::sink())? < 512 {
+        return Err(io::Error::other("it is empty or cut off; with kubectl exec, pass -i"));
+    }
+    Ok(())
+}
+
+fn unpack_entry(mut entry: tar::Entry<'_, impl Read>, directory: &Path) -> io::Result<()> {
+    if entry.unpack_in(directory)? {
+        Ok(())
+    } else {
+        Err(io::Error::other(format!("{:?} leads out of the directory", entry.path()?)))
+    }
+}

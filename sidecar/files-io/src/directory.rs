@@ -1,0 +1,173 @@
+//! The program's directory. Every run begins by emptying it, so it must be certain that this destroys nobody's only copy.
+//!
+//! The subdirectory `.outrigger` records which stored files the directory has held, and has the temporary files.
+
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use outrigger_files::Tree;
+use outrigger_settings::files::Ignore;
+
+use crate::capture::Capture;
+use crate::error::{CaptureError, DirectoryError};
+use crate::restore::Restore;
+use crate::stage::Stage;
+use crate::watch::database_of;
+
+const OWN: &str = ".outrigger";
+const ORIGIN: &str = ".outrigger/origin";
+const SCRATCH: &str = ".outrigger/tmp";
+
+/// Which paths of a directory are stored.
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
+    pub(crate) root: PathBuf,
+    ignore: Ignore,
+    /// Paths that belong to somebody else: other volumes that are mounted below the root, and those of the wrapper and of ext4.
+    reserved: Vec<PathBuf>,
+}
+
+impl Scope {
+    pub(crate) fn new(root: &Path, ignore: Ignore) -> io::Result<Self> {
+        let root = root.canonicalize()?;
+        let table = fs::read("/proc/self/mountinfo")?;
+        let mounts =
+            table.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
+        let nested = mounts.filter_map(|mount| Some(unescape(mount).strip_prefix(&root).ok()?.to_owned()));
+        let reserved = nested
+            .filter(|path| path.parent().is_some())
+            .chain([OWN, "lost+found"].map(PathBuf::from))
+            .collect();
+        Ok(Self { root, ignore, reserved })
+    }
+
+    pub(crate) fn includes(&self, path: &Path) -> bool {
+        let is_ignored =
+            self.ignore.matches(path) || database_of(path).is_some_and(|it| self.ignore.matches(it));
+        !is_ignored && !self.is_reserved(path)
+    }
+
+    pub(crate) fn is_reserved(&self, path: &Path) -> bool {
+        self.reserved.iter().any(|reserved| path.starts_with(reserved))
+    }
+
+    /// Removes everything below a directory but the reserved paths.
+    fn empty(&self, directory: &Path) -> Result<(), DirectoryError> {
+        let full_path = self.root.join(directory);
+        for child in fs::read_dir(&full_path).map_err(DirectoryError::io(&full_path))? {
+            let child = child.map_err(DirectoryError::io(&full_path))?;
+            let path = directory.join(child.file_name());
+            let child_path = child.path();
+            let failed = DirectoryError::io(&child_path);
+            if self.is_reserved(&path) {
+                continue;
+            }
+            if !child.file_type().map_err(&failed)?.is_dir() {
+                fs::remove_file(&child_path).map_err(&failed)?;
+                continue;
+            }
+            // A program can make a directory read-only. If it is another user's, the removal reports that.
+            fs::set_permissions(&child_path, Permissions::from_mode(0o755)).unwrap_or_default();
+            self.empty(&path)?;
+            if !self.reserved.iter().any(|reserved| reserved.starts_with(&path)) {
+                fs::remove_dir(&child_path).map_err(&failed)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The kernel writes a space, a tab, a newline and a backslash in octal.
+fn unescape(mount_point: &[u8]) -> PathBuf {
+    let mut parts = mount_point.split(|byte| *byte == b'\\');
+    let mut path = parts.next().unwrap_or_default().to_vec();
+    for (digits, rest) in parts.filter_map(<[u8]>::split_first_chunk::<3>) {
+        path.extend(str::from_utf8(digits).ok().and_then(|digits| u8::from_str_radix(digits, 8).ok()));
+        path.extend(rest);
+    }
+    OsStr::from_bytes(&path).into()
+}
+
+/// A directory that this process alone may empty.
+#[derive(Debug)]
+pub struct Directory {
+    scope: Scope,
+    /// It holds the lock.
+    _own: File,
+}
+
+impl Directory {
+    /// Creates the directory if necessary. Unless it `is_disposable`, as an emptyDir is, it must be empty or of an earlier run.
+    ///
+    /// # Errors
+    /// If it must not be emptied, or cannot be written.
+    pub fn claim(root: &Path, ignore: Ignore, is_disposable: bool) -> Result<Self, DirectoryError> {
+        let failed = DirectoryError::io(root);
+        fs::create_dir_all(root).map_err(&failed)?;
+        let scope = Scope::new(root, ignore).map_err(&failed)?;
+        let mut children = fs::read_dir(root).map_err(&failed)?.filter_map(Result::ok);
+        let has_files = children.any(|child| !scope.is_reserved(Path::new(&child.file_name())));
+        if has_files && !is_disposable && !root.join(ORIGIN).exists() {
+            return Err(DirectoryError::Foreign(root.to_owned()));
+        }
+        fs::create_dir_all(root.join(OWN)).map_err(&failed)?;
+        let own = File::open(root.join(OWN)).map_err(&failed)?;
+        own.try_lock().map_err(|_| DirectoryError::InUse(root.to_owned()))?;
+        // A crash can leave a copy of a database there.
+        fs::remove_dir_all(root.join(SCRATCH)).unwrap_or_default();
+        Ok(Self { scope, _own: own })
+    }
+
+    /// Fails if the directory has held other files than those with this origin. `None` means that nothing is stored.
+    ///
+    /// # Errors
+    /// See above.
+    pub fn check_origin(&self, origin: Option<u64>) -> Result<(), DirectoryError> {
+        match fs::read_to_string(self.scope.root.join(ORIGIN)) {
+            Ok(text) if text.trim().parse().ok() != origin || origin.is_none() => {
+                Err(DirectoryError::OtherOrigin(self.scope.root.clone()))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Records whose files the directory has.
+    ///
+    /// # Errors
+    /// If that cannot be written.
+    pub fn record_origin(&self, origin: u64) -> Result<(), DirectoryError> {
+        let path = self.scope.root.join(ORIGIN);
+        let write = || {
+            fs::create_dir_all(self.scope.root.join(OWN))?;
+            let draft = path.with_extension("partial");
+            fs::write(&draft, format!("{origin}\n"))?;
+            File::open(&draft)?.sync_all()?;
+            fs::rename(draft, &path)
+        };
+        if path.exists() { Ok(()) } else { write().map_err(DirectoryError::io(&path)) }
+    }
+
+    /// Empties the directory, for the stored files with this origin.
+    ///
+    /// # Errors
+    /// If it has held other files, or cannot be written.
+    pub fn restore(&self, origin: u64) -> Result<Restore, DirectoryError> {
+        self.check_origin(Some(origin))?;
+        self.record_origin(origin)?;
+        self.scope.empty(Path::new(""))?;
+        Ok(Restore::within(self.scope.clone()))
+    }
+
+    /// Follows the directory. If the tree has a cut, the directory must have just been restored from it.
+    ///
+    /// # Errors
+    /// If it cannot be watched.
+    pub fn capture(&self, tree: Tree) -> Result<Capture, CaptureError> {
+        let is_restored = tree.head().cut > 0;
+        Capture::new(self.scope.clone(), Stage::new(tree, self.scope.root.join(SCRATCH)), is_restored)
+    }
+}
