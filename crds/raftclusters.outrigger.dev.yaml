@@ -1479,6 +1479,28 @@ spec:
                     maxLength: 63
                     minLength: 1
                     type: string
+                  files:
+                    description: Keeps the program's SQLite databases and other files across failovers. It can be added or removed only during a hibernation.
+                    nullable: true
+                    properties:
+                      ignore:
+                        description: Paths in the volume that are not stored, as patterns of `.gitignore`, such as `cache/` or `*.log`.
+                        items:
+                          type: string
+                        maxItems: 100
+                        type: array
+                      volume:
+                        description: The name of an emptyDir that the container mounts. Each run of the program begins by replacing its contents with the stored files.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      waitForImport:
+                        description: While no files are stored, the program waits for `outrigger files import` instead of starting with none.
+                        nullable: true
+                        type: boolean
+                    required:
+                    - volume
+                    type: object
                   progressDeadlineSeconds:
                     description: How long a new version may take to become ready before the previous one takes over again. Defaults to 60, plus what the startup probe allows and the readiness probe's initial delay.
                     format: int32
@@ -1897,6 +1919,10 @@ spec:
               message: 'with spec.singleton, the leader Service follows the pod that runs the program: remove key and election from spec.leaderService'
               reason: FieldValueInvalid
               rule: '!has(self.singleton) || !has(self.leaderService) || !(has(self.leaderService.key) || has(self.leaderService.election))'
+            - fieldPath: .singleton
+              message: 'spec.singleton.files can be added or removed only while no pod runs, or old and new pods would have different files: set spec.hibernated to true, wait for the phase Hibernated, and then change it'
+              reason: FieldValueForbidden
+              rule: (has(self.singleton) && has(self.singleton.files)) == (has(oldSelf.singleton) && has(oldSelf.singleton.files)) || (self.hibernated && oldSelf.hibernated)
             - fieldPath: .auth
               message: 'spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false'
               reason: FieldValueForbidden
@@ -2666,6 +2692,62 @@ spec:
                 description: The program of `spec.singleton`. Absent while the sidecars are older than 0.4.0.
                 nullable: true
                 properties:
+                  files:
+                    description: The files of `spec.singleton.files`.
+                    nullable: true
+                    properties:
+                      advice:
+                        description: What would make storing faster.
+                        nullable: true
+                        type: string
+                      blocked:
+                        description: Why the program has not started, or why its responses are waiting.
+                        nullable: true
+                        type: string
+                      bytes:
+                        description: Their size.
+                        format: int64
+                        type: integer
+                      count:
+                        description: The number of files, directories and links.
+                        format: int64
+                        type: integer
+                      revision:
+                        description: The revision at which the last change was stored.
+                        format: int64
+                        type: integer
+                      storedAt:
+                        description: When that was.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      upgrades:
+                        description: The latest changes of the program's version, oldest first.
+                        items:
+                          description: The start of another version than the previous run had.
+                          properties:
+                            revision:
+                              description: A revision that has the files as they were before it started.
+                              format: int64
+                              type: integer
+                            version:
+                              description: The version, as in the pods' annotation `outrigger.dev/program-version`.
+                              type: string
+                          required:
+                          - revision
+                          - version
+                          type: object
+                        type: array
+                      warnings:
+                        description: Changes that a failover would lose, and a quota that is too small.
+                        items:
+                          type: string
+                        type: array
+                    required:
+                    - bytes
+                    - count
+                    - revision
+                    type: object
                   handovers:
                     description: The latest handovers of the last five minutes, without those of rolling updates.
                     items:

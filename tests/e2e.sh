@@ -113,6 +113,12 @@ else
     LIBRARIES_OF=$bin/outrigger bash tests/e2e/image.sh target/httpd "$cache/httpd-image/httpd.tar"
     tests/cluster/load-image "$cache/httpd-image/httpd.tar" >/dev/null
   fi
+  if runs singleton-files; then
+    bash tests/deps.sh sqlite
+    pocketbase=$(bash tests/cluster/build.sh where pocketbase)
+    LIBRARIES_OF=$bin/outrigger bash tests/e2e/image.sh "$pocketbase/pocketbase" "$cache/pocketbase-image/pocketbase.tar"
+    tests/cluster/load-image "$cache/pocketbase-image/pocketbase.tar" >/dev/null
+  fi
   if runs singleton-programs; then
     programs=$(bash tests/e2e/programs-image.sh "$bin/outrigger")
     tests/cluster/load-image "$programs" >/dev/null

@@ -97,6 +97,17 @@ tests:
         eval_time: 12m
         exp_samples: [{labels: '{name="firing", alertname="OutriggerNoLeaderEndpoint"}', value: 1}]
 
+  - name: OutriggerFilesBlocked
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_operator_singleton_files_blocked{name="firing"}', values: 1+0x3}
+      - {series: 'outrigger_operator_singleton_files_blocked{name="healthy"}', values: 0+0x3}
+      - {series: 'outrigger_operator_singleton_files_blocked{name="brief"}', values: 0+0x2 1}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="OutriggerFilesBlocked", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{name="firing"}', value: 1}]
+
   # The operator `a` is down from the fourth minute to the fortieth, and the cluster `deleted` was deleted before.
   - name: OutriggerLeaderServiceNotFollowing
     interval: 1m

@@ -134,7 +134,7 @@ def direct(path, directive):
         stream.connect(str(path))
         stream.sendall(json.dumps(directive).encode())
         stream.shutdown(socket.SHUT_WR)
-        return stream.recv(100)
+        return stream.recv(1 << 16)
 
 
 def granted_ttl(member, key):

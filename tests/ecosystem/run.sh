@@ -5,5 +5,6 @@ cd "$(dirname "$0")/../.."
 source tests/isolate.sh
 OUTRIGGER_BIN=${OUTRIGGER_BIN:-$(bash tests/build.sh --quiet)/outrigger}
 OUTRIGGER_ETCD_DIR=$(bash tests/etcd/build.sh)
+bash tests/deps.sh sqlite
 export OUTRIGGER_BIN OUTRIGGER_ETCD_DIR
 exec "$(bash tests/clients/build.sh conformance)" -m pytest --quiet tests/ecosystem "$@"

@@ -21,6 +21,9 @@ pub(super) fn render(view: &View) -> String {
         let ready =
             || format!("the program runs in {}, and is ready", status.pod.as_deref().unwrap_or_default());
         line_of(&mut text, "Singleton", &singleton::problem(status).unwrap_or_else(ready));
+        if let Some(files) = &status.files {
+            line_of(&mut text, "Files", &singleton::files::summary(files));
+        }
     }
     if let Some(service) = &view.leader_service {
         let pod = service.pod.as_deref().unwrap_or("no pod");

@@ -287,6 +287,19 @@ impl AdminClients {
         call.finish(client.singleton(call.request(SingletonRequest { cluster_id }))).await
     }
 
+    /// Asks the wrapper in a member's pod about the program's files. The response is its report, as JSON.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn singleton_files(&self, at: &Callee, cluster_id: u64) -> Result<Vec<u8>, AdminError> {
+        let Deadlines { connect, status: deadline, .. } = self.deadlines;
+        let call = Call { name: "SingletonFiles", address: &at.address, connect, deadline };
+        let mut client = self.client(at)?;
+        let response =
+            call.finish(client.singleton_files(call.request(SingletonRequest { cluster_id }))).await?;
+        Ok(response.report.to_vec())
+    }
+
     /// Passes a directive to the wrapper in a member's pod.
     ///
     /// # Errors

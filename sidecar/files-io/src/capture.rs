@@ -20,7 +20,7 @@ use crate::error::CaptureError;
 use crate::locks::{Holder, SHARED};
 use crate::plain::{self, Reading};
 use crate::stage::{self, Stage};
-use crate::watch::{INDEX, JOURNAL, Quiet, Touch, WAL, Watcher, database_of, sibling};
+use crate::watch::{INDEX, JOURNAL, Quiet, Rename, Touch, WAL, Watcher, database_of, sibling};
 
 /// What the user should know about the files.
 #[derive(Debug, Default)]
@@ -105,7 +105,8 @@ impl Capture {
     pub fn begin(&mut self) -> Result<(), CaptureError> {
         self.watcher.set_settled(false);
         self.watcher.drain().map_err(CaptureError::io(&self.watcher.scope.root))?;
-        self.watcher.forget_renames();
+        self.watcher.renames.clear();
+        self.watcher.new_directories.clear();
         for (path, touch) in std::mem::take(&mut self.watcher.pending) {
             self.add_work(path, touch);
         }
@@ -262,11 +263,20 @@ impl Capture {
     /// A path that was renamed just before it was examined would be in this cut under neither name, so the new name joins the round.
     fn follow_renames(&mut self) -> Result<(), CaptureError> {
         self.watcher.drain().map_err(CaptureError::io(&self.watcher.scope.root))?;
-        let examined = std::mem::take(&mut self.examined);
-        for rename in std::mem::take(&mut self.watcher.renames) {
-            if examined.range(rename.from.clone()..).next().is_some_and(|path| path.starts_with(&rename.from))
-            {
-                self.add_work(rename.to, Touch::UNKNOWN);
+        let mut examined = std::mem::take(&mut self.examined);
+        for Rename { from, to, .. } in std::mem::take(&mut self.watcher.renames) {
+            let is_examined = |from: PathBuf| {
+                from.ancestors().any(|path| examined.contains(path))
+                    || examined.range(from.clone()..).next().is_some_and(|path| path.starts_with(&from))
+            };
+            if from.is_none_or(is_examined) {
+                for path in
+                    to.map_or_else(|| std::mem::take(&mut self.watcher.new_directories), |to| vec![to])
+                {
+                    // It may have been renamed again.
+                    examined.insert(path.clone());
+                    self.add_work(path, Touch::UNKNOWN);
+                }
             }
         }
         Ok(())

@@ -13,6 +13,8 @@ mod log;
 mod plain;
 mod restore;
 mod stage;
+#[cfg(test)]
+mod tests;
 mod watch;
 
 pub use capture::{Capture, Findings};

@@ -82,21 +82,22 @@ pub(crate) struct Watcher {
     pub(crate) pending: BTreeMap<PathBuf, Touch>,
     /// The files that were written and not closed since, with the time of the first such write.
     pub(crate) unclosed: BTreeMap<PathBuf, Instant>,
-    /// The renames that nobody has taken.
+    /// The renames and the new directories that nobody has taken.
     pub(crate) renames: Vec<Rename>,
+    pub(crate) new_directories: Vec<PathBuf>,
     /// How many events there have been.
     pub(crate) events: u64,
     inotify: Inotify,
     directories: HashMap<i32, PathBuf>,
-    /// The first halves of renames, by their cookies.
-    moved: HashMap<u32, PathBuf>,
     buffer: Vec<u8>,
 }
 
-#[derive(Debug, Default)]
+/// A name is unknown if its directory is not watched, or not yet.
+#[derive(Debug)]
 pub(crate) struct Rename {
-    pub(crate) from: PathBuf,
-    pub(crate) to: PathBuf,
+    pub(crate) from: Option<PathBuf>,
+    pub(crate) to: Option<PathBuf>,
+    cookie: u32,
 }
 
 impl Watcher {
@@ -110,10 +111,10 @@ impl Watcher {
             pending: [(PathBuf::new(), Touch::UNKNOWN)].into(),
             unclosed: BTreeMap::new(),
             renames: Vec::new(),
+            new_directories: Vec::new(),
             events: 0,
             inotify,
             directories: HashMap::new(),
-            moved: HashMap::new(),
             buffer: vec![0; BUFFER_BYTES],
         })
     }
@@ -165,9 +166,17 @@ impl Watcher {
         path.ancestors().skip(1).find(|parent| self.pending.get(*parent).is_some_and(|touch| touch.replaced))
     }
 
-    pub(crate) fn forget_renames(&mut self) {
-        self.renames.clear();
-        self.moved.clear();
+    fn note_name(&mut self, path: &Path, Event { mask, cookie, .. }: &Event<&OsStr>) {
+        if mask.contains(EventMask::ISDIR) && mask.intersects(EventMask::CREATE | EventMask::MOVED_TO) {
+            self.new_directories.push(path.to_owned());
+        }
+        if mask.contains(EventMask::MOVED_FROM) {
+            self.renames.push(Rename { from: Some(path.to_owned()), to: None, cookie: *cookie });
+        } else if mask.contains(EventMask::MOVED_TO) {
+            // Another rename can come between the two events. Each then counts as one with an unknown name.
+            let from = self.renames.pop_if(|last| last.cookie == *cookie).and_then(|last| last.from);
+            self.renames.push(Rename { from, to: Some(path.to_owned()), cookie: *cookie });
+        }
     }
 
     fn note(&mut self, event: &Event<&OsStr>) {
@@ -175,15 +184,19 @@ impl Watcher {
         let is = |mask: EventMask| event.mask.intersects(mask);
         let watch = event.wd.get_watch_descriptor_id();
         let is_root = self.directories.get(&watch).is_some_and(|path| path.as_os_str().is_empty());
-        let waiting =
-            self.pending.len().max(self.renames.len()).max(self.moved.len()).max(self.unclosed.len());
+        let waiting = self
+            .pending
+            .len()
+            .max(self.renames.len())
+            .max(self.new_directories.len())
+            .max(self.unclosed.len());
         if is(EventMask::Q_OVERFLOW)
             || waiting as u64 > MAX_PENDING
             || (is_root && is(EventMask::MOVE_SELF | EventMask::DELETE_SELF))
         {
             self.pending = [(PathBuf::new(), Touch::UNKNOWN)].into();
-            self.renames = vec![Rename::default()];
-            self.moved.clear();
+            self.renames = vec![Rename { from: None, to: Some(PathBuf::new()), cookie: 0 }];
+            self.new_directories.clear();
             self.unclosed.clear();
         }
         if is(EventMask::IGNORED) {
@@ -200,11 +213,7 @@ impl Watcher {
         if !self.scope.includes(&path) {
             return;
         }
-        if is(EventMask::MOVED_FROM) {
-            self.moved.insert(event.cookie, path.clone());
-        } else if let Some(from) = self.moved.remove(&event.cookie) {
-            self.renames.push(Rename { from, to: path.clone() });
-        }
+        self.note_name(&path, event);
         let replaced =
             is(EventMask::CREATE | EventMask::DELETE | EventMask::MOVED_FROM | EventMask::MOVED_TO);
         if replaced || is(EventMask::CLOSE_WRITE) {

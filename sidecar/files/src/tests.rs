@@ -373,3 +373,28 @@ fn limits_are_checked_before_anything_is_written() {
     (0..=MAX_COUNT).for_each(|number| tree.stage(Path::new(&number.to_string()), draft(0)));
     assert_eq!(tree.check(2 << 30), Err(LimitError::Count(MAX_COUNT + 1)));
 }
+
+/// A wrapper wrote these keys, one on each line with its value in hexadecimal. Never record them again to make this pass.
+#[test]
+fn the_keys_of_format_1_load() {
+    let mut keyspace = Keyspace::default();
+    for (key, value) in include_str!("format-1.txt").lines().filter_map(|line| line.split_once(' ')) {
+        let bytes = (0..value.len()).step_by(2).map(|at| u8::from_str_radix(&value[at..at + 2], 16).unwrap());
+        keyspace.put(key, &Vec::from_iter(bytes));
+    }
+    let (files, _) = keyspace.load().unwrap();
+    let listed = files.iter().map(|(path, (it, _))| {
+        format!("{path:?} {:?} {:o} {}:{} {}", it.kind, it.mode, it.user, it.group, it.size)
+    });
+    let expected = [
+        r#""a.db" File 644 0:0 1024"#,
+        r#""link" Link("sub/key") 777 0:0 0"#,
+        r#""sub" Directory 750 0:0 0"#,
+        r#""sub/key" File 600 12:34 6"#,
+    ];
+    assert_eq!(Vec::from_iter(listed), expected);
+    let (key, secret) = &files[Path::new("sub/key")];
+    assert_eq!((key.modified_nanos, secret.as_slice()), (1_000_000_000_000_000_000, &b"secret"[..]));
+    let database = &files[Path::new("a.db")].1;
+    assert!(database.starts_with(b"SQLite format 3\0") && database.ends_with(b"a row"));
+}

@@ -30,9 +30,10 @@ fn the_metrics_reference_is_current() -> Result<()> {
 #[test]
 fn alerts_and_runbooks_use_metrics_that_exist() -> Result<()> {
     let known = [member_metrics()?, operator_metrics()?].concat();
-    for file in
-        repository::files("docs/operating", &[".md"])?.into_iter().chain([ALERTS.into(), DASHBOARD.into()])
-    {
+    let reference = ["diagnostics", "tls", "authentication", "backups"]
+        .map(|page| format!("docs/reference/{page}.md").into());
+    let runbooks = repository::files("docs/operating", &[".md"])?.into_iter().chain(reference);
+    for file in runbooks.chain([ALERTS.into(), DASHBOARD.into()]) {
         let text = repository::read(&file)?;
         let words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
         for word in words.filter(|word| word.starts_with("outrigger_") && !word.ends_with('_')) {

@@ -12,6 +12,7 @@ mod compressed;
 mod demo;
 mod diverged;
 mod elect;
+mod files;
 mod fixture;
 mod lease;
 mod quiet_watch;

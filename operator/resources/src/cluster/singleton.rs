@@ -1,5 +1,6 @@
 //! Turns what the members report about `spec.singleton` into the plan's facts, `status.singleton` and conditions. Pure.
 
+pub mod files;
 #[cfg(test)]
 mod tests;
 
@@ -194,6 +195,9 @@ pub fn problem(status: &SingletonStatus) -> Option<String> {
         Some(ProgramState::Ready) => return None,
         None => "the program runs in no pod: there is no quorum, or no wrapper has joined the election; see `kubectl logs`"
             .to_owned(),
+        Some(ProgramState::Starting) if status.files.as_ref().is_some_and(|files| files.blocked.is_some()) => {
+            format!("the program is to run in {pod}, which waits for its files")
+        }
         Some(ProgramState::Starting) => {
             format!(
                 "the program started in {pod} at {}, and has not passed its probes yet",
@@ -218,6 +222,7 @@ pub fn problem(status: &SingletonStatus) -> Option<String> {
 
 /// Turns `Ready` off while the program is not ready, and reports repeated handovers.
 pub fn find(findings: &mut Findings, status: &SingletonStatus) {
+    files::find(findings, status);
     let verdict = problem(status).map(|message| Verdict::no(Reason::ProgramNotReady, message));
     if matches!(status.state, Some(ProgramState::Starting | ProgramState::Stopping)) {
         findings.raise(Severity::Changing, verdict);

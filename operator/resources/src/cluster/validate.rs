@@ -6,6 +6,7 @@ mod application;
 mod arbiter;
 mod clients;
 mod env;
+mod files;
 mod parts;
 mod singleton;
 mod volumes;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use outrigger_settings::{APP_PORT, CLIENT_PORT, flags, parse};
 use serde_json::Value;
 
+pub use self::files::{Files, Gate, gates};
 pub use self::parts::{Part, describe, disables};
 pub use self::singleton::{Action, PreStop, Probe, Singleton};
 pub use self::volumes::WantedVolumes;
@@ -255,6 +257,14 @@ pub enum Invalid {
     Singleton {
         /// The value in the spec.
         container: String,
+        /// What is wrong, with the remedy.
+        problem: String,
+    },
+    /// The files of `spec.singleton` cannot be stored.
+    #[error("spec.singleton.files{field}: {problem}")]
+    Files {
+        /// The field within `files`, with its dot; empty for the whole.
+        field: &'static str,
         /// What is wrong, with the remedy.
         problem: String,
     },

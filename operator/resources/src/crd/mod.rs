@@ -25,6 +25,7 @@ pub mod schema;
 mod security;
 mod services;
 pub mod singleton;
+pub mod singleton_files;
 pub mod spec;
 pub mod status;
 pub mod store;

@@ -43,6 +43,8 @@ pub enum Reason {
     EnabledBeforeRecovery,
     Exited,
     FeatureLevelTooLow,
+    FilesAtRisk,
+    FilesBlocked,
     FilesDamaged,
     Gone,
     Growing,

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::leader_service::{LeaderServicePort, LeaderServiceSpec};
 use super::meta_schema::TimeSchema;
+use super::singleton_files::{FilesSpec, FilesStatus};
 
 /// Runs a container's command in one pod at a time.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,9 @@ pub struct SingletonSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub progress_deadline_seconds: Option<i32>,
+    /// Keeps the program's SQLite databases and other files across failovers. It can be added or removed only during a hibernation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<FilesSpec>,
 }
 
 /// The program of `spec.singleton`.
@@ -62,6 +66,9 @@ pub struct SingletonStatus {
     /// The first run of a new version, during a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<TrialStatus>,
+    /// The files of `spec.singleton.files`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<FilesStatus>,
 }
 
 /// The state of the program.

@@ -10,6 +10,7 @@
 
 use std::fmt;
 
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,7 @@ use super::quantity;
 use super::security::{AuditSpec, AuthSpec, TlsSpec};
 use super::services::{DisruptionBudgetSpec, Metadata, ServicesSpec};
 use super::singleton::SingletonSpec;
+use super::singleton_files::gate_port_name;
 use super::status::RaftClusterStatus;
 use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules};
 
@@ -159,6 +161,10 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("with spec.singleton, the leader Service follows the pod that runs the program: remove key and election from spec.leaderService")
         .field_path(".leaderService")
         .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("(has(self.singleton) && has(self.singleton.files)) == (has(oldSelf.singleton) && has(oldSelf.singleton.files)) || (self.hibernated && oldSelf.hibernated)")
+        .message("spec.singleton.files can be added or removed only while no pod runs, or old and new pods would have different files: set spec.hibernated to true, wait for the phase Hibernated, and then change it")
+        .field_path(".singleton")
+        .reason(Reason::FieldValueForbidden),
     validation = Rule::new("has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled")
         .message("spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false")
         .field_path(".auth")
@@ -312,6 +318,18 @@ impl RaftClusterSpec {
     /// `spec.leaderService`, with what `spec.singleton` implies.
     #[must_use]
     pub fn effective_leader_service(&self) -> Option<LeaderServiceSpec> {
+        let mut service = self.ungated_leader_service()?;
+        if self.singleton.as_ref().is_some_and(|singleton| singleton.files.is_some()) {
+            for port in &mut service.ports {
+                port.target_port = Some(IntOrString::String(gate_port_name(port)));
+            }
+        }
+        Some(service)
+    }
+
+    /// The same with the program's own ports, behind the gate of `spec.singleton.files`.
+    #[must_use]
+    pub fn ungated_leader_service(&self) -> Option<LeaderServiceSpec> {
         let service = self.leader_service.clone();
         let Some(singleton) = &self.singleton else { return service };
         Some(singleton.complete(service.unwrap_or_default(), &self.template))

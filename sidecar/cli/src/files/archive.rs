@@ -8,12 +8,12 @@ use tempfile::TempDir;
 
 use crate::error::CliError;
 
-/// In a sidecar's container only the volume is writable, and large enough.
+/// In the container of a sidecar or an archiver, only the volume is writable.
 pub(super) fn work_directory() -> Result<TempDir, CliError> {
     let beside_data = std::env::var_os("OUTRIGGER_DATA_DIR")
         .and_then(|data| Some(PathBuf::from(data).parent()?.to_owned()));
-    let parent =
-        beside_data.filter(|_| std::env::var_os("TMPDIR").is_none()).unwrap_or_else(std::env::temp_dir);
+    let volume = std::env::var_os("OUTRIGGER_WORK_DIR").map(PathBuf::from).or(beside_data);
+    let parent = volume.filter(|_| std::env::var_os("TMPDIR").is_none()).unwrap_or_else(std::env::temp_dir);
     let created = tempfile::Builder::new().prefix(".outrigger-files-").tempdir_in(&parent);
     created.map_err(|source| CliError::File {
         path: parent,

@@ -45,6 +45,7 @@ mod secure;
 mod service_name;
 mod singleton;
 mod singleton_bench;
+mod singleton_files;
 mod singleton_programs;
 mod singleton_rollouts;
 mod singleton_upgrade;
@@ -189,6 +190,13 @@ pub(crate) const ALL: &[Scenario] = &[
         260,
         Alone("stops the operator and cuts a node off"),
         "a stock program runs in one pod at a time, through faults and updates"
+    ),
+    scenario!(
+        singleton_files,
+        "singleton-files",
+        360,
+        Alone("cuts a node off"),
+        "PocketBase keeps its database, uploads and key through faults, updates and a restore to a time"
     ),
     scenario!(
         singleton_programs,

@@ -113,7 +113,9 @@ pub(super) fn template(container: &Value, grace_seconds: u32) -> Value {
 pub(super) async fn active_pod(cluster: &Subject) -> Result<String> {
     wait::until_ok("a program and a standby", CHANGE, async || {
         cluster.ready().await?;
-        cluster.kubectl.run(&["wait", "pods", "--all", "--for=condition=Ready", "--timeout=5s"]).await?;
+        // The pods of backup Jobs are never ready.
+        let selector = format!("--selector=outrigger.dev/cluster={}", cluster.name);
+        cluster.kubectl.run(&["wait", "pods", &selector, "--for=condition=Ready", "--timeout=5s"]).await?;
         cluster
             .ready()
             .await?

@@ -9,6 +9,7 @@ use kube::client::Body;
 use outrigger_resources::backup::archive::millis;
 use outrigger_resources::crd::Phase;
 use outrigger_resources::crd::backup::BackupSummary;
+use outrigger_resources::crd::singleton_files::FilesStatus;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -81,7 +82,51 @@ pub(crate) struct Metrics {
     archive_start: Family<ByCluster, Gauge>,
     archive_end: Family<ByCluster, Gauge>,
     archive_lag: Family<ByCluster, Gauge>,
+    pub(crate) files: FilesMetrics,
     leads: Gauge<u64, AtomicU64>,
+}
+
+/// The gauges of `status.singleton.files`.
+#[derive(Debug, Default)]
+pub(crate) struct FilesMetrics {
+    bytes: Family<ByCluster, Gauge>,
+    stored_at: Family<ByCluster, Gauge>,
+    blocked: Family<ByCluster, Gauge>,
+}
+
+impl FilesMetrics {
+    fn register(registry: &mut Registry) -> Self {
+        let files = Self::default();
+        registry.register(
+            "singleton_files_size_bytes",
+            "The size of a singleton's stored files",
+            files.bytes.clone(),
+        );
+        let help = "When the last change of a singleton's files was stored";
+        registry.register("singleton_files_last_change_timestamp_seconds", help, files.stored_at.clone());
+        let help = "1 while a singleton's responses or its start wait for its files";
+        registry.register("singleton_files_blocked", help, files.blocked.clone());
+        files
+    }
+
+    /// Sets a cluster's gauges, or removes them if it has no files.
+    pub(crate) fn set(&self, (namespace, name): (&str, &str), files: Option<&FilesStatus>) {
+        let labels = ByCluster { namespace: namespace.to_owned(), name: name.to_owned() };
+        let set = |gauges: &Family<ByCluster, Gauge>, value: Option<i64>| {
+            if let Some(value) = value {
+                gauges.get_or_create(&labels).set(value);
+            } else {
+                gauges.remove(&labels);
+            }
+        };
+        set(&self.bytes, files.map(|files| files.bytes));
+        set(&self.stored_at, files.and_then(|files| Some(files.stored_at.as_ref()?.0.as_second())));
+        set(&self.blocked, files.map(|files| files.blocked.is_some().into()));
+    }
+
+    fn clear(&self) {
+        [&self.bytes, &self.stored_at, &self.blocked].into_iter().for_each(Family::clear);
+    }
 }
 
 impl Default for Metrics {
@@ -135,6 +180,7 @@ impl Default for Metrics {
         );
         registry.register("leading", "1 while this process holds the Lease", leads.clone());
         Self {
+            files: FilesMetrics::register(&mut registry),
             registry,
             reconciles,
             seconds,
@@ -247,6 +293,7 @@ impl Metrics {
         self.backup_seconds.clear();
         self.backup_bytes.clear();
         self.archive().into_iter().for_each(Family::clear);
+        self.files.clear();
         self.leads.set(0);
     }
 

@@ -93,6 +93,7 @@ impl Shared {
         self.metrics.moved(kept.memory.phase.take(), None);
         self.metrics.judged(place, &std::mem::take(&mut kept.memory.conditions), &[]);
         self.metrics.backed_up(place, None);
+        self.metrics.files.set(place, None);
         self.passes.forget(&mut kept.requeue);
         self.tools.rolls.leave(place);
     }
@@ -336,6 +337,7 @@ async fn reconcile(cluster: Arc<Seen>, shared: Arc<Shared>) -> Result<Action, Pa
     shared.metrics.moved(was, kept.memory.phase);
     shared.metrics.judged((&namespace, &name), &before, &kept.memory.conditions);
     shared.metrics.backed_up((&namespace, &name), kept.memory.backup.as_ref());
+    shared.metrics.files.set((&namespace, &name), kept.memory.files.as_ref());
     match outcome {
         Ok(Some(again)) => {
             passed(Outcome::Done);

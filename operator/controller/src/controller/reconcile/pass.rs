@@ -31,6 +31,7 @@ use outrigger_resources::cluster::validate::{self, Invalid, Wanted};
 use outrigger_resources::crd::backup::BackupSummary;
 use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::singleton::SingletonStatus;
+use outrigger_resources::crd::singleton_files::FilesStatus;
 use outrigger_resources::crd::{Phase, RaftCluster, RaftClusterStatus};
 use outrigger_resources::members::{Stuck, Topology};
 
@@ -77,6 +78,8 @@ pub(crate) struct Memory {
     in_the_way: Vec<Obstacle>,
     /// The newest backups at the last pass.
     pub(crate) backup: Option<BackupSummary>,
+    /// The singleton's files at the last reconcile.
+    pub(crate) files: Option<FilesStatus>,
     /// The phase at the last pass.
     pub(crate) phase: Option<Phase>,
     /// The conditions at the last pass.

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::{Blueprint, CLIENT_PORT, HTTP_PORT, PEER_PORT, labels, policy_name};
 use crate::cluster::ids::Pool;
+use crate::cluster::validate::gates;
 use crate::crd::AccessScope;
 use crate::crd::access::{AccessPeer, Selector};
 
@@ -94,15 +95,27 @@ fn first_closed(blueprint: Blueprint<'_>) -> Option<u16> {
     }
 }
 
+/// The restricted TCP ports. They include the program's own, whose clients would bypass the gate of `spec.singleton.files`.
+fn closed_ports(blueprint: Blueprint<'_>) -> Option<BTreeSet<u16>> {
+    let behind_gate = gates(blueprint.spec).unwrap_or_default().into_iter().map(|gate| gate.inner);
+    // Probes and metrics need the HTTP port, even if the leader Service has it too.
+    Some(
+        (first_closed(blueprint)?..=PEER_PORT)
+            .chain(behind_gate.filter(|port| ![CLIENT_PORT, HTTP_PORT].contains(port)))
+            .collect(),
+    )
+}
+
 /// The rule that admits everyone to the remaining ports.
 fn other_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
-    let first_closed = first_closed(blueprint)?;
-    let ports = vec![
-        range("TCP", 1, first_closed - 1),
-        range("TCP", PEER_PORT + 1, u16::MAX),
-        range("UDP", 1, u16::MAX),
-        range("SCTP", 1, u16::MAX),
-    ];
+    let mut ports = Vec::new();
+    let mut next = Some(1);
+    for closed in closed_ports(blueprint)? {
+        ports.extend(next.filter(|next| *next < closed).map(|next| range("TCP", next, closed - 1)));
+        next = closed.checked_add(1);
+    }
+    ports.extend(next.map(|next| range("TCP", next, u16::MAX)));
+    ports.extend([range("UDP", 1, u16::MAX), range("SCTP", 1, u16::MAX)]);
     Some(NetworkPolicyIngressRule { from: None, ports: Some(ports) })
 }
 
@@ -110,13 +123,14 @@ fn other_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
 ///
 /// The HTTP port is the first of its range. The list is never empty, which would open every port.
 fn declared_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
-    let closed = first_closed(blueprint)?..=PEER_PORT;
+    let closed = closed_ports(blueprint)?;
     let template = &blueprint.spec.template;
     let lists = ["/spec/initContainers", "/spec/containers"];
     let containers = lists.into_iter().filter_map(|path| template.pointer(path)?.as_array()).flatten();
     let declared = containers.filter_map(|container| container.get("ports")?.as_array()).flatten();
     let mut open: BTreeSet<(&str, u16)> = declared.filter_map(container_port).collect();
     open.insert(("TCP", CLIENT_PORT));
+    open.extend(gates(blueprint.spec).unwrap_or_default().iter().map(|gate| ("TCP", gate.outer)));
     open.retain(|(protocol, port)| *protocol != "TCP" || !closed.contains(port));
     let ports = unless_empty(open.into_iter().map(|(protocol, port)| range(protocol, port, port)).collect())?;
     Some(NetworkPolicyIngressRule { from: None, ports: Some(ports) })

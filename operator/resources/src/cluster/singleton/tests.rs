@@ -109,3 +109,64 @@ fn repeated_handovers_degrade_the_cluster_for_five_minutes_unless_it_is_updated(
         assert!(condition(&at(4, &fourth, 310), DEGRADED).starts_with("False"));
     }
 }
+
+#[test]
+fn the_files_figures_outlast_a_run_but_its_problems_do_not() {
+    let run = |token| SingletonStatus {
+        pod: Some("orders-0".to_owned()),
+        token: Some(token),
+        ..SingletonStatus::default()
+    };
+    let mut previous = run(5);
+    let mut observe = |token: i64, report: Option<serde_json::Value>, second: i64| {
+        let report = report.map(|report| report.to_string().into_bytes());
+        let files = files::observe(
+            &run(token),
+            &previous,
+            report.as_deref(),
+            Timestamp::from_second(second).unwrap(),
+        );
+        previous = SingletonStatus { files, ..run(token) };
+        previous.files.as_ref().map(|files| (files.revision, files.blocked.is_some()))
+    };
+    let report = |token, revision| {
+        Some(json!({"token": token, "revision": revision, "storedAt": revision, "blocked": "x"}))
+    };
+    assert_eq!(observe(5, None, 100), None);
+    assert_eq!(observe(5, report(5, 100), 100), Some((100, true)));
+    assert_eq!(observe(5, report(5, 110), 114), Some((100, true)));
+    assert_eq!(observe(5, report(5, 110), 115), Some((110, true)));
+    assert_eq!(observe(5, None, 200), Some((110, true)));
+    assert_eq!(observe(6, report(5, 190), 200), Some((110, false)));
+    assert_eq!(observe(6, report(6, 0), 200), Some((110, true)));
+}
+
+#[test]
+fn blocked_files_and_a_failed_upgrade_are_in_the_conditions() {
+    let conditions = |files: serde_json::Value, decision: Decision| {
+        let trial = json!({"version": "new", "podUID": "u", "replacedToken": 1, "failure": "Stopped"});
+        let found = serde_json::from_value(
+            json!({"pod": "orders-0", "state": "Ready", "trial": trial, "files": files}),
+        )
+        .unwrap();
+        let now = Time(Timestamp::UNIX_EPOCH);
+        let context = Context { previous: &RaftClusterStatus::default(), generation: Some(1), now: &now };
+        let mut findings = Findings::default();
+        let mut status = status::draft(&healthy(3), &decision, &mut findings, context);
+        find(&mut findings, &found);
+        findings.write(&mut status, context);
+        [READY, DEGRADED].map(|kind| condition(&status, kind))
+    };
+    let with = |field: &str, value| json!({"bytes": 1, "count": 1, "revision": 9, field: value});
+    let blocked = conditions(with("blocked", json!("full")), Decision::Settled);
+    assert_eq!(blocked, ["False FilesBlocked: in orders-0, full", "True FilesBlocked: in orders-0, full"]);
+    let [ready, degraded] = conditions(with("warnings", json!(["a", "b"])), Decision::Settled);
+    assert!(ready.starts_with("True") && degraded == "True FilesAtRisk: a; b", "{ready} {degraded}");
+    let upgrades = json!([{"version": "new", "revision": 3}, {"version": "new", "revision": 7}, {"version": "old", "revision": 8}]);
+    let failed = crate::cluster::plan::Wait::NewVersionFailed {
+        pod: "orders-1".to_owned(),
+        problem: "exited".to_owned(),
+    };
+    let [ready, _] = conditions(with("upgrades", upgrades), Decision::Wait(failed));
+    assert!(ready.contains("revision 7 has those from before the handover"), "{ready}");
+}

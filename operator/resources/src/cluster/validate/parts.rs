@@ -36,6 +36,7 @@ impl Invalid {
             | Self::ManagedVariable { .. }
             | Self::ReservedPort { .. }
             | Self::Singleton { .. }
+            | Self::Files { .. }
             | Self::ArbiterTemplate { .. }
             | Self::HostNetwork => Part::PodTemplate,
         }

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::Invalid;
+use super::files::{self, Files};
 use crate::crd::RaftClusterSpec;
 
 /// What a new version gets to become ready, on top of what its probes state.
@@ -41,6 +42,8 @@ pub struct Singleton {
     pub readiness: Option<Probe>,
     /// Its preStop hook.
     pub pre_stop: Option<PreStop>,
+    /// Its stored files.
+    pub files: Option<Files>,
 }
 
 /// What a preStop hook does.
@@ -148,6 +151,7 @@ pub(super) fn read(spec: &RaftClusterSpec, election_timeout: Duration) -> Result
         startup,
         liveness: probe("livenessProbe", container.liveness_probe)?,
         readiness,
+        files: files::read(spec, found)?,
         pre_stop: lifecycle.pre_stop.map(|hook| read_pre_stop(hook, &ports).unwrap_or(PreStop::Other)),
     }))
 }
@@ -224,7 +228,7 @@ fn read_probe(probe: core::Probe, ports: &[core::ContainerPort]) -> Result<Probe
     })
 }
 
-fn port_number(port: IntOrString, ports: &[core::ContainerPort]) -> Result<u16, String> {
+pub(super) fn port_number(port: IntOrString, ports: &[core::ContainerPort]) -> Result<u16, String> {
     let number = match port {
         IntOrString::Int(number) => number,
         IntOrString::String(name) => {

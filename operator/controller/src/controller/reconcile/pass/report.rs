@@ -91,6 +91,7 @@ pub(super) async fn write(
 ) -> Result<RaftCluster, PassError> {
     let Request { tools, live, previous, .. } = request;
     (memory.phase, memory.backup) = (status.phase, status.backup.clone());
+    memory.files = status.singleton.as_ref().and_then(|singleton| singleton.files.clone());
     memory.conditions.clone_from(&status.conditions);
     let live = status::write(&tools.client, (*live).clone(), status).await?;
     emit_events(tools, &live, previous).await;

@@ -42,7 +42,31 @@ pub(super) async fn observe(
     let mut previous = previous.unwrap_or_default();
     // The first start after a hibernation is no handover.
     previous.token = previous.token.filter(|_| !facts.is_stopped());
-    Some(singleton::observe(&Observed { wanted, response, pods, previous, now: request.now.0 }, facts))
+    let observed = Observed { wanted, response, pods, previous, now: request.now.0 };
+    let mut status = singleton::observe(&observed, facts);
+    status.files = match &wanted.files {
+        Some(_) => {
+            let report = ask_for_files(objects, clients, facts, &status).await;
+            singleton::files::observe(&status, &observed.previous, report.as_deref(), observed.now)
+        }
+        None => None,
+    };
+    Some(status)
+}
+
+async fn ask_for_files(
+    objects: &Objects,
+    clients: Option<&AdminClients>,
+    facts: &Facts,
+    status: &SingletonStatus,
+) -> Option<Vec<u8>> {
+    // A member that has not responded in this reconcile would only delay it further.
+    let pod = facts.name.pod_id(status.pod.as_ref()?).filter(|pod| facts.report(*pod).is_some())?;
+    let at = Callee { pod: facts.name.pod(pod), address: objects.address(pod)? };
+    let report = clients?.singleton_files(&at, facts.founding.cluster()?.get()).await;
+    report
+        .inspect_err(|error| tracing::debug!(%error, "cannot read the report about the singleton's files"))
+        .ok()
 }
 
 async fn ask(

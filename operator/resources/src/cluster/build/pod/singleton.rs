@@ -10,7 +10,7 @@ use outrigger_settings::singleton::{self as wrapper, Container, ELECTION, SOCKET
 use serde_json::{Value, json};
 
 use super::{CLIENT_PORT, object, prepend, set};
-use crate::cluster::validate::{Action, PreStop, Probe, Singleton};
+use crate::cluster::validate::{Action, Files, PreStop, Probe, Singleton};
 
 /// On a pod: the version of its program. On a StatefulSet: the version for which it keeps a pod template of 0.3.0.
 pub const PROGRAM_VERSION_ANNOTATION: &str = "outrigger.dev/program-version";
@@ -37,6 +37,9 @@ pub fn keeps_old_singleton_template<'a>(
         spec.is_some_and(|spec| spec.volumes.iter().flatten().any(|volume| volume.name == VOLUME))
             && !annotations.is_some_and(|all| all.contains_key(PROGRAM_VERSION_ANNOTATION))
     };
+    if singleton.files.is_some() {
+        return false;
+    }
     let Some(set) = set else { return pods.any(|pod| is_old(Some(&pod.metadata), pod.spec.as_ref())) };
     set.spec.as_ref().is_some_and(|spec| is_old(spec.template.metadata.as_ref(), spec.template.spec.as_ref()))
         && set.annotations().get(PROGRAM_VERSION_ANNOTATION).is_none_or(|kept| *kept == singleton.version)
@@ -106,7 +109,8 @@ pub(super) fn describe(template: &mut Value, singleton: &Singleton, grace: i64) 
 pub(super) fn wrap(template: &mut Value, singleton: &Singleton) {
     let annotations = object(object(template, "metadata"), "annotations");
     let others = annotations.get(EVICTABLE_VOLUMES).and_then(Value::as_str);
-    let volumes = Vec::from_iter(others.into_iter().chain([VOLUME])).join(",");
+    let stored = singleton.files.iter().map(|files| files.spec.volume.as_str());
+    let volumes = Vec::from_iter(others.into_iter().chain([VOLUME]).chain(stored)).join(",");
     set(annotations, EVICTABLE_VOLUMES, json!(volumes));
     let spec = object(template, "spec");
     prepend(spec, "volumes", json!({"name": VOLUME, "emptyDir": {}}));
@@ -133,6 +137,13 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
         prepend(container, "env", json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}));
     }
     set(container, "command", json!(elect(singleton)));
+    for gate in singleton.files.iter().flat_map(|files| &files.gates) {
+        prepend(
+            container,
+            "ports",
+            json!({"name": gate.name, "containerPort": gate.outer, "protocol": "TCP"}),
+        );
+    }
     // A pod counts for a rolling update only once it can take over. A restart would not help it to get there.
     let candidate = json!({"exec": ask(&["candidate"], &[]), "periodSeconds": 1, "timeoutSeconds": 3, "failureThreshold": i32::MAX});
     set(container, "startupProbe", candidate);
@@ -171,6 +182,16 @@ fn elect(singleton: &Singleton) -> Vec<String> {
             format!("--startup-period={}", probe.period.max(probe.timeout)),
             format!("--startup-attempts={}", probe.failures),
         ]);
+    }
+    // These are flags, because an older wrapper must fail instead of running the program without its files.
+    if let Some(Files { spec, directory, gates }) = &singleton.files {
+        words.extend([
+            format!("--files={}", escape(directory)),
+            format!("--program-version={}", singleton.version),
+        ]);
+        words.extend(gates.iter().map(|gate| format!("--gate={}:{}", gate.outer, gate.inner)));
+        words.extend(spec.ignore.iter().map(|pattern| format!("--ignore={}", escape(pattern))));
+        words.extend((spec.wait_for_import == Some(true)).then(|| "--wait-for-import".to_owned()));
     }
     words.push("--".to_owned());
     words.extend_from_slice(&singleton.command);

@@ -22,6 +22,105 @@ fn described(container: &Value) -> outrigger_settings::singleton::Container {
     serde_json::from_str(&text.replace("$$", "$")).unwrap()
 }
 
+fn with_files(change: impl FnOnce(&mut Value)) -> Value {
+    let mounts = json!([{"name": "data", "mountPath": "/$(A)"}]);
+    let ports =
+        json!([{"name": "http", "containerPort": 8090}, {"name": "a-rather-long-1", "containerPort": 23800}]);
+    let mut spec = spec(json!({"command": ["a"], "volumeMounts": mounts, "ports": ports}));
+    spec["singleton"]["files"] = json!({"volume": "data", "ignore": ["$(B)"], "waitForImport": true});
+    spec["template"]["spec"]["volumes"] = json!([{"name": "data", "emptyDir": {}}]);
+    change(&mut spec);
+    spec
+}
+
+#[test]
+fn with_files_the_leader_service_reaches_only_the_gate_and_the_policy_closes_the_programs_ports() {
+    let spec = with_files(|_| {});
+    let children = made(spec.clone());
+    let container = &pod(&children)["spec"]["containers"][1];
+    let command = line(&container["command"]);
+    assert!(command.contains(" --files=/$$(A) --program-version="), "{command}");
+    assert!(
+        command.ends_with(" --gate=23801:8090 --gate=23802:23800 --ignore=$$(B) --wait-for-import -- a"),
+        "{command}"
+    );
+    let targets = cluster(spec)
+        .spec
+        .effective_leader_service()
+        .unwrap()
+        .ports
+        .into_iter()
+        .map(|port| json!(port.target_port));
+    for (target, outer) in targets.zip([23801, 23802]) {
+        assert!(target.as_str().unwrap().len() <= 15);
+        assert!(
+            container["ports"]
+                .as_array()
+                .unwrap()
+                .contains(&json!({"name": target, "containerPort": outer, "protocol": "TCP"}))
+        );
+    }
+    let policy = json!(children.policy);
+    let open = policy["spec"]["ingress"].as_array().unwrap().iter().filter(|rule| rule["from"].is_null());
+    let ranges = Vec::from_iter(
+        open.flat_map(|rule| rule["ports"].as_array().unwrap()).filter(|port| port["protocol"] == "TCP"),
+    );
+    let is_open = |port: u64| {
+        ranges.iter().any(|it| {
+            it["port"].as_u64() <= Some(port) && it["endPort"].as_u64().or(it["port"].as_u64()) >= Some(port)
+        })
+    };
+    assert_eq!(
+        [8089, 8090, 8091, 23800, 23801, 23802, 65535].map(is_open),
+        [true, false, true, false, true, true, true]
+    );
+}
+
+#[test]
+fn files_that_could_not_be_kept_are_refused_by_name() {
+    let mount = json!([{"name": "data", "mountPath": "/a"}]);
+    for (path, value, expected) in [
+        (
+            "/template/spec/volumes/0",
+            json!({"name": "data", "persistentVolumeClaim": {}}),
+            ".volume: \"data\" is not an emptyDir",
+        ),
+        ("/singleton/files/volume", json!("other"), ".volume: \"other\" is not an emptyDir"),
+        (
+            "/template/spec/containers/0",
+            json!({"name": "logs", "volumeMounts": mount}),
+            "writable in the container \"logs\"",
+        ),
+        ("/template/spec/containers/1/volumeMounts", json!([]), "exactly once"),
+        ("/template/spec/containers/1/volumeMounts", json!([mount[0], mount[0]]), "exactly once"),
+        ("/template/spec/containers/1/ports", json!([]), "has no port"),
+        (
+            "/template/spec/containers/1/ports/1",
+            json!({"containerPort": 53, "protocol": "UDP"}),
+            "port 53 is UDP",
+        ),
+        (
+            "/template/spec/containers/1/ports/1",
+            json!({"containerPort": 80, "hostPort": 80}),
+            "hostPort of port 80",
+        ),
+        ("/template/spec/containers/1/ports/1/name", json!("gate-http"), "needs the port name"),
+        ("/singleton/files/ignore/0", json!("**"), ".ignore: \"**\" would ignore every file"),
+    ] {
+        let error = validate(&cluster(with_files(|spec| *spec.pointer_mut(path).unwrap() = value)))
+            .unwrap_err()
+            .to_string();
+        assert!(error.starts_with("spec.singleton.files") && error.contains(expected), "{error}");
+    }
+    for clients in [json!({"maxTxnOps": 127}), json!({"maxRequestSize": "1Mi"})] {
+        assert!(validate(&cluster(with_files(|spec| spec["clients"] = clients))).is_err());
+    }
+    let seeds = json!([{"name": "seed", "volumeMounts": mount}]);
+    assert!(
+        validate(&cluster(with_files(|spec| spec["template"]["spec"]["initContainers"] = seeds))).is_ok()
+    );
+}
+
 #[test]
 fn the_wrapper_gets_a_probes_command_as_the_kubelet_would_run_it() {
     let words = ["$(A)", "$$(A)", "$(FIELD)", "$(UNSET)", "$A $", "$(A"];

@@ -1,0 +1,91 @@
+//! Turns the wrapper's report about the files into `status.singleton.files` and conditions. Pure.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use outrigger_settings::files::Report;
+
+use crate::cluster::status::{Findings, Severity};
+use crate::crd::conditions::{Reason, Verdict};
+use crate::crd::singleton::SingletonStatus;
+use crate::crd::singleton_files::{FilesStatus, UpgradeStatus};
+
+/// A busy program changes the figures all the time, and each change of the status is a write to the API server.
+const FIGURES_EVERY: SignedDuration = SignedDuration::from_secs(15);
+
+/// `report` is from the pod of `status`, and `None` if that has not responded.
+#[must_use]
+pub fn observe(
+    status: &SingletonStatus,
+    previous: &SingletonStatus,
+    report: Option<&[u8]>,
+    now: Timestamp,
+) -> Option<FilesStatus> {
+    let report = report.and_then(|json| serde_json::from_slice::<Report>(json).ok());
+    let Some(report) = report.filter(|report| Some(report.token) == status.token) else {
+        let known = previous.files.clone()?;
+        // The figures are about the stored files, but the problems were about one run.
+        let is_same_run = status.pod.is_some() && status.token == previous.token;
+        return Some(if is_same_run {
+            known
+        } else {
+            FilesStatus { blocked: None, warnings: Vec::new(), advice: None, ..known }
+        });
+    };
+    let Report { bytes, count, revision, stored_at, blocked, warnings, advice, upgrades, token: _ } = report;
+    let mut files = FilesStatus { blocked, warnings, advice, ..previous.files.clone().unwrap_or_default() };
+    let is_due =
+        files.stored_at.as_ref().is_none_or(|shown| now.duration_since(shown.0).abs() >= FIGURES_EVERY);
+    // A run that has not read the files yet reports no revision and no upgrades.
+    if revision > 0 && is_due {
+        files.bytes = bytes.cast_signed();
+        files.count = count.cast_signed();
+        files.revision = revision;
+        files.stored_at = Timestamp::from_second(stored_at).ok().map(Time);
+    }
+    if !upgrades.is_empty() {
+        files.upgrades = upgrades
+            .into_iter()
+            .map(|it| UpgradeStatus { version: it.version, revision: it.revision })
+            .collect();
+    }
+    Some(files)
+}
+
+pub(super) fn find(findings: &mut Findings, status: &SingletonStatus) {
+    let Some(files) = &status.files else { return };
+    if let Some(blocked) = &files.blocked {
+        let message = format!("in {}, {blocked}", status.pod.as_deref().unwrap_or("an unknown pod"));
+        findings.raise(Severity::Crashing, Some(Verdict::no(Reason::FilesBlocked, &message)));
+        findings.degrade(Some(Verdict::yes(Reason::FilesBlocked, message)));
+        findings.degrade_phase();
+    }
+    findings.degrade(
+        (!files.warnings.is_empty()).then(|| Verdict::yes(Reason::FilesAtRisk, files.warnings.join("; "))),
+    );
+    let failed = status.trial.as_ref().filter(|trial| trial.failure.is_some());
+    if let Some(upgrade) =
+        failed.and_then(|trial| files.upgrades.iter().rfind(|it| it.version == trial.version))
+    {
+        let kept = "the previous version is kept";
+        let revision = upgrade.revision;
+        let text = format!(
+            "{kept} (with the files that the new one may have migrated; revision {revision} has those from before the handover)"
+        );
+        findings.reword(kept.to_owned(), text);
+    }
+}
+
+/// One line for `kubectl outrigger status`.
+#[must_use]
+pub fn summary(files: &FilesStatus) -> String {
+    let FilesStatus { bytes, count, revision, .. } = files;
+    let figures = files.stored_at.as_ref().map_or("none are stored yet".to_owned(), |time| {
+        let size = format!("{}.{} MiB", bytes >> 20, ((bytes % (1 << 20)) * 10) >> 20);
+        format!(
+            "{count} stored, {size}; the last change at {} has revision {revision}",
+            time.0.strftime("%FT%TZ")
+        )
+    });
+    let notes = files.blocked.iter().chain(&files.warnings).chain(&files.advice);
+    notes.fold(figures, |line, note| format!("{line}; {note}"))
+}

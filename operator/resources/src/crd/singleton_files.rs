@@ -1,0 +1,77 @@
+//! `spec.singleton.files` and `status.singleton.files`: a directory that follows the program from pod to pod.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::leader_service::LeaderServicePort;
+use super::meta_schema::TimeSchema;
+
+/// Stores a volume's files in the cluster, and holds each response of the leader Service until the changes before it are stored.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct FilesSpec {
+    /// The name of an emptyDir that the container mounts. Each run of the program begins by replacing its contents with the stored files.
+    #[schemars(length(min = 1, max = 63))]
+    pub volume: String,
+    /// Paths in the volume that are not stored, as patterns of `.gitignore`, such as `cache/` or `*.log`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100))]
+    pub ignore: Vec<String>,
+    /// While no files are stored, the program waits for `outrigger files import` instead of starting with none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_for_import: Option<bool>,
+}
+
+/// The stored files. While they keep changing, the figures are updated every 15 seconds.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct FilesStatus {
+    /// Their size.
+    pub bytes: i64,
+    /// The number of files, directories and links.
+    pub count: i64,
+    /// The revision at which the last change was stored.
+    pub revision: i64,
+    /// When that was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub stored_at: Option<Time>,
+    /// Why the program has not started, or why its responses are waiting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<String>,
+    /// Changes that a failover would lose, and a quota that is too small.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// What would make storing faster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advice: Option<String>,
+    /// The latest changes of the program's version, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upgrades: Vec<UpgradeStatus>,
+}
+
+/// The start of another version than the previous run had.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct UpgradeStatus {
+    /// The version, as in the pods' annotation `outrigger.dev/program-version`.
+    pub version: String,
+    /// A revision that has the files as they were before it started.
+    pub revision: i64,
+}
+
+/// The name of the container port on which the gate listens for a port of the leader Service.
+///
+/// The Service refers to it by name, so a pod without a gate gets no traffic, and each pod may have its own number.
+#[must_use]
+pub fn gate_port_name(port: &LeaderServicePort) -> String {
+    match port.name.as_deref().unwrap_or_default() {
+        "" => "gate".to_owned(),
+        // A container port's name has at most 15 characters, and no two hyphens in a row.
+        name if name.len() <= 10 && !name.contains("--") => format!("gate-{name}"),
+        name => {
+            let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
+            digest.as_ref().iter().take(5).fold("gate-".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Cases whose timing the process tests cannot choose. tests/files has the random workload.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use outrigger_files::{Keys, Loader};
+use outrigger_settings::files::Ignore;
+use tempfile::TempDir;
+
+use super::*;
+
+/// A directory with these files, which are stored.
+fn stored(names: &[&str]) -> (TempDir, Capture) {
+    let folder = tempfile::tempdir().unwrap();
+    names.iter().for_each(|name| fs::write(folder.path().join(name), name).unwrap());
+    let tree = Loader::new(Keys::of("job"), 1).finish().unwrap().tree;
+    let mut capture =
+        Directory::claim(folder.path(), Ignore::default(), true).unwrap().capture(tree).unwrap();
+    assert!(round(&mut capture));
+    (folder, capture)
+}
+
+/// Returns whether there was a cut.
+fn round(capture: &mut Capture) -> bool {
+    capture.begin().and_then(|()| capture.advance()).unwrap();
+    let cut = capture.cut(u64::MAX, 0).unwrap();
+    capture.settle();
+    cut.is_some()
+}
+
+fn size(capture: &Capture, name: &str) -> Option<u64> {
+    capture.tree().entry(Path::new(name)).map(|entry| entry.size)
+}
+
+#[test]
+fn a_change_ends_the_quiet_until_it_is_stored() {
+    let (folder, mut capture) = stored(&["a"]);
+    let quiet = capture.quiet();
+    fs::read(folder.path().join("a")).unwrap();
+    assert!(quiet.is_quiet());
+    fs::write(folder.path().join("a"), "changed").unwrap();
+    assert!(!quiet.is_quiet());
+    capture.begin().and_then(|()| capture.advance()).unwrap();
+    assert!(capture.cut(u64::MAX, 0).unwrap().is_some() && !quiet.is_quiet());
+    capture.settle();
+    assert!(quiet.is_quiet());
+}
+
+#[test]
+fn a_file_that_is_renamed_during_a_round_is_in_its_cut() {
+    let (folder, mut capture) = stored(&["a"]);
+    let path = |name: &str| folder.path().join(name);
+    fs::rename(path("a"), path("b")).unwrap();
+    capture.begin().unwrap();
+    fs::create_dir(path("d")).unwrap();
+    for (from, to) in [("b", "c"), ("c", "e"), ("e", "d/f"), ("d", "g")] {
+        fs::rename(path(from), path(to)).unwrap();
+    }
+    capture.advance().unwrap();
+    assert_eq!(Vec::from_iter(capture.tree().descendants(Path::new(""))), ["g", "g/f"].map(PathBuf::from));
+}
+
+#[test]
+fn a_file_that_is_being_rewritten_keeps_its_stored_content_unless_a_close_is_not_stored_yet() {
+    let (folder, mut capture) = stored(&["a"]);
+    let path = folder.path().join("a");
+    let open = fs::File::create(&path).unwrap();
+    assert!(!round(&mut capture));
+    assert_eq!(capture.findings(Duration::ZERO, 9).unclosed, [Path::new("a")]);
+    drop(open);
+    let open = fs::File::create(&path).unwrap();
+    assert!(matches!(capture.begin().and_then(|()| capture.advance()), Err(CaptureError::Changing(_))));
+    fs::write(&path, "whole").unwrap();
+    drop(open);
+    capture.advance().unwrap();
+    assert_eq!(size(&capture, "a"), Some(5));
+}
+
+#[test]
+fn an_audit_stores_and_names_a_change_without_an_event() {
+    let (folder, mut capture) = stored(&["linked", "other"]);
+    let outside = tempfile::tempdir().unwrap();
+    fs::hard_link(folder.path().join("linked"), outside.path().join("link")).unwrap();
+    fs::write(outside.path().join("link"), "x").unwrap();
+    assert!(!round(&mut capture));
+    capture.begin_audit();
+    while capture.audit() {}
+    assert!(!capture.quiet().is_quiet() && round(&mut capture));
+    assert_eq!(size(&capture, "linked"), Some(1));
+    assert_eq!(capture.findings(Duration::ZERO, 9).unreported, [Path::new("linked")]);
+}
+
+#[test]
+fn a_directory_that_is_gone_is_not_stored_as_empty() {
+    let (folder, mut capture) = stored(&["a"]);
+    let outside = tempfile::tempdir().unwrap();
+    fs::rename(folder.path(), outside.path().join("moved")).unwrap();
+    assert!(matches!(capture.begin().and_then(|()| capture.advance()), Err(CaptureError::Io { .. })));
+}

@@ -1,0 +1,147 @@
+"""The figures of docs/reference/benchmarks.md for a singleton's files. They need a release build in OUTRIGGER_BIN."""
+
+import contextlib
+import functools
+import http.client
+import os
+import re
+import shutil
+import signal
+import sqlite3
+import statistics
+import threading
+import time
+from pathlib import Path
+
+import pytest
+from backup_store import Store
+from processes import run, until
+from servers import OUTRIGGER
+from singleton_files import INNER, NOTES, OUTER, Hosts, create_note, pocketbase, program
+from test_files import Client, puppet, restart
+
+pytestmark = pytest.mark.benchmark
+ROUNDS = int(os.environ.get("ROUNDS", "5"))
+POST = """wrk.method, wrk.body, wrk.headers["Content-Type"] = "%s", '%s', "application/json"\n"""
+NOTE = '{"text": "' + "x" * 100 + '"}'
+FLAGS = ["--ignore=auxiliary.db"]
+QUOTA = ["--quota-bytes=512MiB"]
+
+
+@functools.cache
+def wrk():
+    root = Path(run(["bash", "tests/debs.sh", "wrk", "wrk", "libluajit-5.1-2", "libluajit-5.1-common"]))
+    return ["env", f"LD_LIBRARY_PATH={next(root.glob('usr/lib/*-linux-gnu'))}", f"LUA_PATH={root}/usr/share/luajit-2.1.0-beta3/?.lua;;", root / "usr/bin/wrk"]
+
+
+def load(site, url, clients, seconds, method="GET", body=""):
+    """Requests per second, their number, and the median latency in milliseconds. No request may fail."""
+    (site.folder / "request.lua").write_text(POST % (method, body))
+    output = run([*wrk(), "-t1", f"-c{clients}", f"-d{seconds}", "--timeout=30", "--latency", "-s", site.folder / "request.lua", url])
+    assert "Non-2xx" not in output and "Socket errors" not in output, output
+    value, unit = re.search(r"50%\s+([\d.]+)(\w+)", output).groups()
+    rate, count = float(re.search(r"Requests/sec:\s+(\S+)", output)[1]), int(re.search(r"(\d+) requests in", output)[1])
+    return {"rate": rate, "count": count, "ms": float(value) * {"us": 0.001, "ms": 1, "s": 1000}[unit]}
+
+
+def alone(site, name):
+    ip = next(site.hosts)
+    site.start(name, pocketbase(site.folder / name, f"{ip}:{INNER}"))
+    until("PocketBase", lambda: create_note(http.client.HTTPConnection(ip, INNER), "first"))
+    return ip, INNER
+
+
+def test_pocketbase_through_the_gate_beside_pocketbase_alone_and_with_litestream(site):
+    hosts = Hosts(site, pocketbase, *FLAGS, member_flags=QUOTA)
+    leader = hosts.start()
+    servers = {"alone": alone(site, "alone"), "gate": (leader.ip, OUTER), "litestream": alone(site, "streamed")}
+    site.start("litestream", [program("litestream"), "replicate", site.folder / "streamed/data.db", f"file://{site.folder}/replica"])
+    figures = {}
+    for _ in range(ROUNDS):
+        for name, (ip, port) in servers.items():
+            url, note = f"http://{ip}:{port}{NOTES}", create_note(http.client.HTTPConnection(ip, port), "read")
+            figures.setdefault(("reads/s", name), []).append(load(site, f"{url}/{note['id']}", 16, 3)["rate"])
+            figures.setdefault(("writes/s", name), []).append(load(site, url, 16, 3, "POST", NOTE)["rate"])
+            figures.setdefault(("one write, ms", name), []).append(load(site, url, 1, 2, "POST", NOTE)["ms"])
+        put = load(site, f"{leader.member.url}/v3/kv/put", 1, 2, "POST", '{"key": "YQ==", "value": "YQ=="}')
+        figures.setdefault(("one put, ms", "member"), []).append(put["ms"])
+    for key, values in sorted(figures.items()):
+        print("RESULT", *key, f"{statistics.median(values):.2f} ({min(values):.2f} to {max(values):.2f})")
+
+
+@pytest.mark.parametrize("mebibytes", [0, 100, 1000])
+def test_time_and_memory_by_the_size_of_the_files(site, mebibytes):
+    hosts = Hosts(site, puppet, member_flags=["--quota-bytes=3584MiB"])
+    source = site.folder / "source"
+    source.mkdir()
+    with contextlib.closing(sqlite3.connect(source / "a.db")) as database:
+        rows = f"WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {mebibytes * 256}) SELECT randomblob(4000) AS a FROM n"
+        database.executescript(f"PRAGMA journal_mode=WAL; CREATE TABLE t AS {rows}")
+    began = time.monotonic()
+    hosts.files("import", source)
+    imported = time.monotonic() - began
+    shutil.rmtree(source)
+    leader, failovers = hosts.start(), []
+    for _ in range(3):
+        began, token = time.monotonic(), hosts.election()[0]
+        leader.wrapper.child.terminate()
+        leader = hosts.leader(after=token)
+        failovers.append(time.monotonic() - began)
+        hosts.start()
+    restored = leader.wrapper.peak_bytes()
+    client = Client(leader)
+    client.socket.settimeout(600)
+    began = time.monotonic()
+    client.do("sqlite3.connect('a.db').executescript('UPDATE t SET a = randomblob(4000)')").do("open('after', 'w').close()")
+    rewritten = time.monotonic() - began
+    print(f"RESULT {mebibytes} MiB: import {imported:.1f} s, handover {statistics.median(failovers):.2f} s, rewrite {rewritten:.1f} s,", end=" ")
+    print(f"wrapper {restored >> 20} MiB, and {leader.wrapper.peak_bytes() >> 20} MiB after the rewrite")
+    restart(hosts, leader)
+
+
+def size_of(*directories):
+    total = 0
+    for file in (file for directory in directories for file in directory.rglob("*")):
+        with contextlib.suppress(FileNotFoundError):
+            total += file.lstat().st_blocks * 512
+    return total
+
+
+def test_sustained_writes_fail_no_request_and_fill_no_volume(site):
+    """The clients rewrite 1,000 records. Inserting at this rate would outgrow any quota."""
+    seconds = 60 * int(os.environ.get("MINUTES", "20"))
+    hosts = Hosts(site, pocketbase, *FLAGS, member_flags=QUOTA)
+    leader = hosts.start()
+    connection = http.client.HTTPConnection(leader.ip, OUTER)
+    ids = ",".join(f'"{create_note(connection, "first")["id"]}"' for _ in range(1000))
+    script = f"""ids = {{{ids}}}
+request = function() return wrk.format("PATCH", "{NOTES}/" .. ids[math.random(#ids)], {{["Content-Type"] = "application/json"}},
+  '{{"text": "' .. string.rep(math.random(1000, 9999), 25) .. '"}}') end"""
+    (site.folder / "update.lua").write_text(script)
+    peaks, is_done = {"member": 0, "directory": 0}, threading.Event()
+
+    def sample():
+        while not is_done.wait(2):
+            peaks["member"] = max(peaks["member"], *(size_of(site.folder / host.ip) for host in hosts.all))
+            peaks["directory"] = max(peaks["directory"], size_of(leader.directory))
+
+    threading.Thread(target=sample, daemon=True).start()
+    output = run([*wrk(), "-t1", "-c16", f"-d{seconds}", "--timeout=30", "--latency", "-s", site.folder / "update.lua", f"http://{leader.ip}:{OUTER}"])
+    is_done.set()
+    print("RESULT", output, {name: f"{peak >> 20} MiB" for name, peak in peaks.items()}, f"wrapper {leader.wrapper.peak_bytes() >> 20} MiB")
+    assert "Non-2xx" not in output and "Socket errors" not in output and peaks["member"] < 4 << 30
+    assert "read in full" not in leader.wrapper.log() and leader.wrapper.log().count("leading") == 1
+    hosts.check_integrity()
+
+
+@pytest.mark.parametrize("clients", [1, 16])
+def test_what_a_transaction_adds_to_a_continuous_backup(site, clients):
+    hosts, store = Hosts(site, pocketbase, *FLAGS), Store(site.folder)
+    leader = hosts.start()
+    members = {"OUTRIGGER_MEMBERS": ",".join(f"{host.ip}:2380" for host in hosts.all)}
+    archiver = site.start("archiver", [OUTRIGGER, "backup", "archive"], store.env | members)
+    until("the archiver", lambda: store.files(kinds=("log",)))
+    count = load(site, f"http://{leader.ip}:{OUTER}{NOTES}", clients, 4, "POST", NOTE)["count"]
+    archiver.child.send_signal(signal.SIGTERM)
+    archiver.child.wait()
+    print(f"RESULT {clients} clients: {sum(file.stat().st_size for file in store.files(kinds=('log',))) // count} bytes for each insert")
