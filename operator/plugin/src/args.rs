@@ -11,6 +11,7 @@ Examples:
   kubectl outrigger status orders -n shop --watch     again whenever something changes
   kubectl outrigger status orders -o json             for programs
   kubectl outrigger check -f orders.yaml              validate a manifest, without a cluster
+  kubectl outrigger convert -f deployment.yaml        print a RaftCluster for a Deployment or StatefulSet
   kubectl outrigger report orders                     save status, Events and logs for a bug report
   kubectl outrigger transfer orders --to orders-1     move the leadership
   kubectl outrigger backup orders --wait              make a backup now
@@ -45,6 +46,8 @@ pub(super) enum Action {
     Cluster(Verb),
     /// Validate RaftCluster manifests as the API server and the operator would. Needs no cluster.
     Check(super::check::Check),
+    /// Print a RaftCluster for a Deployment or a StatefulSet. Needs no cluster, and changes nothing.
+    Convert(super::convert::Convert),
     /// Print the script that kubectl's shell completion runs: save it as an executable kubectl_complete-outrigger on the PATH.
     Completion,
     /// Print the candidates for the last word.

@@ -1,7 +1,7 @@
 //! `kubectl outrigger check`: validates manifests as the API server and the operator would, without either of them.
 
-mod builtin;
-mod input;
+pub(super) mod builtin;
+pub(super) mod input;
 mod neighbors;
 
 use std::io;
@@ -83,7 +83,7 @@ pub(super) fn check(how: &Check, namespace: Option<&str>) -> ExitCode {
 }
 
 /// The errors of the first stage that finds any. Each stage needs a value that has passed those before it.
-fn problems(object: &Object, all: &[Object]) -> Vec<String> {
+pub(super) fn problems(object: &Object, all: &[Object]) -> Vec<String> {
     let cluster = match schema::check(&object.value, None) {
         Ok(cluster) => cluster,
         Err(violations) => return violations.iter().map(ToString::to_string).collect(),

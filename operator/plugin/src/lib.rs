@@ -12,6 +12,7 @@ mod backup;
 mod check;
 mod cluster_reader;
 mod complete;
+mod convert;
 mod errors;
 mod export;
 mod kubeconfig;

@@ -30,6 +30,7 @@ pub async fn execute(args: Args) -> ExitCode {
     let verb = match args.action {
         Action::Cluster(verb) => verb,
         Action::Check(how) => return super::check::check(&how, args.place.namespace.as_deref()),
+        Action::Convert(how) => return super::convert::convert(&how, args.place.namespace.as_deref()),
         Action::Completion => return print(complete::SCRIPT),
         Action::Complete { words } => return print(&complete::respond(&words)),
     };

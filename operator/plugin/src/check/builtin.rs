@@ -11,14 +11,14 @@ const BOOLEANS: [&str; 6] = ["y", "yes", "on", "n", "no", "off"];
 
 /// What is wrong with those parts of a RaftCluster.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     /// Values of the wrong type.
-    pub(super) errors: Vec<String>,
+    pub(crate) errors: Vec<String>,
     /// Unknown fields. They are no errors, because a newer Kubernetes may know them.
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
-pub(super) fn check(cluster: &Value) -> Findings {
+pub(crate) fn check(cluster: &Value) -> Findings {
     let mut found = Findings::default();
     compare::<ObjectMeta>(cluster.get("metadata"), "metadata", &mut found);
     compare::<PodTemplateSpec>(cluster.pointer("/spec/template"), "spec.template", &mut found);

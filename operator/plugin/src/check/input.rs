@@ -14,7 +14,7 @@ const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 
 /// Why the input cannot be checked.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum InputError {
+pub(crate) enum InputError {
     #[error("cannot read {0}")]
     Read(String, #[source] io::Error),
     #[error("{0} is a URL: download it first, or pipe it into `-f -`")]
@@ -30,25 +30,25 @@ pub(super) enum InputError {
 
 /// One object of the input.
 #[derive(Debug)]
-pub(super) struct Object {
+pub(crate) struct Object {
     /// Its file, in messages.
-    pub(super) source: String,
-    pub(super) value: Value,
+    pub(crate) source: String,
+    pub(crate) value: Value,
     /// `None` if only the kubeconfig would decide.
-    pub(super) namespace: Option<String>,
+    pub(crate) namespace: Option<String>,
 }
 
 impl Object {
-    pub(super) fn kind(&self) -> Option<&str> {
+    pub(crate) fn kind(&self) -> Option<&str> {
         self.value.get("kind")?.as_str()
     }
 
-    pub(super) fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         self.value.pointer("/metadata/name")?.as_str()
     }
 
     /// Whether it is meant as a RaftCluster. A missing or mistyped kind must not make one pass unchecked.
-    pub(super) fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         let version = self.value.get("apiVersion").and_then(Value::as_str).unwrap_or_default();
         match self.kind() {
             None | Some(KIND) => true,
@@ -58,17 +58,32 @@ impl Object {
     }
 
     /// Whether both may be in the same namespace.
-    pub(super) fn shares_namespace(&self, other: &Self) -> bool {
+    pub(crate) fn shares_namespace(&self, other: &Self) -> bool {
         self.namespace.as_ref().zip(other.namespace.as_ref()).is_none_or(|(own, other)| own == other)
     }
 
-    pub(super) fn is_named_like(&self, other: &Self) -> bool {
+    pub(crate) fn is_named_like(&self, other: &Self) -> bool {
         self.name().is_some() && self.name() == other.name() && self.namespace == other.namespace
     }
 }
 
 /// All objects of these files and directories, in order. At least one is meant as a RaftCluster.
-pub(super) fn read(
+pub(crate) fn read(
+    paths: &[PathBuf],
+    recursive: bool,
+    namespace: Option<&str>,
+) -> Result<Vec<Object>, InputError> {
+    let objects = read_any(paths, recursive, namespace)?;
+    if !objects.iter().any(Object::is_cluster) {
+        return Err(InputError::NoCluster(
+            paths.iter().map(|path| source(path)).collect::<Vec<_>>().join(", "),
+        ));
+    }
+    Ok(objects)
+}
+
+/// The same, whatever their kinds.
+pub(crate) fn read_any(
     paths: &[PathBuf],
     recursive: bool,
     namespace: Option<&str>,
@@ -91,11 +106,6 @@ pub(super) fn read(
                 Object { source: source.clone(), namespace: own.or(namespace).map(str::to_owned), value }
             }));
         }
-    }
-    if !objects.iter().any(Object::is_cluster) {
-        return Err(InputError::NoCluster(
-            paths.iter().map(|path| source(path)).collect::<Vec<_>>().join(", "),
-        ));
     }
     Ok(objects)
 }

@@ -59,7 +59,7 @@ async fn refused_before_the_downtime(kubectl: &Kubectl, guide: &Guide) -> Result
     let result = guide.run(step).await?;
     ensure!(!result.ok && result.err.contains("ports[0].containerPort"), "{result:?}");
     // The dry run alone accepts it.
-    kubectl.run(&["apply", "--dry-run=server", "-f", &guide.file("db.json")]).await?;
+    kubectl.run(&["apply", "--dry-run=server", "-f", &guide.file("db.yaml")]).await?;
     deploy(kubectl, &["--set=publishNotReadyAddresses=false"]).await?;
     let result = guide.run(step).await?;
     ensure!(!result.ok && result.err.contains("publishNotReadyAddresses: true"), "{result:?}");

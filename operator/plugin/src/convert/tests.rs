@@ -1,0 +1,202 @@
+//! Manifests in, a RaftCluster and notes out.
+
+use clap::Parser;
+use outrigger_resources::crd::load;
+
+use super::*;
+
+const APP: &str = r#"
+apiVersion: v1
+kind: Service
+metadata: {name: notes, annotations: {meta.helm.sh/release-name: notes, team: a}}
+spec:
+  selector: {app: notes}
+  clusterIP: 10.0.0.7
+  sessionAffinity: ClientIP
+  ports: [{name: http, port: 80, targetPort: web, nodePort: null}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: notes, namespace: shop, uid: u, labels: {app: notes, helm.sh/chart: notes-1}}
+spec:
+  selector: {matchLabels: {app: notes}}
+  strategy: {type: Recreate}
+  minReadySeconds: 5
+  template:
+    metadata: {creationTimestamp: null, labels: {app: notes}, annotations: }
+    spec:
+      automountServiceAccountToken: no
+      containers:
+        - name: app
+          image: notes:1
+          args: [serve]
+          env: [{name: A, value: "yes"}, {name: B, value: "0644"}]
+          ports: [{name: web, containerPort: 8090}]
+          resources: {limits: {cpu: 1}}
+          volumeMounts: [{name: data, mountPath: /data, subPath: db}]
+        - {name: logs, image: logs:1}
+      volumes:
+        - {name: data, persistentVolumeClaim: {claimName: notes}}
+        - {name: keys, secret: {secretName: keys, defaultMode: 0440}}
+status: {replicas: 1}
+---
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: own}, spec: {selector: {matchLabels: {app: notes}}}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: other}, spec: {selector: {app: other}, ports: [{port: 1}]}}
+"#;
+
+const SET: &str = r#"
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  replicas: 2
+  serviceName: db-pods
+  updateStrategy: {type: OnDelete}
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}
+  template: {spec: {containers: [{name: db, image: db, command: [db], ports: [{containerPort: 1}], volumeMounts: [{name: data, mountPath: /d}]}]}}
+  volumeClaimTemplates:
+    - {apiVersion: v1, metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}, status: {phase: Pending}}
+"#;
+
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    how: Convert,
+}
+
+fn run(manifests: &str, flags: &str) -> Result<Converted, String> {
+    let how = Line::parse_from(["convert", "-f", "-"].into_iter().chain(flags.split_whitespace())).how;
+    let object = |value: Value| Object {
+        source: "in".to_owned(),
+        namespace: value["metadata"]["namespace"].as_str().map(str::to_owned),
+        value,
+    };
+    convert_objects(&how, load::documents(manifests).unwrap().into_iter().map(object).collect())
+}
+
+fn has_notes(converted: &Converted, expected: &[&str]) {
+    assert_eq!(converted.problems, [""; 0]);
+    assert_eq!(converted.notes.len(), expected.len(), "{:#?}", converted.notes);
+    for (note, part) in converted.notes.iter().zip(expected) {
+        assert!(note.contains(part), "{note}");
+    }
+}
+
+#[test]
+fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
+    let converted = run(APP, "-- /notes").unwrap();
+    let notes = [
+        "container logs",
+        "150 MiB",
+        "directory db",
+        "spec.sessionAffinity",
+        "delete the old one",
+        "PodDisruptionBudget own",
+    ];
+    has_notes(&converted, &notes);
+    let Converted { cluster, .. } = converted;
+    assert_eq!(
+        cluster["metadata"],
+        json!({"name": "notes", "namespace": "shop", "labels": {"app": "notes"}})
+    );
+    let spec = &cluster["spec"];
+    assert_eq!(
+        spec["singleton"],
+        json!({"container": "app", "files": {"volume": "data", "waitForImport": true}})
+    );
+    let ports = json!([{"name": "http", "port": 80, "targetPort": "web"}]);
+    assert_eq!(
+        spec["leaderService"],
+        json!({"name": "notes", "metadata": {"annotations": {"team": "a"}}, "ports": ports})
+    );
+    assert_eq!(
+        [&spec["replicas"], &spec["arbiter"], &spec["minReadySeconds"]],
+        [&json!(2), &json!({}), &json!(5)]
+    );
+    let pod = &spec["template"]["spec"];
+    assert_eq!(
+        pod["volumes"],
+        json!([{"name": "keys", "secret": {"secretName": "keys", "defaultMode": 0o440}}, {"name": "data", "emptyDir": {}}])
+    );
+    assert_eq!(pod["automountServiceAccountToken"], json!(false));
+    let app = &pod["containers"][0];
+    assert_eq!([&app["command"], &app["args"]], [&json!(["/notes"]), &json!(["serve"])]);
+    assert_eq!(app["env"], json!([{"name": "A", "value": "yes"}, {"name": "B", "value": "0644"}]));
+}
+
+#[test]
+fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
+    let converted = run(SET, "").unwrap();
+    has_notes(&converted, &["persistentVolumeClaimRetentionPolicy"]);
+    let spec = &converted.cluster["spec"];
+    assert_eq!(converted.cluster["metadata"]["name"], "db");
+    assert_eq!(
+        [&spec["serviceName"], &spec["arbiter"], &spec["updateStrategy"]],
+        [&json!("db-pods"), &json!({}), &json!({"type": "OnDelete"})]
+    );
+    assert!(spec["singleton"].is_null() && spec["volumeClaimTemplates"][0]["status"].is_null());
+
+    let converted = run(SET, "--singleton --start-empty").unwrap();
+    has_notes(&converted, &["db-ha", "persistentVolumeClaimRetentionPolicy", "150 MiB", "no Service"]);
+    let spec = &converted.cluster["spec"];
+    assert!(
+        spec["singleton"]["files"] == json!({"volume": "data"})
+            && spec["volumeClaimTemplates"].is_null()
+            && spec["serviceName"].is_null()
+    );
+}
+
+#[test]
+fn what_would_be_a_guess_needs_a_flag() {
+    let two_volumes = APP
+        .replace("subPath: db}]", "subPath: db}, {name: keys, mountPath: /k}]")
+        .replace("secret: {", "persistentVolumeClaim: {");
+    for (manifests, flags, expected) in [
+        (APP.to_owned(), "", "add its image's ENTRYPOINT after --"),
+        (format!("{APP}---{SET}"), "", "deployment/notes, statefulset/db: name exactly one"),
+        (APP.to_owned(), "--workload typo", "name exactly one"),
+        (APP.replace("minReadySeconds", "replicas"), "", "has 5 replicas: pass --singleton"),
+        (
+            APP.replace("persistentVolumeClaim: {claimName: notes}", "emptyDir: {}"),
+            "-- a",
+            "app, logs: name the one",
+        ),
+        (two_volumes, "-- a", "data, keys: name the one"),
+        (APP.to_owned(), "--files keys -- a", "no writable mount"),
+        (SET.to_owned(), "--singleton -- a", "has a command already"),
+        (SET.to_owned(), "--files data", "only for a singleton"),
+        (SET.replace("replicas: 2", "replicas: 3\n  ordinals: {start: 1}"), "", "spec.ordinals.start"),
+        (APP.replace("Deployment", "DaemonSet"), "", "no Deployment or StatefulSet"),
+    ] {
+        let error = run(&manifests, flags).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    let refused = run(&APP.replace("8090", "2380"), "-- a").unwrap();
+    assert!(refused.problems.concat().contains("ports[0].containerPort"), "{:?}", refused.problems);
+}
+
+#[test]
+fn the_output_means_the_same_in_both_versions_of_yaml() {
+    let texts = [
+        "yes",
+        "No",
+        "on",
+        "null",
+        "~",
+        "0644",
+        "1e3",
+        "1:30",
+        "",
+        "a: b",
+        "- a",
+        "#a",
+        "a\nb\u{85}\u{2028}",
+        "ü",
+        "*a",
+    ];
+    let value = json!({"list": [texts, [], {}, {"a": [1, {"b": true}], "y": "plain/word-1.2"}]});
+    let written = yaml::write(&value);
+    assert_eq!(load::documents(&written).unwrap(), [value]);
+    assert_eq!(written.matches('"').count(), 2 * (texts.len() + 1), "{written}");
+}

@@ -1,0 +1,127 @@
+//! The fields that a RaftCluster shares with a Deployment or a StatefulSet.
+
+use serde_json::{Map, Value, json};
+
+use super::{Draft, text, yaml};
+use crate::check::input::Object;
+
+/// Labels and annotations with which a tool marks the old object as its own.
+const BOOKKEEPING: [&str; 6] = [
+    "app.kubernetes.io/managed-by",
+    "argocd.argoproj.io/tracking-id",
+    "deployment.kubernetes.io/",
+    "helm.sh/chart",
+    "kubectl.kubernetes.io/last-applied-configuration",
+    "meta.helm.sh/",
+];
+
+/// The position of the workload among the objects.
+pub(super) fn find(objects: &[Object], wanted: Option<&str>) -> Result<usize, String> {
+    let is_workload = |object: &Object| matches!(object.kind(), Some("Deployment" | "StatefulSet"));
+    let label = |object: &Object| {
+        format!("{}/{}", object.kind().unwrap_or_default().to_lowercase(), object.name().unwrap_or_default())
+    };
+    let is_wanted = |object: &Object| {
+        wanted.is_none_or(|wanted| object.name() == Some(wanted) || label(object) == wanted.to_lowercase())
+    };
+    let all = Vec::from_iter(objects.iter().filter(|object| is_workload(object)).map(label)).join(", ");
+    let mut found = objects.iter().enumerate().filter(|(_, object)| is_workload(object) && is_wanted(object));
+    match (found.next(), found.next()) {
+        (Some((index, _)), None) => Ok(index),
+        _ if all.is_empty() => Err("the input has no Deployment or StatefulSet: pass one with -f".to_owned()),
+        _ => Err(format!("the input has {all}: name exactly one with --workload")),
+    }
+}
+
+fn replicas(source: &Object) -> i64 {
+    source.value.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1)
+}
+
+pub(super) fn is_singleton(source: &Object, wanted: Option<bool>) -> Result<bool, String> {
+    match (wanted, replicas(source)) {
+        (Some(wanted), _) => Ok(wanted),
+        (None, 1) => Ok(true),
+        (None, 2..) if source.kind() == Some("StatefulSet") => Ok(false),
+        (None, count) => Err(format!(
+            "{} has {count} replicas: pass --singleton to run its program in one pod at a time, or --singleton=false to run it in all",
+            source.name().unwrap_or_default()
+        )),
+    }
+}
+
+pub(super) fn draft(source: &Object, is_singleton: bool) -> Result<Draft, String> {
+    let mut draft = Draft { metadata: own_metadata(&source.value), ..Draft::default() };
+    draft
+        .metadata
+        .extend(source.namespace.clone().map(|namespace| ("namespace".to_owned(), json!(namespace))));
+    let fields =
+        source.value.get("spec").and_then(Value::as_object).filter(|spec| spec.contains_key("template"));
+    for (field, value) in
+        fields.ok_or("the workload has no spec.template: pass the whole manifest, not a patch")?
+    {
+        match field.as_str() {
+            "template" => drop(draft.spec.insert(field.clone(), yaml::typed_template(value))),
+            "minReadySeconds" | "paused" | "volumeClaimTemplates" => {
+                drop(draft.spec.insert(field.clone(), value.clone()))
+            }
+            "serviceName" if !is_singleton && value != "" => {
+                drop(draft.spec.insert(field.clone(), value.clone()))
+            }
+            "ordinals" if !is_singleton && value.get("start").is_some_and(|start| start != 0) => {
+                return Err("spec.ordinals.start is not 0, so the new pods would mount other PVCs: this StatefulSet cannot be converted".to_owned());
+            }
+            "updateStrategy" if text(value, "/type") == "OnDelete" => {
+                drop(draft.spec.insert(field.clone(), json!({"type": "OnDelete"})))
+            }
+            _ => draft.notes.extend(
+                dropped(field, value, is_singleton)
+                    .map(|effect| format!("spec.{field} is dropped: {effect}")),
+            ),
+        }
+    }
+    for claim in
+        draft.spec.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten()
+    {
+        claim
+            .as_object_mut()
+            .into_iter()
+            .for_each(|claim| claim.retain(|field, _| matches!(field.as_str(), "metadata" | "spec")));
+    }
+    let replicas = if is_singleton { 2 } else { replicas(source) };
+    draft.spec.insert("replicas".to_owned(), json!(replicas));
+    draft.spec.extend((replicas % 2 == 0).then(|| ("arbiter".to_owned(), json!({}))));
+    Ok(draft)
+}
+
+/// What changes without a field; `None` if nothing does that the user has chosen.
+fn dropped(field: &str, value: &Value, is_singleton: bool) -> Option<&'static str> {
+    match field {
+        "replicas" | "selector" | "revisionHistoryLimit" | "ordinals" | "serviceName" | "strategy" => None,
+        "podManagementPolicy" => (!is_singleton && value != "Parallel")
+            .then_some("all pods start at once, because one cannot form a quorum"),
+        "progressDeadlineSeconds" => {
+            (value != 600).then_some("a singleton has spec.singleton.progressDeadlineSeconds")
+        }
+        "updateStrategy" => {
+            let is_partitioned =
+                value.pointer("/rollingUpdate/partition").is_some_and(|partition| partition != 0);
+            is_partitioned.then_some("instead of a partition, use the type OnDelete or spec.paused")
+        }
+        "persistentVolumeClaimRetentionPolicy" => {
+            let deletes =
+                ["/whenDeleted", "/whenScaled"].into_iter().any(|when| text(value, when) == "Delete");
+            deletes.then_some("the PVCs are retained, so that you can go back; set it again afterwards")
+        }
+        _ => Some("a RaftCluster has no such field"),
+    }
+}
+
+/// An object's labels and annotations.
+pub(super) fn own_metadata(object: &Value) -> Map<String, Value> {
+    let kept = |kind: &str| {
+        let mut entries = object.get("metadata")?.get(kind)?.as_object()?.clone();
+        entries.retain(|key, _| !BOOKKEEPING.iter().any(|prefix| key.starts_with(prefix)));
+        (!entries.is_empty()).then(|| (kind.to_owned(), Value::Object(entries)))
+    };
+    ["labels", "annotations"].into_iter().filter_map(kept).collect()
+}
