@@ -183,7 +183,7 @@ chart: ## Check the Helm chart: lint, golden files, refused values, alerts (UPDA
 	@bash tests/chart.sh
 	@bash tests/chart/alerts.sh
 
-demo: deps ## Run examples/orders.yaml on this machine: kill the leader, wipe a volume (CI=1 ends by itself)
+demo: deps ## Run examples/orders.yaml on this machine: kill the leader, wipe a volume, fail a SQLite program over (CI=1 ends by itself)
 	@bash tests/demo.sh
 
 sim: deps ## Simulate clusters under faults for 2 minutes (FIRST=n, BUDGET=n, SECONDS_EACH=n); or replay one: SEED=n (MUTANT=name), SCHEDULE=file.json (LOG=1)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The demo: examples/orders.yaml as three real processes on this machine. Writes and reads through different members,
-# kills the leader, wipes one member's volume, and says where everything is. CI=1 ends by itself.
+# kills the leader, wipes one member's volume, fails a SQLite program over, and says where everything is. CI=1 ends by itself.
 #
 # Uses the release binaries while they are up to date, or else the test build if `make test` has made one. Otherwise it builds its own,
 # unoptimized, into target/demo. With PROFILE=dev it always uses the test build. target/bin links to the directory that it has used.
@@ -100,6 +100,9 @@ until_true "a healthy cluster" 60 healthy
 until_true "reads through the new member" 30 o 2 get demo/hello
 echo "orders-2 was $before, is $(member_id 2); through it: $(o 2 get demo/hello)"
 local_runner status orders
+
+say "5. A program with a SQLite file, which knows nothing of Outrigger, loses its host"
+python3 -B tests/demo_files.py "$bin/outrigger" "$dir" "$(ip 0)" "$(ip 1)"
 
 say "Where everything is"
 echo "  etcd API      $(ip 0):2379 $(ip 1):2379 $(ip 2):2379   (any etcd client)"
