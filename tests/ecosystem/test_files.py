@@ -290,7 +290,7 @@ def test_a_program_does_not_start_on_damaged_or_newer_files(start, damage):
     expected = "checksum is wrong" if damage == "value" else "format 2"
     assert expected in blocked(host) and not host.program_pid()
     export = next(hosts.exports)
-    assert expected in hosts.files("export", export, code=1).error and not list(export.parent.glob("*export*"))
+    assert expected in hosts.files("export", export, code=1).error and not list(export.parent.glob(".outrigger-*")) and not export.exists()
     assert (hosts.export(f"--rev={good}") / "a").read_text() == "x"
 
 
@@ -348,6 +348,9 @@ def test_a_bad_source_or_destination_changes_nothing(start, site):
     assert "No such file" in hosts.files("import", site.folder / "typo", "--replace", code=1).error
     assert "exists already" in hosts.files("export", site.folder, code=2).error
     assert "check --election" in hosts.outrigger("files", "export", outside, code=1).error
+    left = site.folder / ".outrigger-files-of-a-killed-command"
+    left.mkdir()
+    assert (hosts.export() / "a").exists() and not left.exists()
     client.do("")
     assert not list(outside.iterdir()) and json.loads(hosts.files("status", "-o", "json").stdout)["bytes"] == 1
     usage = subprocess.run([OUTRIGGER, "elect", "job", f"--files={outside}", "--", "true"], capture_output=True, text=True)

@@ -125,7 +125,7 @@ class Program:
         path = rng.choice(DATABASES)
         connection = self.open(path, rng)
         actions = [self.write] * 8 + [self.checkpoint] * 3 + [self.write_much, self.roll_back, self.shrink, self.migrate, self.switch_mode]
-        actions += [self.reopen, self.crash, self.replace, self.overwrite, self.remove, self.move_away_and_back, self.lock_exclusively]
+        actions += [self.reopen, self.crash, self.replace, self.overwrite, self.remove, self.move_away_and_back, self.lock_exclusively, self.write_unlocked]
         # With a rollback journal, a commit that is not stored cannot be read behind an open transaction.
         is_stored = self.digests.get(path) == digest_of_database(connection) and is_only_change
         actions += [self.leave_open] * 3 * (self.uses_wal(connection) or is_stored)
@@ -188,6 +188,16 @@ class Program:
             self.checkpoint(path, connection, rng)
             self.digests[path] = digest_of_database(connection)
             connection.close()
+
+    def write_unlocked(self, path, connection, rng):
+        """As programs do that run SQLite in WebAssembly."""
+        if connection.execute("PRAGMA journal_mode").fetchone()[0] == "delete":
+            self.close(path)
+            with contextlib.closing(sqlite3.connect(f"file:{path}?nolock=1", uri=True, isolation_level=None)) as unlocked:
+                self.leave_open(path, unlocked, rng)
+                time.sleep(rng.random() / 5)
+                unlocked.execute("COMMIT")
+                self.digests[path] = digest_of_database(unlocked)
 
     def crash(self, path, _, rng):
         if rng.random() < 0.5:

@@ -27,7 +27,7 @@ const UNLOCKED_ATTEMPTS: u32 = 3;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Database {
     pub(crate) header: DatabaseHeader,
-    /// `None` if it must be compared.
+    /// `None` if it must be compared at its next event.
     pub(crate) position: Option<Position>,
     /// It must be examined again, even without an event.
     pub(crate) is_unsettled: bool,
@@ -70,7 +70,8 @@ impl Database {
         }?;
         // A copy or an upload of a database is incomplete until its writer closes it.
         let has_frames = self.position.is_some_and(|position| position.cursor.is_some());
-        if !has_frames && draft.entry.size < header.length && reading.watcher.unclosed.contains_key(path) {
+        if !has_frames && draft.entry.size < self.header.length && reading.watcher.unclosed.contains_key(path)
+        {
             self.position = None;
             return Ok(None);
         }
@@ -147,14 +148,20 @@ impl Database {
         let journal =
             stage::open(&sibling(&reading.watcher.scope.root.join(path), JOURNAL)).map_err(&failed)?;
         let recovered = journal.map(|journal| roll_back(file, journal, &reading.stage.scratch)).transpose();
-        let draft = self.compare(reading, recovered.map_err(&failed)?.flatten().as_ref().unwrap_or(file))?;
+        let recovered = recovered.map_err(&failed)?.flatten();
+        if let Some(copy) = &recovered {
+            let header = first_bytes(copy).map_err(&failed)?.as_ref().and_then(DatabaseHeader::parse);
+            self.header = header.unwrap_or(DatabaseHeader { length: 0, ..self.header });
+        }
+        let draft = self.compare(reading, recovered.as_ref().unwrap_or(file))?;
         // A write is visible before its event is queued, but its writer has the lock until then.
         let is_locked = is_written().map_err(&failed)?;
         let meanwhile = reading.watcher.peek(path).map_err(&failed)?;
         if is_locked || meanwhile.written || meanwhile.replaced {
             return Err(CaptureError::Changing(path.to_owned()));
         }
-        self.position = Some(Position::default());
+        // A writer that takes no locks looks dead, and commits by removing the journal, without another write to the file.
+        self.position = recovered.is_none().then(Position::default);
         Ok(draft)
     }
 

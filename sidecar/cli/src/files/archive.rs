@@ -1,5 +1,6 @@
-//! Tar archives, in which files pass through `kubectl exec`.
+//! Tar archives, in which files pass through `kubectl exec`, and the temporary directories for them.
 
+use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
@@ -8,18 +9,50 @@ use tempfile::TempDir;
 
 use crate::error::CliError;
 
+const SCRATCH_PREFIX: &str = ".outrigger-files-";
+
 /// In the container of a sidecar or an archiver, only the volume is writable.
-pub(super) fn work_directory() -> Result<TempDir, CliError> {
+pub(super) fn work_directory() -> Result<Scratch, CliError> {
     let beside_data = std::env::var_os("OUTRIGGER_DATA_DIR")
         .and_then(|data| Some(PathBuf::from(data).parent()?.to_owned()));
     let volume = std::env::var_os("OUTRIGGER_WORK_DIR").map(PathBuf::from).or(beside_data);
     let parent = volume.filter(|_| std::env::var_os("TMPDIR").is_none()).unwrap_or_else(std::env::temp_dir);
-    let created = tempfile::Builder::new().prefix(".outrigger-files-").tempdir_in(&parent);
-    created.map_err(|source| CliError::File {
-        path: parent,
+    let failed = |source| CliError::File {
+        path: parent.clone(),
         done: "used for temporary files; set TMPDIR",
         source,
-    })
+    };
+    Scratch::create(&parent).map_err(failed)
+}
+
+/// A temporary directory. A command that is killed leaves it behind, so the next one removes those that nobody has locked.
+pub(super) struct Scratch {
+    pub(super) directory: TempDir,
+    _lock: File,
+}
+
+impl Scratch {
+    pub(super) fn create(parent: &Path) -> io::Result<Self> {
+        // This keeps another command from removing the new directory before it is locked.
+        let guard = File::open(parent)?;
+        guard.lock()?;
+        let others = fs::read_dir(parent)?.filter_map(Result::ok);
+        for other in
+            others.filter(|it| it.file_name().as_encoded_bytes().starts_with(SCRATCH_PREFIX.as_bytes()))
+        {
+            let is_directory = other.file_type().is_ok_and(|kind| kind.is_dir());
+            if is_directory && File::open(other.path()).is_ok_and(|it| it.try_lock().is_ok()) {
+                fs::remove_dir_all(other.path()).unwrap_or_default();
+            }
+        }
+        let directory = tempfile::Builder::new().prefix(SCRATCH_PREFIX).tempdir_in(parent)?;
+        let lock = File::open(directory.path())?;
+        lock.lock().map(|()| Self { directory, _lock: lock })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.directory.path()
+    }
 }
 
 pub(super) fn refuse_terminal(stream: &impl IsTerminal, remedy: &str) -> Result<(), CliError> {

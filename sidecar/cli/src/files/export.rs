@@ -8,8 +8,8 @@ use outrigger_backup::archive::time_text;
 use outrigger_files::{Head, Keys};
 use outrigger_files_io::Restore;
 use serde_json::json;
-use tempfile::TempDir;
 
+use super::archive::Scratch;
 use super::download::Download;
 use super::store::{Store, give_up_after};
 use super::{FilesError, archive, failed};
@@ -24,7 +24,7 @@ const ATTEMPTS: u32 = 5;
 /// Files on their way out. They get their name only when they are complete and verified.
 pub(crate) struct Export<'a> {
     args: &'a ExportArgs,
-    draft: TempDir,
+    draft: Scratch,
     download: Download<'static>,
 }
 
@@ -44,7 +44,7 @@ impl<'a> Export<'a> {
             return Err(CliError::Usage(format!("{to:?} exists already: name a new directory")));
         } else {
             let parent = to.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            tempfile::Builder::new().prefix(".outrigger-export-").tempdir_in(parent).map_err(unwritable)?
+            Scratch::create(parent).map_err(unwritable)?
         };
         let restore = Restore::into_new(draft.path()).map_err(failed)?;
         Ok(Self {
@@ -81,7 +81,7 @@ impl<'a> Export<'a> {
                 done: "replaced; name a new directory within it",
                 source,
             })?;
-            draft.disable_cleanup(true);
+            draft.directory.disable_cleanup(true);
         }
         note(&format!("exported {count} entries, {bytes} bytes, last changed at {}", time_text(time * 1000)));
         Ok(())
