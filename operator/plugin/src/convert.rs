@@ -29,7 +29,7 @@ Examples:
   kubectl get deployment,service -l app=notes -o yaml | kubectl outrigger convert -f - >notes.yaml
   helm template notes ./chart | kubectl outrigger convert -f - --start-empty -- /app/server >notes.yaml
 
-It exits with 1 if the result would be refused. The result is printed all the same, so that you can edit it.";
+It exits with 1 if the result would be refused, or would drop a restriction of access. The result is printed all the same, so that you can edit it.";
 
 /// `kubectl outrigger convert`.
 #[derive(clap::Args, Debug, Default)]
@@ -70,6 +70,8 @@ struct Draft {
     metadata: Map<String, Value>,
     spec: Map<String, Value>,
     notes: Vec<String>,
+    /// What the result would change for the worse unless it is edited.
+    problems: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -114,14 +116,23 @@ fn convert_objects(how: &Convert, mut objects: Vec<Object>) -> Result<Converted,
         return Err("--container, --files, --start-empty and a command are only for a singleton: pass --singleton, or leave them out".to_owned());
     }
     neighbors::note_affected(&mut draft, &source, &objects);
+    neighbors::note_claims(&mut draft, &source, &objects);
     let name = source.name().unwrap_or_default();
     let mut converted = draft.named(name, &source, &objects);
     // Some of the cluster's own objects have its name, such as its StatefulSet. The application's may have that name too.
     if is_singleton && !converted.problems.is_empty() {
         let other = draft.named(&format!("{name}-ha"), &source, &objects);
         if other.problems.len() < converted.problems.len() {
+            let conflict = converted.problems.iter().find(|problem| !other.problems.contains(problem));
+            let conflict =
+                conflict.and_then(|problem| problem.split(" has ").next()).unwrap_or_default().to_owned();
             converted = other;
-            converted.notes.insert(0, format!("the RaftCluster is named {name}-ha, because its own objects would take names that are in use"));
+            converted.notes.insert(
+                0,
+                format!(
+                    "the RaftCluster is named {name}-ha, because {conflict} has a name that it would need"
+                ),
+            );
         }
     }
     Ok(converted)
@@ -136,12 +147,15 @@ impl Draft {
         let cluster = Object { source: source.source.clone(), value, namespace: source.namespace.clone() };
         let builtin::Findings { errors, warnings } = builtin::check(&cluster.value);
         let mut found = if errors.is_empty() { problems(&cluster, others) } else { errors };
+        found.extend_from_slice(&self.problems);
         // A singleton is created while the old StatefulSet still has the files to import.
         if self.spec.contains_key("singleton")
             && source.kind() == Some("StatefulSet")
             && source.name() == Some(name)
         {
-            found.push(format!("metadata.name: the StatefulSet {name} has that name; choose another"));
+            found.push(format!(
+                "the StatefulSet {name} has the RaftCluster's name: choose another metadata.name"
+            ));
         }
         Converted { cluster: cluster.value, notes: [self.notes.clone(), warnings].concat(), problems: found }
     }

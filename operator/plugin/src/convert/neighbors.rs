@@ -2,6 +2,8 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt as _};
+use outrigger_resources::cluster::validate::{Gate, gates};
+use outrigger_resources::crd::RaftClusterSpec;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
@@ -55,6 +57,11 @@ pub(super) fn take_service(draft: &mut Draft, source: &Object, objects: &mut Vec
             ["None", "Cluster", ""].iter().any(|default| value == default) || *value == json!([]);
         if matches!(field.as_str(), "ports" | "type") {
             leader.insert(field.clone(), value.clone());
+        } else if field == "loadBalancerSourceRanges" && !is_default {
+            draft.problems.push(format!(
+                "the leader Service has no loadBalancerSourceRanges, so anybody could reach {name}: set the ranges in its annotation \
+                 service.beta.kubernetes.io/load-balancer-source-ranges if your cloud honors that, or use the type ClusterIP behind an Ingress"
+            ));
         } else if !IMPLIED.contains(&field.as_str()) && !is_default {
             draft.notes.push(format!(
                 "spec.{field} of the Service {name} is dropped, because the leader Service has no such field"
@@ -69,6 +76,7 @@ pub(super) fn take_service(draft: &mut Draft, source: &Object, objects: &mut Vec
 pub(super) fn note_affected(draft: &mut Draft, source: &Object, objects: &[Object]) {
     let singleton = draft.spec.get("singleton");
     let has_files = singleton.is_some_and(|singleton| singleton.get("files").is_some());
+    let policy = policy_advice(draft, has_files);
     for object in objects {
         let selects = |pointer: &str| is_selected(object.value.pointer(pointer), source);
         let effect = match object.kind().unwrap_or_default() {
@@ -78,9 +86,7 @@ pub(super) fn note_affected(draft: &mut Draft, source: &Object, objects: &[Objec
             "PodDisruptionBudget" if selects("/spec/selector") => {
                 "selects the same pods as the cluster's own, which blocks every eviction: remove it"
             }
-            "NetworkPolicy" if has_files && selects("/spec/podSelector") => {
-                "must admit the gate's ports, whose names begin with `gate`, instead of the program's"
-            }
+            "NetworkPolicy" if selects("/spec/podSelector") => &policy,
             "HorizontalPodAutoscaler"
                 if Some(text(&object.value, "/spec/scaleTargetRef/name")) == source.name() =>
             {
@@ -94,4 +100,57 @@ pub(super) fn note_affected(draft: &mut Draft, source: &Object, objects: &[Objec
             object.name().unwrap_or_default()
         ));
     }
+}
+
+fn policy_advice(draft: &Draft, has_files: bool) -> String {
+    let peers = "selects the new pods: if it restricts egress, it must allow DNS, and port 2380 between them";
+    let spec = RaftClusterSpec::deserialize(json!(draft.spec)).ok().filter(|_| has_files);
+    let ports = spec.and_then(|spec| gates(&spec).ok()).unwrap_or_default();
+    let replace = |gate: &Gate| {
+        format!(
+            "; in its ingress rules, replace port {} with {}, or clients are refused",
+            gate.inner, gate.name
+        )
+    };
+    ports.iter().map(replace).fold(peers.to_owned(), |advice, more| advice + &more)
+}
+
+/// Says what becomes of a singleton's old workload and of its PVCs.
+pub(super) fn note_claims(draft: &mut Draft, source: &Object, objects: &[Object]) {
+    let Some(singleton) = draft.spec.get("singleton") else { return };
+    let old = format!("{} {}", source.kind().unwrap_or_default(), source.name().unwrap_or_default());
+    draft
+        .notes
+        .push(format!("remove the {old} from your manifests, or it runs a second copy of the program"));
+    for volume in items(&source.value, "/spec/template/spec/volumes") {
+        let claim = text(volume, "/persistentVolumeClaim/claimName");
+        let is_claim =
+            |object: &&Object| object.kind() == Some("PersistentVolumeClaim") && object.name() == Some(claim);
+        if claim.is_empty() {
+            continue;
+        }
+        if text(singleton, "/files/volume") == text(volume, "/name") {
+            draft.notes.push(format!(
+                "the program no longer uses the PVC {claim}: keep it until its files are imported"
+            ));
+            for user in objects.iter().filter(|object| mounts(&object.value, claim)) {
+                draft.notes.push(format!(
+                    "the {} {} mounts that PVC, and would see only the old files: for backups, use spec.backup instead",
+                    user.kind().unwrap_or_default(),
+                    user.name().unwrap_or_default()
+                ));
+            }
+        } else if objects.iter().find(is_claim).is_some_and(|it| {
+            items(&it.value, "/spec/accessModes").iter().all(|mode| !text(mode, "").ends_with("Many"))
+        }) {
+            draft.problems.push(format!("two nodes cannot mount the PVC {claim}: give it the access mode ReadWriteMany, or store its volume with --files"));
+        }
+    }
+}
+
+/// Whether a pod template anywhere in an object has the PVC.
+fn mounts(value: &Value, claim: &str) -> bool {
+    let inner = value.as_object().into_iter().flat_map(Map::values).chain(items(value, ""));
+    text(value, "/persistentVolumeClaim/claimName") == claim
+        || inner.into_iter().any(|inner| mounts(inner, claim))
 }

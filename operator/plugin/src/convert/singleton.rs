@@ -160,7 +160,8 @@ fn make_empty_dir(draft: &mut Draft, volume: &str) {
 
 fn note_files(draft: &mut Draft, workload: &Value, volume: &str, awaits_import: bool) {
     draft.notes.push(format!(
-        "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files, and the limit is 1 GiB (docs/guides/singleton-files.md)"
+        "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files, the container needs 64Mi more memory, and the program \
+         sees its own pod's IP as every client's address (docs/guides/singleton-files.md)"
     ));
     let mut mounts = items(workload, "/spec/template/spec/containers")
         .iter()

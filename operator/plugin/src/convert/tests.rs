@@ -42,6 +42,15 @@ status: {replicas: 1}
 ---
 {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: own}, spec: {selector: {matchLabels: {app: notes}}}}
 ---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: own}, spec: {podSelector: {}}}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: notes}, spec: {accessModes: [ReadWriteOnce]}}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: copy}
+spec: {jobTemplate: {spec: {template: {spec: {volumes: [{name: a, persistentVolumeClaim: {claimName: notes}}]}}}}}
+---
 {apiVersion: v1, kind: Service, metadata: {name: other}, spec: {selector: {app: other}, ports: [{port: 1}]}}
 "#;
 
@@ -93,6 +102,10 @@ fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
         "spec.sessionAffinity",
         "delete the old one",
         "PodDisruptionBudget own",
+        "replace port 8090 with gate-http",
+        "remove the Deployment notes",
+        "no longer uses the PVC notes",
+        "CronJob copy mounts that PVC",
     ];
     has_notes(&converted, &notes);
     let Converted { cluster, .. } = converted;
@@ -138,7 +151,16 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
     assert!(spec["singleton"].is_null() && spec["volumeClaimTemplates"][0]["status"].is_null());
 
     let converted = run(SET, "--singleton --start-empty").unwrap();
-    has_notes(&converted, &["db-ha", "persistentVolumeClaimRetentionPolicy", "150 MiB", "no Service"]);
+    has_notes(
+        &converted,
+        &[
+            "db-ha, because the StatefulSet db has",
+            "persistentVolumeClaimRetentionPolicy",
+            "150 MiB",
+            "no Service",
+            "remove the StatefulSet db",
+        ],
+    );
     let spec = &converted.cluster["spec"];
     assert!(
         spec["singleton"]["files"] == json!({"volume": "data"})
@@ -172,8 +194,18 @@ fn what_would_be_a_guess_needs_a_flag() {
         let error = run(&manifests, flags).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
-    let refused = run(&APP.replace("8090", "2380"), "-- a").unwrap();
-    assert!(refused.problems.concat().contains("ports[0].containerPort"), "{:?}", refused.problems);
+    for (manifests, flags, expected) in [
+        (APP.replace("8090", "2380"), "-- a", "ports[0].containerPort"),
+        (
+            APP.replace("sessionAffinity: ClientIP", "loadBalancerSourceRanges: [10.0.0.0/8]"),
+            "-- a",
+            "anybody could reach",
+        ),
+        (APP.to_owned(), "--no-files -- a", "two nodes cannot mount the PVC notes"),
+    ] {
+        let problems = run(&manifests, flags).unwrap().problems;
+        assert!(problems.concat().contains(expected), "{problems:?}");
+    }
 }
 
 #[test]
