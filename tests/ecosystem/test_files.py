@@ -233,6 +233,26 @@ def test_a_file_that_keeps_being_renamed_or_rewritten_is_always_whole_and_presen
         assert set(files.values()) == {"kept"} and rewritten == rewritten[:1] * 99999
 
 
+def test_responses_pass_while_a_background_job_opens_a_large_database_for_each_write(start):
+    hosts, host = start(SOCKET)
+    create = "PRAGMA journal_mode=WAL; CREATE TABLE big AS SELECT randomblob(30000000); CREATE TABLE t (a)"
+    client = Client(hosts.leader()).do(f"db = sqlite3.connect('a.db'); db.executescript({create!r}); db.close()")
+    insert = "db = sqlite3.connect('a.db'); db.executescript('INSERT INTO t VALUES ({})'); db.close()"
+    Client(host, INNER).send(f"while True: {insert.format(0)}; time.sleep(0.005)")
+    for number in range(1, 6):
+        client.do(insert.format(number))
+        assert run(["sqlite3", hosts.export() / "a.db", "PRAGMA integrity_check", "SELECT max(a) FROM t"]).split() == ["ok", str(number)]
+    assert "keeping one connection open" in until("the advice", lambda: host.report()["advice"])
+
+
+def test_a_program_with_a_rollback_journal_and_no_busy_timeout_is_not_disturbed(start):
+    hosts, host = start()
+    create = "global db; db = sqlite3.connect('a.db', timeout=0); db.executescript('CREATE TABLE t AS SELECT randomblob(1000000)')"
+    client = Client(hosts.leader()).do(create)
+    client.do("for _ in range(400): db.executescript('INSERT INTO t VALUES (1)'); time.sleep(0.005)")
+    assert run(["sqlite3", hosts.export() / "a.db", "SELECT count(*) FROM t"]) == "401"
+
+
 @pytest.mark.gate
 def test_a_directory_is_emptied_only_if_its_files_are_stored(start, site):
     hosts, host = start()
@@ -340,6 +360,7 @@ def test_a_bad_source_or_destination_changes_nothing(start, site):
         (archive(("b", None), end=False), "empty or cut off"),
         (archive(), "no files"),
         (os.urandom(5000), "tar archive"),
+        (b"SQLite format 3\0" + bytes(5000), "pass the directory"),
         (archive(("../b", None)), "leads out of the directory"),
         (archive(("link", str(outside)), ("link/b", None)), "tar archive"),
     ]:
@@ -347,6 +368,8 @@ def test_a_bad_source_or_destination_changes_nothing(start, site):
         assert refused.returncode and problem in refused.error, refused.error
     assert "No such file" in hosts.files("import", site.folder / "typo", "--replace", code=1).error
     assert "exists already" in hosts.files("export", site.folder, code=2).error
+    assert "redirect the output" in hosts.files("export", site.folder / "a.tar", code=2).error
+    assert "in the future" in hosts.files("export", outside, "--rev=99999", code=2).error
     assert "check --election" in hosts.outrigger("files", "export", outside, code=1).error
     left = site.folder / ".outrigger-files-of-a-killed-command"
     left.mkdir()

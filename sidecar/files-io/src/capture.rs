@@ -3,9 +3,10 @@
 //! One round is [`Capture::begin`], [`Capture::advance`] until it succeeds, [`Capture::cut`], and [`Capture::settle`] once the cut is
 //! stored. The paths of a round are fixed at its beginning, so it ends however busy the program is.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, Metadata};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::{self, File, Metadata};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,10 +30,10 @@ pub struct Findings {
     pub unclosed: Vec<PathBuf>,
     /// Files in which an audit has found a change without an event.
     pub unreported: Vec<PathBuf>,
-    /// Databases with a rollback journal that keep changing.
+    /// Databases that were read in full many times since the last audit, because they have a rollback journal.
     pub journaled: Vec<PathBuf>,
-    /// How often a database in WAL mode was compared in full.
-    pub comparisons: u64,
+    /// The same, because their WAL was gone before it was read.
+    pub reopened: Vec<PathBuf>,
 }
 
 /// Follows a directory.
@@ -46,6 +47,8 @@ pub struct Capture {
     /// What is left of this round.
     work: BTreeMap<PathBuf, Touch>,
     examined: BTreeSet<PathBuf>,
+    /// The names of each inode that has several. They are looked up at most once in a round.
+    linked: Option<HashMap<u64, Vec<PathBuf>>>,
     /// The failed attempts on the first path of `work`, and the time of the first.
     attempts: u32,
     waiting_since: Option<Instant>,
@@ -65,6 +68,7 @@ impl Capture {
             unsettled: BTreeSet::new(),
             work: BTreeMap::new(),
             examined: BTreeSet::new(),
+            linked: None,
             attempts: 0,
             waiting_since: None,
             is_restored,
@@ -105,6 +109,7 @@ impl Capture {
     pub fn begin(&mut self) -> Result<(), CaptureError> {
         self.watcher.set_settled(false);
         self.watcher.drain().map_err(CaptureError::io(&self.watcher.scope.root))?;
+        self.linked = None;
         self.watcher.renames.clear();
         self.watcher.new_directories.clear();
         for (path, touch) in std::mem::take(&mut self.watcher.pending) {
@@ -163,7 +168,7 @@ impl Capture {
         self.watcher.set_settled(self.watcher.pending.is_empty() && self.unsettled.is_empty());
     }
 
-    /// Begins an audit, which looks for changes that cause no event, such as writes through a memory mapping or another hard link.
+    /// Begins an audit, which looks for changes that cause no event, such as writes through a memory mapping or a hard link outside the directory.
     pub fn begin_audit(&mut self) {
         self.unreported.clear();
         self.unaudited = vec![PathBuf::new()];
@@ -180,13 +185,9 @@ impl Capture {
         if !is_unclosed && self.work.is_empty() {
             let was_quiet = self.watcher.quiet.is_quiet();
             let events = self.watcher.events;
-            let comparisons = self.databases.get(&path).map(|database| database.comparisons);
+
             let is_read = self.attempt(path.clone(), Touch::UNKNOWN).is_ok() && self.watcher.drain().is_ok();
-            self.databases
-                .get_mut(&path)
-                .into_iter()
-                .zip(comparisons)
-                .for_each(|(it, count)| it.comparisons = count);
+            self.databases.get_mut(&path).into_iter().for_each(|database| database.comparisons = 0);
             // A change during the comparison explains a difference.
             if was_quiet && is_read && self.watcher.events == events && self.stage.tree.has_new_content(&path)
             {
@@ -207,18 +208,17 @@ impl Capture {
                 && !self.databases.contains_key(*path)
                 && !self.is_part_of_database(path)
         });
-        // Creating a database takes a few transactions.
-        let journaled = self.databases.iter().filter(|(_, it)| !it.header.uses_wal && it.comparisons > 20);
+        // Creating a database takes a few comparisons.
+        let slow = |uses_wal: bool| {
+            let found =
+                self.databases.iter().filter(|(_, it)| it.header.uses_wal == uses_wal && it.comparisons > 20);
+            found.map(|(path, _)| path.clone()).take(at_most).collect()
+        };
         Findings {
             unclosed: unclosed.map(|(path, _)| path.clone()).take(at_most).collect(),
             unreported: self.unreported.iter().take(at_most).cloned().collect(),
-            journaled: journaled.map(|(path, _)| path.clone()).take(at_most).collect(),
-            comparisons: self
-                .databases
-                .values()
-                .filter(|it| it.header.uses_wal)
-                .map(|it| it.comparisons)
-                .sum(),
+            journaled: slow(false),
+            reopened: slow(true),
         }
     }
 
@@ -341,6 +341,7 @@ impl Capture {
             if let Some(draft) = plain::read(&mut reading)? {
                 self.forget_database(path);
                 self.stage.tree.stage(path, draft);
+                self.add_other_names(path, &file);
             }
             return Ok(());
         };
@@ -352,6 +353,28 @@ impl Capture {
             self.remove_stored_siblings(path);
         }
         draft.map(|draft| draft.into_iter().for_each(|draft| self.stage.tree.stage(path, draft)))
+    }
+
+    /// A write through one hard link causes no event for the others.
+    fn add_other_names(&mut self, path: &Path, file: &File) {
+        let Some(metadata) =
+            file.metadata().ok().filter(|it| it.nlink() > 1 && self.stage.tree.has_new_content(path))
+        else {
+            return;
+        };
+        let linked = self.linked.get_or_insert_with(|| {
+            let mut linked = HashMap::<u64, Vec<PathBuf>>::new();
+            for path in self.stage.tree.descendants(Path::new("")) {
+                let found = fs::symlink_metadata(self.watcher.scope.root.join(&path)).ok();
+                if let Some(found) = found.filter(|it| it.is_file() && it.nlink() > 1) {
+                    linked.entry(found.ino()).or_default().push(path);
+                }
+            }
+            linked
+        });
+        for other in linked.remove(&metadata.ino()).into_iter().flatten().filter(|other| other != path) {
+            self.add_work(other, Touch::UNKNOWN);
+        }
     }
 
     /// The watch comes first, so a file is either in the listing or causes an event.

@@ -9,9 +9,11 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use outrigger_files::wal::{DatabaseHeader, Position};
 use outrigger_files::{Draft, Entry, Kind};
+use tempfile::TempDir;
 
 use crate::error::CaptureError;
 use crate::locks::{Holder, PENDING, RESERVED, SHARED};
@@ -20,8 +22,10 @@ use crate::plain::Reading;
 use crate::stage::{self, first_bytes};
 use crate::watch::{JOURNAL, Touch, sibling};
 
-/// How many comparisons are tried without a lock.
-const UNLOCKED_ATTEMPTS: u32 = 3;
+/// In WAL mode, a reader's lock only delays checkpoints, so it is taken after this many failed comparisons.
+const UNLOCKED_ATTEMPTS: u32 = 2;
+/// With a rollback journal, it fails the commits of a program that has no busy timeout, so it is taken only after this time.
+const UNLOCKED_TIME: Duration = Duration::from_secs(1);
 
 /// What is known about a database, as it is staged or stored.
 #[derive(Clone, Copy, Debug)]
@@ -117,6 +121,11 @@ impl Database {
         if attempts >= UNLOCKED_ATTEMPTS && !before.delay_checkpoints().map_err(&failed)? {
             return Err(changing());
         }
+        // The last connection checkpoints as it closes, and only this lock prevents that. The program then leaves its WAL behind, so the
+        // lock is for one that opens the database for each write, or has failed the comparison twice more.
+        if attempts >= if before.is_connected() { 2 * UNLOCKED_ATTEMPTS } else { UNLOCKED_ATTEMPTS } {
+            SHARED.share(file).map_err(&failed)?;
+        }
         let generation = before.start().map_err(&failed)?;
         let mut draft = self.compare(reading, file)?;
         let mut target = Target { path, stage: reading.stage, draft: &mut draft };
@@ -137,31 +146,32 @@ impl Database {
     }
 
     fn compare_with_journal(&mut self, reading: &mut Reading<'_>) -> Result<Draft, CaptureError> {
-        let Reading { path, file, attempts, .. } = *reading;
+        let Reading { path, file, attempts, waited, .. } = *reading;
         let failed = CaptureError::io(path);
-        let is_written = || Ok::<_, io::Error>(SHARED.holder(file)? == Holder::Writer);
         // New readers must let a waiting writer go first.
         let share = || Ok::<_, io::Error>(PENDING.holder(file)? != Holder::Writer && SHARED.share(file)?);
-        if is_written().map_err(&failed)? || (attempts >= UNLOCKED_ATTEMPTS && !share().map_err(&failed)?) {
+        if SHARED.holder(file).map_err(&failed)? == Holder::Writer
+            || (waited >= UNLOCKED_TIME && !share().map_err(&failed)?)
+        {
             return Err(CaptureError::Locked(path.to_owned()));
         }
-        let journal =
-            stage::open(&sibling(&reading.watcher.scope.root.join(path), JOURNAL)).map_err(&failed)?;
-        let recovered = journal.map(|journal| roll_back(file, journal, &reading.stage.scratch)).transpose();
-        let recovered = recovered.map_err(&failed)?.flatten();
-        if let Some(copy) = &recovered {
-            let header = first_bytes(copy).map_err(&failed)?.as_ref().and_then(DatabaseHeader::parse);
-            self.header = header.unwrap_or(DatabaseHeader { length: 0, ..self.header });
-        }
-        let draft = self.compare(reading, recovered.as_ref().unwrap_or(file))?;
-        // A write is visible before its event is queued, but its writer has the lock until then.
-        let is_locked = is_written().map_err(&failed)?;
-        let meanwhile = reading.watcher.peek(path).map_err(&failed)?;
-        if is_locked || meanwhile.written || meanwhile.replaced {
-            return Err(CaptureError::Changing(path.to_owned()));
-        }
+        let journal = abandoned_journal(file, &reading.watcher.scope.root.join(path)).map_err(&failed)?;
         // A writer that takes no locks looks dead, and commits by removing the journal, without another write to the file.
-        self.position = recovered.is_none().then(Position::default);
+        let position = journal.is_none().then(Position::default);
+        let draft = if attempts == 0 && journal.is_none() {
+            let draft = self.compare(reading, file)?;
+            ensure_undisturbed(reading).map(|()| draft)?
+        } else {
+            // Copying is several times faster than hashing, so it fits between two commits more often, and holds the lock for less time.
+            let copy = PrivateCopy::new(file, journal, &reading.stage.scratch).map_err(&failed)?;
+            ensure_undisturbed(reading)?;
+            SHARED.release(file).map_err(&failed)?;
+            let copy = copy.roll_back().map_err(&failed)?;
+            let header = first_bytes(&copy).map_err(&failed)?.as_ref().and_then(DatabaseHeader::parse);
+            self.header = header.unwrap_or(DatabaseHeader { length: 0, ..self.header });
+            self.compare(reading, &copy)?
+        };
+        self.position = position;
         Ok(draft)
     }
 
@@ -184,19 +194,53 @@ fn after(position: Position, touch: Touch) -> Position {
     }
 }
 
-/// If a writer has died during a transaction, returns a private copy of the database that SQLite has rolled back.
-fn roll_back(mut database: &File, mut journal: File, scratch: &Path) -> io::Result<Option<File>> {
-    if RESERVED.holder(database)? == Holder::Writer || matches!(first_bytes(&journal)?, None | Some([0])) {
-        return Ok(None);
+/// Fails if a database with a rollback journal was written since the attempt began.
+fn ensure_undisturbed(reading: &mut Reading<'_>) -> Result<(), CaptureError> {
+    let failed = CaptureError::io(reading.path);
+    // A write is visible before its event is queued, but its writer has the lock until then.
+    let is_locked = SHARED.holder(reading.file).map_err(&failed)? == Holder::Writer;
+    let meanwhile = reading.watcher.peek(reading.path).map_err(&failed)?;
+    if is_locked || meanwhile.written || meanwhile.replaced {
+        Err(CaptureError::Changing(reading.path.to_owned()))
+    } else {
+        Ok(())
     }
-    fs::create_dir_all(scratch)?;
-    let directory = tempfile::tempdir_in(scratch)?;
-    let copy = directory.path().join("database");
-    io::copy(&mut database, &mut File::create_new(&copy)?)?;
-    io::copy(&mut journal, &mut File::create_new(sibling(&copy, JOURNAL))?)?;
-    // The first read plays the journal back. This one does not parse the schema, which may need the program's extensions.
-    let read = rusqlite::Connection::open(&copy)
-        .and_then(|copy| copy.query_row("PRAGMA schema_version", [], |_| Ok(())));
-    read.map_err(io::Error::other)?;
-    File::open(copy).map(Some)
+}
+
+/// The journal of a writer that has died during a transaction.
+fn abandoned_journal(database: &File, path: &Path) -> io::Result<Option<File>> {
+    let Some(journal) = stage::open(&sibling(path, JOURNAL))? else { return Ok(None) };
+    let is_abandoned =
+        RESERVED.holder(database)? != Holder::Writer && !matches!(first_bytes(&journal)?, None | Some([0]));
+    Ok(is_abandoned.then_some(journal))
+}
+
+/// A database in the scratch directory, with its journal if that is abandoned.
+struct PrivateCopy(TempDir);
+
+impl PrivateCopy {
+    const NAME: &str = "database";
+
+    fn new(mut database: &File, journal: Option<File>, scratch: &Path) -> io::Result<Self> {
+        fs::create_dir_all(scratch)?;
+        let directory = tempfile::tempdir_in(scratch)?;
+        let path = directory.path().join(Self::NAME);
+        io::copy(&mut database, &mut File::create_new(&path)?)?;
+        if let Some(mut journal) = journal {
+            io::copy(&mut journal, &mut File::create_new(sibling(&path, JOURNAL))?)?;
+        }
+        Ok(Self(directory))
+    }
+
+    /// Has SQLite play the journal back, and returns the file.
+    fn roll_back(self) -> io::Result<File> {
+        let path = self.0.path().join(Self::NAME);
+        if sibling(&path, JOURNAL).exists() {
+            // The first read does that. This one does not parse the schema, which may need the program's extensions.
+            let read = rusqlite::Connection::open(&path)
+                .and_then(|copy| copy.query_row("PRAGMA schema_version", [], |_| Ok(())));
+            read.map_err(io::Error::other)?;
+        }
+        File::open(path)
+    }
 }

@@ -107,6 +107,9 @@ impl Directory {
     /// If it must not be emptied, or cannot be written.
     pub fn claim(root: &Path, ignore: Ignore, is_disposable: bool) -> Result<Self, DirectoryError> {
         let failed = DirectoryError::io(root);
+        if root.exists() && !root.is_dir() {
+            return Err(DirectoryError::NotDirectory(root.to_owned()));
+        }
         fs::create_dir_all(root).map_err(&failed)?;
         let scope = Scope::new(root, ignore).map_err(&failed)?;
         let mut children = fs::read_dir(root).map_err(&failed)?.filter_map(Result::ok);

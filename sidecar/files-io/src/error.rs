@@ -10,7 +10,7 @@ use outrigger_files::LimitError;
 pub enum CaptureError {
     /// The file changed while it was read.
     #[error(
-        "{0:?} keeps changing while it is read: ignore it if the program does not need it after a failover"
+        "{0:?} keeps changing while it is read: if it is a database, use journal_mode=WAL and keep a connection open; if the program does not need it after a failover, ignore it"
     )]
     Changing(PathBuf),
     /// A commit is not stored yet, and a writer has locked the database since.
@@ -65,9 +65,12 @@ pub enum DirectoryError {
     /// It may be the only copy of another cluster's files.
     #[error(
         "{0:?} has the files of an earlier run, but the cluster has other files or none: check the endpoints and the election's name. To \
-         keep them, copy the directory and pass the copy to `outrigger files import`. Then remove the directory, or delete the pod"
+         keep them, copy the directory and pass the copy to `outrigger files import`. Then remove the directory; on Kubernetes, delete the pod"
     )]
     OtherOrigin(PathBuf),
+    /// Something else has its name.
+    #[error("{0:?} is not a directory: pass the directory that the program keeps its files in")]
+    NotDirectory(PathBuf),
     /// Another wrapper has it.
     #[error("{0:?} is in use by another outrigger elect: give each candidate its own directory")]
     InUse(PathBuf),

@@ -56,6 +56,10 @@ impl Lock {
         }
     }
 
+    pub(crate) fn release(self, file: &File) -> io::Result<()> {
+        Ok(fcntl(file, FcntlArg::F_OFD_SETLK(&self.request(libc::F_UNLCK))).map(drop)?)
+    }
+
     fn request(self, kind: libc::c_int) -> libc::flock {
         let l_type = kind.try_into().unwrap_or_default();
         libc::flock { l_type, l_whence: 0, l_start: self.start, l_len: self.length, l_pid: 0 }

@@ -51,6 +51,11 @@ impl Log {
         Ok(Self { wal: open(&sibling(database, WAL))?, index })
     }
 
+    /// Whether a connection uses the index.
+    pub(crate) const fn is_connected(&self) -> bool {
+        self.index.is_some()
+    }
+
     /// Keeps checkpoints from writing the database file while this exists, as any reader of SQLite may. False if one is running.
     pub(crate) fn delay_checkpoints(&self) -> io::Result<bool> {
         self.index.as_ref().map_or(Ok(true), |index| READ_FILE.share(index))

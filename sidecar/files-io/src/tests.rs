@@ -78,6 +78,17 @@ fn a_file_that_is_being_rewritten_keeps_its_stored_content_unless_a_close_is_not
 }
 
 #[test]
+fn a_write_through_one_hard_link_is_stored_under_all_names() {
+    let (folder, mut capture) = stored(&["a", "other"]);
+    for content in ["new", "newer"] {
+        fs::hard_link(folder.path().join("a"), folder.path().join(content)).unwrap();
+        fs::write(folder.path().join("new"), content).unwrap();
+        assert!(round(&mut capture));
+        assert_eq!(["a", "new", content].map(|name| size(&capture, name)), [Some(content.len() as u64); 3]);
+    }
+}
+
+#[test]
 fn an_audit_stores_and_names_a_change_without_an_event() {
     let (folder, mut capture) = stored(&["linked", "other"]);
     let outside = tempfile::tempdir().unwrap();

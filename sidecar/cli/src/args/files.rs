@@ -105,7 +105,7 @@ pub(crate) struct ExportArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// A directory, a tar archive of its contents, or - for such an archive on standard input
+    /// A directory, a tar archive of its contents (also with gzip), or - for such an archive on standard input
     pub(crate) source: PathBuf,
     #[command(flatten)]
     pub(crate) of: ElectionArg,

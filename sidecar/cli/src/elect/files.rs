@@ -45,6 +45,10 @@ impl Supervisor<'_> {
                 return;
             }
         }
+        // That was logged already.
+        if session.stage() == Stage::Superseded {
+            return;
+        }
         log(
             "the last changes of the files may not be stored; no client has received a response that depends on them",
         );

@@ -282,7 +282,7 @@ impl Active<'_> {
                 "the leadership is lost or cannot be confirmed: stopping the program".to_owned()
             }
             Cause::HandOver | Cause::Failed if self.files_stage() != Stage::Serving => {
-                "the files are no longer stored: stopping the program".to_owned()
+                "the gate is closed: stopping the program".to_owned()
             }
             Cause::HandOver => "the operator has asked for a handover: stopping the program".to_owned(),
             Cause::Exited(_) if self.program.is_unguarded => {

@@ -5,6 +5,7 @@ use std::io::{self, BufRead as _, BufReader, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use outrigger_files::{MAX_BYTES, MAX_COUNT};
+use outrigger_text::error_chain;
 use tempfile::TempDir;
 
 use crate::error::CliError;
@@ -74,6 +75,9 @@ pub(super) fn pack(directory: &Path) -> io::Result<()> {
 /// Unpacks an archive, which may be compressed with gzip. It fails unless the whole archive has arrived.
 pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<()> {
     let mut input = BufReader::new(input);
+    if input.fill_buf()?.starts_with(b"SQLite format 3\0") {
+        return Err(io::Error::other("it is a database: pass the directory that it is in"));
+    }
     let is_gzip = input.fill_buf()?.starts_with(&[0x1f, 0x8b]);
     let input: Box<dyn Read> =
         if is_gzip { Box::new(flate2::bufread::MultiGzDecoder::new(input)) } else { Box::new(input) };
@@ -105,7 +109,10 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<()> {
 }
 
 fn unpack_entry(mut entry: tar::Entry<'_, impl Read>, directory: &Path) -> io::Result<()> {
-    if entry.unpack_in(directory)? {
+    let cut_off = |error: io::Error| {
+        io::Error::other(format!("it is cut off, or cannot be unpacked: {}", error_chain(&error)))
+    };
+    if entry.unpack_in(directory).map_err(cut_off)? {
         Ok(())
     } else {
         Err(io::Error::other(format!("{:?} leads out of the directory", entry.path()?)))

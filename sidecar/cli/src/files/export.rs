@@ -38,13 +38,8 @@ impl<'a> Export<'a> {
                 "redirect it to a file, and do not pass -t to kubectl exec",
             )?;
             archive::work_directory()?
-        } else if to.file_name().is_none()
-            || fs::read_dir(to).map_or(to.symlink_metadata().is_ok(), |mut it| it.next().is_some())
-        {
-            return Err(CliError::Usage(format!("{to:?} exists already: name a new directory")));
         } else {
-            let parent = to.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            Scratch::create(parent).map_err(unwritable)?
+            Scratch::create(parent_of_new(to)?).map_err(unwritable)?
         };
         let restore = Restore::into_new(draft.path()).map_err(failed)?;
         Ok(Self {
@@ -88,6 +83,23 @@ impl<'a> Export<'a> {
     }
 }
 
+/// The directory beside which a destination is written.
+fn parent_of_new(to: &Path) -> Result<&Path, CliError> {
+    let parent = to.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let problem = if fs::read_dir(to).map_or(to.symlink_metadata().is_ok(), |mut it| it.next().is_some()) {
+        "exists already, and is no empty directory: name a new one"
+    } else if to.file_name().is_none() {
+        "cannot be replaced: name a new directory within it"
+    } else if to.extension().is_some_and(|it| ["tar", "tgz", "gz"].iter().any(|known| it == *known)) {
+        "would be a directory: for an archive, pass - and redirect the output"
+    } else if !parent.is_dir() {
+        "has no parent directory: create that first"
+    } else {
+        return Ok(parent);
+    };
+    Err(CliError::Usage(format!("{to:?} {problem}")))
+}
+
 pub(super) async fn export(endpoints: &Endpoints, args: &ExportArgs, revision: i64) -> Result<(), CliError> {
     let mut store = Store::new(endpoints, Keys::of(&args.of.election));
     let mut attempts = 0;
@@ -105,6 +117,11 @@ pub(super) async fn export(endpoints: &Endpoints, args: &ExportArgs, revision: i
             }
             Err(CliError::Refused { code: tonic::Code::OutOfRange, .. })
                 if revision == 0 && attempts < ATTEMPTS => {}
+            Err(CliError::Refused { code: tonic::Code::OutOfRange, .. }) if revision > 0 => {
+                return Err(CliError::Usage(format!(
+                    "--rev {revision} is in the future: `outrigger files status` shows the last change"
+                )));
+            }
             Err(error) if attempts < ATTEMPTS && error.is_temporary() => {}
             Err(error) => return Err(error),
         }

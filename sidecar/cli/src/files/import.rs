@@ -21,7 +21,7 @@ use crate::args::files::ImportArgs;
 use crate::connect::Endpoints;
 use crate::error::CliError;
 use crate::lease;
-use crate::output::Output;
+use crate::output::{Output, note};
 
 /// If the import is killed, the program stays down for this long.
 const TTL: Duration = Duration::from_secs(15);
@@ -108,8 +108,16 @@ async fn store_source(
     let Head { count, bytes, .. } = *capture.tree().head();
     let all = capture.tree().descendants(Path::new(""));
     let top = Vec::from_iter(all.iter().filter(|path| path.components().count() == 1).take(8));
+    if let [only] = top.as_slice()
+        && count > 1
+    {
+        note(&format!(
+            "warning: all files are in the subdirectory {only:?}; if the program expects its contents, import those with --replace"
+        ));
+    }
+    let election = &args.of.election;
     Ok(format!(
-        "imported {count} entries, {bytes} bytes, beginning with {top:?}{}",
+        "imported {count} entries, {bytes} bytes, for the election {election:?}, beginning with {top:?}{}",
         replaced.unwrap_or_default()
     ))
 }

@@ -37,7 +37,9 @@ pub(crate) enum FilesError {
     Capture(#[from] CaptureError),
     #[error(transparent)]
     Superseded(#[from] Superseded),
-    #[error("no files are stored for the election {0:?}: check --election, and the revision or time")]
+    #[error(
+        "no files are stored for the election {0:?}: check --election, which is the name that was given to `outrigger elect`"
+    )]
     NothingStored(String),
     #[error("the gate cannot listen on port {port} ({error}): choose another port for --gate")]
     Listen { port: u16, error: std::io::Error },
@@ -48,10 +50,18 @@ fn failed(error: impl Into<FilesError>) -> CliError {
 }
 
 pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Output) -> Result<(), CliError> {
-    match verb {
-        FilesVerb::Status(of) => export::status(endpoints, &of.election, output).await,
-        FilesVerb::Export { to, rev } => export::export(endpoints, &to, rev).await,
-        FilesVerb::Import(args) => import::import(endpoints, &args, output).await,
+    let command = async {
+        match verb {
+            FilesVerb::Status(of) => export::status(endpoints, &of.election, output).await,
+            FilesVerb::Export { to, rev } => export::export(endpoints, &to, rev).await,
+            FilesVerb::Import(args) => import::import(endpoints, &args, output).await,
+        }
+    };
+    // Dropping the command removes its temporary files.
+    tokio::select! {
+        biased;
+        Ok(()) = tokio::signal::ctrl_c() => Err(CliError::Incomplete("interrupted: run the command again".to_owned())),
+        done = command => done,
     }
 }
 

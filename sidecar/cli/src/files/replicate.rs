@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use outrigger_files::{Cut, Fence, Head, Loaded, Operation, Transaction, Value, Writer};
 use outrigger_files_io::{Capture, Quiet};
 use outrigger_settings::files::Upgrade;
+use outrigger_settings::singleton::ELECTION;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -277,7 +278,14 @@ async fn load(files: &Files, store: &mut Store) -> Result<Option<(Loaded, i64)>,
     if loaded.tree.head().cut == 0 {
         files.directory.check_origin(None).map_err(failed)?;
         if files.args.wait_for_import {
-            files.status.block("the program waits for its files: store them with `outrigger files import`");
+            let flag = if files.election == ELECTION {
+                String::new()
+            } else {
+                format!(" --election {:?}", files.election)
+            };
+            files.status.block(&format!(
+                "the program waits for its files: store them with `outrigger files import{flag}`"
+            ));
             return Ok(None);
         }
     }

@@ -25,6 +25,7 @@ pub(crate) struct Files {
     pub(super) args: StoredArgs,
     pub(super) directory: Directory,
     pub(super) endpoints: Endpoints,
+    pub(super) election: String,
     pub(super) keys: Keys,
 }
 
@@ -84,6 +85,7 @@ impl Files {
             args: args.stored.clone(),
             directory,
             endpoints: endpoints.clone(),
+            election: args.name.clone(),
             keys,
         })))
     }

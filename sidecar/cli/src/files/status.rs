@@ -23,7 +23,6 @@ pub(crate) struct Status(Arc<Mutex<Shared>>);
 struct Shared {
     report: Report,
     failing_since: Option<Instant>,
-    comparisons: u64,
 }
 
 impl Status {
@@ -85,24 +84,18 @@ impl Status {
             )
         });
         let warnings = Vec::from_iter(unclosed.chain(unreported).chain(crowded));
-        let advice = findings.journaled.first().map(|path| {
+        let journaled = findings.journaled.iter().map(|path| {
             format!("{path:?} has a rollback journal, so it is read in full after each change: journal_mode=WAL is much faster")
         });
+        let reopened = findings.reopened.iter().map(|path| {
+            format!("{path:?} is often read in full, because the program removes or truncates its WAL: keeping one connection open is much faster")
+        });
+        let advice = journaled.chain(reopened).next();
         let mut shared = self.lock();
         for warning in warnings.iter().filter(|warning| !shared.report.warnings.contains(warning)) {
             log(&format!("warning: {warning}"));
         }
         advice.iter().filter(|_| shared.report.advice != advice).for_each(|advice| log(advice));
-        // This is how a user, or a test, finds out why responses are slow.
-        if findings.comparisons.checked_ilog2() > shared.comparisons.checked_ilog2()
-            && findings.comparisons >= 16
-        {
-            log(&format!(
-                "databases in WAL mode were read in full {} times, because their WAL was gone before it was read",
-                findings.comparisons
-            ));
-        }
-        shared.comparisons = findings.comparisons.max(shared.comparisons);
         shared.report.warnings = warnings;
         shared.report.advice = advice;
     }

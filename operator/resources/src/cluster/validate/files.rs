@@ -107,9 +107,10 @@ pub fn gates(spec: &RaftClusterSpec) -> Result<Vec<Gate>, String> {
 fn directory(template: &Value, container: &Value, volume: &str) -> Result<String, String> {
     let is_named = |item: &&Value| item.get("name").is_some_and(|name| name == volume);
     let found = template.get("spec").into_iter().flat_map(|spec| list(spec, "volumes")).find(is_named);
-    if found.and_then(|found| found.get("emptyDir")).is_none_or(Value::is_null) {
+    let found = found.ok_or("is not in spec.template.spec.volumes: add it there, with `emptyDir: {}`")?;
+    if found.get("emptyDir").is_none_or(Value::is_null) {
         return Err(
-            "is not an emptyDir in spec.template.spec.volumes, and every run would overwrite it: use `emptyDir: {}`, and bring existing \
+            "is not an emptyDir, and every run would overwrite it: use `emptyDir: {}`, and bring existing \
              files in with `outrigger files import`"
                 .to_owned(),
         );

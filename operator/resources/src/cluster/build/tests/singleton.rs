@@ -85,7 +85,7 @@ fn files_that_could_not_be_kept_are_refused_by_name() {
             json!({"name": "data", "persistentVolumeClaim": {}}),
             ".volume: \"data\" is not an emptyDir",
         ),
-        ("/singleton/files/volume", json!("other"), ".volume: \"other\" is not an emptyDir"),
+        ("/singleton/files/volume", json!("other"), ".volume: \"other\" is not in spec.template"),
         (
             "/template/spec/containers/0",
             json!({"name": "logs", "volumeMounts": mount}),
