@@ -18,7 +18,7 @@ from backup_store import Store
 from processes import run, until
 from servers import OUTRIGGER
 from singleton_files import INNER, NOTES, OUTER, Hosts, create_note, pocketbase, program
-from test_files import Client, puppet, restart
+from test_files import Client, puppet
 
 pytestmark = pytest.mark.benchmark
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
@@ -96,7 +96,13 @@ def test_time_and_memory_by_the_size_of_the_files(site, mebibytes):
     rewritten = time.monotonic() - began
     print(f"RESULT {mebibytes} MiB: import {imported:.1f} s, handover {statistics.median(failovers):.2f} s, rewrite {rewritten:.1f} s,", end=" ")
     print(f"wrapper {restored >> 20} MiB, and {leader.wrapper.peak_bytes() >> 20} MiB after the rewrite")
-    restart(hosts, leader)
+    began = time.monotonic()
+    leader.wrapper.child.terminate()
+    leader.wrapper.child.wait()
+    # Its new election key makes the revision that the next leader reads an older one, with as many deleted keys as pages.
+    leader.start()
+    until("a handover", lambda: any(host.is_serving() for host in hosts.all if host is not leader), 600)
+    print(f"RESULT {mebibytes} MiB: handover directly after the rewrite {time.monotonic() - began:.1f} s")
 
 
 def size_of(*directories):

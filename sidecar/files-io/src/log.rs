@@ -122,17 +122,20 @@ impl Log {
                 let Some(frame) = cursor.advance(bytes) else { return Ok(count) };
                 let block = stage.keep(path, cursor.page_size, frame.block, frame.content)?;
                 pages.push((frame.block, block));
+                // Up to the index's end all frames are committed, so the pages of a large transaction need no list of their own.
+                if frame.commit.is_some() || end != u32::MAX {
+                    for (number, block) in pages.drain(..) {
+                        match block {
+                            Some(block) => draft.blocks.insert(number, block),
+                            None => draft.blocks.remove(&number),
+                        };
+                    }
+                }
                 let Some(length) = frame.commit else { continue };
                 // SQLite can repeat a commit frame to fill a sector. Counting it could hide a missed commit.
                 let last: Option<(u32, Option<Hash>)> = Some((frame.block, block.map(|block| block.hash)));
-                count += u32::from(pages.len() > 1 || previous != last);
+                count += u32::from(cursor.frames > committed.frames + 1 || previous != last);
                 previous = last;
-                for (number, block) in pages.drain(..) {
-                    match block {
-                        Some(block) => draft.blocks.insert(number, block),
-                        None => draft.blocks.remove(&number),
-                    };
-                }
                 draft.entry.size = u64::from(length) * u64::from(cursor.page_size);
                 *committed = cursor;
             }

@@ -147,6 +147,11 @@ impl Tree {
         self.head.cut += 1;
         self.head.time = time;
         let mut cut = Cut { is_small: self.fits_one_transaction(), ..Cut::default() };
+        // Growing these would copy them, which doubles the memory that a VACUUM takes.
+        let slots =
+            self.staged.values().map(|draft| 2 + draft.as_ref().map_or(0, |it| it.blocks.len())).sum();
+        cut.puts.reserve_exact(slots);
+        cut.garbage.reserve_exact(slots);
         for (path, draft) in std::mem::take(&mut self.staged) {
             let mut stored = self.stored.remove(&path);
             self.head.bytes -= stored.as_ref().map_or(0, |stored| stored.entry.size);

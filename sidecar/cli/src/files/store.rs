@@ -12,7 +12,7 @@ use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use pb::request_op::Request;
 use pb::response_op::Response;
-use tonic::Status;
+use tonic::{Status, Streaming};
 
 use super::download::Download;
 use super::failed;
@@ -24,6 +24,8 @@ use crate::kv::prefix_end;
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// A member that hangs must leave time to turn to another one. It doubles with each failure in a row, up to `--timeout`.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
+/// A failure in the middle of a download starts it again, so a busy member gets more time.
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// Hears of each failed attempt, and may end the retries by returning the error.
@@ -119,7 +121,7 @@ impl Store {
         let mut parts = self.call(open).await?.into_inner();
         let head = self.keys.head();
         let mut head_revision = 0;
-        while let Some(part) = self.call(async |_| parts.message().await).await? {
+        while let Some(part) = self.next_part(&mut parts).await? {
             for pair in part.range_response.unwrap_or_default().kvs {
                 if pair.key == head {
                     head_revision = pair.mod_revision;
@@ -128,6 +130,19 @@ impl Store {
             }
         }
         Ok(head_revision)
+    }
+
+    async fn next_part(
+        &mut self,
+        parts: &mut Streaming<pb::RangeStreamResponse>,
+    ) -> Result<Option<pb::RangeStreamResponse>, CliError> {
+        let late = |_| Err(Status::deadline_exceeded(format!("no further keys within {PART_TIMEOUT:?}")));
+        let part = tokio::time::timeout(PART_TIMEOUT, parts.message()).await.unwrap_or_else(late);
+        let error = |status: Status| match &self.connection {
+            Some(connection) => connection.refused_read(&status),
+            None => CliError::NoEndpoint { problems: vec![status.message().to_owned()] },
+        };
+        part.map_err(error).inspect_err(|error| self.turn_from(error))
     }
 
     /// Carries out one transaction of a cut, and returns the revision after it.

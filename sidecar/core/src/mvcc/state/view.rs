@@ -270,22 +270,21 @@ impl View {
         let is_before = move |known: &Key| known.row.key() < span.start();
         let is_within = move |known: &&Key| !span.ends_before(known.row.key());
         let is_now = at >= self.revision;
-        let rows = |keys: &'a Keys| {
-            let keys = keys.iter_from(is_before).take_while(is_within);
-            keys.filter_map(move |known| if is_now { Some(&known.row) } else { known.row_at(at) }).peekable()
-        };
-        let mut living = rows(&self.current);
-        let mut gone = (!is_now).then(|| rows(&self.gone));
+        let keys = |keys: &'a Keys| keys.iter_from(is_before).take_while(is_within).peekable();
+        let mut living = keys(&self.current);
+        let mut gone = (!is_now).then(|| keys(&self.gone));
         // Merges two sorted runs without a common key.
-        std::iter::from_fn(move || {
+        let merged = std::iter::from_fn(move || {
             let next_gone = gone.as_mut().and_then(|gone| gone.peek().copied());
             match (living.peek(), next_gone) {
-                (Some(living), Some(gone)) if gone.key() < living.key() => {}
+                (Some(living), Some(gone)) if gone.row.key() < living.row.key() => {}
                 (None, Some(_)) => {}
                 (_, _) => return living.next(),
             }
             gone.as_mut()?.next()
-        })
+        });
+        // The filter comes last. Otherwise each part of a streamed range would search all further deleted keys for one that existed then.
+        merged.filter_map(move |known| if is_now { Some(&known.row) } else { known.row_at(at) })
     }
 
     /// How many rows [`View::rows_between`] gives; at the newest revision, they are counted without being looked at.
