@@ -90,7 +90,9 @@ groups:
           description: "Clients cannot reach the leader. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
           runbook: docs/reference/conditions.md#leader-service
       - alert: OutriggerFilesBlocked
-        expr: max by (namespace, name) (outrigger_operator_singleton_files_blocked) == 1
+        expr: |
+          max by (namespace, name) (outrigger_operator_singleton_files_blocked) == 1
+          unless on (namespace, name) outrigger:hibernated
         for: 1m
         labels: {severity: critical}
         annotations:

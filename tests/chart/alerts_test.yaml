@@ -103,6 +103,8 @@ tests:
       - {series: 'outrigger_operator_singleton_files_blocked{name="firing"}', values: 1+0x3}
       - {series: 'outrigger_operator_singleton_files_blocked{name="healthy"}', values: 0+0x3}
       - {series: 'outrigger_operator_singleton_files_blocked{name="brief"}', values: 0+0x2 1}
+      - {series: 'outrigger_operator_singleton_files_blocked{name="hibernated"}', values: 1+0x3}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x3}
     promql_expr_test:
       - expr: count by (name) (ALERTS{alertname="OutriggerFilesBlocked", alertstate="firing"})
         eval_time: 3m

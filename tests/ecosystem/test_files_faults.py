@@ -11,7 +11,15 @@ from pathlib import Path
 import pytest
 from processes import ROOT, run, until
 from servers import OUTRIGGER
-from singleton_files import INNER, OUTER, Hosts, NoteWriters, kine, lost_notes, pocketbase
+from singleton_files import (
+    INNER,
+    OUTER,
+    Hosts,
+    NoteWriters,
+    kine,
+    lost_notes,
+    pocketbase,
+)
 
 FAULTS = ["kill", "kill-host", "lose-directory", "crash", "stop", "freeze", "freeze-wrapper", "partition", "quorum", "hiccup", "member"]
 STRIKES = int(os.environ.get("OUTRIGGER_TEST_FAULTS", "24"))

@@ -379,18 +379,17 @@ impl Capture {
 
     /// The watch comes first, so a file is either in the listing or causes an event.
     fn scan(&mut self, path: &Path) -> Result<(), CaptureError> {
-        let is_root = path.as_os_str().is_empty();
-        let listed =
-            self.watcher.watch(path).and_then(|()| self.list(path)).map_err(|source| {
-                match source.kind() {
-                    io::ErrorKind::StorageFull => CaptureError::Watch { path: path.to_owned(), source },
-                    _ if is_root => CaptureError::Io { path: self.watcher.scope.root.clone(), source },
-                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
-                        CaptureError::Changing(path.to_owned())
-                    }
-                    _ => CaptureError::Io { path: path.to_owned(), source },
-                }
-            })?;
+        let listed = self.watcher.watch(path).and_then(|()| self.list(path)).map_err(|source| {
+            if source.kind() == io::ErrorKind::StorageFull {
+                CaptureError::Watch { path: path.to_owned(), source }
+            } else if path.as_os_str().is_empty() {
+                CaptureError::Io { path: self.watcher.scope.root.clone(), source }
+            } else if is_missing(&source) {
+                CaptureError::Changing(path.to_owned())
+            } else {
+                CaptureError::Io { path: path.to_owned(), source }
+            }
+        })?;
         let known =
             self.stage.tree.descendants(path).into_iter().filter(|known| known.parent() == Some(path));
         for child in listed.into_iter().chain(known) {
@@ -463,7 +462,9 @@ impl Capture {
 }
 
 fn exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    let is_missing =
-        |error: &io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
     result.map(Some).or_else(|error| if is_missing(&error) { Ok(None) } else { Err(error) })
+}
+
+fn is_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }

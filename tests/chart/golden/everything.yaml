@@ -898,6 +898,15 @@ spec:
             description: "Clients cannot reach the leader. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
             runbook: docs/reference/conditions.md#leader-service
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#leader-service
+        - alert: OutriggerFilesBlocked
+          expr: max by (namespace, name) (outrigger_operator_singleton_files_blocked) == 1
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "RaftCluster {{ $labels.namespace }}/{{ $labels.name }}: its singleton waits for its files, and clients get no response"
+            description: "The files cannot be stored or read. For the cause, run: kubectl outrigger status {{ $labels.name }} -n {{ $labels.namespace }}"
+            runbook: docs/reference/conditions.md#singleton
+            runbook_url: https://wiki.example/outrigger/reference/conditions.md#singleton
         - alert: OutriggerLeaderServiceNotFollowing
           expr: outrigger:leader_service unless on (job) outrigger_operator_leading == 1
           for: 1m

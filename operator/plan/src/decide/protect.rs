@@ -153,10 +153,9 @@ fn is_leader_cut_off(live: &Live<'_>, pod: PodId) -> bool {
     let Leader::Pod { name, .. } = &facts.rollout.leader else { return false };
     let is_recent = |fact: &Pod| fact.unhealthy_for < FAILOVER_WITHIN;
     facts.name.pod_id(name).filter(|leader| *leader != pod).is_some_and(|leader| {
-        match Standing::of(facts, leader, Some(live.leader)) {
-            Standing::Unheard => true,
-            standing => standing == Standing::Silent && facts.pods.get(&leader).is_some_and(is_recent),
-        }
+        let standing = Standing::of(facts, leader, Some(live.leader));
+        standing == Standing::Unheard
+            || (standing == Standing::Silent && facts.pods.get(&leader).is_some_and(is_recent))
     })
 }
 

@@ -108,7 +108,7 @@ fn files_that_could_not_be_kept_are_refused_by_name() {
         ("/singleton/files/ignore/0", json!("**"), ".ignore: \"**\" would ignore every file"),
     ] {
         let error = validate(&cluster(with_files(|spec| *spec.pointer_mut(path).unwrap() = value)))
-            .unwrap_err()
+            .unwrap_err()[0]
             .to_string();
         assert!(error.starts_with("spec.singleton.files") && error.contains(expected), "{error}");
     }
