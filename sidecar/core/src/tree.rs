@@ -1,10 +1,10 @@
 //! A persistent B-tree: cloning it is O(1), and a clone never sees what is written afterwards.
 //!
 //! The key space's views are clones of this tree, so its costs are the key space's costs: each entry is stored
-//! once (a B+tree's separators would keep the values of deleted keys alive), a node's right-hand split leaves the
-//! left half full (keys and revisions mostly arrive in order), and every node knows how many entries are below
-//! it (a range is counted without being walked). The first write below a node that a clone shares copies that
-//! node, so [`MAX_ENTRIES`] weighs the copying against the memory.
+//! once (a B+tree's separators would keep the values of deleted keys alive), nodes stay nearly full when entries arrive roughly in
+//! order, as keys and revisions mostly do, and every node knows how many entries are below it (a range is counted without being
+//! walked). The first write below a node that a clone shares copies that node, so [`Guide::MAX_ENTRIES`] weighs the copying
+//! against the memory.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,11 +13,11 @@ use std::ops::Range;
 // Without weak references, `make_mut` needs no atomic write. A put calls it for a dozen nodes.
 use triomphe::Arc;
 
-/// Largest number of entries in a node.
+/// The entries in a node of most trees.
 ///
 /// Measured with 100,000 rows of 256 bytes, for 6 to 24: smaller nodes cost memory and depth, larger ones cost a writer more
 /// reference counts to touch after each view.
-pub(crate) const MAX_ENTRIES: usize = 12;
+pub(crate) const USUAL_ENTRIES: usize = 12;
 
 /// Smallest number of entries after a removal: a smaller node is merged with a sibling, or takes an entry from it.
 const MIN_ENTRIES: usize = 4;
@@ -27,7 +27,10 @@ pub(crate) trait Guide<T>: Clone {
     /// What entries are searched by.
     type Sought: ?Sized;
 
-    /// Summarizes at most [`MAX_ENTRIES`] entries.
+    /// The most entries in a node.
+    const MAX_ENTRIES: usize;
+
+    /// Summarizes at most [`Guide::MAX_ENTRIES`] entries.
     fn of(entries: &[T]) -> Option<Self>;
 
     /// Adds the entry that was just inserted at `i`, without reading the others. Returns `None` if that needs a new summary.
@@ -45,9 +48,14 @@ pub(crate) trait Guide<T>: Clone {
     fn narrow(&self, entries: &[T], sought: &Self::Sought) -> Range<usize>;
 }
 
-/// No summary.
-impl<T: Ord> Guide<T> for () {
+/// No summary, for nodes of up to `N` entries.
+#[derive(Clone, Debug)]
+pub(crate) struct Unguided<const N: usize = USUAL_ENTRIES>;
+
+impl<T: Ord, const N: usize> Guide<T> for Unguided<N> {
     type Sought = T;
+
+    const MAX_ENTRIES: usize = N;
 
     fn of(_entries: &[T]) -> Option<Self> {
         None
@@ -68,7 +76,7 @@ impl<T: Ord> Guide<T> for () {
 
 /// An ordered set of entries. Two entries that compare equal are one: the later replaces the earlier.
 #[derive(Clone)]
-pub(crate) struct Tree<T, G = ()> {
+pub(crate) struct Tree<T, G = Unguided> {
     root: Option<Arc<Node<T, G>>>,
 }
 
@@ -85,10 +93,12 @@ struct Node<T, G> {
     guide: Option<G>,
 }
 
-enum Inserted<T, G> {
+enum Inserted<T> {
     Replaced(T),
-    Fitted,
-    Split(T, Arc<Node<T, G>>),
+    /// The node may now have one entry too many, which its parent corrects.
+    Added {
+        is_at_the_end: bool,
+    },
 }
 
 impl<T, G> Default for Tree<T, G> {
@@ -250,14 +260,14 @@ impl<T: Clone + Ord, G: Guide<T>> Tree<T, G> {
             return None;
         };
         match Node::insert(root, entry, is_last) {
-            Inserted::Replaced(old) => Some(old),
-            Inserted::Fitted => None,
-            Inserted::Split(middle, right) => {
-                let left = Arc::clone(root);
-                *root = Arc::new(Node::counted(vec![middle], vec![left, right]));
-                None
+            Inserted::Replaced(old) => return Some(old),
+            Inserted::Added { is_at_the_end } if root.entries.len() > G::MAX_ENTRIES => {
+                let (middle, right) = Arc::make_mut(root).split(is_at_the_end)?;
+                *root = Arc::new(Node::counted(vec![middle], vec![Arc::clone(root), right]));
             }
+            Inserted::Added { .. } => {}
         }
+        None
     }
 
     /// Removes the entry that `order` finds equal.
@@ -274,13 +284,13 @@ impl<T: Clone + Ord, G: Guide<T>> Tree<T, G> {
 }
 
 impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
-    fn insert(this: &mut Arc<Self>, entry: T, is_last: bool) -> Inserted<T, G> {
+    fn insert(this: &mut Arc<Self>, entry: T, is_last: bool) -> Inserted<T> {
         let node = Arc::make_mut(this);
         let found = if is_last { Err(node.entries.len()) } else { node.search(G::sought(&entry)) };
         let i = match found {
             Ok(i) => match node.entries.get_mut(i) {
                 Some(slot) => return Inserted::Replaced(std::mem::replace(slot, entry)),
-                None => return Inserted::Fitted,
+                None => return Inserted::Added { is_at_the_end: false },
             },
             Err(i) => i,
         };
@@ -293,21 +303,56 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
                 }
             }
             Some(child) => match Self::insert(child, entry, is_last) {
-                Inserted::Split(middle, right) => {
-                    node.add(i, middle);
-                    node.make_guide();
-                    insert_tight(&mut node.children, i + 1, right);
-                }
-                Inserted::Fitted => {}
                 Inserted::Replaced(old) => return Inserted::Replaced(old),
+                Inserted::Added { is_at_the_end } if child.entries.len() > G::MAX_ENTRIES => {
+                    node.relieve(i, is_at_the_end);
+                }
+                Inserted::Added { .. } => {}
             },
         }
         node.count += 1;
-        if node.entries.len() <= MAX_ENTRIES {
-            return Inserted::Fitted;
+        Inserted::Added { is_at_the_end: i + 1 >= node.entries.len() }
+    }
+
+    /// Corrects child `i`, which has one entry too many.
+    ///
+    /// Concurrent clients write keys nearly in order, but not exactly. A split then leaves a half-empty node that no later key goes to.
+    /// So a child first fills up the sibling on its left, if that has a good deal of room.
+    fn relieve(&mut self, i: usize, grew_at_the_end: bool) {
+        let left = i.checked_sub(1).and_then(|left| self.children.get(left));
+        let room = left.map_or(0, |left| G::MAX_ENTRIES - left.entries.len());
+        if room >= G::MAX_ENTRIES / 4 {
+            self.shift_left(i - 1, room);
+            if let Some([a, b]) = self.children.get_mut(i - 1..=i) {
+                Self::edit(a).make_guide();
+                Self::edit(b).make_guide();
+            }
+        } else if let Some((middle, right)) =
+            self.children.get_mut(i).and_then(|child| Arc::make_mut(child).split(grew_at_the_end))
+        {
+            self.add(i, middle);
+            insert_tight(&mut self.children, i + 1, right);
         }
-        let grew_at_the_end = i + 1 >= node.entries.len();
-        node.split(grew_at_the_end)
+        self.make_guide();
+    }
+
+    /// Moves `count` entries to child `left` from the child after it, through the entry between them.
+    fn shift_left(&mut self, left: usize, count: usize) {
+        self.guide = None;
+        let Some([a, b]) = self.children.get_mut(left..left + 2) else { return };
+        let Some(separator) = self.entries.get_mut(left) else { return };
+        let (a, b) = (Self::edit(a), Self::edit(b));
+        let mut moved = b.entries.drain(..count);
+        let Some(last) = moved.next_back() else { return };
+        a.entries.reserve_exact(count);
+        a.entries.push(std::mem::replace(separator, last));
+        a.entries.extend(moved);
+        let children = count.min(b.children.len());
+        let below: usize = b.children.iter().take(children).map(|child| child.count).sum();
+        a.children.reserve_exact(children);
+        a.children.extend(b.children.drain(..children));
+        a.count += count + below;
+        b.count -= count + below;
     }
 
     fn add(&mut self, i: usize, entry: T) {
@@ -317,7 +362,7 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
 
     /// A node with too many entries gets its guide when it splits.
     fn make_guide(&mut self) {
-        if self.guide.is_none() && self.entries.len() <= MAX_ENTRIES {
+        if self.guide.is_none() && self.entries.len() <= G::MAX_ENTRIES {
             self.guide = G::of(&self.entries);
         }
     }
@@ -329,20 +374,20 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
         node
     }
 
-    /// Splits a node that has one entry too many.
+    /// Splits a node that has one entry too many, and returns the middle entry and the new node after it.
     ///
     /// A node that grew at its end keeps nearly all entries: with keys that arrive in order, halves would stay half empty.
-    fn split(&mut self, grew_at_the_end: bool) -> Inserted<T, G> {
+    fn split(&mut self, grew_at_the_end: bool) -> Option<(T, Arc<Self>)> {
         let at = if grew_at_the_end { self.entries.len() - 2 } else { self.entries.len() / 2 };
         let entries = self.entries.split_off(at + 1);
         let children = if self.children.is_empty() { Vec::new() } else { self.children.split_off(at + 1) };
-        let Some(middle) = self.entries.pop() else { return Inserted::Fitted };
-        self.entries.shrink_to_fit();
-        self.children.shrink_to_fit();
+        let middle = self.entries.pop()?;
+        reallocate_tight(&mut self.entries);
+        reallocate_tight(&mut self.children);
         self.guide = G::of(&self.entries);
         let right = Self::counted(entries, children);
         self.count -= right.count + 1;
-        Inserted::Split(middle, Arc::new(right))
+        Some((middle, Arc::new(right)))
     }
 
     fn counted(entries: Vec<T>, children: Vec<Arc<Self>>) -> Self {
@@ -402,7 +447,7 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
         let left = i.saturating_sub(1);
         let (Some(a), Some(b)) = (self.children.get(left), self.children.get(left + 1)) else { return };
         let (a_len, b_len) = (a.entries.len(), b.entries.len());
-        if a_len + b_len < MAX_ENTRIES {
+        if a_len + b_len < G::MAX_ENTRIES {
             let separator = self.entries.remove(left);
             let right = Arc::unwrap_or_clone(self.children.remove(left + 1));
             if let Some(child) = self.children.get_mut(left) {
@@ -414,32 +459,29 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
             }
             return;
         }
+        if a_len <= b_len {
+            return self.shift_left(left, 1);
+        }
         let Some([a, b]) = self.children.get_mut(left..left + 2) else { return };
         let Some(separator) = self.entries.get_mut(left) else { return };
         let (a, b) = (Self::edit(a), Self::edit(b));
-        if a_len > b_len {
-            let Some(entry) = a.entries.pop() else { return };
-            b.entries.insert(0, std::mem::replace(separator, entry));
-            let moved = a.children.pop();
-            let below = moved.as_ref().map_or(0, |child| child.count);
-            if let Some(child) = moved {
-                b.children.insert(0, child);
-            }
-            a.count -= 1 + below;
-            b.count += 1 + below;
-        } else {
-            let entry = b.entries.remove(0);
-            a.entries.push(std::mem::replace(separator, entry));
-            let mut below = 0;
-            if !b.children.is_empty() {
-                let child = b.children.remove(0);
-                below = child.count;
-                a.children.push(child);
-            }
-            b.count -= 1 + below;
-            a.count += 1 + below;
+        let Some(entry) = a.entries.pop() else { return };
+        b.entries.insert(0, std::mem::replace(separator, entry));
+        let moved = a.children.pop();
+        let below = moved.as_ref().map_or(0, |child| child.count);
+        if let Some(child) = moved {
+            b.children.insert(0, child);
         }
+        a.count -= 1 + below;
+        b.count += 1 + below;
     }
+}
+
+/// `Vec::shrink_to_fit` would free nothing: mimalloc keeps a block that stays at least half full.
+fn reallocate_tight<E>(list: &mut Vec<E>) {
+    let mut tight = Vec::with_capacity(list.len());
+    tight.append(list);
+    *list = tight;
 }
 
 /// Inserts without `Vec`'s doubling: half of all nodes would carry room for entries that never come.
@@ -452,7 +494,7 @@ fn insert_tight<E>(list: &mut Vec<E>, i: usize, item: E) {
 
 /// The entries of a [`Tree`] in order.
 #[derive(Debug)]
-pub(crate) struct Iter<'a, T, G = ()> {
+pub(crate) struct Iter<'a, T, G = Unguided> {
     /// A path of nodes, each with its next entry; a node continues once all nodes above it on the stack are done.
     stack: Vec<(&'a Node<T, G>, usize)>,
 }

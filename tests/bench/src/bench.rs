@@ -25,6 +25,7 @@ mod listing;
 mod locks;
 mod overload;
 mod repair;
+mod rewrite;
 mod round_trips;
 mod saving;
 mod secured;
@@ -112,6 +113,9 @@ pub struct Options {
     /// Keys of the group `many-keys`.
     #[arg(long, default_value_t = 1_000_000, default_value_if("quick", "true", "10000"), value_parser = clap::value_parser!(u32).range(1..))]
     pub many_keys: u32,
+    /// Seconds of the group `rewrite`.
+    #[arg(long, default_value_t = 120.0, default_value_if("quick", "true", "2"), value_parser = seconds_from(0.1))]
+    pub rewrite_seconds: f64,
     /// Values of 100 KB in the group `repair`.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(2..=15_000), default_value_if("quick", "true", "100"))]
     pub repair_values: u32,
@@ -353,6 +357,7 @@ async fn measure(run: &mut Run, group: Group, side: &Side, place: usize) -> Resu
         Group::Locks => locks::locks(run, &start().await?, place).await?,
         Group::Memory => lifecycle::memory(run, &start().await?, place).await?,
         Group::LargeValues => large::large_values(run, &start().await?, &folder, place).await?,
+        Group::Rewrite => rewrite::rewrite(run, side, &folder, place).await?,
         Group::ManyKeys => large::many_keys(run, side, &folder, place).await?,
         Group::Failover => lifecycle::failover(run, &mut start().await?, place).await?,
         Group::SilentLeader => lifecycle::silent_leader(run, &mut start().await?, place).await?,

@@ -55,9 +55,7 @@ pub(super) fn digest(view: &View) -> u64 {
     for current in view.current.iter() {
         digest.row(&current.row);
     }
-    let keys = view.current.iter().chain(view.gone.iter());
-    let ended = keys.flat_map(|key| key.history.iter());
-    for old in ended.filter(|old| old.end.revision > view.compacted) {
+    for old in view.superseded().filter(|old| old.end.revision > view.compacted) {
         digest.number(old.end.revision);
         digest.number(i64::from(old.end.sub));
         digest.row(&old.row);

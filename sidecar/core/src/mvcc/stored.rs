@@ -9,8 +9,7 @@ use crate::values::{Extent, NoCopy, Owner, ValueId, ValueRef};
 /// The rows that stood at the compacted revision and were written before it; there is one for each key, so their order does not
 /// matter.
 pub(super) fn rows_before(view: &View) -> impl Iterator<Item = &Row> + Send + '_ {
-    let keys = view.current.iter().chain(view.gone.iter());
-    let ended = keys.flat_map(|key| key.history.iter()).filter(|old| old.end.revision > view.compacted);
+    let ended = view.superseded().filter(|old| old.end.revision > view.compacted);
     let living = view.current.iter().map(|current| &current.row);
     ended.map(|old| &old.row).chain(living).filter(|row| row.mark().revision < view.compacted)
 }

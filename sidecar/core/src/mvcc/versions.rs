@@ -10,7 +10,7 @@ use super::state::view::{NEVER_COMPACTED, View};
 use super::values::read_ahead::with_values;
 use crate::lease::{ATTACHMENT_BYTES, LEASE_BYTES, Lease};
 use crate::types::LeaseId;
-use crate::values::{Unreadable, ValueFiles, ValueStore};
+use crate::values::{Unreadable, ValueStore};
 
 /// One write of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -247,7 +247,7 @@ fn next_row(last: &mut Mark, version: &Version<'_>, is_granted: impl Fn(LeaseId)
     *last = mark;
     let lease = if is_granted(LeaseId(lease)) { lease } else { 0 };
     let row = Row::put(mark, version.key, Meta { create_revision, version: number, lease }, value, None);
-    Row::parse(row.as_ref(), &ValueFiles::new())
+    row.is_valid().then_some(row)
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn check<T: Ord + Clone>(node: &Node<T, ()>, is_root: bool) -> (usize, usize) {
+fn check<T: Ord + Clone>(node: &Node<T, Unguided>, is_root: bool) -> (usize, usize) {
     assert!(is_root || !node.entries.is_empty(), "only the root of an empty tree may be empty");
-    assert!(node.entries.len() <= MAX_ENTRIES);
+    assert!(node.entries.len() <= USUAL_ENTRIES);
     assert!(node.entries.windows(2).all(|pair| pair[0] < pair[1]));
     if node.children.is_empty() {
         assert_eq!(node.count, node.entries.len());
@@ -70,17 +70,20 @@ proptest! {
 }
 
 #[test]
-fn entries_in_order_fill_their_nodes() {
-    let mut tree = Tree::<_>::default();
-    for key in 0..10_000_u32 {
-        tree.insert(key);
-    }
-    check_tree(&tree);
-    fn leaves<T>(node: &Node<T, ()>) -> usize {
+fn entries_in_order_or_nearly_so_fill_their_nodes() {
+    fn leaves<T>(node: &Node<T, Unguided>) -> usize {
         if node.children.is_empty() { 1 } else { node.children.iter().map(|child| leaves(child)).sum() }
     }
-    let leaves = leaves(tree.root.as_ref().unwrap());
-    assert!(leaves <= 10_000 / (MAX_ENTRIES - 2), "{leaves} leaves for 10,000 entries");
+    // The mask reverses each run of that many entries.
+    for mask in [0, 1, 3] {
+        let mut tree = Tree::<_>::default();
+        for key in 0..10_000_u32 {
+            tree.insert(key ^ mask);
+        }
+        check_tree(&tree);
+        let leaves = leaves(tree.root.as_ref().unwrap());
+        assert!(leaves <= 10_000 / (USUAL_ENTRIES - 2), "{leaves} leaves for 10,000 entries, mask {mask}");
+    }
 }
 
 #[test]
@@ -102,6 +105,8 @@ fn removing_everything_front_to_back_leaves_an_empty_tree() {
 /// A copy of a node's entries.
 impl Guide<u32> for Vec<u32> {
     type Sought = u32;
+
+    const MAX_ENTRIES: usize = USUAL_ENTRIES;
 
     fn of(entries: &[u32]) -> Option<Self> {
         Some(entries.to_vec())

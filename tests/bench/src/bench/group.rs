@@ -35,6 +35,8 @@ pub enum Group {
     Memory,
     /// Values of 10 KB: the time to write them, memory, and cold reads.
     LargeValues,
+    /// Values of 4 KiB that are rewritten for two minutes within a small quota: the rate, and the bytes that reach the disk.
+    Rewrite,
     /// Many keys: the time to write them, memory, and a restart.
     ManyKeys,
     /// `kill -9` of the leader until the first write is accepted.

@@ -6,7 +6,6 @@ use crate::mvcc::state::row::{Mark, Meta, Row};
 use crate::mvcc::state::view::View;
 use crate::mvcc::values::spill::Spill;
 use crate::types::{Index, LeaseId};
-use crate::values::ValueFiles;
 
 impl Amend {
     pub(in crate::mvcc) fn apply(
@@ -55,7 +54,7 @@ impl Amend {
                 &[],
                 None,
             );
-            Row::parse(row.as_ref(), &ValueFiles::new()).is_some()
+            row.is_valid()
         };
         version == 0 || (is_past && parses())
     }

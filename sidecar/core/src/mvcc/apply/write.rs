@@ -6,7 +6,7 @@
 use crate::mvcc::commands::span::Span;
 use crate::mvcc::state::row::{Mark, Meta, Row};
 use crate::mvcc::state::size::Size;
-use crate::mvcc::state::view::{Key, Logged, Superseded, View};
+use crate::mvcc::state::view::{Key, Keys, Living, Logged, Superseded, View};
 use crate::mvcc::values::spill::Spill;
 use crate::tree::Tree;
 use crate::types::LeaseId;
@@ -29,19 +29,25 @@ impl View {
 
     /// Replaces a key's row with the one that `make` builds from it, in a single search; gives back both rows.
     fn replace(&mut self, key: &[u8], make: impl FnOnce(Option<&Row>) -> Row) -> (Row, Option<Row>) {
-        let is_key = |known: &Key| known.row.order_key(key);
         // Keys often arrive in order, and always do from the compacted part of a snapshot.
         let is_after_all = self.current.last().is_some_and(|last| last.row.key() < key);
         let known = if is_after_all { None } else { self.current.find_mut(key) };
         let (row, before) = if let Some(known) = known {
             let row = make(Some(&known.row));
             let before = std::mem::replace(&mut known.row, row.clone());
-            retire(&mut known.history, &mut self.size, &before, row.mark());
+            if let Some(known) = self.replaced.find_mut(key) {
+                known.row = row.clone();
+                retire(&mut known.history, &mut self.size, &before, row.mark());
+            } else {
+                let mut history = Tree::default();
+                retire(&mut history, &mut self.size, &before, row.mark());
+                keep(&mut self.replaced, &row, history);
+            }
             (row, Some(before))
         } else {
             let row = make(None);
-            let history = self.gone.remove(is_key).map_or_else(Tree::default, |gone| gone.history);
-            self.current.insert(Key { row: row.clone(), history });
+            keep(&mut self.replaced, &row, take_history(&mut self.gone, key));
+            self.current.insert(Living { row: row.clone() });
             (row, None)
         };
         self.account(&row, before.as_ref());
@@ -51,11 +57,10 @@ impl View {
     /// Removes a key from the living ones, and gives back its row.
     fn bury(&mut self, tombstone: &Row) -> Option<Row> {
         let living = self.current.remove(|known| known.row.order_key(tombstone.key()));
-        let before = living.map(|Key { row, mut history }| {
+        let before = living.map(|Living { row }| {
+            let mut history = take_history(&mut self.replaced, tombstone.key());
             retire(&mut history, &mut self.size, &row, tombstone.mark());
-            if history.len() > 0 {
-                self.gone.insert(Key { row: tombstone.clone(), history });
-            }
+            keep(&mut self.gone, tombstone, history);
             row
         });
         self.account(tombstone, before.as_ref());
@@ -64,7 +69,8 @@ impl View {
 
     /// Removes a key that has no history, and leaves no trace of it.
     pub(in crate::mvcc) fn erase(&mut self, key: &[u8]) {
-        if let Some(Key { row, history: _ }) = self.current.remove(|known| known.row.order_key(key)) {
+        if let Some(Living { row }) = self.current.remove(|known| known.row.order_key(key)) {
+            take_history(&mut self.replaced, key);
             self.forget_loss(key);
             self.leases.reattach(key, LeaseId(row.meta().lease), LeaseId(0));
             self.size.remove(&row);
@@ -86,8 +92,9 @@ impl View {
     /// Replaces a version with an equal one, whose value is stored elsewhere.
     pub(in crate::mvcc) fn substitute(&mut self, row: Row) {
         let (mark, key) = (row.mark(), row.key());
-        let keys = if self.current.find(key).is_some() { &mut self.current } else { &mut self.gone };
-        let slot = keys.find_mut(key).and_then(|known| {
+        let living = self.current.find_mut(key).map(|living| &mut living.row);
+        let keys = if living.is_some() { &mut self.replaced } else { &mut self.gone };
+        let in_history = keys.find_mut(key).and_then(|known| {
             if known.row.mark() == mark {
                 return Some(&mut known.row);
             }
@@ -95,21 +102,24 @@ impl View {
             let end = ended.filter(|old| old.row.mark() == mark)?.end;
             known.history.get_mut(|old| old.end.cmp(&end)).map(|old| &mut old.row)
         });
-        if let Some(slot) = slot {
-            self.size.remove(slot);
+        // A living row with a history is in both trees, and counts once.
+        let mut old = None;
+        for slot in living.filter(|living| living.mark() == mark).into_iter().chain(in_history) {
+            old = Some(std::mem::replace(slot, row.clone()));
+        }
+        if let Some(old) = old {
+            self.size.remove(&old);
             self.size.add(&row);
-            *slot = row.clone();
         }
         if let Some(logged) = self.log.get_mut(|logged| logged.0.mark().cmp(&mark)) {
             logged.0 = row;
         }
     }
 
-    /// Drops the version of the key that the write at `end` ended, if it is still there, and the key with its last one.
+    /// Drops the version of the key that the write at `end` ended, if it is still there, and the history with its last one.
     pub(in crate::mvcc) fn forget_ended(&mut self, key: &[u8], end: Mark) {
-        let is_key = |known: &Key| known.row.order_key(key);
         let is_end = |old: &Superseded| old.end.cmp(&end);
-        let keys = if self.current.find(key).is_some() { &mut self.current } else { &mut self.gone };
+        let keys = if self.replaced.find(key).is_some() { &mut self.replaced } else { &mut self.gone };
         // Looked up first: a missing row must not copy nodes that a view shares.
         if keys.find(key).and_then(|known| known.history.get(is_end)).is_none() {
             return;
@@ -118,10 +128,22 @@ impl View {
         if let Some(ended) = known.history.remove(is_end) {
             self.size.remove(&ended.row);
         }
-        if known.row.is_tombstone() && known.history.len() == 0 {
-            self.gone.remove(is_key);
+        if known.history.len() == 0 {
+            take_history(keys, key);
         }
     }
+}
+
+/// Adds a key with its newest row, if it has a history.
+fn keep(keys: &mut Keys, row: &Row, history: Tree<Superseded>) {
+    if history.len() > 0 {
+        keys.insert(Key { row: row.clone(), history });
+    }
+}
+
+/// Removes a key, and returns its history. That is empty if the key is not there.
+fn take_history(keys: &mut Keys, key: &[u8]) -> Tree<Superseded> {
+    keys.remove(|known| known.row.order_key(key)).map_or_else(Tree::default, |known| known.history)
 }
 
 /// Keeps a replaced row for reads below `end`; a row that began and ended within one revision is dropped, because no read finds

@@ -2,9 +2,9 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::super::state::row::{PLACE_BYTES, Row};
+use super::super::state::row::Row;
 use super::read::take_row;
-use super::write::{CHUNK_BYTES, LENGTH_BYTES, put_bytes};
+use super::write::{CHUNK_BYTES, LENGTH_BYTES, put_self_contained};
 use super::{Kind, Layout};
 use crate::mvcc::stored::StoredValue;
 use crate::values::{Unreadable, ValueFiles};
@@ -42,7 +42,7 @@ impl ExpandedChunk {
         while !rest.is_empty() {
             let row = take_row(&mut rest, files).ok()?;
             let is_omitted = StoredValue::of(&row).is_some_and(&mut omits);
-            let bytes = LENGTH_BYTES + if is_omitted { row.as_ref().len() + PLACE_BYTES } else { row.len() };
+            let bytes = LENGTH_BYTES + if is_omitted { row.referring_len() } else { row.len() };
             match chunks.last_mut() {
                 Some(last) if last.bytes + bytes <= CHUNK_BYTES => {
                     last.bytes += bytes;
@@ -72,10 +72,7 @@ impl ExpandedChunk {
         let mut chunk = Vec::with_capacity(self.bytes);
         chunk.put_slice(&self.head);
         for (row, is_omitted) in &self.rows {
-            put_bytes(
-                &mut chunk,
-                &if *is_omitted { row.without_value().into() } else { row.self_contained()? },
-            );
+            put_self_contained(&mut chunk, row, *is_omitted)?;
         }
         Ok(chunk)
     }

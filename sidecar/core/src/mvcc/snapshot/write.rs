@@ -8,7 +8,7 @@ use outrigger_mutants::mutant;
 
 use super::super::commands::alarm_command::AlarmKind;
 use super::super::commands::auto_compact_command::HistorySummary;
-use super::super::state::row::{PLACE_BYTES, Row};
+use super::super::state::row::Row;
 use super::super::state::view::View;
 use super::super::stored::{rows_before, rows_since};
 use super::{Counts, Kind, Layout};
@@ -17,7 +17,7 @@ use crate::auth::AuthRecord;
 use crate::lease::Lease;
 use crate::level::Level;
 use crate::types::MemberId;
-use crate::values::{Extent, Owner as _, Unreadable, ValueId};
+use crate::values::{Extent, NO_FILE, Owner as _, Unreadable, ValueId};
 
 pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 /// The length field of a record.
@@ -98,8 +98,7 @@ impl View {
     ) -> impl Iterator<Item = Result<Bytes, Unreadable>> + Send + 'a {
         let put = |out: &mut Vec<u8>, row: &Row| {
             let is_omitted = !omitted.is_empty() && row.is_stored() && omitted.contains(&row.id());
-            put_bytes(out, &if is_omitted { row.without_value().into() } else { row.self_contained()? });
-            Ok(())
+            put_self_contained(out, row, is_omitted)
         };
         chunks(self, Box::new(put))
     }
@@ -302,17 +301,29 @@ fn put_app_log(out: &mut Vec<u8>, log: &AppLog) {
 }
 
 fn put_row(out: &mut Vec<u8>, row: &Row, is_durable: impl Fn(u64, Extent) -> bool) -> Result<(), Unreadable> {
-    let Some((file, extent)) = row.location().filter(|(file, extent)| is_durable(*file, *extent)) else {
-        return row.self_contained().map(|packed| put_bytes(out, &packed));
-    };
-    out.put_u32_le(u32::try_from(row.as_ref().len() + PLACE_BYTES).unwrap_or(u32::MAX));
-    out.put_slice(row.as_ref());
-    out.put_u64_le(file);
-    out.put_u32_le(extent.offset);
+    match row.location().filter(|(file, extent)| is_durable(*file, *extent)) {
+        Some((file, extent)) => put_referring(out, row, file, extent.offset),
+        None => put_self_contained(out, row, false)?,
+    }
     Ok(())
 }
 
-pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+fn put_referring(out: &mut Vec<u8>, row: &Row, file: u64, offset: u32) {
+    out.put_u32_le(u32::try_from(row.referring_len()).unwrap_or(u32::MAX));
+    row.write_referring(out, file, offset);
+}
+
+/// Appends a row that needs no file of this member. An omitted value is one that the sender could not read.
+pub(super) fn put_self_contained(out: &mut Vec<u8>, row: &Row, is_omitted: bool) -> Result<(), Unreadable> {
+    if is_omitted {
+        put_referring(out, row, NO_FILE, 0);
+        return Ok(());
+    }
+    out.put_u32_le(u32::try_from(row.len()).unwrap_or(u32::MAX));
+    row.write_with_value(out)
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     // They came with one request, which the API bounds far below 4 GiB.
     let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     out.reserve_exact(LENGTH_BYTES + bytes.len());

@@ -1,39 +1,41 @@
 //! Finds a key in a tree node without following the pointer of each entry, which would miss the CPU cache.
 //!
-//! The keys of a node usually share a long prefix. The node keeps that prefix once, and the next four bytes of each key.
+//! The keys of a node usually share a long prefix. The node keeps that prefix once, and the next two bytes of each key.
 
 use std::cmp::Ordering;
 
-use crate::tree::{Guide, MAX_ENTRIES};
+use crate::tree::Guide;
 
 /// A longer prefix is read from the node's first key.
-const INLINE_PREFIX_BYTES: usize = 36;
+const INLINE_PREFIX_BYTES: usize = 28;
 
 /// An entry that is ordered by a key.
 pub(in crate::mvcc) trait Keyed {
     fn key(&self) -> &[u8];
 }
 
-/// See the module.
+/// The guide of a node with up to `N` entries.
 #[derive(Clone, Debug)]
-pub(in crate::mvcc) struct Heads {
-    prefix_len: u32,
+pub(in crate::mvcc) struct Heads<const N: usize> {
+    prefix_len: u16,
     prefix: [u8; INLINE_PREFIX_BYTES],
-    heads: [u32; MAX_ENTRIES],
+    heads: [u16; N],
 }
 
 /// Orders like the bytes, except that it may find different ones equal.
-fn head_of(rest: &[u8]) -> u32 {
-    u32::from_be_bytes(std::array::from_fn(|i| rest.get(i).copied().unwrap_or(0)))
+fn head_of(rest: &[u8]) -> u16 {
+    u16::from_be_bytes(std::array::from_fn(|i| rest.get(i).copied().unwrap_or(0)))
 }
 
-impl<T: Keyed> Guide<T> for Heads {
+impl<T: Keyed, const N: usize> Guide<T> for Heads<N> {
     type Sought = [u8];
+
+    const MAX_ENTRIES: usize = N;
 
     fn of(entries: &[T]) -> Option<Self> {
         let (first, last) = (entries.first()?.key(), entries.last()?.key());
         let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-        let (mut prefix, mut heads) = ([0; INLINE_PREFIX_BYTES], [u32::MAX; MAX_ENTRIES]);
+        let (mut prefix, mut heads) = ([0; INLINE_PREFIX_BYTES], [u16::MAX; N]);
         prefix.iter_mut().zip(first).for_each(|(to, from)| *to = *from);
         for (head, entry) in heads.iter_mut().zip(entries) {
             *head = head_of(entry.key().get(shared..)?);
@@ -42,7 +44,7 @@ impl<T: Keyed> Guide<T> for Heads {
     }
 
     fn with_entry(mut self, entries: &[T], i: usize) -> Option<Self> {
-        let (prefix, rest) = entries.get(i)?.key().split_at_checked(self.prefix_len as usize)?;
+        let (prefix, rest) = entries.get(i)?.key().split_at_checked(usize::from(self.prefix_len))?;
         // A key between two others has their common prefix.
         let is_between = i > 0 && i + 1 < entries.len();
         if !is_between && self.prefix.get(..prefix.len())? != prefix {
@@ -63,7 +65,7 @@ impl<T: Keyed> Guide<T> for Heads {
     }
 
     fn narrow(&self, entries: &[T], key: &[u8]) -> std::ops::Range<usize> {
-        let len = self.prefix_len as usize;
+        let len = usize::from(self.prefix_len);
         let Some(prefix) = self.prefix.get(..len).or_else(|| entries.first()?.key().get(..len)) else {
             return 0..entries.len();
         };
@@ -94,13 +96,13 @@ mod tests {
     /// Keys with short and long common prefixes, and with the bytes that a head is padded with.
     fn key() -> impl Strategy<Value = Vec<u8>> {
         let rest = prop::collection::vec(prop::sample::select(vec![0, 1, 255]), 0..7);
-        (prop::sample::select(vec![0, 3, 34, 50]), rest).prop_map(|(len, rest)| [vec![1; len], rest].concat())
+        (prop::sample::select(vec![0, 3, 26, 50]), rest).prop_map(|(len, rest)| [vec![1; len], rest].concat())
     }
 
     proptest! {
         #[test]
         fn a_guided_search_finds_exactly_the_keys_of_the_set(ops in prop::collection::vec((0..4, key()), 0..1500)) {
-            let (mut tree, mut set) = (Tree::<Vec<u8>, Heads>::default(), BTreeSet::new());
+            let (mut tree, mut set) = (Tree::<Vec<u8>, Heads<12>>::default(), BTreeSet::new());
             for (op, key) in ops {
                 prop_assert_eq!(tree.find(&key), set.get(&key));
                 prop_assert_eq!(tree.find_mut(&key).map(|found| &*found), set.get(&key));

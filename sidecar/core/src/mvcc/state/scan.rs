@@ -3,7 +3,7 @@
 //! A row that a concurrent write or compaction takes elsewhere may be seen twice or not at all.
 
 use super::row::{Mark, Row};
-use super::view::{Keys, View};
+use super::view::{Living, View};
 
 /// The position of a pass.
 #[derive(Debug)]
@@ -33,24 +33,27 @@ impl Scan {
     /// Takes one step, which may find no row.
     pub(in crate::mvcc) fn step<'a>(&mut self, view: &'a View) -> Option<&'a Row> {
         // A key has at most one readable row that is not in the log.
-        let unlogged = |keys: &'a Keys, from: &[u8]| {
-            let key = keys.iter_from(|known| known.row.key() < from).next()?;
-            let row = key.row_at(view.compacted).filter(|row| row.mark().revision < view.compacted);
-            Some((row, [key.row.key(), &[0]].concat()))
-        };
+        let unlogged = |row: Option<&'a Row>| row.filter(|row| row.mark().revision < view.compacted);
+        let after = |row: &Row| [row.key(), &[0]].concat();
         let (row, next) = match &self.0 {
             Cursor::Log(from) => match view.log_from(*from).next() {
                 Some(row) => (Some(row), Cursor::Log(Mark { sub: row.mark().sub + 1, ..row.mark() })),
                 None => (None, Cursor::Deleted(Vec::new())),
             },
-            Cursor::Deleted(from) => match unlogged(&view.gone, from) {
-                Some((row, next)) => (row, Cursor::Deleted(next)),
-                None => (None, Cursor::Live(Vec::new())),
-            },
-            Cursor::Live(from) => match unlogged(&view.current, from) {
-                Some((row, next)) => (row, Cursor::Live(next)),
-                None => (None, Cursor::End),
-            },
+            Cursor::Deleted(from) => {
+                match view.gone.iter_from(|known| known.row.key() < from.as_slice()).next() {
+                    Some(key) => (unlogged(key.row_at(view.compacted)), Cursor::Deleted(after(&key.row))),
+                    None => (None, Cursor::Live(Vec::new())),
+                }
+            }
+            Cursor::Live(from) => {
+                match view.current.iter_from(|known| known.row.key() < from.as_slice()).next() {
+                    Some(Living { row }) => {
+                        (unlogged(view.living_row_at(row, view.compacted)), Cursor::Live(after(row)))
+                    }
+                    None => (None, Cursor::End),
+                }
+            }
             Cursor::End => (None, Cursor::End),
         };
         self.0 = next;

@@ -5,7 +5,11 @@ use super::row::Row;
 /// What a row counts against the quota besides its bytes.
 const ROW_OVERHEAD_BYTES: u64 = 80;
 /// The memory of a row besides its bytes: the allocation's header and rounding, and its entries in the trees.
-const ROW_MEMORY_BYTES: u64 = 112;
+const ROW_MEMORY_BYTES: u64 = 64;
+/// What a row takes in addition once it is in a key's history.
+const PAST_ROW_MEMORY_BYTES: u64 = 24;
+/// The memory of a key's history without its rows.
+const HISTORY_MEMORY_BYTES: u64 = 120;
 
 pub(in crate::mvcc) fn cost_bytes(row: &Row) -> u64 {
     row.len() as u64 + ROW_OVERHEAD_BYTES
@@ -33,7 +37,12 @@ impl Size {
         self.stored_bytes = self.stored_bytes.saturating_sub(row.stored_len() as u64);
     }
 
-    pub(in crate::mvcc) const fn uncounted_memory_bytes(&self) -> u64 {
-        self.rows * (ROW_MEMORY_BYTES - ROW_OVERHEAD_BYTES)
+    /// The estimated memory of the rows, of which `living` are current, and the others belong to `histories` keys.
+    pub(in crate::mvcc) const fn memory_bytes(&self, living: usize, histories: usize) -> u64 {
+        let row_bytes = (self.bytes - self.stored_bytes).saturating_sub(self.rows * ROW_OVERHEAD_BYTES);
+        row_bytes
+            + self.rows * ROW_MEMORY_BYTES
+            + self.rows.saturating_sub(living as u64) * PAST_ROW_MEMORY_BYTES
+            + histories as u64 * HISTORY_MEMORY_BYTES
     }
 }

@@ -1,12 +1,11 @@
 //! The state as it stood after a command: immutable, and cloned in O(1).
 //!
-//! Persistent trees hold the rows; a row is shared by the trees that it is in. `current` has the living keys. `log` has every
-//! write since the compacted revision, in order: watchers resume from it, and compaction walks it. `gone` has the deleted keys
-//! that still have a history.
+//! Persistent trees hold the rows; a row is shared by the trees that it is in. `current` has the row of each living key. `log` has every
+//! write since the compacted revision, in order: watchers resume from it, and compaction walks it.
 //!
 //! A key's history is a small tree of its replaced and deleted rows, ordered by their *end*, the write that ended them. A read at
-//! revision R takes the first version that ends after R. The compaction of a write drops the one version that it ended. A put
-//! moves the replaced row there without a second search among all keys.
+//! revision R takes the first version that ends after R. The compaction of a write drops the one version that it ended.
+//! Most keys have no history, so only those that do are in `replaced` if they live, or in `gone` if they were deleted.
 //!
 //! Rows that a compaction has dropped may still be there until they are swept; no reader ever sees them, because
 //! every legal read is at or above the compacted revision, and they ended at or below it.
@@ -27,7 +26,7 @@ use crate::level::Level;
 use crate::mvcc::commands::auto_compact_command::HistorySummary;
 use crate::mvcc::commands::span::Span;
 use crate::mvcc::response::KvRefusal;
-use crate::tree::Tree;
+use crate::tree::{Tree, USUAL_ENTRIES, Unguided};
 use crate::types::Revision;
 
 /// The compacted revision of a store that was never compacted.
@@ -48,7 +47,19 @@ impl Keyed for Key {
     }
 }
 
-pub(in crate::mvcc) type Keys = Tree<Key, Heads>;
+pub(in crate::mvcc) type Keys = Tree<Key, Heads<USUAL_ENTRIES>>;
+
+/// The row of a living key, ordered by the key.
+#[derive(Clone, Debug)]
+pub(in crate::mvcc) struct Living {
+    pub(in crate::mvcc) row: Row,
+}
+
+impl Keyed for Living {
+    fn key(&self) -> &[u8] {
+        self.row.key()
+    }
+}
 
 /// A row that was replaced or deleted, ordered by the write that ended it.
 #[derive(Clone, Debug)]
@@ -99,15 +110,18 @@ macro_rules! ordered_by {
 }
 
 ordered_by!(Key, |a, b| a.row.order_key(b.row.key()));
+ordered_by!(Living, |a, b| a.row.order_key(b.row.key()));
 ordered_by!(Superseded, |a, b| a.end.cmp(&b.end));
 ordered_by!(Logged, |a, b| a.0.mark().cmp(&b.0.mark()));
 
 /// The key space's state as it stood after a command. Cloning is O(1), and a clone never changes.
 #[derive(Clone, Debug)]
 pub struct View {
-    pub(in crate::mvcc) current: Keys,
+    /// This tree and the log have an entry of one pointer for nearly every row, so their nodes are wide to save memory.
+    pub(in crate::mvcc) current: Tree<Living, Heads<32>>,
+    pub(in crate::mvcc) replaced: Keys,
     pub(in crate::mvcc) gone: Keys,
-    pub(in crate::mvcc) log: Tree<Logged>,
+    pub(in crate::mvcc) log: Tree<Logged, Unguided<64>>,
     pub(in crate::mvcc) leases: Leases,
     pub(in crate::mvcc) alarms: Alarms,
     /// The keys whose current value was declared lost.
@@ -127,6 +141,7 @@ impl Default for View {
     fn default() -> Self {
         Self {
             current: Tree::default(),
+            replaced: Tree::default(),
             gone: Tree::default(),
             log: Tree::default(),
             leases: Leases::default(),
@@ -191,13 +206,19 @@ impl View {
     /// The estimated memory of what [`View::size_bytes`] counts.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
-        self.size_bytes() - self.size.stored_bytes + self.size.uncounted_memory_bytes()
+        let rows = self.size.memory_bytes(self.current.len(), self.replaced.len() + self.gone.len());
+        rows + self.leases.size_bytes() + self.auth.size_bytes()
     }
 
     /// How many superseded versions are kept.
     #[cfg(test)]
     pub(in crate::mvcc) fn history_len(&self) -> usize {
-        self.current.iter().chain(self.gone.iter()).map(|key| key.history.len()).sum()
+        self.superseded().count()
+    }
+
+    /// The replaced and deleted rows: first those of living keys, each part in the order of the keys.
+    pub(in crate::mvcc) fn superseded(&self) -> impl Iterator<Item = &Superseded> + Send {
+        self.replaced.iter().chain(self.gone.iter()).flat_map(|key| key.history.iter())
     }
 
     /// All leases.
@@ -258,7 +279,15 @@ impl View {
 
     /// The key's row as it stood after the revision, which must not be compacted.
     pub(crate) fn row_at(&self, key: &[u8], at: i64) -> Option<&Row> {
-        self.current.find(key).or_else(|| self.gone.find(key))?.row_at(at)
+        match self.row(key) {
+            Some(row) => self.living_row_at(row, at),
+            None => self.gone.find(key)?.row_at(at),
+        }
+    }
+
+    /// As [`View::row_at`], for the key of a living row.
+    pub(in crate::mvcc) fn living_row_at<'a>(&'a self, row: &'a Row, at: i64) -> Option<&'a Row> {
+        if row.mark().revision <= at { Some(row) } else { self.replaced.find(row.key())?.row_at(at) }
     }
 
     /// The rows of the span as they stood after the revision, in the order of their keys.
@@ -267,30 +296,26 @@ impl View {
         span: Span<'a>,
         at: i64,
     ) -> impl Iterator<Item = &'a Row> {
-        let is_before = move |known: &Key| known.row.key() < span.start();
-        let is_within = move |known: &&Key| !span.ends_before(known.row.key());
         let is_now = at >= self.revision;
-        let keys = |keys: &'a Keys| keys.iter_from(is_before).take_while(is_within).peekable();
-        let mut living = keys(&self.current);
-        let mut gone = (!is_now).then(|| keys(&self.gone));
+        let mut living = within(&self.current, span).peekable();
+        let mut gone = (!is_now).then(|| within(&self.gone, span).peekable());
         // Merges two sorted runs without a common key.
         let merged = std::iter::from_fn(move || {
-            let next_gone = gone.as_mut().and_then(|gone| gone.peek().copied());
-            match (living.peek(), next_gone) {
-                (Some(living), Some(gone)) if gone.row.key() < living.row.key() => {}
-                (None, Some(_)) => {}
-                (_, _) => return living.next(),
+            let is_first = |key: &&Key| living.peek().is_none_or(|living| key.key() < living.key());
+            match gone.as_mut().and_then(|gone| gone.next_if(is_first)) {
+                Some(key) => Some(key.row_at(at)),
+                None if is_now => living.next().map(|living| Some(&living.row)),
+                None => living.next().map(|living| self.living_row_at(&living.row, at)),
             }
-            gone.as_mut()?.next()
         });
         // The filter comes last. Otherwise each part of a streamed range would search all further deleted keys for one that existed then.
-        merged.filter_map(move |known| if is_now { Some(&known.row) } else { known.row_at(at) })
+        merged.flatten()
     }
 
     /// How many rows [`View::rows_between`] gives; at the newest revision, they are counted without being looked at.
     pub(in crate::mvcc) fn count_at(&self, span: Span<'_>, at: i64) -> usize {
         if at >= self.revision {
-            self.rank_of(&self.current, span).len()
+            rank_of(&self.current, span).len()
         } else {
             self.rows_between(span, at).count()
         }
@@ -298,27 +323,33 @@ impl View {
 
     /// How many keys [`View::rows_between`] looks at, with those that were deleted since.
     pub(in crate::mvcc) fn rows_looked_at(&self, span: Span<'_>, at: i64) -> usize {
-        let gone = if at >= self.revision { 0 } else { self.rank_of(&self.gone, span).len() };
-        self.rank_of(&self.current, span).len() + gone
+        let gone = if at >= self.revision { 0 } else { rank_of(&self.gone, span).len() };
+        rank_of(&self.current, span).len() + gone
     }
 
     /// The last `limit` living rows of the span, in the order of their keys.
     pub(in crate::mvcc) fn last_rows(&self, span: Span<'_>, limit: usize) -> impl Iterator<Item = &Row> {
-        let places = self.rank_of(&self.current, span);
+        let places = rank_of(&self.current, span);
         let first = places.start.max(places.end.saturating_sub(limit));
         self.current.iter_at(first).take(places.end - first).map(|known| &known.row)
-    }
-
-    /// The places of the span's keys among all.
-    fn rank_of(&self, keys: &Keys, span: Span<'_>) -> std::ops::Range<usize> {
-        let is_before = |known: &Key| known.row.key() < span.start();
-        let start = keys.rank(is_before);
-        let end = keys.rank(|known| is_before(known) || !span.ends_before(known.row.key()));
-        start..end.max(start)
     }
 
     /// The rows written at or after the mark, tombstones too, in the order of writing.
     pub(crate) fn log_from(&self, mark: Mark) -> impl Iterator<Item = &Row> + Send + '_ {
         self.log.iter_from(move |logged| logged.0.mark() < mark).map(|logged| &logged.0)
     }
+}
+
+/// The entries of the span.
+fn within<'a, T: Keyed, G>(keys: &'a Tree<T, G>, span: Span<'a>) -> impl Iterator<Item = &'a T> {
+    keys.iter_from(move |known| known.key() < span.start())
+        .take_while(move |known| !span.ends_before(known.key()))
+}
+
+/// The places of the span's keys among all.
+fn rank_of<T: Keyed, G>(keys: &Tree<T, G>, span: Span<'_>) -> std::ops::Range<usize> {
+    let is_before = |known: &T| known.key() < span.start();
+    let start = keys.rank(is_before);
+    let end = keys.rank(|known| is_before(known) || !span.ends_before(known.key()));
+    start..end.max(start)
 }
