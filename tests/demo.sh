@@ -2,8 +2,8 @@
 # The demo: examples/orders.yaml as three real processes on this machine. Writes and reads through different members,
 # kills the leader, wipes one member's volume, fails a SQLite program over, and says where everything is. CI=1 ends by itself.
 #
-# Uses the release binaries while they are up to date, or else the test build if `make test` has made one. Otherwise it builds its own,
-# unoptimized, into target/demo. With PROFILE=dev it always uses the test build. target/bin links to the directory that it has used.
+# Uses the release binaries while they are up to date. Otherwise, and with PROFILE=dev, it uses the test build, which `make test` then
+# reuses. target/bin links to the directory that it has used.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/isolate.sh
@@ -13,14 +13,9 @@ if [ -n "${PROFILE:-}" ]; then
   bin=$(bash tests/build.sh --quiet)
   bin=$(realpath --relative-to=. "$bin")
 elif [ ! -e "$built" ] || [ -n "$(find Cargo.toml Cargo.lock sidecar operator -newer "$built" -print -quit)" ]; then
-  if [ -x target/debug/outrigger-local ]; then
-    bin=target/debug
-    # The test target turns on the features of the test build.
-    cargo build --locked --workspace --test smoke --bin outrigger --bin outrigger-local
-  else
-    bin=target/demo
-    cargo build --profile demo --locked -p outrigger-sidecar -p outrigger-local --bin outrigger --bin outrigger-local
-  fi
+  bin=target/debug
+  # The test target turns on the features of the test build.
+  cargo build --locked --workspace --test smoke --bin outrigger --bin outrigger-local
 fi
 mkdir -p target
 ln -sfnr "$bin" target/bin

@@ -20,8 +20,7 @@ sidecar=() others=()
 for program; do
   case $program in
   outrigger) sidecar=(--package outrigger-sidecar --bin outrigger) ;;
-  outrigger-operator | kubectl-outrigger) others+=(--package outrigger-operator --bin "$program") ;;
-  outrigger-local) others+=(--package outrigger-local --bin "$program") ;;
+  outrigger-operator | kubectl-outrigger | outrigger-local) others+=(--bin "$program") ;;
   *)
     echo "invalid program \"$program\": expected one of ${all[*]}" >&2
     exit 2
@@ -46,7 +45,8 @@ if ((${#sidecar[@]})); then
   builds+=($!)
 fi
 if ((${#others[@]})); then
-  nice -n 10 "${cargo[@]}" --profile operator "${others[@]}" &
+  # The packages decide the features of the dependencies. With the same ones each time, `make images` reuses what `make build` compiled.
+  nice -n 10 "${cargo[@]}" --profile operator --package outrigger-operator --package outrigger-local "${others[@]}" &
   builds+=($!)
 fi
 

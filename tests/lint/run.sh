@@ -11,7 +11,6 @@ shell=() python=() typed=() go=()
 while IFS= read -r file; do
   [[ -f $file ]] || continue
   case $file in
-  tests/releases/*/examples/*) ;; # Released files cannot be edited.
   tests/*.py | */tests/*.py | */test_*.py) python+=("$file") ;;
   *.py) python+=("$file") typed+=("$file") ;;
   *.go) go+=("$file") ;;

@@ -205,48 +205,17 @@ pub(super) enum CliError {
 
 impl CliError {
     /// 2 if the caller must change the arguments or settings, 1 for everything else.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
     pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::Config(_) | Self::Name(_) => 2,
             Self::Restore(error) if error.is_usage() => 2,
-            Self::Unreachable { .. }
-            | Self::NoEndpoint { .. }
-            | Self::Silent { .. }
-            | Self::Store(_)
-            | Self::Restore(_)
-            | Self::Incomplete(_)
-            | Self::Unbelieved { .. }
-            | Self::Certificates { .. }
-            | Self::ClientTls(_)
-            | Self::ScrubInterrupted(_)
-            | Self::Unrepaired { .. }
-            | Self::Refused { .. }
-            | Self::Compacted { .. }
-            | Self::NoLease(_)
-            | Self::WatchCancelled(_)
-            | Self::OtherCluster { .. }
-            | Self::File { .. }
-            | Self::Overlong { .. }
-            | Self::Output(_)
-            | Self::Runtime(_)
-            | Self::Telemetry(_)
-            | Self::Member(_)
-            | Self::Elect(_)
-            | Self::Damaged { .. }
-            | Self::Undecodable { .. }
-            | Self::Snapshot(_)
-            | Self::Directory(_)
-            | Self::Recovery(_)
-            | Self::NotSkipped { .. }
-            | Self::LossUndecided(_)
-            | Self::LossRefused(_)
-            | Self::SaveTimedOut(_)
-            | Self::Files(_)
-            | Self::Disk(_) => 1,
+            _ => 1,
         }
     }
 
     /// Whether the same command may succeed later without a person's doing.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "an error is permanent unless it is listed")]
     pub(super) fn is_temporary(&self) -> bool {
         match self {
             Self::Store(error) => error.is_temporary(),
@@ -264,36 +233,7 @@ impl CliError {
                     | Code::ResourceExhausted
                     | Code::Unknown
             ),
-            Self::Usage(_)
-            | Self::Config(_)
-            | Self::Name(_)
-            | Self::Incomplete(_)
-            | Self::Certificates { .. }
-            | Self::ClientTls(_)
-            | Self::Compacted { .. }
-            | Self::NoLease(_)
-            | Self::WatchCancelled(_)
-            | Self::OtherCluster { .. }
-            | Self::File { .. }
-            | Self::Overlong { .. }
-            | Self::Output(_)
-            | Self::Runtime(_)
-            | Self::Telemetry(_)
-            | Self::Member(_)
-            | Self::Elect(_)
-            | Self::Damaged { .. }
-            | Self::Undecodable { .. }
-            | Self::Snapshot(_)
-            | Self::Directory(_)
-            | Self::Recovery(_)
-            | Self::NotSkipped { .. }
-            | Self::LossUndecided(_)
-            | Self::LossRefused(_)
-            | Self::ScrubInterrupted(_)
-            | Self::Unrepaired { .. }
-            | Self::SaveTimedOut(_)
-            | Self::Files(_)
-            | Self::Disk(_) => false,
+            _ => false,
         }
     }
 

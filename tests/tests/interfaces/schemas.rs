@@ -5,6 +5,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use outrigger_resources::crd::conditions::Reason;
+use outrigger_resources::crd::events::EventReason;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use serde_json::Value;
 
@@ -89,22 +90,32 @@ fn condition_types_and_reasons_are_kept() -> Result<()> {
         let rows = product.reference_rows("conditions.md", heading)?;
         rows.iter().filter_map(|row| row.first()).for_each(|word| add(kind, word));
     }
-    let source = product.sources("operator")?.concat();
-    // The Events of an operation are its name with the suffix `Begun` or `Ended`.
-    for arms in source.split("(kind: OperationType) -> &'static str {").skip(1) {
-        let names = literals(arms.split('}').next().unwrap_or_default(), "=>");
-        names.for_each(|name| add("event", &format!("{name}Begun")));
-    }
-    for prefix in ["Note::normal(", "Note::warning("] {
-        literals(&source, prefix).for_each(|word| add("event", word));
-    }
     // A release is not linked into this test. After 0.2.0, its reference page has every `Reason`.
     if product.recording.is_none() {
         Reason::names().for_each(|word| add("reason", word));
-    } else if is_one_crate {
+        EventReason::names().for_each(|word| add("event", word));
+        return product.check("conditions", &items);
+    }
+    let source = product.sources("operator")?.concat();
+    events_in_source(&source).iter().for_each(|word| add("event", word));
+    if is_one_crate {
         reasons_in_source(&product, &source)?.iter().for_each(|word| add("reason", word));
     }
     product.check("conditions", &items)
+}
+
+/// The Events of a release up to 0.3.0, which has them as string literals.
+fn events_in_source(source: &str) -> Vec<String> {
+    let mut events = Vec::new();
+    // The Events of an operation are its name with the suffix `Begun` or `Ended`.
+    for arms in source.split("(kind: OperationType) -> &'static str {").skip(1) {
+        let names = literals(arms.split('}').next().unwrap_or_default(), "=>");
+        events.extend(names.map(|name| format!("{name}Begun")));
+    }
+    for prefix in ["Note::normal(", "Note::warning("] {
+        events.extend(literals(source, prefix).map(str::to_owned));
+    }
+    events
 }
 
 /// The reasons of a release up to 0.2.0, which has them as string literals and as the variants of `Wait`.

@@ -13,6 +13,7 @@ mod clients;
 pub mod conditions;
 mod consensus;
 mod env;
+pub mod events;
 mod jobs;
 pub mod leader_service;
 pub mod load;

@@ -8,6 +8,7 @@ use outrigger_resources::certificates::{Files, provided};
 use outrigger_resources::cluster::build::{self, CLIENT_CA_FILE, INSTANCE_LABEL};
 use outrigger_resources::cluster::ids::ClusterName;
 use outrigger_resources::crd::RaftCluster;
+use outrigger_resources::crd::events::EventReason;
 use outrigger_tls::{BACKDATED_SECONDS, Validity};
 
 use super::apply::ASKED_ANNOTATION;
@@ -80,5 +81,5 @@ fn warning(cluster: &ClusterName, cause: &str) -> Note {
          Secret {} from a backup",
         build::client_issuer_name(cluster)
     );
-    Note::warning("ClientCAReplaced", message)
+    Note::warning(EventReason::ClientCAReplaced, message)
 }

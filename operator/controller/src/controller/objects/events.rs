@@ -17,6 +17,7 @@ use outrigger_resources::cluster::recovery::Stage;
 use outrigger_resources::cluster::status::text;
 use outrigger_resources::crd::backup::BackupSummary;
 use outrigger_resources::crd::conditions::{self, Reason, WaitReason};
+use outrigger_resources::crd::events::EventReason;
 use outrigger_resources::crd::recovery::{RecoveryStage, RecoveryStatus};
 use outrigger_resources::crd::{
     FoundingState, OperationStatus, OperationType, RaftClusterSpec, RaftClusterStatus,
@@ -33,18 +34,18 @@ pub(crate) struct Note {
 }
 
 impl Note {
-    pub(crate) fn normal(reason: impl Into<String>, text: impl Into<String>) -> Self {
-        Self { is_warning: false, reason: reason.into(), text: text.into() }
+    pub(crate) fn normal(reason: EventReason, text: impl Into<String>) -> Self {
+        Self { is_warning: false, reason: reason.as_str().to_owned(), text: text.into() }
     }
 
-    pub(crate) fn warning(reason: impl Into<String>, text: impl Into<String>) -> Self {
-        Self { is_warning: true, reason: reason.into(), text: text.into() }
+    pub(crate) fn warning(reason: EventReason, text: impl Into<String>) -> Self {
+        Self { is_warning: true, reason: reason.as_str().to_owned(), text: text.into() }
     }
 }
 
 /// The Event that says which data a recovery from a backup is about to restore.
 pub(crate) fn recovery_verified(result: &str) -> Note {
-    Note::normal("RecoveryVerified", result)
+    Note::normal(EventReason::RecoveryVerified, result)
 }
 
 /// The Events for what changed between two statuses.
@@ -53,18 +54,21 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     if let (None, Some(cluster)) = (&before.cluster_id, &now.cluster_id) {
         // Without a permit, the cluster was not founded here: it was found on existing volumes, with its data.
         notes.push(if let Some(restored) = &now.restored {
-            Note::normal("Restored", format!("cluster {cluster} was restored from {restored}"))
+            Note::normal(EventReason::Restored, format!("cluster {cluster} was restored from {restored}"))
         } else if before.founding.state == FoundingState::None {
-            Note::normal("TakenUp", format!("cluster {cluster} was adopted with its members' existing data"))
+            Note::normal(
+                EventReason::TakenUp,
+                format!("cluster {cluster} was adopted with its members' existing data"),
+            )
         } else {
-            Note::normal("Founded", format!("cluster {cluster} was bootstrapped"))
+            Note::normal(EventReason::Founded, format!("cluster {cluster} was bootstrapped"))
         });
     }
     if let Some(leader) = &now.leader
         && before.leader.as_ref().map(|before| &before.id) != Some(&leader.id)
     {
         notes.push(Note::normal(
-            "LeaderElected",
+            EventReason::LeaderElected,
             format!("{} is the leader in term {}", leader.name, leader.term),
         ));
     }
@@ -76,14 +80,22 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     let is_awake =
         found(now, conditions::QUORUM_LOST).is_some_and(|lost| !asleep.contains(&lost.reason.as_str()));
     for (kind, when_true, when_false) in [
-        (conditions::QUORUM_LOST, Some("QuorumLost"), Some("QuorumRestored").filter(|_| is_awake)),
-        (conditions::ROLLOUT_STUCK, Some("RolloutStuck"), None),
-        (conditions::STATE_MACHINE_DIVERGED, Some("StateMachineDiverged"), None),
-        (conditions::APPLICATION_LOCKED_OUT, Some("ApplicationLockedOut"), None),
-        (conditions::VOLUME_PINNED, Some("VolumePinned"), None),
-        (conditions::EVICTIONS_BLOCKED, Some("EvictionsBlocked"), None),
+        (
+            conditions::QUORUM_LOST,
+            Some(EventReason::QuorumLost),
+            Some(EventReason::QuorumRestored).filter(|_| is_awake),
+        ),
+        (conditions::ROLLOUT_STUCK, Some(EventReason::RolloutStuck), None),
+        (conditions::STATE_MACHINE_DIVERGED, Some(EventReason::StateMachineDiverged), None),
+        (conditions::APPLICATION_LOCKED_OUT, Some(EventReason::ApplicationLockedOut), None),
+        (conditions::VOLUME_PINNED, Some(EventReason::VolumePinned), None),
+        (conditions::EVICTIONS_BLOCKED, Some(EventReason::EvictionsBlocked), None),
         // While a cluster is being founded no member is in step yet, and nothing is wrong: only a ready cluster becomes degraded.
-        (conditions::DEGRADED, Some("Degraded").filter(|_| holds(before, conditions::READY)), None),
+        (
+            conditions::DEGRADED,
+            Some(EventReason::Degraded).filter(|_| holds(before, conditions::READY)),
+            None,
+        ),
         (conditions::READY, None, None),
     ] {
         notes.extend(turn(before, now, kind, when_true, when_false));
@@ -115,7 +127,7 @@ pub(crate) fn risks(
         None => return None,
     };
     let risk = stale_lock_risk(spec, &choice.clone().unwrap_or_default())?;
-    Some(Note::warning("StaleLocksRestored", risk))
+    Some(Note::warning(EventReason::StaleLocksRestored, risk))
 }
 
 /// The warning for an edit of the spec that asks for smaller volumes than there are.
@@ -127,7 +139,7 @@ pub(crate) fn kept_size(
     let size = &spec.storage.size;
     let kept = now.storage_above(size).filter(|_| now.observed_generation != before.observed_generation)?;
     Some(Note::warning(
-        "StorageNotShrunk",
+        EventReason::StorageNotShrunk,
         format!("spec.storage.size is {size}, but volumes cannot shrink: existing and new ones have {kept}"),
     ))
 }
@@ -136,34 +148,34 @@ pub(crate) fn kept_size(
 pub(crate) fn taken(step: &Step) -> Note {
     let said = text(&Decision::Act(step.clone()));
     match step {
-        Step::SetPods { .. } => Note::normal("PodsScaled", said),
-        Step::WriteFounding { .. } => Note::normal("RegisterWritten", said),
-        Step::Stage { .. } => Note::normal("SnapshotStaged", said),
-        Step::Unstage { .. } => Note::normal("SnapshotDropped", said),
-        Step::Found { .. } => Note::normal("FounderTold", said),
-        Step::Abandon { .. } => Note::warning("FoundingAbandoned", said),
-        Step::Form { .. } => Note::normal("Formed", said),
-        Step::Admit { .. } => Note::normal("RosterWritten", said),
-        Step::Transfer { .. } => Note::normal("LeadershipTransferred", said),
-        Step::Requeue { .. } => Note::normal("SingletonRequeued", said),
-        Step::Scrub { .. } => Note::normal("ScrubStarted", said),
-        Step::ReplaceVolume { .. } => Note::warning("VolumeReplaced", said),
+        Step::SetPods { .. } => Note::normal(EventReason::PodsScaled, said),
+        Step::WriteFounding { .. } => Note::normal(EventReason::RegisterWritten, said),
+        Step::Stage { .. } => Note::normal(EventReason::SnapshotStaged, said),
+        Step::Unstage { .. } => Note::normal(EventReason::SnapshotDropped, said),
+        Step::Found { .. } => Note::normal(EventReason::FounderTold, said),
+        Step::Abandon { .. } => Note::warning(EventReason::FoundingAbandoned, said),
+        Step::Form { .. } => Note::normal(EventReason::Formed, said),
+        Step::Admit { .. } => Note::normal(EventReason::RosterWritten, said),
+        Step::Transfer { .. } => Note::normal(EventReason::LeadershipTransferred, said),
+        Step::Requeue { .. } => Note::normal(EventReason::SingletonRequeued, said),
+        Step::Scrub { .. } => Note::normal(EventReason::ScrubStarted, said),
+        Step::ReplaceVolume { .. } => Note::warning(EventReason::VolumeReplaced, said),
         Step::Recover(step) => recovery(step, said),
-        Step::RestartPod { .. } => Note::normal("PodRestarted", said),
+        Step::RestartPod { .. } => Note::normal(EventReason::PodRestarted, said),
     }
 }
 
 fn recovery(step: &RecoveryStep, said: String) -> Note {
     match step {
-        RecoveryStep::ForceDelete { .. } => Note::warning("PodForceDeleted", said),
-        RecoveryStep::Verify { .. } => Note::normal("Recovering", said),
-        RecoveryStep::StagePrevious { .. } => Note::normal("SnapshotStaged", said),
+        RecoveryStep::ForceDelete { .. } => Note::warning(EventReason::PodForceDeleted, said),
+        RecoveryStep::Verify { .. } => Note::normal(EventReason::Recovering, said),
+        RecoveryStep::StagePrevious { .. } => Note::normal(EventReason::SnapshotStaged, said),
         RecoveryStep::Record(record) => match record.stage {
-            Stage::Complete => Note::warning("Recovered", said),
-            Stage::Refused => Note::warning("RecoveryRefused", said),
-            Stage::Canceled => Note::normal("RecoveryCanceled", said),
+            Stage::Complete => Note::warning(EventReason::Recovered, said),
+            Stage::Refused => Note::warning(EventReason::RecoveryRefused, said),
+            Stage::Canceled => Note::normal(EventReason::RecoveryCanceled, said),
             Stage::Stopping | Stage::Checking | Stage::Founding | Stage::Canceling => {
-                Note::normal("Recovering", said)
+                Note::normal(EventReason::Recovering, said)
             }
         },
     }
@@ -171,19 +183,21 @@ fn recovery(step: &RecoveryStep, said: String) -> Note {
 
 /// The Event for a pod that got the new template without being recreated.
 pub(crate) fn updated_in_place(text: String) -> Note {
-    Note::normal("SidecarUpdated", text)
+    Note::normal(EventReason::SidecarUpdated, text)
 }
 
 /// The Event for a pod that could not be updated in place.
 pub(crate) fn recreated(text: String) -> Note {
-    Note::normal("PodRestarted", text)
+    Note::normal(EventReason::PodRestarted, text)
 }
 
 fn leader_service(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option<Note> {
     let service = now.leader_service.as_ref()?;
     let pod = service.pod.as_ref()?;
     let has_moved = before.leader_service.as_ref().is_none_or(|before| before.pod != service.pod);
-    has_moved.then(|| Note::normal("LeaderServiceMoved", format!("Service {} selects {pod}", service.name)))
+    has_moved.then(|| {
+        Note::normal(EventReason::LeaderServiceMoved, format!("Service {} selects {pod}", service.name))
+    })
 }
 
 fn operation(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
@@ -207,26 +221,19 @@ fn rollout(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option<Note> 
 }
 
 fn begun(operation: &OperationStatus) -> Note {
-    Note::normal(format!("{}Begun", named(operation.kind)), operation.step.clone())
+    Note::normal(EventReason::begun(operation.kind), operation.step.clone())
 }
 
 /// An operation that another one replaces may not be complete.
 fn ended(kind: OperationType, next: Option<OperationType>) -> Note {
     let outcome =
         next.map_or_else(|| "is over".to_owned(), |next| format!("is superseded by {}", named(next)));
-    Note::normal(format!("{}Ended", named(kind)), format!("{} {outcome}", named(kind)))
+    Note::normal(EventReason::ended(kind), format!("{} {outcome}", named(kind)))
 }
 
+/// The operation's name in its Events.
 fn named(kind: OperationType) -> &'static str {
-    match kind {
-        OperationType::Found => "Founding",
-        OperationType::Abandon => "Abandoning",
-        OperationType::ScaleUp => "ScaleUp",
-        OperationType::ScaleDown => "ScaleDown",
-        OperationType::Repair => "Repair",
-        OperationType::Recover => "Recovery",
-        OperationType::Update => "Update",
-    }
+    EventReason::begun(kind).as_str().trim_end_matches("Begun")
 }
 
 fn found<'a>(
@@ -244,12 +251,12 @@ fn turn(
     before: &RaftClusterStatus,
     now: &RaftClusterStatus,
     kind: &str,
-    when_true: Option<&str>,
-    when_false: Option<&str>,
+    when_true: Option<EventReason>,
+    when_false: Option<EventReason>,
 ) -> Option<Note> {
     let message = found(now, kind).map(|condition| condition.message.clone()).unwrap_or_default();
     match (holds(before, kind), holds(now, kind)) {
-        (false, true) if kind == conditions::READY => Some(Note::normal("Ready", message)),
+        (false, true) if kind == conditions::READY => Some(Note::normal(EventReason::Ready, message)),
         (false, true) => when_true.map(|reason| Note::warning(reason, message)),
         (true, false) => when_false.map(|reason| Note::normal(reason, message)),
         (true, true) | (false, false) => None,
@@ -263,9 +270,9 @@ fn writes_refused(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option
         (condition.reason == Reason::WritesRefused.as_str()).then_some(&condition.message)
     };
     match (refused(before), refused(now)) {
-        (None, Some(why)) => Some(Note::warning("WritesRefused", why.clone())),
+        (None, Some(why)) => Some(Note::warning(EventReason::WritesRefused, why.clone())),
         (Some(_), None) if holds(now, conditions::AVAILABLE) => {
-            Some(Note::normal("WritesAccepted", "the cluster accepts writes again"))
+            Some(Note::normal(EventReason::WritesAccepted, "the cluster accepts writes again"))
         }
         _ => None,
     }
@@ -277,14 +284,14 @@ fn backed_up(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
     let mut notes = Vec::new();
     if (before.founding.state, now.founding.state) == (FoundingState::Staging, FoundingState::Permitted) {
         let why = "the store has no backup, or spec.bootstrap was removed";
-        notes.push(Note::normal("StartingEmpty", format!("no snapshot is restored: {why}")));
+        notes.push(Note::normal(EventReason::StartingEmpty, format!("no snapshot is restored: {why}")));
     }
     if let Some(warning) = is.warning.as_ref().filter(|_| is.warning != was.warning) {
-        notes.push(Note::warning("BackupWarning", warning));
+        notes.push(Note::warning(EventReason::BackupWarning, warning));
     }
     let gap = |of: &BackupSummary| of.archive.as_ref()?.last_gap_after.clone();
     if let Some(after) = gap(&is).filter(|_| gap(&is) != gap(&was)) {
-        notes.push(Note::warning("ArchiveGap", format!("no member has the commits that follow {after}: no point from then until the next base backup can be restored")));
+        notes.push(Note::warning(EventReason::ArchiveGap, format!("no member has the commits that follow {after}: no point from then until the next base backup can be restored")));
     }
     let failure = |of: &BackupSummary| {
         of.verification.as_ref().filter(|last| last.passed == Some(false))?.message.clone()
@@ -292,14 +299,14 @@ fn backed_up(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec<Note> {
     notes.extend(
         failure(&is)
             .filter(|_| failure(&is) != failure(&was))
-            .map(|why| Note::warning("VerificationFailed", why)),
+            .map(|why| Note::warning(EventReason::VerificationFailed, why)),
     );
     if is.last_success > was.last_success {
         let name = is.name.unwrap_or_default();
-        notes.push(Note::normal("BackupComplete", format!("RaftBackup {name} is complete")));
+        notes.push(Note::normal(EventReason::BackupComplete, format!("RaftBackup {name} is complete")));
     }
     if is.last_failure > was.last_failure {
-        notes.push(Note::warning("BackupFailed", is.failure.unwrap_or_default()));
+        notes.push(Note::warning(EventReason::BackupFailed, is.failure.unwrap_or_default()));
     }
     notes
 }
@@ -309,13 +316,13 @@ fn stalled(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Option<Note> 
     let is = found(now, conditions::STALLED).filter(|condition| condition.status == "True")?;
     let was = found(before, conditions::STALLED).filter(|condition| condition.status == "True");
     let same = was.is_some_and(|was| was.reason == is.reason && was.message == is.message);
-    (!same).then(|| Note::warning(is.reason.clone(), is.message.clone()))
+    (!same).then(|| Note { is_warning: true, reason: is.reason.clone(), text: is.message.clone() })
 }
 
 /// The Event for a resource that cannot be read: its status cannot be written either.
 pub(crate) fn unreadable(why: &str) -> Note {
     Note::warning(
-        "Unreadable",
+        EventReason::Unreadable,
         format!("this resource is not reconciled until it is fixed, and its members keep running: {why}"),
     )
 }
@@ -531,7 +538,8 @@ mod tests {
         let api = FakeApi::default();
         let teller = Teller::new(api.client(), "test");
         let messages = ["orders-0 is the leader", "orders-1 is the leader", "orders-2 is the leader"];
-        let [first, second, third] = messages.map(|message| Note::normal("LeaderElected", message));
+        let [first, second, third] =
+            messages.map(|message| Note::normal(EventReason::LeaderElected, message));
         teller.tell(&cluster, vec![first]).await;
         teller.tell(&cluster, vec![second, third]).await;
         let events = api.list("/apis/events.k8s.io/v1/namespaces/shop/events");

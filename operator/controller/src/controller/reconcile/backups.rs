@@ -26,6 +26,7 @@ use outrigger_resources::crd::backup::{
     BackupPhase, BackupQuorum, BackupSpec, RaftBackup, RaftBackupStatus, TAKE_OVER_ANNOTATION,
 };
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
+use outrigger_resources::crd::events::EventReason;
 use outrigger_settings::job::{Command, Flag, Report, Variable, Verb, Verified};
 use outrigger_text::error_chain;
 
@@ -303,7 +304,7 @@ async fn end(tools: &Tools, live: RaftBackup, report: Report) -> Result<(), Pass
             (status.key, status.sha256, status.member) = (Some(saved.key), Some(saved.sha256), saved.member);
             (status.revision, status.keys, status.bytes) =
                 (Some(saved.revision), saved.keys.try_into().ok(), saved.bytes.try_into().ok());
-            (true, Note::normal("BackupComplete", said))
+            (true, Note::normal(EventReason::BackupComplete, said))
         }
         // Only other Jobs send the other two reports.
         Report::Failed { error, .. }
@@ -316,7 +317,7 @@ async fn end(tools: &Tools, live: RaftBackup, report: Report) -> Result<(), Pass
                 .map_or(error.clone(), |waited| format!("{error}; before that: {waited}"));
             status.phase = Some(BackupPhase::Failed);
             status.message = Some(error.clone());
-            (false, Note::warning("BackupFailed", error))
+            (false, Note::warning(EventReason::BackupFailed, error))
         }
     };
     let generation = live.metadata.generation;

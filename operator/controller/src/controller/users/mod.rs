@@ -26,6 +26,7 @@ use outrigger_resources::cluster::security::{
 };
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::conditions::{Reason, Verdict, WaitReason};
+use outrigger_resources::crd::events::EventReason;
 use outrigger_resources::crd::{RaftCluster, RaftClusterStatus};
 use outrigger_resources::users::local::LocalAccess;
 use outrigger_resources::users::passwords::Password;
@@ -150,11 +151,12 @@ pub(crate) async fn reconcile(request: AuthRequest<'_>, memory: &mut UsersMemory
     let unsynced = Round::advance(&mut memory.0, &request, status).await;
     match (request.goal, enabled) {
         (AuthGoal::Enable, Some(false)) if unsynced.is_none() => {
-            switch(&request, true, Note::normal("AuthEnabled", "authentication was enabled")).await
+            switch(&request, true, Note::normal(EventReason::AuthEnabled, "authentication was enabled")).await
         }
         (AuthGoal::Enable, Some(false)) => state(enabled, unsynced),
         (AuthGoal::Disable, Some(true)) => {
-            switch(&request, false, Note::normal("AuthDisabled", "authentication was disabled")).await
+            switch(&request, false, Note::normal(EventReason::AuthDisabled, "authentication was disabled"))
+                .await
         }
         (AuthGoal::Enable | AuthGoal::Disable | AuthGoal::Leave, _) => state(enabled, None),
     }
@@ -174,7 +176,7 @@ fn reenabled(request: &AuthRequest<'_>) -> Note {
     };
     let message =
         format!("{cause}, and the operator enabled it again; to disable it, set spec.auth.enabled to false");
-    Note::warning("AuthReenabled", message)
+    Note::warning(EventReason::AuthReenabled, message)
 }
 
 /// Enables or disables auth, and sends `event` if that succeeds.
