@@ -38,6 +38,11 @@ pub(crate) trait Guide<T>: Clone {
         None
     }
 
+    /// Drops the entry that was just removed from `i`. Returns `None` if that needs a new summary.
+    fn without_entry(self, _i: usize) -> Option<Self> {
+        None
+    }
+
     /// The entry's search key.
     fn sought(entry: &T) -> &Self::Sought;
 
@@ -87,7 +92,7 @@ struct Node<T, G> {
     children: Vec<Arc<Node<T, G>>>,
     /// Entries here and below.
     count: usize,
-    /// An insertion keeps it current. A removal from `entries` drops it until the next [`Tree::find_mut`].
+    /// An insertion keeps it current, and so does a removal from a leaf. Other changes drop it until the next [`Tree::find_mut`].
     ///
     /// Readers cannot make one, so keys that were restored or written only once depend on the insertion.
     guide: Option<G>,
@@ -274,8 +279,18 @@ impl<T: Clone + Ord, G: Guide<T>> Tree<T, G> {
     pub(crate) fn remove(&mut self, order: impl Fn(&T) -> Ordering) -> Option<T> {
         // Looked up first: the removal of a missing entry must not copy nodes that a view shares.
         self.get(&order)?;
+        self.remove_found(|node| node.entries.binary_search_by(&order))
+    }
+
+    /// As [`Tree::remove`], with the help of the guides.
+    pub(crate) fn take(&mut self, sought: &G::Sought) -> Option<T> {
+        self.find(sought)?;
+        self.remove_found(|node| node.search(sought))
+    }
+
+    fn remove_found(&mut self, search: impl Fn(&Node<T, G>) -> Result<usize, usize>) -> Option<T> {
         let root = self.root.as_mut()?;
-        let removed = Node::remove(root, &order);
+        let removed = Node::remove(root, &search);
         if root.entries.is_empty() {
             self.root = root.children.first().cloned();
         }
@@ -396,16 +411,16 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
     }
 
     /// Removes an entry that is known to be here or below.
-    fn remove(this: &mut Arc<Self>, order: &impl Fn(&T) -> Ordering) -> Option<T> {
+    fn remove(this: &mut Arc<Self>, search: &impl Fn(&Self) -> Result<usize, usize>) -> Option<T> {
         let node = Arc::make_mut(this);
-        let found = node.entries.binary_search_by(order);
-        if found.is_ok() {
-            node.guide = None;
-        }
-        let removed = match found {
+        let removed = match search(node) {
             Ok(i) => match node.children.get_mut(i) {
-                None => Some(node.entries.remove(i)),
+                None => {
+                    node.guide = node.guide.take().and_then(|guide| guide.without_entry(i));
+                    Some(node.entries.remove(i))
+                }
                 Some(child) => {
+                    node.guide = None;
                     let stand_in = Self::pop_last(child)?;
                     let slot = node.entries.get_mut(i)?;
                     let removed = std::mem::replace(slot, stand_in);
@@ -414,7 +429,7 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
                 }
             },
             Err(i) => {
-                let removed = Self::remove(node.children.get_mut(i)?, order);
+                let removed = Self::remove(node.children.get_mut(i)?, search);
                 node.rebalance(i);
                 removed
             }

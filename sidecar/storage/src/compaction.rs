@@ -14,7 +14,7 @@ use crate::writer::{WriteError, Writer};
 const ZERO_AHEAD_BYTES: u64 = 16 << 20;
 
 /// Nothing is zeroed while the average frame is larger: writing its blocks twice costs more than the sync saves.
-const LARGE_FRAME_BYTES: u64 = 128 << 10;
+const LARGE_FRAME_BYTES: u64 = 64 << 10;
 
 /// Whether preparing is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

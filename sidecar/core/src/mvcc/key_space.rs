@@ -27,16 +27,16 @@ use crate::state_machine::{ChunkSource, RestoreError, StateMachine, Supplied};
 use crate::types::{Index, LeaseId, Term};
 use crate::values::{NoCopy, Unreadable, ValueId, Values};
 
-/// Writes that each command sweeps besides its own work, in less than 0.1 ms.
-///
-/// Most commands add one row, so the sweep always catches up.
-const SWEEP_PER_COMMAND: usize = 32;
+/// Writes that each command sweeps besides its own work. More would delay every put of a batch after a compaction.
+const SWEEP_PER_COMMAND: usize = 8;
+/// Further writes that a command sweeps for each of its own, so that the sweep always catches up.
+const SWEEP_PER_WRITE: usize = 2;
 /// Writes that a compaction itself sweeps, in about 10 ms: enough to finish the usual compaction of an idle store at once.
 const SWEEP_PER_COMPACTION: usize = 4096;
 /// Keys that one entry deletes with the leases that it ends, in about 10 ms; a lease alone may have more.
 const MAX_EXPIRED_KEYS: usize = 4096;
-/// Writes that one idle step sweeps, in about 2 ms, for which a put may have to wait.
-const SWEEP_WHEN_IDLE: usize = 1024;
+/// Writes that one idle step sweeps, in about 0.5 ms, for which a put may have to wait.
+const SWEEP_WHEN_IDLE: usize = 256;
 
 /// The built-in state machine.
 #[derive(Debug, Default)]
@@ -69,13 +69,19 @@ impl KeySpace {
 
     fn apply_reading(&mut self, command: &Command, reading: &mut Reading<'_>) -> Answer {
         let first_new = Mark::start_of(self.state.revision + 1);
+        let writes_before = self.state.log.len();
         let result = validate_within(command, usize::MAX).and_then(|()| match &command.op {
             Some(op) => self.authorize(command.principal.as_ref(), op).and_then(|()| self.run(op, reading)),
             None => Err(KvRefusal::UnknownCommand),
         });
         self.keep_events_since(first_new);
         let is_compaction = matches!(command.op, Some(KvOp::Compact(_) | KvOp::AutoCompact(_)));
-        self.sweep(if is_compaction { SWEEP_PER_COMPACTION } else { SWEEP_PER_COMMAND });
+        let writes = self.state.log.len().saturating_sub(writes_before);
+        self.sweep(if is_compaction {
+            SWEEP_PER_COMPACTION
+        } else {
+            SWEEP_PER_COMMAND + writes * SWEEP_PER_WRITE
+        });
         Answer { revision: self.state.revision, result }
     }
 

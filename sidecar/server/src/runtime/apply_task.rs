@@ -41,6 +41,12 @@ use installer::Installer;
 use snapshot_taker::SnapshotTaker;
 use value_keeper::ValueKeeper;
 
+/// After a step of put-off work, a busy applier pauses that work for this many times the step's duration. All members sweep the same
+/// compaction at once, and would otherwise take the CPU from the requests for as long as that lasts.
+const TIDY_PAUSE_FACTOR: u32 = 8;
+/// The longest such pause, also after a step that waited for the CPU or the disk.
+const MAX_TIDY_PAUSE: Duration = Duration::from_millis(10);
+
 /// What connects the applier's thread to the rest of the member.
 #[derive(Clone, Debug)]
 pub struct ApplyWiring {
@@ -157,6 +163,7 @@ impl ApplyThread {
             queue,
             snapshots,
             snapshot_at: None,
+            tidy_at: None,
             repairs: None,
             apply_loop: ApplyLoop::default(),
             started: Instant::now(),
@@ -207,6 +214,8 @@ struct Worker<S: StateMachine> {
     values: ValueKeeper,
     /// When a snapshot that could not be taken is tried again.
     snapshot_at: Option<Instant>,
+    /// When a busy applier takes its next step of put-off work; `None` if the last step has finished it.
+    tidy_at: Option<Instant>,
     repairs: Option<Box<Repairs>>,
     apply_loop: ApplyLoop,
     /// The start of the loop's clock.
@@ -262,6 +271,8 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
     /// While the queue is empty, work that the state has put off is done step by step. So a compaction frees its space
     /// even if no entry follows it; else its quota alarm would never end.
     fn next(&mut self) -> Option<Request> {
+        // Only the first step waits. If no request arrives meanwhile, the applier is not busy.
+        let mut pause = self.tidy_at.and_then(|at| at.checked_duration_since(Instant::now()));
         loop {
             // Checked first, because under load the queue may never be empty.
             if self.snapshot_at.is_some_and(|at| at <= Instant::now()) {
@@ -276,7 +287,12 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
             if let Some(task) = self.apply_loop.take_retry(|| self.started.elapsed()) {
                 return Some(Request::Task(task));
             }
-            if self.applier.tidy() {
+            if let Some(pause) = pause.take()
+                && let Ok(request) = self.queue.recv_timeout(pause)
+            {
+                return Some(request);
+            }
+            if self.tidy() {
                 continue;
             }
             self.publish();
@@ -290,6 +306,15 @@ impl<S: StateMachine<View = View, Answer: Into<Output>, Event = mvcc::Event> + D
                 Err(mpsc::RecvTimeoutError::Disconnected) => return None,
             }
         }
+    }
+
+    /// Takes one step of put-off work, and returns whether more remains.
+    fn tidy(&mut self) -> bool {
+        let started = Instant::now();
+        let has_more = self.applier.tidy();
+        self.tidy_at =
+            has_more.then(|| Instant::now() + (started.elapsed() * TIDY_PAUSE_FACTOR).min(MAX_TIDY_PAUSE));
+        has_more
     }
 
     /// Applies the entries, and those of the same epoch that are queued behind them, with one view and one report.

@@ -56,7 +56,7 @@ impl View {
 
     /// Removes a key from the living ones, and gives back its row.
     fn bury(&mut self, tombstone: &Row) -> Option<Row> {
-        let living = self.current.remove(|known| known.row.order_key(tombstone.key()));
+        let living = self.current.take(tombstone.key());
         let before = living.map(|Living { row }| {
             let mut history = take_history(&mut self.replaced, tombstone.key());
             retire(&mut history, &mut self.size, &row, tombstone.mark());
@@ -69,7 +69,7 @@ impl View {
 
     /// Removes a key that has no history, and leaves no trace of it.
     pub(in crate::mvcc) fn erase(&mut self, key: &[u8]) {
-        if let Some(Living { row }) = self.current.remove(|known| known.row.order_key(key)) {
+        if let Some(Living { row }) = self.current.take(key) {
             take_history(&mut self.replaced, key);
             self.forget_loss(key);
             self.leases.reattach(key, LeaseId(row.meta().lease), LeaseId(0));
@@ -119,11 +119,10 @@ impl View {
     /// Drops the version of the key that the write at `end` ended, if it is still there, and the history with its last one.
     pub(in crate::mvcc) fn forget_ended(&mut self, key: &[u8], end: Mark) {
         let is_end = |old: &Superseded| old.end.cmp(&end);
-        let keys = if self.replaced.find(key).is_some() { &mut self.replaced } else { &mut self.gone };
         // Looked up first: a missing row must not copy nodes that a view shares.
-        if keys.find(key).and_then(|known| known.history.get(is_end)).is_none() {
-            return;
-        }
+        let has_row =
+            |keys: &&mut Keys| keys.find(key).is_some_and(|known| known.history.get(is_end).is_some());
+        let Some(keys) = [&mut self.replaced, &mut self.gone].into_iter().find(has_row) else { return };
         let Some(known) = keys.find_mut(key) else { return };
         if let Some(ended) = known.history.remove(is_end) {
             self.size.remove(&ended.row);
@@ -143,7 +142,7 @@ fn keep(keys: &mut Keys, row: &Row, history: Tree<Superseded>) {
 
 /// Removes a key, and returns its history. That is empty if the key is not there.
 fn take_history(keys: &mut Keys, key: &[u8]) -> Tree<Superseded> {
-    keys.remove(|known| known.row.order_key(key)).map_or_else(Tree::default, |known| known.history)
+    keys.take(key).map_or_else(Tree::default, |known| known.history)
 }
 
 /// Keeps a replaced row for reads below `end`; a row that began and ended within one revision is dropped, because no read finds

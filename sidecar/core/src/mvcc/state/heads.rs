@@ -1,6 +1,6 @@
 //! Finds a key in a tree node without following the pointer of each entry, which would miss the CPU cache.
 //!
-//! The keys of a node usually share a long prefix. The node keeps that prefix once, and the next two bytes of each key.
+//! The keys of a node usually share a long prefix. The node keeps that prefix once, and the next four bytes of each key.
 
 use std::cmp::Ordering;
 
@@ -19,12 +19,12 @@ pub(in crate::mvcc) trait Keyed {
 pub(in crate::mvcc) struct Heads<const N: usize> {
     prefix_len: u16,
     prefix: [u8; INLINE_PREFIX_BYTES],
-    heads: [u16; N],
+    heads: [u32; N],
 }
 
 /// Orders like the bytes, except that it may find different ones equal.
-fn head_of(rest: &[u8]) -> u16 {
-    u16::from_be_bytes(std::array::from_fn(|i| rest.get(i).copied().unwrap_or(0)))
+fn head_of(rest: &[u8]) -> u32 {
+    u32::from_be_bytes(std::array::from_fn(|i| rest.get(i).copied().unwrap_or(0)))
 }
 
 impl<T: Keyed, const N: usize> Guide<T> for Heads<N> {
@@ -35,7 +35,7 @@ impl<T: Keyed, const N: usize> Guide<T> for Heads<N> {
     fn of(entries: &[T]) -> Option<Self> {
         let (first, last) = (entries.first()?.key(), entries.last()?.key());
         let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-        let (mut prefix, mut heads) = ([0; INLINE_PREFIX_BYTES], [u16::MAX; N]);
+        let (mut prefix, mut heads) = ([0; INLINE_PREFIX_BYTES], [u32::MAX; N]);
         prefix.iter_mut().zip(first).for_each(|(to, from)| *to = *from);
         for (head, entry) in heads.iter_mut().zip(entries) {
             *head = head_of(entry.key().get(shared..)?);
@@ -53,6 +53,13 @@ impl<T: Keyed, const N: usize> Guide<T> for Heads<N> {
         let moved = self.heads.get_mut(i..entries.len())?;
         moved.rotate_right(1);
         *moved.first_mut()? = head_of(rest);
+        Some(self)
+    }
+
+    fn without_entry(mut self, i: usize) -> Option<Self> {
+        let moved = self.heads.get_mut(i..)?;
+        *moved.first_mut()? = u32::MAX;
+        moved.rotate_left(1);
         Some(self)
     }
 
@@ -107,7 +114,7 @@ mod tests {
                 prop_assert_eq!(tree.find(&key), set.get(&key));
                 prop_assert_eq!(tree.find_mut(&key).map(|found| &*found), set.get(&key));
                 if op == 0 {
-                    prop_assert_eq!(tree.remove(|entry| entry.cmp(&key)).is_some(), set.remove(&key));
+                    prop_assert_eq!(tree.take(&key).is_some(), set.remove(&key));
                 } else {
                     prop_assert_eq!(tree.insert(key.clone()).is_none(), set.insert(key));
                 }
