@@ -150,8 +150,8 @@ fn nothing_is_zeroed_while_frames_are_large() {
         assert!(writer.usage().is_reserve_complete);
         fs.counts().writes - before
     };
-    assert_eq!(writes_after(1..11, 500_000), 0);
-    assert!(writes_after(11..31, 100) > 0);
+    assert_eq!(writes_after(1..41, 100_000), 0);
+    assert!(writes_after(41..61, 100) > 0);
 }
 
 #[test]

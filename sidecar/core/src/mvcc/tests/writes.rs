@@ -174,6 +174,31 @@ fn sweep_without_a_budget_forgets_nothing() {
 }
 
 #[test]
+fn large_transactions_sweep_more_than_they_write() {
+    let mut store = KeySpace::default();
+    let write = |store: &mut KeySpace| {
+        let puts = (0..100).map(|key| TxnOp::Put(put(&format!("k{key}"), "value"))).collect();
+        store.ok(KvOp::Txn(txn(Vec::new(), puts, Vec::new())));
+    };
+    (0..100).for_each(|_| write(&mut store));
+    store.ok(compact(101));
+    let after_compaction = store.now().size_bytes();
+    (0..10).for_each(|_| write(&mut store));
+    assert!(store.now().size_bytes() < after_compaction);
+}
+
+#[test]
+fn a_key_takes_memory_for_a_history_only_until_that_is_compacted() {
+    let mut store = KeySpace::default();
+    store.put("a", "1");
+    let one_version = store.now().memory_bytes();
+    store.put("a", "2");
+    assert!(store.now().memory_bytes() > 2 * one_version);
+    store.ok(compact(3));
+    assert_eq!((store.now().memory_bytes(), store.now().replaced.len()), (one_version, 0));
+}
+
+#[test]
 fn lease_that_is_granted_holds_keys_and_takes_them_along() {
     let mut store = KeySpace::default();
     assert_eq!(store.run_op(grant(7)).revision, 1, "a grant is no write of the key space");
