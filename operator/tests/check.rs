@@ -251,14 +251,13 @@ impl<'de> serde::Deserializer<'de> for FieldNames {
 fn the_guide_lists_exactly_the_fields_that_its_conversion_drops() -> Result<()> {
     let all = <k8s_openapi::api::apps::v1::StatefulSetSpec as serde::Deserialize>::deserialize(FieldNames);
     let all = all.err().context("no field names")?.to_string();
-    let kept =
-        GUIDE.split_once("(.spec | {").and_then(|(_, rest)| rest.split_once('}')).context("no conversion")?.0;
-    let dropped: Vec<&str> =
-        all.split(' ').filter(|field| kept.split(", ").all(|kept| kept != *field)).collect();
     let section = GUIDE
         .split("\n#")
         .find(|section| section.contains("# What the conversion drops"))
         .context("no section")?;
+    let kept =
+        section.lines().find(|line| line.starts_with("The conversion keeps")).context("no kept fields")?;
+    let dropped: Vec<&str> = all.split(' ').filter(|field| !kept.contains(&format!("`{field}`"))).collect();
     let mut listed: Vec<&str> =
         section.lines().filter_map(|row| Some(row.strip_prefix("| `spec.")?.split_once('`')?.0)).collect();
     listed.sort_unstable();

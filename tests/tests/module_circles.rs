@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 /// A `testing` folder is skipped as part of its crate, because the tests of every module use it. It is listed on its own.
-const FOLDERS: [&str; 18] = [
+const FOLDERS: [&str; 20] = [
     "operator/controller/src",
     "operator/kube/src",
     "operator/local/src",
@@ -20,6 +20,8 @@ const FOLDERS: [&str; 18] = [
     "sidecar/cli/src",
     "sidecar/core/src",
     "sidecar/etcd-file/src",
+    "sidecar/files/src",
+    "sidecar/files-io/src",
     "sidecar/proto/src",
     "sidecar/restore/src",
     "sidecar/server/src",

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use outrigger_backup::StoreError;
 use outrigger_backup::name::NameError;
 use outrigger_etcd_file::FileError;
+use outrigger_files::{LoadError, Superseded};
+use outrigger_files_io::{CaptureError, DirectoryError};
 use outrigger_restore::RestoreError;
 use outrigger_shell::recovery::RecoveryError;
 use outrigger_sidecar::api::{AUTH_REQUIRED, FAULTED};
@@ -155,7 +157,7 @@ pub(super) enum CliError {
     Elect(anyhow::Error),
     /// A singleton's files cannot be stored or read.
     #[error(transparent)]
-    Files(crate::files::FilesError),
+    Files(FilesError),
     /// `lost confirm` left values or an entry undecided; the text says why.
     #[error("the loss is not decided yet: {0}")]
     LossUndecided(String),
@@ -201,6 +203,25 @@ pub(super) enum CliError {
     /// A data directory cannot be read.
     #[error("the data directory cannot be read: check that it exists and may be read")]
     Disk(#[source] outrigger_storage::fs::IoFailure),
+}
+
+/// Why a singleton's files cannot be stored or read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FilesError {
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    #[error(transparent)]
+    Capture(#[from] CaptureError),
+    #[error(transparent)]
+    Superseded(#[from] Superseded),
+    #[error(
+        "no files are stored for the election {0:?}: check --election, which is the name that was given to `outrigger elect`"
+    )]
+    NothingStored(String),
+    #[error("the gate cannot listen on port {port} ({error}): choose another port for --gate")]
+    Listen { port: u16, error: std::io::Error },
 }
 
 impl CliError {

@@ -33,6 +33,7 @@ mod txn;
 mod txn_syntax;
 mod wal_dump;
 mod watch;
+mod wrapper_log;
 
 use std::io::Write as _;
 use std::path::PathBuf;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use outrigger_resources::crd::conditions::Reason;
+use outrigger_resources::crd::events::EventReason;
 
 use crate::crd;
 use crate::page::Page;
@@ -45,12 +46,10 @@ fn every_status_value_is_documented() -> Result<()> {
 
 #[test]
 fn every_event_is_documented() -> Result<()> {
-    let source = source("operator/controller/src/controller/objects/events.rs")?.replace("action: Some(", "")
-        + &source("operator/controller/src/controller/objects/client_ca.rs")?
-        + &source("operator/controller/src/controller/users/mod.rs")?;
-    let mut events = names_after(&source, &["Note::normal(", "Note::warning(", "Some("]);
-    // These suffixes are appended to the name of an operation.
-    events.extend(["Begun", "Ended"].map(str::to_owned));
+    // The Events of the operations share two rows, for their suffixes.
+    let row =
+        |name: &'static str| ["Begun", "Ended"].into_iter().find(|end| name.ends_with(end)).unwrap_or(name);
+    let events = EventReason::names().map(row).map(str::to_owned).collect();
     Page::read(PAGE)?.check_rows("Event", &events)
 }
 

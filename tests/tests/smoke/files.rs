@@ -12,7 +12,7 @@ async fn run_model(seed: u32) -> Result<()> {
     let mut model = std::process::Command::new("python3");
     model
         .arg("-B")
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("files/model.py"))
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../files/model.py"))
         .arg(binaries::outrigger()?);
     model.arg(cluster.member(0)?.client().to_string()).arg(folder.path()).args([
         &seed.to_string(),

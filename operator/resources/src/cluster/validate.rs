@@ -8,6 +8,7 @@ mod clients;
 mod env;
 mod files;
 mod parts;
+mod ports;
 mod singleton;
 mod volumes;
 

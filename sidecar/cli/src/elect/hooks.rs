@@ -12,8 +12,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal};
 
 use super::state::Response;
-use super::{TICK, check, control, cpu, log, logging, seconds, watchdog};
+use super::{TICK, check, control, cpu, log, seconds, watchdog};
 use crate::args::elect::{HookVerb, Request, TIMEOUT_VARIABLE};
+use crate::wrapper_log;
 
 pub(crate) fn hook(verb: HookVerb) -> Result<()> {
     match verb {
@@ -53,7 +54,7 @@ pub(crate) fn hook(verb: HookVerb) -> Result<()> {
                 log(&format!(
                     "cannot schedule the program behind this wrapper, so a CPU limit may need a longer TTL: {error}"
                 ));
-                logging::flush();
+                wrapper_log::flush();
             }
             exec(&command, None)
         }

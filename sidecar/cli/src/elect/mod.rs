@@ -9,7 +9,6 @@ mod control;
 mod cpu;
 mod files;
 mod hooks;
-mod logging;
 mod preflight;
 mod probes;
 mod processes;
@@ -30,7 +29,6 @@ use tokio::sync::watch;
 
 use self::campaign::Candidate;
 pub(super) use self::hooks::hook;
-pub(super) use self::logging::log;
 use self::run::End;
 use self::state::State;
 use self::supervisor::Supervisor;
@@ -39,6 +37,7 @@ use crate::args::endpoints::EndpointArgs;
 use crate::connect::{self, Endpoints};
 use crate::error::CliError;
 use crate::files::Files;
+use crate::wrapper_log::{self, log};
 
 /// The longest wait between two readings of the clock, because timers stand still during a suspend.
 const TICK: Duration = Duration::from_millis(100);
@@ -46,7 +45,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// Returns the exit code.
 pub(super) async fn elect(flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
     let code = take_part(flags, args).await;
-    logging::flush();
+    wrapper_log::flush();
     if let Ok(code) = code {
         signals::repeat_interrupt(code);
     }

@@ -17,8 +17,9 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions};
 
-use super::{TICK, log, logging, now, processes, signals};
+use super::{TICK, log, now, processes, signals};
 use crate::args::elect::WatchdogArgs;
+use crate::wrapper_log;
 
 pub(super) fn run(args: &WatchdogArgs) -> ! {
     let Err(error) = start_and_guard(args);
@@ -27,7 +28,7 @@ pub(super) fn run(args: &WatchdogArgs) -> ! {
 }
 
 fn exit(code: u8) -> ! {
-    logging::flush();
+    wrapper_log::flush();
     std::process::exit(code.into())
 }
 

@@ -21,9 +21,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::FilesError;
-use super::replicate::Release;
+use super::release::Release;
 use crate::args::files::{Address, Route};
-use crate::elect::log;
+use crate::wrapper_log::log;
 
 /// Further clients wait in the kernel's backlog.
 const MAX_CONNECTIONS: u64 = 16_384;

@@ -8,6 +8,7 @@ mod download;
 mod export;
 mod gate;
 mod import;
+mod release;
 mod replicate;
 mod session;
 mod status;
@@ -15,34 +16,26 @@ mod store;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use outrigger_files::{LoadError, Superseded};
-use outrigger_files_io::{CaptureError, DirectoryError};
+use outrigger_files::Keys;
+use outrigger_files_io::Directory;
 
 pub(crate) use self::export::Export;
-pub(crate) use self::session::{Files, Session, Stage};
+pub(crate) use self::session::{Session, Stage};
 pub(crate) use self::status::Status;
-use crate::args::files::FilesVerb;
+use crate::args::files::{FilesVerb, StoredArgs};
 use crate::connect::Endpoints;
-use crate::error::CliError;
+use crate::error::{CliError, FilesError};
 use crate::output::Output;
 
-/// Why files cannot be stored or read.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum FilesError {
-    #[error(transparent)]
-    Load(#[from] LoadError),
-    #[error(transparent)]
-    Directory(#[from] DirectoryError),
-    #[error(transparent)]
-    Capture(#[from] CaptureError),
-    #[error(transparent)]
-    Superseded(#[from] Superseded),
-    #[error(
-        "no files are stored for the election {0:?}: check --election, which is the name that was given to `outrigger elect`"
-    )]
-    NothingStored(String),
-    #[error("the gate cannot listen on port {port} ({error}): choose another port for --gate")]
-    Listen { port: u16, error: std::io::Error },
+/// What all runs of a wrapper share.
+#[derive(Debug)]
+pub(crate) struct Files {
+    pub(crate) status: Status,
+    args: StoredArgs,
+    directory: Directory,
+    endpoints: Endpoints,
+    election: String,
+    keys: Keys,
 }
 
 fn failed(error: impl Into<FilesError>) -> CliError {

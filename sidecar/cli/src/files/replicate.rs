@@ -5,23 +5,22 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use outrigger_files::{Cut, Fence, Head, Loaded, Operation, Transaction, Value, Writer};
-use outrigger_files_io::{Capture, Quiet};
+use outrigger_files_io::Capture;
 use outrigger_settings::files::Upgrade;
 use outrigger_settings::singleton::ELECTION;
-use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
+use super::Files;
 use super::download::Download;
-use super::session::Files;
+use super::release::Release;
 use super::status::{NAMED_FILES, Status, UNCLOSED_FOR};
 use super::store::Store;
 use super::{FilesError, failed, unix_time};
-use crate::elect::log;
 use crate::error::CliError;
+use crate::wrapper_log::log;
 
 /// How soon a change is stored if no response waits for it.
 const CUT_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,29 +33,6 @@ const AUDIT_SLICE: Duration = Duration::from_millis(5);
 const BLOCKED_PAUSE: Duration = Duration::from_secs(2);
 /// How many changes of the program's version are remembered.
 const MAX_UPGRADES: usize = 8;
-
-/// Lets a response wait for the changes that preceded it.
-#[derive(Debug)]
-pub(super) struct Release {
-    quiet: Arc<Quiet>,
-    /// Each waiting response takes the next number. A round releases those that were taken before it began.
-    requested: AtomicU64,
-    released: watch::Sender<u64>,
-    wake: Notify,
-}
-
-impl Release {
-    /// Resolves once all changes before the call are stored, and never if they cannot be.
-    pub(super) async fn wait(&self) {
-        if self.quiet.is_quiet() {
-            return;
-        }
-        let ticket = self.requested.fetch_add(1, Ordering::SeqCst) + 1;
-        self.wake.notify_one();
-        // `self` has the sender, so this cannot fail.
-        drop(self.released.subscribe().wait_for(|released| *released >= ticket).await);
-    }
-}
 
 pub(super) struct Replicator {
     pub(super) release: Arc<Release>,
@@ -91,12 +67,7 @@ impl Replicator {
         };
         files.status.progressed();
         let capture = files.directory.capture(tree).map_err(failed)?;
-        let release = Release {
-            quiet: capture.quiet(),
-            requested: AtomicU64::new(0),
-            released: watch::Sender::new(0),
-            wake: Notify::new(),
-        };
+        let release = Release::new(capture.quiet());
         let mut replicator = Self {
             release: Arc::new(release),
             quota: store.quota().await.unwrap_or(u64::MAX),
@@ -132,7 +103,7 @@ impl Replicator {
         let mut audited_at = Instant::now();
         let mut sliced_at = Instant::now();
         loop {
-            timeout(CUT_INTERVAL, self.release.wake.notified()).await.unwrap_or_default();
+            timeout(CUT_INTERVAL, self.release.wanted()).await.unwrap_or_default();
             self.round().await?;
             if audited_at.elapsed() >= AUDIT_INTERVAL {
                 audited_at = Instant::now();
@@ -153,9 +124,9 @@ impl Replicator {
     /// Stores all changes so far, and releases the responses that waited for them.
     async fn round(&mut self) -> Result<(), CliError> {
         loop {
-            let ticket = self.release.requested.load(Ordering::SeqCst);
+            let ticket = self.release.last_ticket();
             if self.release.quiet.is_quiet() {
-                self.release(ticket);
+                self.release.release(ticket);
                 return Ok(());
             }
             self.capture.begin().map_err(failed)?;
@@ -174,7 +145,7 @@ impl Replicator {
                     self.store_cut(cut.unwrap_or_default(), ticket).await?;
                     self.capture.settle();
                     self.status.progressed();
-                    self.release(ticket);
+                    self.release.release(ticket);
                     return Ok(());
                 }
                 Err(error) => {
@@ -191,7 +162,7 @@ impl Replicator {
             self.commit(transaction).await?;
             // The garbage is deleted while the responses are on their way.
             if completes_cut {
-                self.release(ticket);
+                self.release.release(ticket);
                 self.report_head();
             }
         }
@@ -246,12 +217,6 @@ impl Replicator {
         }
         self.status.update(|report| report.upgrades = upgrades);
         Ok(())
-    }
-
-    fn release(&self, ticket: u64) {
-        self.release
-            .released
-            .send_if_modified(|released| std::mem::replace(released, ticket.max(*released)) < ticket);
     }
 
     fn report_head(&self) {

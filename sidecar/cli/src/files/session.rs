@@ -9,25 +9,14 @@ use outrigger_files_io::Directory;
 use outrigger_settings::files::Ignore;
 use tokio::sync::{mpsc, watch};
 
-use super::replicate::{Release, Replicator};
+use super::release::Release;
+use super::replicate::Replicator;
 use super::status::Status;
-use super::{FilesError, failed, gate};
+use super::{Files, FilesError, failed, gate};
 use crate::args::elect::ElectArgs;
-use crate::args::files::StoredArgs;
 use crate::connect::Endpoints;
-use crate::elect::log;
 use crate::error::CliError;
-
-/// What all runs of a wrapper share.
-#[derive(Debug)]
-pub(crate) struct Files {
-    pub(crate) status: Status,
-    pub(super) args: StoredArgs,
-    pub(super) directory: Directory,
-    pub(super) endpoints: Endpoints,
-    pub(super) election: String,
-    pub(super) keys: Keys,
-}
+use crate::wrapper_log::log;
 
 /// How far a session is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use outrigger_files_io::Findings;
 use outrigger_settings::files::Report;
 
-use crate::elect::log;
+use crate::wrapper_log::log;
 
 /// A Raft election or a restart of the sidecar takes less, and is no news.
 const STALL: Duration = Duration::from_secs(5);

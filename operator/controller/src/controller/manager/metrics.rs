@@ -102,10 +102,16 @@ impl FilesMetrics {
             "The size of a singleton's stored files",
             files.bytes.clone(),
         );
-        let help = "When the last change of a singleton's files was stored";
-        registry.register("singleton_files_last_change_timestamp_seconds", help, files.stored_at.clone());
-        let help = "1 while a singleton's responses or its start wait for its files";
-        registry.register("singleton_files_blocked", help, files.blocked.clone());
+        registry.register(
+            "singleton_files_last_change_timestamp_seconds",
+            "When the last change of a singleton's files was stored",
+            files.stored_at.clone(),
+        );
+        registry.register(
+            "singleton_files_blocked",
+            "1 while a singleton's responses or its start wait for its files",
+            files.blocked.clone(),
+        );
         files
     }
 

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::Invalid;
-use super::singleton::port_number;
+use super::ports::port_number;
 use crate::crd::singleton_files::{FilesSpec, gate_port_name};
 use crate::crd::{RaftClusterSpec, quantity};
 

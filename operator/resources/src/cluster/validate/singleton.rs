@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::Invalid;
 use super::files::{self, Files};
+use super::ports::port_number;
 use crate::crd::RaftClusterSpec;
 
 /// What a new version gets to become ready, on top of what its probes state.
@@ -226,20 +227,4 @@ fn read_probe(probe: core::Probe, ports: &[core::ContainerPort]) -> Result<Probe
         failures: or(probe.failure_threshold, 3),
         successes: or(probe.success_threshold, 1),
     })
-}
-
-pub(super) fn port_number(port: IntOrString, ports: &[core::ContainerPort]) -> Result<u16, String> {
-    let number = match port {
-        IntOrString::Int(number) => number,
-        IntOrString::String(name) => {
-            let named = ports.iter().find(|port| port.name.as_ref() == Some(&name));
-            named
-                .ok_or_else(|| format!("the container has no port named {name:?}; add it, or use a number"))?
-                .container_port
-        }
-    };
-    u16::try_from(number)
-        .ok()
-        .filter(|port| *port > 0)
-        .ok_or_else(|| format!("the port must be 1 to 65535 (found {number})"))
 }

@@ -10,8 +10,6 @@
 use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 
-use super::row::{Mark, Meta};
-
 const TOMBSTONE: u8 = 1;
 const LEASED: u8 = 2;
 const STORED: u8 = 4;
@@ -26,6 +24,28 @@ const HEAD_BYTES: usize = 13;
 const DESCRIPTOR_BYTES: usize = 8;
 /// The file ID and offset of a stored value in a snapshot.
 const PLACE_BYTES: usize = 12;
+
+/// A place in the order of all writes: the revision, and the write's number within it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Mark {
+    pub(crate) revision: i64,
+    pub(crate) sub: u32,
+}
+
+impl Mark {
+    /// Before every write of the revision.
+    pub(crate) const fn start_of(revision: i64) -> Self {
+        Self { revision, sub: 0 }
+    }
+}
+
+/// The metadata in a put's row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Meta {
+    pub(crate) create_revision: i64,
+    pub(crate) version: i64,
+    pub(crate) lease: i64,
+}
 
 /// The length and checksum of a value.
 #[derive(Clone, Copy, Debug)]

@@ -12,33 +12,12 @@ use bytes::Bytes;
 use triomphe::ThinArc;
 
 use super::packed::{self, Contents, Descriptor, Packed, Parsed};
+pub(crate) use super::packed::{Mark, Meta};
 use super::place_cell::PlaceCell;
 use crate::values::{
     Access, CacheSlot, Extent, NoCopy, Owner, Place, Unreadable, Value, ValueFile, ValueFiles, ValueId,
     ValueRef, ValueSource,
 };
-
-/// A place in the order of all writes: the revision, and the write's number within it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Mark {
-    pub(crate) revision: i64,
-    pub(crate) sub: u32,
-}
-
-impl Mark {
-    /// Before every write of the revision.
-    pub(crate) const fn start_of(revision: i64) -> Self {
-        Self { revision, sub: 0 }
-    }
-}
-
-/// The metadata in a put's row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Meta {
-    pub(crate) create_revision: i64,
-    pub(crate) version: i64,
-    pub(crate) lease: i64,
-}
 
 /// A version of a key, or a tombstone. Cloning shares it.
 ///

@@ -27,7 +27,7 @@ pub(crate) fn log(text: &str) {
 }
 
 /// Waits a moment for the lines that are not written yet.
-pub(super) fn flush() {
+pub(crate) fn flush() {
     let began = Instant::now();
     while UNWRITTEN.load(Ordering::SeqCst) > 0 && began.elapsed() < FLUSH_TIMEOUT {
         std::thread::sleep(Duration::from_millis(1));
