@@ -11,7 +11,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 
 use crate::mvcc::commands::command::{Range, SortTarget};
 use crate::mvcc::response::KeyValue;
-use crate::mvcc::state::row::{Meta, Row};
+use crate::mvcc::state::row::{Meta, Row, Unpacked};
 use crate::mvcc::values::value_reader::ValueReader;
 use crate::values::{Access, Unreadable, Value};
 
@@ -46,6 +46,7 @@ pub struct Pair<'a> {
     row: &'a Row,
     key: &'a [u8],
     meta: Meta,
+    mod_revision: i64,
     value_len: usize,
     value: OnceCell<Value<'a>>,
     encoded_len: usize,
@@ -53,16 +54,16 @@ pub struct Pair<'a> {
 
 impl<'a> Pair<'a> {
     pub(in crate::mvcc) fn of(row: &'a Row, fields: Fields) -> Self {
-        let (key, mut meta) = (row.key(), row.meta());
+        let Unpacked { mark, key, mut meta, contents } = row.unpack();
         let (value_len, value) = if fields == Fields::All {
-            (row.value_len(), OnceCell::new())
+            (contents.len(), OnceCell::new())
         } else {
             (0, OnceCell::from(Value::Inline(&[])))
         };
         if fields == Fields::NoValueNoLease {
             meta.lease = 0;
         }
-        let mut pair = Self { row, key, meta, value_len, value, encoded_len: 0 };
+        let mut pair = Self { row, key, meta, mod_revision: mark.revision, value_len, value, encoded_len: 0 };
         let numbers = pair.numbers().into_iter().filter(|(_, number)| *number != 0);
         let numbers = numbers.map(|(field, number)| key_len(field) + encoded_len_varint(number));
         pair.encoded_len = bytes_len(KEY, key.len()) + bytes_len(VALUE, value_len) + numbers.sum::<usize>();
@@ -72,7 +73,7 @@ impl<'a> Pair<'a> {
     /// The fields of [`KeyValue`] that hold numbers.
     fn numbers(&self) -> [(u32, u64); 4] {
         let Meta { create_revision, version, lease } = self.meta;
-        let numbers = [(2, create_revision), (3, self.row.mark().revision), (4, version), (6, lease)];
+        let numbers = [(2, create_revision), (3, self.mod_revision), (4, version), (6, lease)];
         numbers.map(|(field, number)| (field, number.cast_unsigned()))
     }
 
@@ -187,7 +188,7 @@ impl<'a> Pair<'a> {
             Value::Read(value) => (Bytes::copy_from_slice(self.key), value.clone()),
         };
         let Meta { create_revision, version, lease } = self.meta;
-        Ok(KeyValue { key, create_revision, mod_revision: self.row.mark().revision, version, value, lease })
+        Ok(KeyValue { key, create_revision, mod_revision: self.mod_revision, version, value, lease })
     }
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct Meta {
 
 /// The length and checksum of a value.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Descriptor {
+pub(in crate::mvcc) struct Descriptor {
     pub(super) len: u32,
     pub(super) crc: u32,
 }
@@ -63,9 +63,33 @@ impl Descriptor {
 
 /// What a put's row has of its value.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Contents<'a> {
+pub(in crate::mvcc) enum Contents<'a> {
     Inline(&'a [u8]),
     Stored(Descriptor),
+}
+
+impl<'a> Contents<'a> {
+    /// The length of the value, wherever it is.
+    pub(in crate::mvcc) const fn len(self) -> usize {
+        match self {
+            Self::Inline(value) => value.len(),
+            Self::Stored(descriptor) => descriptor.len as usize,
+        }
+    }
+
+    /// The value if it is in memory, and otherwise nothing.
+    pub(super) const fn inline(self) -> &'a [u8] {
+        if let Self::Inline(value) = self { value } else { &[] }
+    }
+}
+
+/// The fields of a row.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::mvcc) struct Unpacked<'a> {
+    pub(in crate::mvcc) mark: Mark,
+    pub(in crate::mvcc) key: &'a [u8],
+    pub(in crate::mvcc) meta: Meta,
+    pub(in crate::mvcc) contents: Contents<'a>,
 }
 
 /// Packs a put for memory.
@@ -75,10 +99,8 @@ pub(super) fn put(mark: Mark, key: &[u8], meta: Meta, contents: Contents<'_>) ->
     // A lease is any 64 bits, so it is carried as they are.
     let lease = (meta.lease != 0).then_some(meta.lease.cast_unsigned());
     let numbers = || [age, version].into_iter().chain(lease);
-    let (value, descriptor) = match contents {
-        Contents::Inline(value) => (value, None),
-        Contents::Stored(descriptor) => (&[][..], Some(descriptor)),
-    };
+    let value = contents.inline();
+    let descriptor = if let Contents::Stored(descriptor) = contents { Some(descriptor) } else { None };
     let body_bytes = key_bytes(key) + numbers().map(encoded_len_varint).sum::<usize>() + value.len();
     pack(mark, if lease.is_some() { LEASED } else { 0 }, descriptor, body_bytes, |out| {
         put_key(out, key);
@@ -182,15 +204,25 @@ fn is_valid(mark: Mark, flags: u8, body: &[u8]) -> Option<bool> {
 /// The key at the start of a body, and what follows it.
 #[inline]
 fn split_key(mut body: &[u8]) -> Option<(&[u8], &[u8])> {
-    // Nearly all keys are below 128 bytes, so their length takes one byte; a search compares many keys, so this case is fast.
-    let len = match body.split_first() {
-        Some((len, after)) if *len < 0x80 => {
-            body = after;
-            usize::from(*len)
-        }
-        _ => usize::try_from(decode_varint(&mut body).ok()?).ok()?,
-    };
+    let len = usize::try_from(take_varint(&mut body)?).ok()?;
     body.split_at_checked(len)
+}
+
+/// Nearly all of a row's numbers take one byte. A search compares many keys, so that case is inlined.
+#[inline]
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    match bytes.split_first() {
+        Some((byte, rest)) if *byte < 0x80 => {
+            *bytes = rest;
+            Some((*byte).into())
+        }
+        _ => take_long_varint(bytes),
+    }
+}
+
+#[inline(never)]
+fn take_long_varint(bytes: &mut &[u8]) -> Option<u64> {
+    decode_varint(bytes).ok()
 }
 
 /// A row's bytes in memory, as this module has packed them.
@@ -226,16 +258,16 @@ impl<'a> Packed<'a> {
         self.0.get(if self.has(SHORT_MARK) { 6 } else { HEAD_BYTES }..).unwrap_or_default()
     }
 
-    /// The body, and the descriptor's bytes if the value is stored.
+    /// The body, without the descriptor of a stored value.
     #[inline]
-    fn split_descriptor(self) -> (&'a [u8], &'a [u8]) {
+    fn body(self) -> &'a [u8] {
         let descriptor_bytes = match (self.has(STORED), self.has(SHORT_DESCRIPTOR)) {
             (false, _) => 0,
             (true, true) => 6,
             (true, false) => DESCRIPTOR_BYTES,
         };
         let rest = self.after_mark();
-        rest.split_at(rest.len().saturating_sub(descriptor_bytes))
+        rest.get(..rest.len().saturating_sub(descriptor_bytes)).unwrap_or_default()
     }
 
     #[inline]
@@ -243,36 +275,46 @@ impl<'a> Packed<'a> {
         split_key(self.after_mark()).map_or(&[], |(key, _)| key)
     }
 
-    /// The metadata and an inline value. Both are empty in a tombstone.
-    pub(super) fn meta_and_value(self) -> (Meta, &'a [u8]) {
-        let Some((_, mut rest)) = split_key(self.split_descriptor().0).filter(|_| !self.is_tombstone())
-        else {
-            return (Meta { create_revision: 0, version: 0, lease: 0 }, &[]);
-        };
-        let mut varint = || decode_varint(&mut rest).unwrap_or_default();
+    /// All fields in one pass, because a range needs them for each of its rows. A tombstone has zeros and an empty value.
+    #[inline]
+    pub(super) fn unpack(self) -> Unpacked<'a> {
+        let mark = self.mark();
+        let (key, mut rest) = split_key(self.after_mark()).unwrap_or_default();
+        if self.is_tombstone() {
+            let meta = Meta { create_revision: 0, version: 0, lease: 0 };
+            return Unpacked { mark, key, meta, contents: Contents::Inline(&[]) };
+        }
+        let mut varint = || take_varint(&mut rest).unwrap_or_default();
         let age = to_signed(varint());
         let version = to_signed(varint());
         let lease = if self.has(LEASED) { varint().cast_signed() } else { 0 };
-        (Meta { create_revision: self.mark().revision.saturating_sub(age), version, lease }, rest)
+        let meta = Meta { create_revision: mark.revision.saturating_sub(age), version, lease };
+        Unpacked {
+            mark,
+            key,
+            meta,
+            contents: self.descriptor().map_or(Contents::Inline(rest), Contents::Stored),
+        }
     }
 
     /// Whether [`parse`] would accept the row.
     pub(super) fn is_valid(self) -> bool {
         let flags = self.0.first().map_or(0, |flags| flags & (TOMBSTONE | LEASED | STORED));
-        is_valid(self.mark(), flags, self.split_descriptor().0) == Some(true)
+        is_valid(self.mark(), flags, self.body()) == Some(true)
     }
 
     /// The descriptor of a stored value.
     #[inline]
     pub(super) fn descriptor(self) -> Option<Descriptor> {
-        let mut bytes = Some(self.split_descriptor().1).filter(|bytes| !bytes.is_empty())?;
-        let len = if self.has(SHORT_DESCRIPTOR) { bytes.get_u16_le().into() } else { bytes.get_u32_le() };
-        Some(Descriptor { len, crc: bytes.get_u32_le() })
+        let &[.., l0, l1, l2, l3, c0, c1, c2, c3] = self.0 else { return None };
+        let len = if self.has(SHORT_DESCRIPTOR) { [l2, l3, 0, 0] } else { [l0, l1, l2, l3] };
+        let crc = u32::from_le_bytes([c0, c1, c2, c3]);
+        self.has(STORED).then_some(Descriptor { len: u32::from_le_bytes(len), crc })
     }
 
     /// The length in a snapshot, without a stored value or what stands for it.
     pub(super) fn snapshot_len(self) -> usize {
-        HEAD_BYTES + self.split_descriptor().0.len()
+        HEAD_BYTES + self.body().len()
     }
 
     /// The length of [`Packed::write_referring`].
@@ -302,7 +344,7 @@ impl<'a> Packed<'a> {
         out.put_i64_le(revision);
         out.put_u32_le(sub);
         out.put_u8(self.0.first().map_or(0, |flags| flags & kept_flags));
-        out.put_slice(self.split_descriptor().0);
+        out.put_slice(self.body());
     }
 }
 
@@ -356,7 +398,9 @@ mod tests {
             let stored = put(mark, &key, meta, Contents::Stored(descriptor));
             let whole = [described(mark, 0, &key, lease), value.clone()].concat();
             for (row, kept, apart) in [(Packed(&inline), &value[..], &[][..]), (Packed(&stored), &[], &value)] {
-                prop_assert_eq!((row.mark(), row.key(), row.meta_and_value()), (mark, &key[..], (meta, kept)));
+                let read = row.unpack();
+                prop_assert_eq!((read.mark, read.key, read.meta), (mark, &key[..], meta));
+                prop_assert!(read.contents.inline() == kept && read.contents.len() == value_len);
                 let mut written = Vec::new();
                 row.write_with_value(&mut written, apart);
                 prop_assert!(written == whole && row.snapshot_len() + apart.len() == whole.len());

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use triomphe::ThinArc;
 
+pub(in crate::mvcc) use super::packed::Unpacked;
 use super::packed::{self, Contents, Descriptor, Packed, Parsed};
 pub(crate) use super::packed::{Mark, Meta};
 use super::place_cell::PlaceCell;
@@ -108,14 +109,20 @@ impl Row {
         self.packed().is_stored()
     }
 
+    /// All fields.
+    #[inline]
+    pub(in crate::mvcc) fn unpack(&self) -> Unpacked<'_> {
+        self.packed().unpack()
+    }
+
     /// The metadata; all zero in a tombstone.
     pub(crate) fn meta(&self) -> Meta {
-        self.packed().meta_and_value().0
+        self.unpack().meta
     }
 
     /// The value if it is in memory, and otherwise nothing.
     fn own_value(&self) -> &[u8] {
-        self.packed().meta_and_value().1
+        self.unpack().contents.inline()
     }
 
     fn place(&self) -> &PlaceCell {
@@ -216,7 +223,7 @@ impl Row {
 
     /// The length of the value.
     pub(crate) fn value_len(&self) -> usize {
-        if self.is_stored() { self.stored_len() } else { self.own_value().len() }
+        self.unpack().contents.len()
     }
 
     /// The bytes of the row that are in a file.
@@ -248,9 +255,8 @@ impl Row {
 
     /// Another version of the key, which shares this row's stored value without reading it.
     pub(crate) fn sharing_value(&self, mark: Mark, meta: Meta) -> Self {
-        let contents =
-            self.packed().descriptor().map_or(Contents::Inline(self.own_value()), Contents::Stored);
-        Self::new(&packed::put(mark, self.key(), meta, contents), self.place().with(|place| place.clone()))
+        let Unpacked { key, contents, .. } = self.unpack();
+        Self::new(&packed::put(mark, key, meta, contents), self.place().with(|place| place.clone()))
     }
 
     /// The length and checksum of the value, wherever it is.

@@ -301,10 +301,10 @@ impl View {
         let mut gone = (!is_now).then(|| within(&self.gone, span).peekable());
         // Merges two sorted runs without a common key.
         let merged = std::iter::from_fn(move || {
+            let Some(gone) = &mut gone else { return living.next().map(|living| Some(&living.row)) };
             let is_first = |key: &&Key| living.peek().is_none_or(|living| key.key() < living.key());
-            match gone.as_mut().and_then(|gone| gone.next_if(is_first)) {
+            match gone.next_if(is_first) {
                 Some(key) => Some(key.row_at(at)),
-                None if is_now => living.next().map(|living| Some(&living.row)),
                 None => living.next().map(|living| self.living_row_at(&living.row, at)),
             }
         });
