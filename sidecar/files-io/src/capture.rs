@@ -16,12 +16,12 @@ use outrigger_files::{Cut, Draft, Extent, Kind, LimitError, Tree};
 use outrigger_settings::files::Ignore;
 
 use crate::database::Database;
-use crate::directory::Scope;
 use crate::error::CaptureError;
 use crate::locks::{Holder, SHARED};
 use crate::plain::{self, Reading};
+use crate::scope::{INDEX, JOURNAL, Scope, WAL, database_of, sibling};
 use crate::stage::{self, Stage};
-use crate::watch::{INDEX, JOURNAL, Quiet, Rename, Touch, WAL, Watcher, database_of, sibling};
+use crate::watch::{Quiet, Rename, Touch, Watcher};
 
 /// What the user should know about the files.
 #[derive(Debug, Default)]

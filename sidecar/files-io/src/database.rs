@@ -19,8 +19,9 @@ use crate::error::CaptureError;
 use crate::locks::{Holder, PENDING, RESERVED, SHARED};
 use crate::log::{Log, Target};
 use crate::plain::Reading;
+use crate::scope::{JOURNAL, sibling};
 use crate::stage::{self, first_bytes};
-use crate::watch::{JOURNAL, Touch, sibling};
+use crate::watch::Touch;
 
 /// In WAL mode, a reader's lock only delays checkpoints, so it is taken after this many failed comparisons.
 const UNLOCKED_ATTEMPTS: u32 = 2;

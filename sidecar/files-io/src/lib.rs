@@ -12,6 +12,7 @@ mod locks;
 mod log;
 mod plain;
 mod restore;
+mod scope;
 mod stage;
 #[cfg(test)]
 mod tests;

@@ -8,8 +8,8 @@ use outrigger_files::wal::{Cursor, Index};
 use outrigger_files::{Block, Draft, Hash};
 
 use crate::locks::{CONNECTED, Holder, READ_FILE, WRITE};
+use crate::scope::{INDEX, WAL, sibling};
 use crate::stage::{Stage, first_bytes, open, read_at};
-use crate::watch::{INDEX, WAL, sibling};
 
 /// The most frames that are read at once.
 const READ_FRAMES: u32 = 32;

@@ -12,8 +12,8 @@ use std::time::{Duration, SystemTime};
 use outrigger_files::{Entry, Item, Kind, Loaded};
 use outrigger_settings::files::Ignore;
 
-use crate::directory::Scope;
 use crate::error::DirectoryError;
+use crate::scope::Scope;
 
 /// Takes the items of a loader.
 #[derive(Debug)]

@@ -17,12 +17,8 @@ use std::time::Instant;
 use inotify::{Event, EventMask, Inotify, WatchMask};
 use outrigger_files::MAX_COUNT;
 
-use crate::directory::Scope;
+use crate::scope::{INDEX, Scope, database_of};
 
-/// What SQLite appends to a database's name for its other files.
-pub(crate) const WAL: &str = "-wal";
-pub(crate) const INDEX: &str = "-shm";
-pub(crate) const JOURNAL: &str = "-journal";
 /// With more unexamined events, they are dropped and the whole directory is compared, as after an overflow of the kernel's queue.
 const MAX_PENDING: u64 = 2 * MAX_COUNT;
 const BUFFER_BYTES: usize = 32 << 10;
@@ -229,19 +225,4 @@ impl Watcher {
             index_reset: false,
         };
     }
-}
-
-/// The database to which a file of this name would belong.
-pub(crate) fn database_of(path: &Path) -> Option<&Path> {
-    let bytes = path.as_os_str().as_bytes();
-    let stem = [WAL, INDEX, JOURNAL].into_iter().find_map(|suffix| bytes.strip_suffix(suffix.as_bytes()))?;
-    let name = stem.rsplit(|byte| *byte == b'/').next()?;
-    (!matches!(name, b"" | b"." | b"..")).then(|| Path::new(OsStr::from_bytes(stem)))
-}
-
-/// A database's other file.
-pub(crate) fn sibling(database: &Path, suffix: &str) -> PathBuf {
-    let mut name = database.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
 }

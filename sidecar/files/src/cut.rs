@@ -8,21 +8,12 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use crate::layout::{Hash, Head, Key, Keys};
-use crate::tree::{Block, Draft, Slot, Stored, Tree};
+use crate::tree::{Block, Draft, Extent, Slot, Stored, Tree};
 
 /// The members' default of `--max-txn-ops`, less one for the head. The tests use small transactions, to reach every case.
 const MAX_OPERATIONS: usize = if cfg!(test) { 3 } else { 127 };
 /// With the keys, this stays below the members' default of `--max-request-bytes`.
 const MAX_VALUE_BYTES: usize = 1 << 20;
-
-/// The place of a block's content in the caller's buffer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Extent {
-    /// Its first byte.
-    pub offset: u64,
-    /// Its length.
-    pub length: u32,
-}
 
 /// The value of a put.
 #[derive(Clone, Debug, PartialEq, Eq)]

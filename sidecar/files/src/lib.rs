@@ -17,9 +17,9 @@ mod tree;
 pub mod wal;
 mod writer;
 
-pub use cut::{Cut, Extent, Operation, Transaction, Value};
+pub use cut::{Cut, Operation, Transaction, Value};
 pub use entry::{Entry, Kind};
 pub use layout::{FORMAT, Hash, Head, Keys};
 pub use load::{Item, LoadError, Loaded, Loader};
-pub use tree::{Block, Draft, LimitError, MAX_BYTES, MAX_COUNT, Tree};
+pub use tree::{Block, Draft, Extent, LimitError, MAX_BYTES, MAX_COUNT, Tree};
 pub use writer::{Condition, Fence, Superseded, Writer};

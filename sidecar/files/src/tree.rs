@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
-use crate::cut::Extent;
 use crate::entry::Entry;
 use crate::layout::{FORMAT, Hash, Head};
 
@@ -40,6 +39,15 @@ pub enum LimitError {
         /// The cluster's quota.
         quota: u64,
     },
+}
+
+/// The place of a block's content in the caller's buffer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// Its first byte.
+    pub offset: u64,
+    /// Its length.
+    pub length: u32,
 }
 
 /// The new content of a block.
