@@ -899,7 +899,9 @@ spec:
             runbook: docs/reference/conditions.md#leader-service
             runbook_url: https://wiki.example/outrigger/reference/conditions.md#leader-service
         - alert: OutriggerFilesBlocked
-          expr: max by (namespace, name) (outrigger_operator_singleton_files_blocked) == 1
+          expr: |
+            max by (namespace, name) (outrigger_operator_singleton_files_blocked) == 1
+            unless on (namespace, name) outrigger:hibernated
           for: 1m
           labels: {severity: critical}
           annotations:
