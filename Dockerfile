@@ -14,10 +14,12 @@ ARG TARGETARCH
 ARG OUTRIGGER_COMMIT=""
 # One stage builds all programs, because the operator's build uses the cores that the sidecar's leaves idle.
 ARG PROGRAMS="outrigger outrigger-operator kubectl-outrigger"
+# With QUICK=1 the programs are not optimized.
+ARG QUICK=""
 # The cache mounts keep the compiled dependencies, so that a source edit recompiles only the crates that it affects.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,id=outrigger-$TARGETARCH,sharing=locked \
-    bash tests/release.sh $PROGRAMS && \
+    bash tests/release.sh ${QUICK:+--quick} $PROGRAMS && \
     for name in $PROGRAMS; do \
       install -D --strip "target/release/$name" "/images/$name/$name" || exit; \
     done

@@ -58,7 +58,7 @@ images: ## Build both container images into target/images with Buildah (DOCKER=1
 	@bash tests/images.sh $(BUILDER_FLAG)
 
 deploy: .SHELLFLAGS := $(STRICT)
-deploy: ## Build the images with Docker, install the operator and start a cluster (CONTEXT=kind-kind; other clusters need REGISTRY)
+deploy: ## Build the images with Docker, install the operator and start a cluster (CONTEXT=kind-kind; other clusters need REGISTRY; QUICK=1 does not optimize)
 	@bash scripts/deploy.sh "$${CONTEXT:-}"
 
 dist: ## Build the files of a release into target/dist (docs/internals/releasing.md)

@@ -2,13 +2,15 @@
 # Builds the images with Docker, installs the operator, and waits until examples/orders.yaml is Healthy: scripts/deploy.sh CONTEXT
 #
 # A kind cluster gets the images loaded. Any other needs REGISTRY, to which they are pushed. BUILD=0 uses the images that the chart
-# names instead, and CHART selects a packaged chart. Keep this script compatible with the bash 3.2 and BSD tools of macOS.
+# names instead, and CHART selects a packaged chart. QUICK=1 builds unoptimized images.
+# Keep this script compatible with the bash 3.2 and BSD tools of macOS.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 context=${1:-}
 registry=${REGISTRY:+${REGISTRY%/}/}
 namespace=outrigger-demo
 plugin="see docs/install.md#install-the-kubectl-plugin"
+quick=
 # These would send Helm to another server than the context's.
 unset "${!HELM_KUBE@}"
 # The build context has no .git.
@@ -26,7 +28,7 @@ kubectl() { command kubectl --context "$context" "$@"; }
 # Before Docker 23, `docker build` does not use buildx.
 build() {
   docker buildx build --platform "linux/$architecture" --provenance=false --build-arg "OUTRIGGER_COMMIT=$commit" \
-    --build-arg "PROGRAMS=$programs" "$@" "$root"
+    --build-arg "QUICK=$quick" --build-arg "PROGRAMS=$programs" "$@" "$root"
 }
 
 # publish IMAGE VALUE: builds an image, makes it available to the nodes, and sets the chart's VALUE to it.
@@ -55,6 +57,11 @@ export_plugin() {
   plugin="export PATH=$(printf %q "$root/target/deploy"):\$PATH"
 }
 
+case ${QUICK:-0} in
+0) ;;
+1) quick=1 ;;
+*) die "invalid QUICK \"$QUICK\": expected 1 for unoptimized images, or 0" ;;
+esac
 need kubectl
 need helm
 [[ -n $context ]] || die "name a kube context, as in \`make deploy CONTEXT=kind-kind\`; \`kubectl config get-contexts\` lists them"
@@ -77,6 +84,7 @@ if [[ ${BUILD:-1} != 0 ]]; then
   programs="outrigger outrigger-operator"
   if runs_node_binaries; then programs+=" kubectl-outrigger"; fi
   echo "Compiling $programs. The first build takes many minutes; later ones reuse the compiled dependencies."
+  [[ -z $quick ]] || echo "QUICK=1: these images are not optimized. Deploy again without it before you measure them or rely on them."
   publish outrigger sidecar.image
   publish outrigger-operator image
   if runs_node_binaries; then export_plugin; fi

@@ -48,16 +48,15 @@ echo "=== images"
 start_docker
 make_base_images
 # Compiling comes before the cluster, which would compete for the CPU. `make deploy` then finds the layers in the cache.
+build=(docker buildx build --progress plain --platform "linux/$(dpkg --print-architecture)" --build-arg "OUTRIGGER_COMMIT=$commit" --build-arg QUICK=1)
 for image in outrigger outrigger-operator; do
-  docker buildx build --load --progress plain --platform "linux/$(dpkg --print-architecture)" --build-arg "OUTRIGGER_COMMIT=$commit" \
-    --target "$image" --tag "$image:test" "$clone" &>"$state/$image.log" || fail "cannot build $image: $(tail -n 40 "$state/$image.log")"
+  "${build[@]}" --load --target "$image" --tag "$image:test" "$clone" &>"$state/$image.log" || fail "cannot build $image: $(tail -n 40 "$state/$image.log")"
   docker run --rm --network none "$image:test" --version | grep -F "(${commit:0:8})" || fail "$image does not print the commit $commit"
 done
 echo "=== a source edit"
 edited=operator/plugin/src/lib.rs
 echo "// $work" >>"$clone/$edited"
-docker buildx build --progress plain --platform "linux/$(dpkg --print-architecture)" --build-arg "OUTRIGGER_COMMIT=$commit" \
-  --target kubectl-outrigger --output "$work/edited" "$clone" &>"$state/edit.log" || fail "cannot build after an edit: $(tail -n 40 "$state/edit.log")"
+"${build[@]}" --target kubectl-outrigger --output "$work/edited" "$clone" &>"$state/edit.log" || fail "cannot build after an edit: $(tail -n 40 "$state/edit.log")"
 compiled=$(sed -n 's/.* Compiling \([^ ]*\) .*/\1/p' "$state/edit.log" | sort -u | xargs)
 # If the first builds came from the layer cache, the edited crate may not be the only one of the workspace that is outdated.
 [[ $compiled == *outrigger-plugin* && $compiled =~ ^(outrigger-[a-z-]+\ ?)+$ ]] || fail "an edit to $edited compiled: $compiled"

@@ -37,6 +37,35 @@ fn only_the_sidecar_is_built_with_the_release_profile() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn relocations_are_packed_only_for_a_glibc_that_reads_them() -> Result<()> {
+    let sandbox = Sandbox::new()?;
+    sandbox.stub("cargo", CARGO)?;
+    sandbox.stub("rustc", "echo host: host")?;
+    for (version, flags, is_packed) in
+        [("2.35", "", false), ("2.36", "", true), ("2.41", "", true), ("2.41", "--target other", false)]
+    {
+        sandbox.stub("getconf", &format!("echo glibc {version}"))?;
+        let run = sandbox.run(&format!("bash tests/release.sh {flags} outrigger"))?;
+        ensure!(run.succeeded, "{}", run.output);
+        assert_eq!(run.calls_of("cargo")[0].line.contains("pack-relative-relocs"), is_packed, "{version}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_quick_build_compiles_all_programs_together() -> Result<()> {
+    let sandbox = Sandbox::new()?;
+    sandbox.stub("cargo", CARGO)?;
+    let run = sandbox.run("bash tests/release.sh --quick --target host outrigger outrigger-operator")?;
+    ensure!(run.succeeded, "{}", run.output);
+    assert_eq!(run.calls_of("cargo").len(), 1);
+    for name in ["outrigger", "outrigger-operator"] {
+        assert_eq!(fs::read_to_string(sandbox.path("checkout/target/release").join(name))?, "quick\n");
+    }
+    Ok(())
+}
+
 /// Runs a shell script in place of a test executable.
 fn with_timeout(seconds: &str, script: &str) -> Result<Output> {
     let timeout = concat!(env!("CARGO_MANIFEST_DIR"), "/timeout.py");

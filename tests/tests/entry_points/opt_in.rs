@@ -131,6 +131,20 @@ fn deploy_names_its_context_and_passes_the_commit() -> Result<()> {
 }
 
 #[test]
+fn deploy_optimizes_unless_it_is_asked_to_be_quick() -> Result<()> {
+    let sandbox = sandbox()?;
+    for (variable, argument) in [("", "QUICK= "), ("QUICK=0", "QUICK= "), ("QUICK=1", "QUICK=1 ")] {
+        let run = sandbox.run(&format!("make deploy CONTEXT=kind-test {variable}"))?;
+        ensure!(run.succeeded, "{}", run.output);
+        ensure!(run.calls_of("docker buildx build ")[0].line.contains(argument), "{variable}");
+    }
+    let run = sandbox.run("make deploy CONTEXT=kind-test QUICK=no")?;
+    ensure!(!run.succeeded && run.output.contains("invalid QUICK \"no\""), "{}", run.output);
+    ensure!(run.calls_of("docker").is_empty());
+    Ok(())
+}
+
+#[test]
 fn deploy_builds_the_plugin_only_if_this_machine_can_run_it() -> Result<()> {
     let sandbox = sandbox()?;
     sandbox.stub("uname", "echo Linux x86_64")?;
