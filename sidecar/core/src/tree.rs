@@ -30,6 +30,9 @@ pub(crate) trait Guide<T>: Clone {
     /// The most entries in a node.
     const MAX_ENTRIES: usize;
 
+    /// The fewest entries that a full node moves to its sibling instead of splitting.
+    const MIN_SHIFT: usize = Self::MAX_ENTRIES / 4;
+
     /// Summarizes at most [`Guide::MAX_ENTRIES`] entries.
     fn of(entries: &[T]) -> Option<Self>;
 
@@ -336,8 +339,11 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
     fn relieve(&mut self, i: usize, grew_at_the_end: bool) {
         let left = i.checked_sub(1).and_then(|left| self.children.get(left));
         let room = left.map_or(0, |left| G::MAX_ENTRIES - left.entries.len());
-        if room >= G::MAX_ENTRIES / 4 {
+        if room >= G::MIN_SHIFT {
+            // Only the entry between the two children changes here.
+            let guide = self.guide.take().and_then(|guide| guide.without_entry(i - 1));
             self.shift_left(i - 1, room);
+            self.guide = guide.and_then(|guide| guide.with_entry(&self.entries, i - 1));
             if let Some([a, b]) = self.children.get_mut(i - 1..=i) {
                 Self::edit(a).make_guide();
                 Self::edit(b).make_guide();

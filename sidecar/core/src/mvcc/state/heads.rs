@@ -32,6 +32,9 @@ impl<T: Keyed, const N: usize> Guide<T> for Heads<N> {
 
     const MAX_ENTRIES: usize = N;
 
+    /// Both nodes then need a new guide, which reads each of their keys. For fewer entries, that costs more than the room is worth.
+    const MIN_SHIFT: usize = 8;
+
     fn of(entries: &[T]) -> Option<Self> {
         let (first, last) = (entries.first()?.key(), entries.last()?.key());
         let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
@@ -106,22 +109,29 @@ mod tests {
         (prop::sample::select(vec![0, 3, 26, 50]), rest).prop_map(|(len, rest)| [vec![1; len], rest].concat())
     }
 
+    fn compare_with_a_set<const N: usize>(ops: &[(i32, Vec<u8>)]) {
+        let mut tree = Tree::<Vec<u8>, Heads<N>>::default();
+        let mut set = BTreeSet::new();
+        for (op, key) in ops {
+            assert_eq!(tree.find(key), set.get(key));
+            assert_eq!(tree.find_mut(key).map(|found| &*found), set.get(key));
+            if *op == 0 {
+                assert_eq!(tree.take(key).is_some(), set.remove(key));
+            } else {
+                assert_eq!(tree.insert(key.clone()).is_none(), set.insert(key.clone()));
+            }
+        }
+        for key in &set {
+            assert_eq!(tree.find(key), Some(key));
+        }
+    }
+
     proptest! {
         #[test]
         fn a_guided_search_finds_exactly_the_keys_of_the_set(ops in prop::collection::vec((0..4, key()), 0..1500)) {
-            let (mut tree, mut set) = (Tree::<Vec<u8>, Heads<12>>::default(), BTreeSet::new());
-            for (op, key) in ops {
-                prop_assert_eq!(tree.find(&key), set.get(&key));
-                prop_assert_eq!(tree.find_mut(&key).map(|found| &*found), set.get(&key));
-                if op == 0 {
-                    prop_assert_eq!(tree.take(&key).is_some(), set.remove(&key));
-                } else {
-                    prop_assert_eq!(tree.insert(key.clone()).is_none(), set.insert(key));
-                }
-            }
-            for key in &set {
-                prop_assert_eq!(tree.find(key), Some(key));
-            }
+            compare_with_a_set::<12>(&ops);
+            // Only wide nodes often move entries to a sibling.
+            compare_with_a_set::<32>(&ops);
         }
     }
 }
