@@ -33,7 +33,7 @@ class Row:
 
 def find(table: list[list[str]], label: str, unit: str, title: str) -> Row:
     for cells in table:
-        if len(cells) >= 4 and cells[0].removesuffix(" *") == label and cells[1] == unit:
+        if len(cells) >= 4 and cells[0].rstrip(" *†") == label and cells[1] == unit:
             # etcd is the first system and Outrigger the last; `--previous` adds a column between them.
             medians = [cell.split()[0] for cell in cells[2:] if cell[:1].isdigit() and not cell.endswith("×")]
             return Row(title, [medians[0], medians[-1]], "higher" if cells[-1] == "↑" else "lower")
