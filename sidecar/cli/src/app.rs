@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use outrigger_proto::{Message as _, v1};
-use outrigger_sidecar::runtime::app_replay;
+use outrigger_server::runtime::app_replay;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

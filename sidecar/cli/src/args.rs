@@ -13,8 +13,8 @@ pub(super) mod store;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use outrigger_server::config::RunArgs;
 use outrigger_shell::offline::Assumption;
-use outrigger_sidecar::config::RunArgs;
 
 use self::app::AppVerb;
 use self::backup::BackupVerb;

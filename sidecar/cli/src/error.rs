@@ -9,10 +9,10 @@ use outrigger_etcd_file::FileError;
 use outrigger_files::{LoadError, Superseded};
 use outrigger_files_io::{CaptureError, DirectoryError};
 use outrigger_restore::RestoreError;
+use outrigger_server::api::{AUTH_REQUIRED, FAULTED};
+use outrigger_server::config::ConfigErrors;
+use outrigger_server::net::tls::TlsError;
 use outrigger_shell::recovery::RecoveryError;
-use outrigger_sidecar::api::{AUTH_REQUIRED, FAULTED};
-use outrigger_sidecar::config::ConfigErrors;
-use outrigger_sidecar::net::tls::TlsError;
 use outrigger_storage::identity::IdentityError;
 use tonic::{Code, Status};
 
@@ -319,7 +319,7 @@ impl CliError {
             | Code::DataLoss
             | Code::Unauthenticated => "",
         };
-        let remedy = outrigger_sidecar::api::remedy(status).map(|remedy| format!(" ({remedy})"));
+        let remedy = outrigger_server::api::remedy(status).map(|remedy| format!(" ({remedy})"));
         let text = format!("{}{}", status.message(), remedy.unwrap_or_default());
         let is_transport = std::error::Error::source(status).is_some();
         Self::Refused { endpoint: endpoint.to_owned(), text, code, hint, is_transport }

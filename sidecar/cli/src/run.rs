@@ -1,7 +1,7 @@
 //! `outrigger run`: check the settings, set up logging, hand over to `wiring`.
 
-use outrigger_sidecar::config::{Config, RunArgs};
-use outrigger_sidecar::wiring;
+use outrigger_server::config::{Config, RunArgs};
+use outrigger_server::wiring;
 
 use super::error::CliError;
 use super::telemetry;
@@ -18,7 +18,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use clap::Parser as _;
-    use outrigger_sidecar::process::fatal::EXIT_STATUS;
+    use outrigger_server::process::fatal::EXIT_STATUS;
 
     /// The thread that panics; set only in the test's child process.
     const WHERE: &str = "OUTRIGGER_TEST_PANIC_IN";

@@ -1,6 +1,6 @@
 //! Logging: where lines go and what they look like.
 
-use outrigger_sidecar::config::LogFormat;
+use outrigger_server::config::LogFormat;
 use tracing_subscriber::EnvFilter;
 
 /// Logging could not be set up.

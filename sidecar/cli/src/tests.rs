@@ -11,12 +11,12 @@ use outrigger_core::types::{Index, MemberId};
 use outrigger_proto::etcdserverpb::AlarmRequest;
 use outrigger_proto::etcdserverpb::alarm_request::AlarmAction;
 use outrigger_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use outrigger_sidecar::api::admin::{self, AdminContext};
-use outrigger_sidecar::api::{ClientContext, serve_clients, testing};
-use outrigger_sidecar::handle::inbox::Input;
-use outrigger_sidecar::handle::process_state::ProcessHandle;
-use outrigger_sidecar::metrics::Metrics;
-use outrigger_sidecar::net::listener::Limits;
+use outrigger_server::api::admin::{self, AdminContext};
+use outrigger_server::api::{ClientContext, serve_clients, testing};
+use outrigger_server::handle::inbox::Input;
+use outrigger_server::handle::process_state::ProcessHandle;
+use outrigger_server::metrics::Metrics;
+use outrigger_server::net::listener::Limits;
 use serde_json::Value;
 use tokio::net::TcpListener;
 

@@ -7,7 +7,7 @@ use outrigger_core::mvcc::{self, Command, CompareTarget, KeySpace, KvOp, SaveSte
 use outrigger_core::state_machine::StateMachine as _;
 use outrigger_core::types::{Index, Term};
 use outrigger_proto::etcdserverpb as pb;
-use outrigger_sidecar::api::etcd::fuzz;
+use outrigger_server::api::etcd::fuzz;
 use prost::Message as _;
 
 use crate::draw::{edited, framed, unframed};

@@ -4,7 +4,7 @@ use std::io::{Cursor, Write as _};
 
 use outrigger_bolt::{WriteError, Writer};
 use outrigger_proto::mvccpb::KeyValue;
-use outrigger_sidecar::etcd_file;
+use outrigger_server::etcd_file;
 use prost::Message as _;
 
 /// What the keys of a restored file may take.

@@ -4,8 +4,8 @@ use std::io::Cursor;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use outrigger_sidecar::api::etcd::fuzz;
-use outrigger_sidecar::net::detect::{self, Protocol};
+use outrigger_server::api::etcd::fuzz;
+use outrigger_server::net::detect::{self, Protocol};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -8,9 +8,9 @@ use outrigger_resources::cluster::budget::Needed;
 use outrigger_resources::cluster::build::{Blueprint, Defaults, Exposure, Settings, children};
 use outrigger_resources::cluster::validate::read;
 use outrigger_resources::crd::{AccessScope, RaftCluster};
+use outrigger_server::config::{Config, Layers, RunArgs, SETTINGS};
+use outrigger_server::memory::Budget;
 use outrigger_settings::memory::{ClientLimits, needed_for_keyspace};
-use outrigger_sidecar::config::{Config, Layers, RunArgs, SETTINGS};
-use outrigger_sidecar::memory::Budget;
 use serde_json::{Value, json};
 
 use crate::generated;

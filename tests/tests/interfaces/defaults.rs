@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, anyhow, ensure};
-use outrigger_sidecar::config::{Config, Layers, RunArgs, SETTINGS};
+use outrigger_server::config::{Config, Layers, RunArgs, SETTINGS};
 use serde_json::Value;
 
 use crate::product::{Items, Product, files, json_values};

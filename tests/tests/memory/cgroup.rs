@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use outrigger_sidecar::memory::{Cgroup, Version};
+use outrigger_server::memory::{Cgroup, Version};
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::process::{Process, Spec};
 

@@ -12,7 +12,7 @@ use outrigger_proto::v1::{
 use outrigger_restore::{
     Connection, Connector, Content, MemberError, MemberErrorKind, Pending, RestoreError,
 };
-use outrigger_sidecar::api::MAX_REQUEST_BYTES;
+use outrigger_server::api::MAX_REQUEST_BYTES;
 use tonic::Code;
 use tonic::transport::Channel;
 

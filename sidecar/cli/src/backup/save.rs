@@ -5,9 +5,9 @@ use std::time::Duration;
 use outrigger_backup::name::Home;
 use outrigger_backup::retention::Keep;
 use outrigger_restore::{ArchiveOptions, Reporter as _, SaveOptions};
+use outrigger_server::config::LogFormat;
+use outrigger_server::process::stop_signal::told_to_stop;
 use outrigger_settings::job::Saved;
-use outrigger_sidecar::config::LogFormat;
-use outrigger_sidecar::process::stop_signal::told_to_stop;
 
 use super::report::Report;
 use super::store::{self, JOB_CONNECT_RETRY};

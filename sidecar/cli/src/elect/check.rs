@@ -7,7 +7,7 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderName, HeaderValue, LOCATION, USER_AGENT};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use outrigger_sidecar::net::detect::Io;
+use outrigger_server::net::detect::Io;
 use outrigger_tls::{Connector, ServerTrust};
 use tokio::net::TcpStream;
 use tonic::transport::Endpoint;

@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 
 use outrigger_proto::migration::Record;
 use outrigger_proto::v1;
+use outrigger_server::net::admin_socket;
 use outrigger_settings::migrate::Managed;
-use outrigger_sidecar::net::admin_socket;
 use outrigger_text::error_chain;
 use tonic::Code;
 

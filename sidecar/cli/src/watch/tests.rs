@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use clap::Parser as _;
 use outrigger_core::mvcc::{Compact, KvOp, Put};
-use outrigger_sidecar::api::{ClientContext, serve_clients, testing};
-use outrigger_sidecar::handle::process_state::ProcessHandle;
-use outrigger_sidecar::metrics::Metrics;
-use outrigger_sidecar::net::listener::Limits;
+use outrigger_server::api::{ClientContext, serve_clients, testing};
+use outrigger_server::handle::process_state::ProcessHandle;
+use outrigger_server::metrics::Metrics;
+use outrigger_server::net::listener::Limits;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
