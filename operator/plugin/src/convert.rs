@@ -107,7 +107,7 @@ fn convert_objects(how: &Convert, mut objects: Vec<Object>) -> Result<Converted,
     objects.iter_mut().for_each(|object| yaml::drop_nulls(&mut object.value));
     let source = objects.remove(workload::find(&objects, how.workload.as_deref())?);
     objects.retain(|other| other.shares_namespace(&source));
-    let is_singleton = workload::is_singleton(&source, how.singleton)?;
+    let is_singleton = workload::is_singleton(&source, &objects, how.singleton)?;
     let mut draft = workload::draft(&source, is_singleton)?;
     if is_singleton {
         singleton::add(&mut draft, how, &source)?;

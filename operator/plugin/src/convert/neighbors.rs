@@ -7,13 +7,14 @@ use outrigger_resources::crd::RaftClusterSpec;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use super::workload::own_metadata;
+use super::workload::{is_scaled_by, own_metadata};
 use super::{Draft, items, text};
 use crate::check::input::Object;
 
 /// A Service's fields that the API server fills in, or that the leader Service has.
 const IMPLIED: [&str; 7] =
-    ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "ports", "selector", "type"];
+    ["allocateLoadBalancerNodePorts", "clusterIP", "clusterIPs", "ipFamilies", "ports", "selector", "type"];
+const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
 fn is_selected(selector: Option<&Value>, source: &Object) -> bool {
     let labels = source
@@ -42,9 +43,17 @@ pub(super) fn take_service(draft: &mut Draft, source: &Object, objects: &mut Vec
     };
     let named = objects.iter().position(|object| is_usable(object) && object.name() == source.name());
     let Some(index) = named.or_else(|| objects.iter().position(is_usable)) else {
-        return draft.notes.push("the input has no Service for these pods, so the leader Service has the container's ports: send clients there".to_owned());
+        return draft.notes.push("the input has no Service with a cluster IP for these pods: send clients to the leader Service, which has the RaftCluster's name \
+             with -leader, and the container's ports".to_owned());
     };
-    let service = objects.remove(index);
+    let mut service = objects.remove(index);
+    // To Kubernetes, a target port of 0 means that there is none.
+    let ports = service.value.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
+    for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
+        port.retain(|field, value| field != "targetPort" || (*value != 0 && *value != ""));
+    }
+    let has_ranges =
+        service.value.pointer("/metadata/annotations").is_some_and(|all| all.get(SOURCE_RANGES).is_some());
     let name = service.name().unwrap_or_default();
     let mut leader = Map::from_iter([("name".to_owned(), json!(name))]);
     leader.extend(
@@ -53,14 +62,19 @@ pub(super) fn take_service(draft: &mut Draft, source: &Object, objects: &mut Vec
             .map(|it| ("metadata".to_owned(), Value::Object(it))),
     );
     for (field, value) in service.value.get("spec").and_then(Value::as_object).into_iter().flatten() {
-        let is_default =
-            ["None", "Cluster", ""].iter().any(|default| value == default) || *value == json!([]);
+        let is_default = ["None", "Cluster", "SingleStack", ""].iter().any(|default| value == default)
+            || *value == json!([]);
         if matches!(field.as_str(), "ports" | "type") {
             leader.insert(field.clone(), value.clone());
-        } else if field == "loadBalancerSourceRanges" && !is_default {
+        } else if field == "loadBalancerSourceRanges" && !is_default && !has_ranges {
             draft.problems.push(format!(
                 "the leader Service has no loadBalancerSourceRanges, so anybody could reach {name}: set the ranges in its annotation \
-                 service.beta.kubernetes.io/load-balancer-source-ranges if your cloud honors that, or use the type ClusterIP behind an Ingress"
+                 {SOURCE_RANGES} if your cloud honors that, or use the type ClusterIP behind an Ingress"
+            ));
+        } else if field == "loadBalancerClass" && !is_default {
+            draft.problems.push(format!(
+                "the leader Service has no loadBalancerClass, so {name} would get the default load balancer, which may be public: use the \
+                 type ClusterIP behind an Ingress"
             ));
         } else if !IMPLIED.contains(&field.as_str()) && !is_default {
             draft.notes.push(format!(
@@ -81,17 +95,14 @@ pub(super) fn note_affected(draft: &mut Draft, source: &Object, objects: &[Objec
         let selects = |pointer: &str| is_selected(object.value.pointer(pointer), source);
         let effect = match object.kind().unwrap_or_default() {
             "Service" if singleton.is_some() && is_service_of(object, source) => {
-                "also selects the standby, where the program does not run: remove it, or add its ports to spec.leaderService"
+                "also selects the standby, where the program does not run: remove it, add the ports that you need to spec.leaderService under \
+                 unique names, and send its clients and Ingresses there"
             }
             "PodDisruptionBudget" if selects("/spec/selector") => {
                 "selects the same pods as the cluster's own, which blocks every eviction: remove it"
             }
             "NetworkPolicy" if selects("/spec/podSelector") => &policy,
-            "HorizontalPodAutoscaler"
-                if Some(text(&object.value, "/spec/scaleTargetRef/name")) == source.name() =>
-            {
-                "scales the old workload: remove it"
-            }
+            _ if is_scaled_by(source, object) => "scales the old workload: remove it",
             _ => continue,
         };
         draft.notes.push(format!(
@@ -108,7 +119,7 @@ fn policy_advice(draft: &Draft, has_files: bool) -> String {
     let ports = spec.and_then(|spec| gates(&spec).ok()).unwrap_or_default();
     let replace = |gate: &Gate| {
         format!(
-            "; in its ingress rules, replace port {} with {}, or clients are refused",
+            "; where its ingress rules name port {}, replace that with {}, or clients are refused",
             gate.inner, gate.name
         )
     };
@@ -122,6 +133,19 @@ pub(super) fn note_claims(draft: &mut Draft, source: &Object, objects: &[Object]
     draft
         .notes
         .push(format!("remove the {old} from your manifests, or it runs a second copy of the program"));
+    let files = text(singleton, "/files/volume");
+    let advice = if singleton.pointer("/files/waitForImport").is_some() {
+        "keep it until its files are imported"
+    } else {
+        "it starts without those files"
+    };
+    if items(&source.value, "/spec/volumeClaimTemplates")
+        .iter()
+        .any(|claim| text(claim, "/metadata/name") == files)
+    {
+        let name = source.name().unwrap_or_default();
+        draft.notes.push(format!("the program no longer uses the PVC {files}-{name}-0: {advice}"));
+    }
     for volume in items(&source.value, "/spec/template/spec/volumes") {
         let claim = text(volume, "/persistentVolumeClaim/claimName");
         let is_claim =
@@ -129,10 +153,8 @@ pub(super) fn note_claims(draft: &mut Draft, source: &Object, objects: &[Object]
         if claim.is_empty() {
             continue;
         }
-        if text(singleton, "/files/volume") == text(volume, "/name") {
-            draft.notes.push(format!(
-                "the program no longer uses the PVC {claim}: keep it until its files are imported"
-            ));
+        if files == text(volume, "/name") {
+            draft.notes.push(format!("the program no longer uses the PVC {claim}: {advice}"));
             for user in objects.iter().filter(|object| mounts(&object.value, claim)) {
                 draft.notes.push(format!(
                     "the {} {} mounts that PVC, and would see only the old files: for backups, use spec.backup instead",

@@ -1,9 +1,13 @@
 //! Chooses the singleton's container and the volume with its files.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{Convert, Draft, items, text};
 use crate::check::input::Object;
+
+/// The kinds of volumes whose files end with the pod, or that no program writes.
+const TEMPORARY: [&str; 8] =
+    ["configMap", "downwardAPI", "emptyDir", "ephemeral", "gitRepo", "image", "projected", "secret"];
 
 pub(super) fn add(draft: &mut Draft, how: &Convert, source: &Object) -> Result<(), String> {
     let persistent = persistent_volumes(&source.value);
@@ -20,8 +24,20 @@ pub(super) fn add(draft: &mut Draft, how: &Convert, source: &Object) -> Result<(
     for other in containers.iter().map(|other| text(other, "/name")).filter(|other| *other != name) {
         draft.notes.push(format!("the container {other} runs in the standby too"));
     }
-    let mut singleton = serde_json::Map::from_iter([("container".to_owned(), json!(name))]);
+    let pins = ["/spec/template/spec/nodeName", "/spec/template/spec/nodeSelector/kubernetes.io~1hostname"];
+    if let Some(node) = pins.into_iter().map(|pin| text(&source.value, pin)).find(|node| !node.is_empty()) {
+        draft.notes.push(format!(
+            "the template keeps both pods on the node {node}: remove that, or the program ends with the node"
+        ));
+    }
+    let mut singleton = Map::from_iter([("container".to_owned(), json!(name))]);
     let volume = choose_volume(how, container, &persistent)?;
+    if let Some(volume) = volume.filter(|volume| how.files.is_none() && is_host_path(&source.value, volume)) {
+        return Err(format!(
+            "the container writes to the hostPath {volume}, which the standby's node does not share: pass --files {volume} if it holds the \
+             program's data, or else --no-files"
+        ));
+    }
     if let Some(volume) = volume {
         // A volume that was an emptyDir has nothing to import.
         let awaits_import = !how.start_empty && persistent.contains(&volume);
@@ -42,6 +58,8 @@ pub(super) fn add(draft: &mut Draft, how: &Convert, source: &Object) -> Result<(
     for other in persistent.iter().filter(|other| Some(**other) != volume) {
         draft.notes.push(if is_template(other) {
             format!("each pod gets a new, empty PVC for the volume {other}, whose files do not follow a failover")
+        } else if is_host_path(&source.value, other) {
+            format!("each pod sees its own node's files in the volume {other}, so they do not follow a failover")
         } else {
             format!("both pods mount the volume {other}, so it must be available on two nodes at once, as with ReadWriteMany")
         });
@@ -53,10 +71,19 @@ pub(super) fn add(draft: &mut Draft, how: &Convert, source: &Object) -> Result<(
 
 /// The names of the volumes that outlast a pod.
 fn persistent_volumes(workload: &Value) -> Vec<&str> {
-    // A hostPath is often the time zone or a socket, so only one that is meant as a directory counts.
+    let containers = items(workload, "/spec/template/spec/containers");
+    // Kubernetes has many kinds of network volumes, so this names the kinds that hold no data.
     let is_persistent = |volume: &&Value| {
-        volume.get("persistentVolumeClaim").is_some()
-            || text(volume, "/hostPath/type").starts_with("Directory")
+        let has_data = volume
+            .as_object()
+            .into_iter()
+            .flat_map(Map::keys)
+            .any(|kind| kind != "name" && !TEMPORARY.contains(&kind.as_str()));
+        let is_file = ["File", "FileOrCreate", "Socket", "CharDevice", "BlockDevice"]
+            .contains(&text(volume, "/hostPath/type"));
+        let is_written =
+            containers.iter().any(|container| !written(container, &[text(volume, "/name")]).is_empty());
+        volume.get("persistentVolumeClaim").is_some() || (has_data && !is_file && is_written)
     };
     let volumes = items(workload, "/spec/template/spec/volumes")
         .iter()
@@ -67,6 +94,12 @@ fn persistent_volumes(workload: &Value) -> Vec<&str> {
             items(workload, "/spec/volumeClaimTemplates").iter().map(|claim| text(claim, "/metadata/name")),
         )
         .collect()
+}
+
+/// Such a volume is often the time zone or a socket, and its manifest need not say so.
+fn is_host_path(workload: &Value, name: &str) -> bool {
+    let volumes = items(workload, "/spec/template/spec/volumes");
+    volumes.iter().any(|volume| text(volume, "/name") == name && volume.get("hostPath").is_some())
 }
 
 /// Those of `volumes` that the container may write to.
@@ -104,6 +137,9 @@ fn command(container: &Value, given: &[String]) -> Result<Option<Value>, String>
     let name = text(container, "/name");
     match (items(container, "/command"), given) {
         ([_, ..], []) => Ok(None),
+        ([], [first, ..]) if first.starts_with('[') => Err(format!(
+            "the command after -- begins with {first}: leave out the brackets that `docker inspect` prints"
+        )),
         ([], [_, ..]) => Ok(Some(json!(given))),
         ([_, ..], [_, ..]) => {
             Err(format!("the container {name} has a command already: leave out the words after --"))
@@ -160,9 +196,12 @@ fn make_empty_dir(draft: &mut Draft, volume: &str) {
 
 fn note_files(draft: &mut Draft, workload: &Value, volume: &str, awaits_import: bool) {
     draft.notes.push(format!(
-        "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files, the container needs 64Mi more memory, and the program \
-         sees its own pod's IP as every client's address (docs/guides/singleton-files.md)"
+        "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files and the limit is 1 GiB, the container needs 64Mi more \
+         memory, and the program sees its own pod's IP as every client's address (docs/guides/singleton-files.md)"
     ));
+    draft.notes.push(
+        "a file that the program keeps open is stored only if it is a SQLite database: with another embedded database, use --no-files".to_owned(),
+    );
     let mut mounts = items(workload, "/spec/template/spec/containers")
         .iter()
         .flat_map(|container| items(container, "/volumeMounts"));

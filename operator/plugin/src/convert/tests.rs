@@ -68,6 +68,10 @@ spec:
     - {apiVersion: v1, metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}, status: {phase: Pending}}
 "#;
 
+const CLAIM: &str = "persistentVolumeClaim: {claimName: notes}";
+const AUTOSCALER: &str = "---
+{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: a}, spec: {scaleTargetRef: {name: notes}, maxReplicas: 3}}";
+
 #[derive(Parser)]
 struct Line {
     #[command(flatten)]
@@ -98,11 +102,12 @@ fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
     let notes = [
         "container logs",
         "150 MiB",
+        "only if it is a SQLite database",
         "directory db",
         "spec.sessionAffinity",
         "delete the old one",
         "PodDisruptionBudget own",
-        "replace port 8090 with gate-http",
+        "port 8090, replace that with gate-http",
         "remove the Deployment notes",
         "no longer uses the PVC notes",
         "CronJob copy mounts that PVC",
@@ -157,8 +162,10 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
             "db-ha, because the StatefulSet db has",
             "persistentVolumeClaimRetentionPolicy",
             "150 MiB",
+            "only if it is a SQLite database",
             "no Service",
             "remove the StatefulSet db",
+            "PVC data-db-0: it starts without those files",
         ],
     );
     let spec = &converted.cluster["spec"];
@@ -167,6 +174,52 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
             && spec["volumeClaimTemplates"].is_null()
             && spec["serviceName"].is_null()
     );
+}
+
+#[test]
+fn the_program_waits_for_the_files_of_every_kind_of_volume_that_outlasts_a_pod() {
+    for (volume, flags, awaits_import) in [
+        ("nfs: {server: a, path: /b}", "-- a", true),
+        ("csi: {driver: file.csi.azure.com}", "-- a", true),
+        ("hostPath: {path: /srv}", "--files data -- a", true),
+        ("emptyDir: {}", "--container app --files data -- a", false),
+    ] {
+        let converted = run(&APP.replace(CLAIM, volume), flags).unwrap();
+        let files = &converted.cluster["spec"]["singleton"]["files"];
+        assert_eq!(files["volume"], "data", "{volume}");
+        assert_eq!(files["waitForImport"] == true, awaits_import, "{volume}");
+    }
+    let converted = run(&APP.replace(CLAIM, "hostPath: {path: /srv}"), "--no-files -- a").unwrap();
+    assert!(
+        converted.notes.concat().contains("its own node's files in the volume data"),
+        "{:?}",
+        converted.notes
+    );
+}
+
+#[test]
+fn what_a_live_object_has_gathered_does_not_reach_the_new_cluster() {
+    let live = APP
+        .replace(
+            "helm.sh/chart: notes-1",
+            "kustomize.toolkit.fluxcd.io/namespace: flux, argocd.argoproj.io/instance: a",
+        )
+        .replace("minReadySeconds: 5", "paused: true")
+        .replace("automountServiceAccountToken: no", "nodeName: worker-7")
+        .replace("port: 80, targetPort: web", "port: 8090, targetPort: 0")
+        .replace("team: a", "service.beta.kubernetes.io/load-balancer-source-ranges: 10.0.0.0/8")
+        .replace(
+            "sessionAffinity: ClientIP",
+            "loadBalancerSourceRanges: [10.0.0.0/8]\n  ipFamilyPolicy: RequireDualStack",
+        );
+    let Converted { cluster, notes, problems } = run(&live, "-- a").unwrap();
+    assert_eq!(problems, [""; 0]);
+    assert_eq!(cluster["metadata"]["labels"], json!({"app": "notes"}));
+    assert_eq!(cluster["spec"]["leaderService"]["ports"], json!([{"name": "http", "port": 8090}]));
+    assert!(cluster["spec"]["paused"].is_null());
+    for expected in ["spec.paused is dropped", "both pods on the node worker-7", "spec.ipFamilyPolicy"] {
+        assert!(notes.concat().contains(expected), "{expected}: {notes:#?}");
+    }
 }
 
 #[test]
@@ -179,11 +232,10 @@ fn what_would_be_a_guess_needs_a_flag() {
         (format!("{APP}---{SET}"), "", "deployment/notes, statefulset/db: name exactly one"),
         (APP.to_owned(), "--workload typo", "name exactly one"),
         (APP.replace("minReadySeconds", "replicas"), "", "has 5 replicas: pass --singleton"),
-        (
-            APP.replace("persistentVolumeClaim: {claimName: notes}", "emptyDir: {}"),
-            "-- a",
-            "app, logs: name the one",
-        ),
+        (APP.replace(CLAIM, "emptyDir: {}"), "-- a", "app, logs: name the one"),
+        (format!("{APP}{AUTOSCALER}"), "-- a", "has a HorizontalPodAutoscaler: pass --singleton"),
+        (APP.replace(CLAIM, "hostPath: {path: /srv}"), "-- a", "pass --files data if it holds"),
+        (APP.to_owned(), "-- [/notes] [serve]", "leave out the brackets"),
         (two_volumes, "-- a", "data, keys: name the one"),
         (APP.to_owned(), "--files keys -- a", "no writable mount"),
         (SET.to_owned(), "--singleton -- a", "has a command already"),
@@ -201,6 +253,7 @@ fn what_would_be_a_guess_needs_a_flag() {
             "-- a",
             "anybody could reach",
         ),
+        (APP.replace("sessionAffinity: ClientIP", "loadBalancerClass: internal"), "-- a", "may be public"),
         (APP.to_owned(), "--no-files -- a", "two nodes cannot mount the PVC notes"),
     ] {
         let problems = run(&manifests, flags).unwrap().problems;

@@ -6,12 +6,16 @@ use super::{Draft, text, yaml};
 use crate::check::input::Object;
 
 /// Labels and annotations with which a tool marks the old object as its own.
-const BOOKKEEPING: [&str; 6] = [
+const BOOKKEEPING: [&str; 10] = [
     "app.kubernetes.io/managed-by",
+    "argocd.argoproj.io/instance",
     "argocd.argoproj.io/tracking-id",
+    "cloud.google.com/neg-status",
     "deployment.kubernetes.io/",
     "helm.sh/chart",
+    "helm.toolkit.fluxcd.io/name",
     "kubectl.kubernetes.io/last-applied-configuration",
+    "kustomize.toolkit.fluxcd.io/name",
     "meta.helm.sh/",
 ];
 
@@ -37,15 +41,28 @@ fn replicas(source: &Object) -> i64 {
     source.value.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1)
 }
 
-pub(super) fn is_singleton(source: &Object, wanted: Option<bool>) -> Result<bool, String> {
+pub(super) fn is_scaled_by(source: &Object, other: &Object) -> bool {
+    other.kind() == Some("HorizontalPodAutoscaler")
+        && Some(text(&other.value, "/spec/scaleTargetRef/name")) == source.name()
+}
+
+pub(super) fn is_singleton(source: &Object, others: &[Object], wanted: Option<bool>) -> Result<bool, String> {
+    // A chart with an autoscaler leaves out `replicas`.
+    let is_autoscaled = others.iter().any(|other| {
+        is_scaled_by(source, other) && other.value.pointer("/spec/maxReplicas") != Some(&json!(1))
+    });
+    let question = |state: &str| {
+        format!(
+            "{} has {state}: pass --singleton to run its program in one pod at a time, or --singleton=false to run it in all",
+            source.name().unwrap_or_default()
+        )
+    };
     match (wanted, replicas(source)) {
         (Some(wanted), _) => Ok(wanted),
+        (None, 1) if is_autoscaled => Err(question("a HorizontalPodAutoscaler")),
         (None, 1) => Ok(true),
         (None, 2..) if source.kind() == Some("StatefulSet") => Ok(false),
-        (None, count) => Err(format!(
-            "{} has {count} replicas: pass --singleton to run its program in one pod at a time, or --singleton=false to run it in all",
-            source.name().unwrap_or_default()
-        )),
+        (None, count) => Err(question(&format!("{count} replicas"))),
     }
 }
 
@@ -61,7 +78,7 @@ pub(super) fn draft(source: &Object, is_singleton: bool) -> Result<Draft, String
     {
         match field.as_str() {
             "template" => drop(draft.spec.insert(field.clone(), yaml::typed_template(value))),
-            "minReadySeconds" | "paused" | "volumeClaimTemplates" => {
+            "minReadySeconds" | "volumeClaimTemplates" => {
                 drop(draft.spec.insert(field.clone(), value.clone()))
             }
             "serviceName" if !is_singleton && value != "" => {
@@ -99,6 +116,7 @@ fn dropped(field: &str, value: &Value, is_singleton: bool) -> Option<&'static st
         "replicas" | "selector" | "revisionHistoryLimit" | "ordinals" | "serviceName" | "strategy" => None,
         "podManagementPolicy" => (!is_singleton && value != "Parallel")
             .then_some("all pods start at once, because one cannot form a quorum"),
+        "paused" => (value == true).then_some("a paused RaftCluster would create no pods"),
         "progressDeadlineSeconds" => {
             (value != 600).then_some("a singleton has spec.singleton.progressDeadlineSeconds")
         }

@@ -133,7 +133,7 @@ fn directory(template: &Value, container: &Value, volume: &str) -> Result<String
     };
     // The kubelet takes a relative path from the root.
     let path = path.map(|path| format!("/{}", path.trim_start_matches('/')));
-    path.ok_or_else(|| "must be in the container's volumeMounts exactly once, without readOnly: mount it at the program's data directory".to_owned())
+    path.ok_or_else(|| "must be in the container's volumeMounts exactly once, without readOnly: mount it at one directory that holds all of the program's data".to_owned())
 }
 
 /// The containers, and the init containers that keep running.
