@@ -163,7 +163,7 @@ ci-upgrade: deps ci-release
 	@{ $(call test-processes,upgrades); } | awk '{ print; fflush() } /^test result: .* [1-9][0-9]* (passed|failed)/ { ran = 1 } \
 	  END { if (!ran) { print "ci-upgrade: no test ran that matches $(FILTER)" >"/dev/stderr"; exit 1 } }'
 ci-e2e:
-	@$(MAKE) e2e E2E_FLAGS="story replace secure restore rest"
+	@$(MAKE) e2e E2E_FLAGS="story replace roll secure network restore rest"
 
 # Some process tests need the fail points of the test build.
 ci-integration-all:
@@ -219,7 +219,7 @@ lint: ## Lint the shell, Python and Go files, and the workflows
 verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	$(CARGO) clippy --workspace --test processes --test determinism --test features --test recoveries --test stable --test upgrades --test stores --test memory --test power --test patroni --test arm64 --test record_release --locked -- -D warnings
+	$(CARGO) clippy --workspace --test processes --test determinism --test features --test recoveries --test stable --test upgrades --test stores --test memory --test power --test arm64 --test record_release --locked -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --no-deps --locked --package outrigger-client
 	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check
 	@bash tests/deny.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares Outrigger with the real etcd 3.7.3: one script to both (docs/internals/testing.md), then client libraries, Patroni and OpenStack's libraries, migrations and gRPC consumers, and etcd's own tests.
+# Compares Outrigger with the real etcd 3.7.3: one script to both (docs/internals/testing.md), then client libraries, OpenStack's libraries, migrations and consumers such as Patroni, and etcd's own tests.
 #
 # COMPAT_SECONDS: how long sequences are drawn. COMPAT_SCRIPT: a file whose cases are run instead of all of this.
 set -euo pipefail

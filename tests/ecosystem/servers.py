@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import shutil
+import ssl
 import subprocess
 import urllib.request
 from pathlib import Path
@@ -40,14 +41,21 @@ def debian_etcd():
     return Path(run(["bash", "tests/debs.sh", "etcd-3.4", "etcd-server", "jsonnet"]), "usr")
 
 
+def opener_that_trusts(cacert):
+    https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=cacert))
+    return urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
+
+
 class Server:
     """One member of etcd or Outrigger."""
 
-    def __init__(self, host, process):
-        self.host, self.process, self.url = host, process, f"http://{host}:2379"
+    def __init__(self, host, process, cacert=None):
+        self.host, self.process, self.cacert = host, process, cacert
+        self.url = f"{'https' if cacert else 'http'}://{host}:2379"
+        self.opener = opener_that_trusts(cacert) if cacert else HTTP
 
     def open(self, path, body):
-        return HTTP.open(urllib.request.Request(f"{self.url}/v3/{path}", json.dumps(body).encode()), timeout=PATIENCE_SECONDS)
+        return self.opener.open(urllib.request.Request(f"{self.url}/v3/{path}", json.dumps(body).encode()), timeout=PATIENCE_SECONDS)
 
     def call(self, path, **body):
         with self.open(path, body) as response:
@@ -73,7 +81,8 @@ class Server:
         return events
 
     def ctl(self, *arguments):
-        return run([ETCDCTL, f"--endpoints={self.url}", "--dial-timeout=60s", "--command-timeout=60s", *arguments])
+        trust = [f"--cacert={self.cacert}"] if self.cacert else []
+        return run([ETCDCTL, f"--endpoints={self.url}", *trust, "--dial-timeout=60s", "--command-timeout=60s", *arguments])
 
     def status(self):
         with HTTP.open(f"http://{self.host}:2381/cluster", timeout=PATIENCE_SECONDS) as response:
@@ -129,14 +138,14 @@ class Site:
             until("etcd to serve", lambda server=server: "ready to serve client requests" in server.process.log())
         return servers
 
-    def members(self, size, *flags, found=False):
+    def members(self, size, *flags, found=False, cacert=None):
         hosts = list(itertools.islice(self.hosts, size))
         members = []
         for number, host in enumerate(hosts):
             listen = [f"--listen-{name}={host}:{port}" for name, port in {"client": 2379, "peer": 2380, "http": 2381}.items()]
             own = [f"--name=m-{number}", f"--data-dir={self.folder / host}", f"--advertise-peer={host}:2380", "--exit-with-stdin"]
             common = [f"--peers={','.join(hosts)}", f"--cluster-size={size}", *flags, *["--found"] * (found and number == 0)]
-            members.append(Server(host, self.start(host, [OUTRIGGER, "run", *listen, *own, *common])))
+            members.append(Server(host, self.start(host, [OUTRIGGER, "run", *listen, *own, *common]), cacert))
         for member in members:
             until("a member to start", member.revision if found else member.phase)
         return members

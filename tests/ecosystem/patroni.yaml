@@ -1,7 +1,6 @@
-# The configuration of both nodes in tests/tests/patroni.rs. Names, addresses and paths come from PATRONI_* variables.
+# The configuration of both nodes in test_patroni.py. Names, addresses and paths come from PATRONI_* variables.
 scope: orders
 etcd3:
-  protocol: https
   username: patroni
 bootstrap:
   # Patroni's smallest TTL.
