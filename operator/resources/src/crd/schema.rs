@@ -4,6 +4,7 @@
 //! are evaluated by kube's CEL. Pure: no API server, no file.
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::jiff::Timestamp;
@@ -52,9 +53,9 @@ impl fmt::Display for Violation {
 pub fn check(document: &Value, old: Option<&RaftCluster>) -> Result<RaftCluster, Vec<Violation>> {
     let mut found = Vec::new();
     check_kind(document, &mut found);
-    let schema = root_schema();
-    let document = &without_nulls(&schema, document);
-    walk(&schema, document, "", &mut found);
+    let schema = &*ROOT_SCHEMA;
+    let document = &without_nulls(schema, document);
+    walk(schema, document, "", &mut found);
     check_metadata(document, &mut found);
     check_sizes(document, &mut found);
     if !found.is_empty() {
@@ -101,11 +102,11 @@ pub fn yaml(definition: &CustomResourceDefinition) -> Result<String, serde_yaml:
     Ok(format!("# Generated from operator/resources/src/crd by `make generate`. Do not edit.\n{yaml}"))
 }
 
-fn root_schema() -> Value {
+static ROOT_SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let definition = RaftCluster::crd();
     let schema = definition.spec.versions.first().and_then(|version| version.schema.as_ref());
     serde_json::to_value(schema.and_then(|schema| schema.open_api_v3_schema.as_ref())).unwrap_or(Value::Null)
-}
+});
 
 /// Drops null fields that are not nullable, as an API server does before it fills in defaults.
 ///
