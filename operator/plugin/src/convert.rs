@@ -88,9 +88,11 @@ pub(super) fn convert(how: &Convert, namespace: Option<&str>) -> ExitCode {
         |text: &str| output::line(&mut io::stderr(), &format!("kubectl outrigger: {}", printable(text))).ok();
     let objects =
         input::read_any(&how.filename, how.recursive, namespace).map_err(|error| error_chain(&error));
-    let Ok(converted) = objects.and_then(|objects| convert_objects(how, objects)).inspect_err(|error| {
-        report(error);
-    }) else {
+    let Ok(converted) =
+        objects.and_then(|objects| convert_objects(how, objects, namespace)).inspect_err(|error| {
+            report(error);
+        })
+    else {
         return ExitCode::FAILURE;
     };
     let printed = output::line(&mut io::stdout(), yaml::write(&converted.cluster).trim_end());
@@ -103,9 +105,19 @@ pub(super) fn convert(how: &Convert, namespace: Option<&str>) -> ExitCode {
     if printed.is_ok() && converted.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn convert_objects(how: &Convert, mut objects: Vec<Object>) -> Result<Converted, String> {
+fn convert_objects(
+    how: &Convert,
+    mut objects: Vec<Object>,
+    namespace: Option<&str>,
+) -> Result<Converted, String> {
     objects.iter_mut().for_each(|object| yaml::drop_nulls(&mut object.value));
     let source = objects.remove(workload::find(&objects, how.workload.as_deref())?);
+    if let Some((own, given)) = source.namespace.as_deref().zip(namespace).filter(|(own, given)| own != given)
+    {
+        return Err(format!(
+            "the workload is in the namespace {own}, but --namespace is {given}: leave out the flag, or change the input"
+        ));
+    }
     objects.retain(|other| other.shares_namespace(&source));
     let is_singleton = workload::is_singleton(&source, &objects, how.singleton)?;
     let mut draft = workload::draft(&source, is_singleton)?;

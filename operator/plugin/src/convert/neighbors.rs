@@ -132,7 +132,8 @@ pub(super) fn note_claims(draft: &mut Draft, source: &Object, objects: &[Object]
     let old = format!("{} {}", source.kind().unwrap_or_default(), source.name().unwrap_or_default());
     draft
         .notes
-        .push(format!("remove the {old} from your manifests, or it runs a second copy of the program"));
+        .push(format!("remove the {old} from your manifests, or it runs a second copy of the program. Keep applying the objects that no note \
+         names, such as ServiceAccounts and Secrets"));
     let files = text(singleton, "/files/volume");
     let advice = if singleton.pointer("/files/waitForImport").is_some() {
         "keep it until its files are imported"

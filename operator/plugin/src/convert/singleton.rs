@@ -196,8 +196,8 @@ fn make_empty_dir(draft: &mut Draft, volume: &str) {
 
 fn note_files(draft: &mut Draft, workload: &Value, volume: &str, awaits_import: bool) {
     draft.notes.push(format!(
-        "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files and the limit is 1 GiB, the container needs 64Mi more \
-         memory, and the program sees its own pod's IP as every client's address (docs/guides/singleton-files.md)"
+        "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files and the limit is 1 GiB, a memory limit of the container \
+         must rise by 64Mi, and the program sees its own pod's IP as every client's address (docs/guides/singleton-files.md)"
     ));
     draft.notes.push(
         "a file that the program keeps open is stored only if it is a SQLite database: with another embedded database, use --no-files".to_owned(),

@@ -76,16 +76,23 @@ const AUTOSCALER: &str = "---
 struct Line {
     #[command(flatten)]
     how: Convert,
+    #[arg(short)]
+    namespace: Option<String>,
 }
 
 fn run(manifests: &str, flags: &str) -> Result<Converted, String> {
-    let how = Line::parse_from(["convert", "-f", "-"].into_iter().chain(flags.split_whitespace())).how;
+    let Line { how, namespace } =
+        Line::parse_from(["convert", "-f", "-"].into_iter().chain(flags.split_whitespace()));
     let object = |value: Value| Object {
         source: "in".to_owned(),
         namespace: value["metadata"]["namespace"].as_str().map(str::to_owned),
         value,
     };
-    convert_objects(&how, load::documents(manifests).unwrap().into_iter().map(object).collect())
+    convert_objects(
+        &how,
+        load::documents(manifests).unwrap().into_iter().map(object).collect(),
+        namespace.as_deref(),
+    )
 }
 
 fn has_notes(converted: &Converted, expected: &[&str]) {
@@ -98,7 +105,7 @@ fn has_notes(converted: &Converted, expected: &[&str]) {
 
 #[test]
 fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
-    let converted = run(APP, "-- /notes").unwrap();
+    let converted = run(APP, "-n shop -- /notes").unwrap();
     let notes = [
         "container logs",
         "150 MiB",
@@ -230,6 +237,7 @@ fn what_would_be_a_guess_needs_a_flag() {
     for (manifests, flags, expected) in [
         (APP.to_owned(), "", "add its image's ENTRYPOINT after --"),
         (format!("{APP}---{SET}"), "", "deployment/notes, statefulset/db: name exactly one"),
+        (APP.to_owned(), "-n other -- a", "namespace shop, but --namespace is other"),
         (APP.to_owned(), "--workload typo", "name exactly one"),
         (APP.replace("minReadySeconds", "replicas"), "", "has 5 replicas: pass --singleton"),
         (APP.replace(CLAIM, "emptyDir: {}"), "-- a", "app, logs: name the one"),
