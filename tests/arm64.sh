@@ -19,12 +19,17 @@ fail() {
   exit 1
 }
 
-# emulate QEMU_FLAG...: writes a wrapper for each program into $work, so that the kernel needs no binfmt handler.
-emulate() {
-  local arch program
+unpack() {
+  local arch
   if [[ ! -d $arm64 ]]; then
     for arch in amd64 arm64; do tar --extract --directory "$work" --file "$OUT/outrigger-$version-linux-$arch.tar.gz"; done
   fi
+}
+
+# emulate QEMU_FLAG...: writes a wrapper for each program into $work, so that the kernel needs no binfmt handler.
+emulate() {
+  local program
+  unpack
   for program in "${programs[@]}"; do
     printf '#!/bin/bash\nexec %s"$@"\n' "$(printf '%q ' "$(command -v qemu-aarch64)" "$@" "$arm64/$program")" >"$work/$program"
     chmod +x "$work/$program"
@@ -36,6 +41,16 @@ emulate() {
 run_tests() {
   OUTRIGGER_BIN=$work/outrigger OUTRIGGER_LOCAL_BIN=$work/outrigger-local OUTRIGGER_ARM64_BIN=$work/outrigger OUTRIGGER_AMD64_BIN=$amd64/outrigger \
     ${CARGO:-cargo} test --locked --workspace --no-fail-fast "${@/#/--test=}" -- --test-threads=1 ${FILTER:+"$FILTER"}
+}
+
+# `outrigger elect` executes itself, which takes a binfmt handler. It also adopts orphans, which Debian 12's qemu refuses.
+smoke() {
+  local qemu
+  qemu=$(bash tests/conda.sh qemu-execve-aarch64=10.2.2)/qemu-execve-aarch64
+  unpack
+  # This CPU has only the instructions of ARMv8.0.
+  QEMU_CPU=cortex-a53 OUTRIGGER_BIN=$arm64/outrigger OUTRIGGER_LOCAL_BIN=$arm64/outrigger-local bash tests/arm64/binfmt.sh "$qemu" \
+    "${CARGO:-cargo}" test --locked --workspace --test=smoke -- --test-threads=1 ${FILTER:+"$FILTER"}
 }
 
 files() {
@@ -63,11 +78,7 @@ for part; do
   echo "=== $part"
   case $part in
   files) files ;;
-  smoke)
-    # This CPU has only the instructions of ARMv8.0.
-    emulate -cpu cortex-a53
-    run_tests smoke
-    ;;
+  smoke) smoke ;;
   volumes)
     emulate -cpu neoverse-n1
     run_tests arm64 stored_data
