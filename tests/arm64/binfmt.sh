@@ -3,7 +3,8 @@
 #
 # The handler is registered in a new user namespace, so the rest of the machine does not see it. That needs Linux 6.7 or later.
 set -euo pipefail
-source "$(dirname "$0")/../isolate.sh"
+cd "$(dirname "$0")/../.."
+source tests/isolate.sh
 # The ELF header of a static or position-independent program for aarch64, and the bits of it that must match.
 magic='\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00'
 mask='\xff\xff\xff\xff\xff\xff\xff\x00\xff\xff\xff\xff\xff\xff\xff\xff\xfe\xff\xff\xff'
