@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 source tests/isolate.sh
-# The ELF header of a static or position-independent program for aarch64, and the bits of it that must match.
+# The ELF header of an aarch64 program, and the bits of it that must match.
 magic='\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00'
 mask='\xff\xff\xff\xff\xff\xff\xff\x00\xff\xff\xff\xff\xff\xff\xff\xff\xfe\xff\xff\xff'
 # shellcheck disable=SC2016 # The inner shell expands these.

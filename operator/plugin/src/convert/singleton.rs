@@ -27,7 +27,7 @@ pub(super) fn add(draft: &mut Draft, how: &Convert, source: &Object) -> Result<(
     let pins = ["/spec/template/spec/nodeName", "/spec/template/spec/nodeSelector/kubernetes.io~1hostname"];
     if let Some(node) = pins.into_iter().map(|pin| text(&source.value, pin)).find(|node| !node.is_empty()) {
         draft.notes.push(format!(
-            "the template keeps both pods on the node {node}: remove that, or the program ends with the node"
+            "the template keeps both pods on the node {node}: remove that setting, or no standby survives its failure"
         ));
     }
     let mut singleton = Map::from_iter([("container".to_owned(), json!(name))]);
@@ -72,7 +72,7 @@ pub(super) fn add(draft: &mut Draft, how: &Convert, source: &Object) -> Result<(
 /// The names of the volumes that outlast a pod.
 fn persistent_volumes(workload: &Value) -> Vec<&str> {
     let containers = items(workload, "/spec/template/spec/containers");
-    // Kubernetes has many kinds of network volumes, so this names the kinds that hold no data.
+    // Kubernetes has many kinds of network volumes, so every kind counts unless it is known to be temporary.
     let is_persistent = |volume: &&Value| {
         let has_data = volume
             .as_object()
@@ -96,7 +96,7 @@ fn persistent_volumes(workload: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// Such a volume is often the time zone or a socket, and its manifest need not say so.
+/// A hostPath may hold data, but also just the time zone or a socket. Its manifest need not say which, so `convert` asks.
 fn is_host_path(workload: &Value, name: &str) -> bool {
     let volumes = items(workload, "/spec/template/spec/volumes");
     volumes.iter().any(|volume| text(volume, "/name") == name && volume.get("hostPath").is_some())
