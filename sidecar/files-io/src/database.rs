@@ -55,23 +55,30 @@ impl Database {
         let is_same = !reading.touch.replaced
             && header.page_size == self.header.page_size
             && header.uses_wal == self.header.uses_wal;
-        // If this attempt fails, the next one compares.
+        // If this attempt fails, the next one compares, unless there is a state to return to.
+        let mut on_failure = None;
         if let Some(position) = self.position.take().filter(|_| is_same).map(|it| after(it, reading.touch))
             && let Some(mut draft) = reading.stage.tree.take_draft(path)
             && draft.entry.block_size == header.page_size
-            && self.follow(reading, position, header, &mut draft).map_err(CaptureError::io(path))?
         {
-            let metadata = reading.file.metadata().map_err(CaptureError::io(path))?;
-            draft.entry =
-                Entry { size: draft.entry.size, ..stage::entry(Kind::File, &metadata, header.page_size) };
-            return Ok(Some(draft));
+            if self.follow(reading, position, header, &mut draft).map_err(CaptureError::io(path))? {
+                let metadata = reading.file.metadata().map_err(CaptureError::io(path))?;
+                draft.entry =
+                    Entry { size: draft.entry.size, ..stage::entry(Kind::File, &metadata, header.page_size) };
+                return Ok(Some(draft));
+            }
+            // After a rollback, the next transaction may disturb the comparison. Responses need not wait for its end.
+            if !header.uses_wal && header == self.header {
+                reading.stage.tree.stage(path, draft);
+                on_failure = Some(Self { position: Some(position), ..*self });
+            }
         }
         self.header = header;
         self.is_unsettled = false;
         let draft = if header.uses_wal {
             self.compare_with_wal(reading)
         } else {
-            self.compare_with_journal(reading)
+            self.compare_with_journal(reading).inspect_err(|_| *self = on_failure.unwrap_or(*self))
         }?;
         // A copy or an upload of a database is incomplete until its writer closes it.
         let has_frames = self.position.is_some_and(|position| position.cursor.is_some());
@@ -93,12 +100,12 @@ impl Database {
     ) -> io::Result<bool> {
         if !header.uses_wal {
             // A transaction that outgrows its cache writes to the file long before it commits.
+            // A file that was copied over the database may have the same header, but its writer has closed it.
+            let is_uncommitted = header == self.header
+                && !reading.touch.closed
+                && SHARED.holder(reading.file).ok() == Some(Holder::Writer);
             self.is_unsettled = position.is_file_written;
-            self.position = Some(position);
-            self.position.take_if(|_| {
-                position.is_file_written
-                    && (header != self.header || SHARED.holder(reading.file).ok() != Some(Holder::Writer))
-            });
+            self.position = (!position.is_file_written || is_uncommitted).then_some(position);
             return Ok(self.position.is_some());
         }
         let log = Log::open(&reading.watcher.scope.root.join(reading.path))?;
@@ -158,7 +165,7 @@ impl Database {
         }
         let journal = abandoned_journal(file, &reading.watcher.scope.root.join(path)).map_err(&failed)?;
         // A writer that takes no locks looks dead, and commits by removing the journal, without another write to the file.
-        let position = journal.is_none().then(Position::default);
+        let position = Position { is_file_written: journal.is_some(), ..Position::default() };
         let draft = if attempts == 0 && journal.is_none() {
             let draft = self.compare(reading, file)?;
             ensure_undisturbed(reading).map(|()| draft)?
@@ -172,7 +179,7 @@ impl Database {
             self.header = header.unwrap_or(DatabaseHeader { length: 0, ..self.header });
             self.compare(reading, &copy)?
         };
-        self.position = position;
+        self.position = Some(position);
         Ok(draft)
     }
 

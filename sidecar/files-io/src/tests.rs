@@ -1,11 +1,15 @@
 //! Cases whose timing the process tests cannot choose. tests/files has the random workload.
 
 use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use outrigger_files::{Keys, Loader};
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
+use outrigger_files::{Keys, Loader, MAX_BYTES};
 use outrigger_settings::files::Ignore;
+use rusqlite::Connection;
 use tempfile::TempDir;
 
 use super::*;
@@ -108,4 +112,74 @@ fn a_directory_that_is_gone_is_not_stored_as_empty() {
     let outside = tempfile::tempdir().unwrap();
     fs::rename(folder.path(), outside.path().join("moved")).unwrap();
     assert!(matches!(capture.begin().and_then(|()| capture.advance()), Err(CaptureError::Io { .. })));
+}
+
+/// Creates a database with a rollback journal and one row.
+fn create_database(path: &Path, text: &str) -> Connection {
+    let connection = Connection::open(path).unwrap();
+    connection.execute("CREATE TABLE t AS SELECT ?1 AS v", [text]).unwrap();
+    connection
+}
+
+/// Acts as a transaction that has outgrown its cache, until the file is closed. A real connection would lose its lock as soon as the
+/// capture, which is in the same process, closes the file.
+fn begin_large_transaction(path: &Path) -> fs::File {
+    let mut file = fs::File::options().append(true).open(path).unwrap();
+    let l_type = libc::F_WRLCK.try_into().unwrap();
+    let whole_file = libc::flock { l_type, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+    fcntl(&file, FcntlArg::F_OFD_SETLK(&whole_file)).unwrap();
+    file.write_all(&[1; 4096]).unwrap();
+    file
+}
+
+#[test]
+fn an_open_transaction_after_a_writers_crash_holds_no_response() {
+    let (folder, mut capture) = stored(&["a"]);
+    let outside = tempfile::tempdir().unwrap();
+    let writer = create_database(&outside.path().join("db"), "committed");
+    writer.execute_batch("PRAGMA cache_size=2; BEGIN; UPDATE t SET v = zeroblob(200000)").unwrap();
+    for name in ["db", "db-journal"] {
+        fs::copy(outside.path().join(name), folder.path().join(name)).unwrap();
+    }
+    assert!(round(&mut capture));
+    assert_eq!(size(&capture, "db"), Some(8192));
+
+    let _transaction = begin_large_transaction(&folder.path().join("db"));
+    round(&mut capture);
+    assert_eq!(size(&capture, "db"), Some(8192));
+}
+
+#[test]
+fn an_open_transaction_after_a_failed_comparison_holds_no_response() {
+    let (folder, mut capture) = stored(&["a"]);
+    let path = folder.path().join("db");
+    create_database(&path, "committed");
+    // The database is only staged, so the failed comparison could lose it.
+    capture.begin().and_then(|()| capture.advance()).unwrap();
+
+    // Usually the next transaction disturbs the comparison. This size fails it regardless of timing.
+    let file = fs::File::options().write(true).open(&path).unwrap();
+    file.set_len(MAX_BYTES + 1).unwrap();
+    assert!(matches!(capture.begin().and_then(|()| capture.advance()), Err(CaptureError::Limit(_))));
+    file.set_len(8192).unwrap();
+
+    let _transaction = begin_large_transaction(&path);
+    capture.advance().unwrap();
+    assert_eq!(size(&capture, "db"), Some(8192));
+    assert!(capture.tree().has_new_content(Path::new("db")));
+}
+
+#[test]
+fn an_open_transaction_does_not_hide_that_its_database_was_overwritten() {
+    let (folder, mut capture) = stored(&["a"]);
+    let path = folder.path().join("db");
+    create_database(&path, "old");
+    assert!(round(&mut capture));
+
+    // Both databases have the same size and number of commits, and so the same header.
+    let outside = tempfile::tempdir().unwrap();
+    create_database(&outside.path().join("db"), "new");
+    fs::write(&path, fs::read(outside.path().join("db")).unwrap()).unwrap();
+    let _transaction = begin_large_transaction(&path);
+    assert!(matches!(capture.begin().and_then(|()| capture.advance()), Err(CaptureError::Locked(_))));
 }
