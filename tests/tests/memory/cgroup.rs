@@ -14,6 +14,7 @@ use outrigger_tests::process::{Process, Spec};
 pub(crate) struct Limited {
     directory: PathBuf,
     version: Version,
+    pub(crate) limit_bytes: u64,
 }
 
 impl Limited {
@@ -30,7 +31,7 @@ impl Limited {
         let directory = parent.join(format!("outrigger-memory-{}-{number}", std::process::id()));
         fs::create_dir(&directory)
             .with_context(|| format!("creating {}: run as root", directory.display()))?;
-        let limited = Self { directory, version: own.version };
+        let limited = Self { directory, version: own.version, limit_bytes };
         fs::write(limited.directory.join(own.version.limit_file()), limit_bytes.to_string()).with_context(
             || format!("enable the memory controller for the children of {}", parent.display()),
         )?;

@@ -38,9 +38,10 @@ async fn with_cluster(
 }
 
 /// Writes `keys` keys over and over through the other follower, until a write is refused or more than the limit is written.
-async fn fill(cluster: &Cluster, shape: Shape, keys: usize) -> Result<Option<Status>> {
+async fn fill(cluster: &Cluster, cgroup: &Limited, shape: Shape, keys: usize) -> Result<Option<Status>> {
     let mut client = cluster.member(1)?.etcd()?;
-    for first in (0..scaled(2 * LIMIT_BYTES, LIMIT_BYTES / 8 * 9) / (shape.key_bytes + 140)).step_by(BATCH) {
+    let limit_bytes = usize::try_from(cgroup.limit_bytes)?;
+    for first in (0..scaled(2 * limit_bytes, limit_bytes / 8 * 9) / (shape.key_bytes + 140)).step_by(BATCH) {
         let batch = (first..first + BATCH).map(|number| format!("k{:09}", number % keys));
         if let Some(refusal) = shape.write(&mut client, batch).await? {
             return Ok(Some(refusal));
@@ -72,7 +73,10 @@ async fn history_is_compacted_early_and_its_wal_is_replayed_within_the_limit() -
     with_cluster(LIMIT_BYTES, &["--snapshot-every-bytes=1GiB"], async |cluster, cgroup| {
         // A writer may outrun a compaction, but the refusal then ends by itself.
         for _ in 0..4 {
-            if fill(cluster, Shape { key_bytes: scaled(1000, 4000), ..LONG_KEYS }, BATCH).await?.is_none() {
+            if fill(cluster, cgroup, Shape { key_bytes: scaled(1000, 4000), ..LONG_KEYS }, BATCH)
+                .await?
+                .is_none()
+            {
                 break;
             }
             report("a write was refused")?;
@@ -87,7 +91,7 @@ async fn history_is_compacted_early_and_its_wal_is_replayed_within_the_limit() -
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_compaction_growth_is_refused_and_a_member_at_the_bound_installs_a_snapshot() -> Result<()> {
     with_cluster(LIMIT_BYTES, &[&SMALL_FILES[..], &[NO_COMPACTION]].concat(), async |cluster, cgroup| {
-        let refusal = fill(cluster, LONG_KEYS, BATCH).await?.context("no write was refused")?;
+        let refusal = fill(cluster, cgroup, LONG_KEYS, BATCH).await?.context("no write was refused")?;
         let remedy = refusal.metadata().get("outrigger-remedy").context("no remedy")?.to_str()?;
         let limited = cluster.status(LIMITED).await?;
         ensure!(remedy.contains(&format!("{:016x}", limited.member_id)), "{remedy}");
@@ -130,7 +134,7 @@ async fn release_log(cluster: &Cluster, last: u64) -> Result<()> {
 async fn live_keys_at_the_bound_can_all_be_deleted_while_watched() -> Result<()> {
     for shape in [SHORT_KEYS, LONG_KEYS] {
         with_cluster(LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
-            fill(cluster, shape, usize::MAX).await?.context("no write was refused")?;
+            fill(cluster, cgroup, shape, usize::MAX).await?.context("no write was refused")?;
             report(&format!("refused at {} keys", cluster.leader_status().await?.keys))?;
             let mut client = cluster.member(LIMITED)?.etcd()?;
             let create = Some(WatchCreateRequest { key: "probe".into(), ..WatchCreateRequest::default() });
@@ -154,7 +158,7 @@ fn number_after(text: &str, words: &str) -> Result<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_delete_beyond_the_limit_is_refused_and_batches_of_the_advised_size_fit() -> Result<()> {
     with_cluster(4 * LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
-        fill(cluster, SHORT_KEYS, usize::MAX).await?.context("no write was refused")?;
+        fill(cluster, cgroup, SHORT_KEYS, usize::MAX).await?.context("no write was refused")?;
         caught_up(cluster, LIMITED).await?;
         let keys = cluster.status(LIMITED).await?.keys;
         let (mut client, mut deleted) = (cluster.member(LIMITED)?.etcd()?, 0);
