@@ -107,7 +107,7 @@ else
     bash tests/e2e/image.sh "$cache/etcd-3.7.3/etcd" "$cache/etcd-image/etcd.tar"
     tests/cluster/load-image "$cache/etcd-image/etcd.tar" >/dev/null
   fi
-  if runs 'singleton[a-z-]*'; then
+  if runs 'singleton[a-z-]*' || runs monitoring; then
     # The wrapper runs in this image, and only the shipped build is static.
     cp "$(command -v busybox)" target/httpd
     LIBRARIES_OF=$bin/outrigger bash tests/e2e/image.sh target/httpd "$cache/httpd-image/httpd.tar"

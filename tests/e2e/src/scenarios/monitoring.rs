@@ -6,6 +6,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::singleton::HTTPD_IMAGE;
 use crate::kubectl::Kubectl;
 use crate::prometheus::{Prometheus, Rendered, items};
 use crate::subject::Subject;
@@ -34,7 +35,9 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     );
     seen("the PodMonitors find three voters and a learner, whose sidecars are init containers");
     let queries = dashboard_has_data(&prometheus, &rendered.dashboard, kubectl.namespace()).await?;
+    let singleton = create_singleton(kubectl).await?;
     let selectors = rules_have_series(&prometheus, &rendered.rules).await?;
+    kubectl.run(&["delete", "raftcluster", &singleton.name]).await?;
     let found =
         format!("{queries} queries of the dashboard and {selectors} selectors of the rules find series");
     seen(&found);
@@ -58,7 +61,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// A cluster that uses every feature that has a panel or an alert.
+/// A cluster that uses every feature that has a panel or an alert, except a singleton's files.
 async fn create(kubectl: &Kubectl) -> Result<Subject> {
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
@@ -70,6 +73,21 @@ async fn create(kubectl: &Kubectl) -> Result<Subject> {
         "learners": 1, "tls": {"mode": "Permissive"}, "backup": backup, "leaderService": {"ports": [{"port": 2379}]},
     });
     Subject::create(kubectl, NAME, &spec).await
+}
+
+/// The metrics of a singleton's files exist only while a cluster has such files.
+async fn create_singleton(kubectl: &Kubectl) -> Result<Subject> {
+    let container = json!({
+        "name": "app", "image": HTTPD_IMAGE, "imagePullPolicy": "Never",
+        "command": ["/busybox", "httpd", "-f", "-p", "8080"], "ports": [{"name": "http", "containerPort": 8080}],
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+    });
+    let spec = json!({
+        "replicas": 1,
+        "singleton": {"container": "app", "files": {"volume": "data"}},
+        "template": {"spec": {"containers": [container], "volumes": [{"name": "data", "emptyDir": {}}]}},
+    });
+    Subject::create(kubectl, "with-files", &spec).await
 }
 
 /// Runs the queries of all variables and panels, and returns their number.
