@@ -55,7 +55,7 @@ impl Database {
         let is_same = !reading.touch.replaced
             && header.page_size == self.header.page_size
             && header.uses_wal == self.header.uses_wal;
-        // If this attempt fails, the next one compares, unless there is a state to return to.
+        // If this attempt fails, the next one compares every page, unless `on_failure` keeps the position.
         let mut on_failure = None;
         if let Some(position) = self.position.take().filter(|_| is_same).map(|it| after(it, reading.touch))
             && let Some(mut draft) = reading.stage.tree.take_draft(path)
@@ -67,7 +67,8 @@ impl Database {
                     Entry { size: draft.entry.size, ..stage::entry(Kind::File, &metadata, header.page_size) };
                 return Ok(Some(draft));
             }
-            // After a rollback, the next transaction may disturb the comparison. Responses need not wait for its end.
+            // After a rollback, the next transaction may lock the file during the comparison. With the position kept, the next attempt
+            // can still see that nothing was committed, so responses do not wait for that transaction.
             if !header.uses_wal && header == self.header {
                 reading.stage.tree.stage(path, draft);
                 on_failure = Some(Self { position: Some(position), ..*self });
