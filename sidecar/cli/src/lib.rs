@@ -3,6 +3,7 @@
 //! Exit codes: 0 done, 1 failed, 2 bad usage. Answers go to standard output, errors with their fix to standard error.
 
 mod alarm;
+mod allocator;
 mod app;
 mod app_version;
 mod args;

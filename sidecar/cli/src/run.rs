@@ -4,11 +4,14 @@ use outrigger_server::config::{Config, RunArgs};
 use outrigger_server::wiring;
 
 use super::error::CliError;
-use super::telemetry;
+use super::{allocator, telemetry};
 
 pub(super) fn run(args: &RunArgs) -> Result<(), CliError> {
     let config = Config::load(args).map_err(CliError::Config)?;
     telemetry::init(&config.log_level, config.log_format)?;
+    if config.memory.limit_bytes.is_some() {
+        allocator::return_memory_at_once(args);
+    }
     wiring::run(config).map_err(CliError::Member)
 }
 

@@ -1,0 +1,51 @@
+//! Makes a member with a memory limit return freed memory to the kernel at once.
+//!
+//! By default, mimalloc keeps freed memory for a second. That memory counts toward the limit, and on a fast machine a WAL replay or a
+//! burst of writes frees enough in one second to have the member OOM-killed.
+//!
+//! mimalloc's function that sets the delay is `unsafe`, and it reads its environment variable before `main`. The member therefore
+//! executes itself again with that variable, before it has opened a file or a port.
+
+use std::convert::Infallible;
+use std::env;
+use std::ffi::{CString, OsString};
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use outrigger_server::config::RunArgs;
+use outrigger_settings::flags::CONFIG_VARIABLE;
+
+/// How many milliseconds mimalloc keeps freed memory.
+const DELAY_VARIABLE: &str = "MIMALLOC_PURGE_DELAY";
+
+/// Replaces this process, unless the delay is set already. If that fails, the member runs with the default delay.
+pub(crate) fn return_memory_at_once(args: &RunArgs) {
+    if env::var_os(DELAY_VARIABLE).is_none() {
+        let Err(error) = execute_without_delay(args);
+        tracing::warn!(
+            error = format!("{error:#}"),
+            "freed memory counts toward the memory limit for a second, so this member may be OOM-killed under load; set {DELAY_VARIABLE}=0"
+        );
+    }
+}
+
+fn execute_without_delay(args: &RunArgs) -> Result<Infallible> {
+    if let Some(path) = args.file.clone().or_else(|| env::var(CONFIG_VARIABLE).ok()) {
+        // A pipe would be empty the second time, and the member would start without its settings.
+        ensure!(Path::new(&path).is_file(), "the configuration {path} is not a regular file");
+    }
+    let program = c_string(env::current_exe().context("cannot find the executable")?.into())?;
+    let arguments = env::args_os().map(c_string).collect::<Result<Vec<_>>>()?;
+    let environment = env::vars_os()
+        .chain([(DELAY_VARIABLE.into(), "0".into())])
+        .map(|(name, value)| c_string(OsString::from_iter([name, "=".into(), value])))
+        .collect::<Result<Vec<_>>>()?;
+    // `Command::exec` would pass an executable that the kernel cannot run, as under qemu-user, to a shell.
+    nix::unistd::execve(&program, &arguments, &environment)
+        .with_context(|| format!("cannot execute {program:?}"))
+}
+
+fn c_string(text: OsString) -> Result<CString> {
+    Ok(CString::new(text.into_vec())?)
+}
