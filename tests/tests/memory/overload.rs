@@ -8,6 +8,7 @@ use outrigger_tests::attacks::{
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, ClusterMember};
 use outrigger_tests::etcd_wire::Client;
+use outrigger_tests::wait::until;
 use tokio::task::JoinSet;
 use tonic::Code;
 
@@ -15,6 +16,7 @@ use crate::cgroup::Limited;
 use crate::scale::scaled;
 
 const LIMIT_BYTES: u64 = 128 << 20;
+const UNKNOWN_OUTCOME: &str = "etcdserver: request timed out, possibly due to previous leader failure";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_survive_overload_in_128_mib() -> Result<()> {
@@ -84,26 +86,50 @@ async fn stalled_watchers(cluster: &Cluster, place: usize) -> Result<()> {
     reader.await?
 }
 
-/// Writes through all members faster than they can commit. Every put succeeds or is rejected as too many.
+/// What became of the puts of one writer. The others were rejected as too many.
+#[derive(Default)]
+struct Puts {
+    /// The member that they were sent to.
+    place: usize,
+    written: usize,
+    unknown: usize,
+}
+
+/// Writes through all members faster than they can commit. Every put succeeds or is rejected as too many, unless its member installs a
+/// snapshot: the quorum does not wait for the slower follower, and a snapshot does not say which pending writes it contains.
 async fn flood(cluster: &Cluster, writers: usize, value_bytes: usize, rounds: usize) -> Result<()> {
+    let installed_before: Vec<usize> = cluster.members.iter().map(installed_snapshots).collect();
     let mut tasks = JoinSet::new();
     // Few connections: those of the stalled watchers may still be open, and a full port would evict new ones.
     let clients =
         cluster.members.iter().cycle().take(60).map(ClusterMember::etcd).collect::<Result<Vec<_>>>()?;
     for (number, mut client) in clients.into_iter().cycle().take(writers).enumerate() {
         let request = put(format!("flood{number}"), value_bytes);
+        let mut puts = Puts { place: number % cluster.members.len(), ..Puts::default() };
         tasks.spawn(async move {
-            let mut written = 0_usize;
             for _ in 0..rounds {
                 match client.put(request.clone(), WITHIN).await {
-                    Ok(_) => written += 1,
+                    Ok(_) => puts.written += 1,
+                    Err(status) if status.message() == UNKNOWN_OUTCOME => puts.unknown += 1,
                     Err(status) => ensure!(status.code() == Code::ResourceExhausted, "{status}"),
                 }
             }
-            Ok(written)
+            Ok(puts)
         });
     }
-    let written = tasks.join_all().await.into_iter().sum::<Result<usize>>()?;
-    ensure!(written > 0, "every put was rejected");
+    let all = tasks.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
+    ensure!(all.iter().any(|puts| puts.written > 0), "every put was rejected");
+    for (place, (member, before)) in cluster.members.iter().zip(installed_before).enumerate() {
+        let unknown: usize = all.iter().filter(|puts| puts.place == place).map(|puts| puts.unknown).sum();
+        if unknown > 0 {
+            let what = format!("a snapshot that explains {unknown} unknown outcomes on member {place}");
+            until(&what, WITHIN, async || (installed_snapshots(member) > before).then_some(())).await?;
+            report(&what)?;
+        }
+    }
     Ok(())
+}
+
+fn installed_snapshots(member: &ClusterMember) -> usize {
+    member.process.as_ref().map_or(0, |process| process.log().matches("snapshot installed").count())
 }
