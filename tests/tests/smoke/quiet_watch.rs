@@ -38,6 +38,8 @@ async fn a_quiet_watch_resumes_after_a_snapshot_install_and_a_restart() -> Resul
     check_members(&cluster, start).await.context("after the install")?;
 
     cluster.kill_all()?;
+    // The remaining history may still nearly fill the small quota. A new leader would then compact again, past the watched put.
+    cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
     cluster.spawn_all()?;
     cluster.serving().await?;
     check_members(&cluster, start).await.context("after the restart")?;
