@@ -16,6 +16,7 @@ use anyhow::{Context as _, Result, ensure};
 use outrigger_server::config::RunArgs;
 use outrigger_settings::flags::CONFIG_VARIABLE;
 
+const LOG_TARGET: &str = "outrigger_sidecar::cli::allocator";
 /// How many milliseconds mimalloc keeps freed memory.
 const DELAY_VARIABLE: &str = "MIMALLOC_PURGE_DELAY";
 
@@ -24,6 +25,7 @@ pub(crate) fn return_memory_at_once(args: &RunArgs) {
     if env::var_os(DELAY_VARIABLE).is_none() {
         let Err(error) = execute_without_delay(args);
         tracing::warn!(
+            target: LOG_TARGET,
             error = format!("{error:#}"),
             "freed memory counts toward the memory limit for a second, so this member may be OOM-killed under load; set {DELAY_VARIABLE}=0"
         );
