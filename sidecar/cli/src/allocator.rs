@@ -3,8 +3,8 @@
 //! By default, mimalloc keeps freed memory for a second. That memory counts toward the limit, and on a fast machine a WAL replay or a
 //! burst of writes frees enough in one second to have the member OOM-killed.
 //!
-//! mimalloc's function that sets the delay is `unsafe`, and it reads its environment variable before `main`. The member therefore
-//! executes itself again with that variable, before it has opened a file or a port.
+//! The function that sets this delay is `unsafe`. An environment variable sets it too, but mimalloc reads that before `main`. The member
+//! therefore executes itself again with the variable, before it opens its data directory or a port.
 
 use std::convert::Infallible;
 use std::env;

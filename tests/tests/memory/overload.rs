@@ -86,7 +86,7 @@ async fn stalled_watchers(cluster: &Cluster, place: usize) -> Result<()> {
     reader.await?
 }
 
-/// What became of the puts of one writer. The others were rejected as too many.
+/// The outcomes of one writer's puts. Rejected puts are not counted.
 #[derive(Default)]
 struct Puts {
     /// The member that they were sent to.
