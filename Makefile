@@ -78,7 +78,7 @@ endef
 test-libraries = CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) FILTER='$(FILTER)' bash tests/conformance/run.sh $(1)
 
 test-build next-level: deps
-	@CARGO='$(CARGO)' PROFILE=dev bash tests/build.sh --tests >/dev/null
+	@CARGO='$(CARGO)' PROFILE=dev bash tests/build.sh --tests --exclude outrigger-core >/dev/null
 
 test: deps ## Run the unit, property, simulator, smoke and compatibility tests (no Go, no root; FILTER=name, TARGET=server or smoke)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py $(addprefix --target=,$(call explicit,TARGET)) $(FILTER)

@@ -23,9 +23,13 @@ CARGO = [*ISOLATED, *shlex.split(os.environ.get("CARGO", "cargo"))]
 WORKSPACE = ["--locked", "--workspace"]
 # Each executable already runs a thread per core. More at once would starve the tests that start real members.
 AT_ONCE = 3
+# These spend most of their time waiting. They start first, so that the other suites use the idle cores.
+WAITING = ["smoke", "outrigger_sidecar"]
 # The tests, and the programs that they start.
 PROGRAMS = ["--bin=outrigger", "--bin=outrigger-local"]
-PRODUCT = ["build", "--tests", *PROGRAMS, *WORKSPACE]
+PRODUCT = ["build", "--tests", *PROGRAMS, *WORKSPACE, "--exclude=outrigger-core"]
+# The profile optimizes outrigger-core for the load tests. Optimizing its unit tests would take far longer than it saves when they run.
+UNOPTIMIZED_CORE = "--config=profile.dev.package.outrigger-core.opt-level=0"
 TOOL_TESTS = ["--test=determinism", "--test=features", "--test=recoveries", "--test=stable"]
 TOOLS = ["test", "--no-run", "--lib", "--bin=outrigger-e2e", "--bin=outrigger-scale", *TOOL_TESTS, *WORKSPACE]
 WITH_TIMEOUT = [*ISOLATED, sys.executable, str(ROOT / "tests/timeout.py")]
@@ -38,6 +42,12 @@ class Suite:
     directory: Path
 
 
+def unit_tests_of(package: str) -> list[str]:
+    """Returns the cargo arguments that select one package's unit tests, with the workspace's features."""
+    profile = [UNOPTIMIZED_CORE] if package == "outrigger-core" else []
+    return ["test", "--lib", "--locked", f"--package={package}", "--package=outrigger-features", *profile]
+
+
 def selection_of(name: str) -> list[str]:
     """Returns the cargo arguments that build one test target or one package's unit tests, with the workspace's features."""
     metadata = subprocess.check_output([*CARGO, "metadata", "--no-deps", "--format-version=1"], cwd=ROOT)
@@ -47,8 +57,7 @@ def selection_of(name: str) -> list[str]:
             if target["test"] and target["kind"] == ["test"]:
                 known[target["name"]] = ["build", f"--test={target['name']}", *PROGRAMS, *WORKSPACE]
             elif target["test"] and target["kind"] == ["lib"]:
-                packages = [f"--package={package['name']}", "--package=outrigger-features"]
-                known[package["name"].removeprefix("outrigger-")] = ["test", "--no-run", "--lib", "--locked", *packages]
+                known[package["name"].removeprefix("outrigger-")] = [*unit_tests_of(package["name"]), "--no-run"]
     selection = known.get(name.removeprefix("outrigger-"))
     if not selection:
         sys.exit(f'invalid TARGET "{name}": expected one of {", ".join(sorted(known))}')
@@ -98,6 +107,9 @@ def main() -> None:
     suites = build(selection, tools)
     if tools:
         suites.append(Suite("doctests", [*CARGO, "test", *WORKSPACE, "--doc", "--no-fail-fast", "--"], ROOT))
+    elif selection is PRODUCT:
+        suites.insert(0, Suite("outrigger_core", [*CARGO, *unit_tests_of("outrigger-core"), "--"], ROOT))
+    suites.sort(key=lambda suite: suite.name not in WAITING)
     passed, failed, broken = 0, 0, []
     pool = ThreadPoolExecutor(AT_ONCE)
     try:

@@ -106,3 +106,13 @@ fn the_timeout_passes_on_the_output_and_the_exit_status() -> Result<()> {
     ensure!(!refused.status.success() && String::from_utf8(refused.stderr)?.contains("\"soon\""));
     Ok(())
 }
+
+/// The build of the other tests excludes them, so nothing else would notice if they stopped running.
+#[test]
+fn a_failure_of_the_cores_unit_tests_fails_the_run() -> Result<()> {
+    let sandbox = Sandbox::new()?;
+    sandbox.stub("cargo", r#"case "$*" in *--package=outrigger-core*) exit 101 ;; esac"#)?;
+    let run = sandbox.run_python("tests/run_tests.py")?;
+    ensure!(!run.succeeded && run.output.contains("failed: outrigger_core"), "{}", run.output);
+    Ok(())
+}

@@ -92,14 +92,11 @@ fn every_script_is_isolated_when_run_directly() -> Result<()> {
 #[test]
 fn run_tests_isolates_the_executables_that_it_starts() -> Result<()> {
     let sandbox = sandbox()?;
-    // The python3 on the PATH may be a shim that needs the real PATH.
-    let python =
-        Command::new("python3").args(["-c", "import sys; print(sys.executable, end='')"]).output()?;
     let test = r#"{"executable": "suite", "profile": {"test": true}, "manifest_path": "Cargo.toml",
         "target": {"test": true, "kind": ["test"], "name": "suite"}}"#;
     sandbox.stub("cargo", &format!("echo '{}'", test.replace('\n', "")))?;
     sandbox.stub("suite", "echo 'test result: ok. 1 passed; 0 failed'")?;
-    let run = sandbox.run(&format!("'{}' tests/run_tests.py", String::from_utf8(python.stdout)?))?;
+    let run = sandbox.run_python("tests/run_tests.py")?;
     ensure!(run.succeeded && run.calls_of("suite").len() == 1, "{}", run.output);
     assert_eq!(fault("run_tests.py", &run), None);
     Ok(())

@@ -144,6 +144,13 @@ impl Sandbox {
         command.env_remove("OUTRIGGER_TEST_ISOLATED");
     }
 
+    pub(crate) fn run_python(&self, script: &str) -> Result<Run> {
+        // The python3 on the PATH may be a shim that needs the real PATH.
+        let python =
+            Command::new("python3").args(["-c", "import sys; print(sys.executable, end='')"]).output()?;
+        self.run(&format!("'{}' {script}", String::from_utf8(python.stdout)?))
+    }
+
     /// Runs a shell command in the checkout, with poisoned variables.
     pub(crate) fn run(&self, line: &str) -> Result<Run> {
         fs::write(self.path("calls"), "")?;
