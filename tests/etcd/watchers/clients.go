@@ -43,8 +43,9 @@ func newClients(endpoints []string) (*clients, error) {
 }
 
 func newClient(endpoints []string, options ...grpc.DialOption) (*clientv3.Client, error) {
-	// By default, a member that was down for some seconds is not tried for as long again.
-	retry := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}
+	// By default, a member that was down for some seconds is not tried for as long again. The next fault waits for the watchers,
+	// and is meant to hit a member soon after its restart.
+	retry := backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 50 * time.Millisecond}
 	options = append(options, grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 2 * time.Second}))
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialOptions: options, Logger: zap.NewNop()})
 }

@@ -45,6 +45,7 @@ func run(endpoints []string, path string, seed uint64) error {
 	ending := newEnding()
 	var running, created sync.WaitGroup
 	watchers := plan(endpoints, clients)
+	logPositionsOnRequest(watchers)
 	for number, watcher := range watchers {
 		watcher.record, watcher.ending = record, ending
 		created.Add(1)

@@ -25,7 +25,7 @@ func plan(endpoints []string, clients *clients) []*watcher {
 		bound := []way{{clients.pinned[number], endpoint}}
 		anyOne = append(anyOne, bound...)
 		all = append(all,
-			&watcher{name: "everything through " + endpoint, request: everything, ways: bound},
+			&watcher{name: "everything through " + endpoint, request: everything, ways: bound, standsFor: endpoint},
 			&watcher{name: "puts of bundles from now on through " + endpoint, request: withoutDeletes, start: now, ways: bound},
 			&watcher{name: "a key while there is a leader through " + endpoint, request: needingALeader, ways: bound})
 	}

@@ -40,6 +40,8 @@ type watcher struct {
 	request opened
 	start   start
 	ways    []way
+	// standsFor is the member for which this watcher's position is reported, or empty.
+	standsFor string
 	// closes says whether the watcher ends its calls itself, to go on with another one.
 	closes     bool
 	fragment   bool

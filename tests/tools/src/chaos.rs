@@ -99,7 +99,7 @@ async fn run_seeded(options: &Options, seed: u64, folder: &Path, out: &mut dyn W
     for (number, strike) in plan::plan(seed, options.strikes, options.members.into()).iter().enumerate() {
         // Each fault also ends an application, now and then beside the member that is hit.
         queue.restart(number % members.cluster.members.len())?;
-        let struck = hit(&mut members, &mut clients, &mut queue, strike).await;
+        let struck = hit(&mut members, &mut clients, &mut watchers, &mut queue, strike).await;
         let fault = struck.with_context(|| format!("fault {number}: {strike:?}"))?;
         *met.entry(fault.kind).or_default() += 1;
         let after = start.elapsed().as_secs();
@@ -174,10 +174,13 @@ impl Clients {
 async fn hit(
     members: &mut Members,
     clients: &mut Clients,
+    watchers: &mut Watchers,
     queue: &mut Queue,
     strike: &Strike,
 ) -> Result<Past> {
     progress(&clients.load, "before it").await?;
+    // The compaction below would cancel a watcher that is still reconnecting after the previous fault.
+    watchers.caught_up(clients.journal.newest()).await.context("before it")?;
     let availability =
         if strike.kind.is_partial() { Some(Availability::start(&members.cluster).await?) } else { None };
     let victim = match strike.victim {

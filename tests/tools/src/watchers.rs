@@ -3,6 +3,7 @@
 //! The judge ([`judge`]) is pure: it compares the watchers' record ([`record`]) with what was written ([`truth`]). The truth comes
 //! from the writers' record and from reads ([`chronicle`]), never from a watch.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufReader;
 use std::net::SocketAddr;
@@ -11,8 +12,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use judge::Seen;
 use outrigger_tests::cluster::STEP;
+use outrigger_tests::history::Revision;
 use outrigger_tests::process::{Process, Spec};
 use outrigger_tests::wait;
+use rustix::process::Signal;
 use truth::Truth;
 
 pub mod bundles;
@@ -45,6 +48,24 @@ impl Watchers {
         let is_watching = async || process.log().contains("all are watching").then_some(());
         wait::until("all watches", STEP, is_watching).await.with_context(|| process.log_tail(20))?;
         Ok(Self { process, record })
+    }
+
+    /// Waits until every member has sent the events up to `revision` to a watcher that uses no other member.
+    ///
+    /// # Errors
+    /// When a member does not send them in time, or the program has ended.
+    pub async fn caught_up(&mut self, revision: Revision) -> Result<()> {
+        let what = format!("a watcher on each member at revision {revision}");
+        wait::until_ok(&what, STEP, async || {
+            self.process.signal(Signal::USR1)?;
+            // This may be the response to an earlier signal. Positions only grow, so that is safe.
+            let log = self.process.log();
+            let line = log.lines().rev().find_map(|line| line.strip_prefix("positions: "));
+            let positions: BTreeMap<String, i64> = serde_json::from_str(line.context("no positions yet")?)?;
+            ensure!(positions.values().min() >= Some(&revision.0), "the watchers are at {positions:?}");
+            Ok(())
+        })
+        .await
     }
 
     /// Waits until all watchers have everything that is written now, and ends them.
