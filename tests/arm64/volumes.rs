@@ -53,9 +53,10 @@ async fn fill(cluster: &mut Cluster) -> Result<Contents> {
     VALUES.write(cluster, 0).await?;
     writes::force_snapshot(cluster).await?;
     write(cluster, 0, 2).await?;
-    for member in &cluster.members {
-        let status = member.status().await?;
-        ensure!((1..status.applied_index).contains(&status.snapshot_index), "no WAL tail: {status:?}");
+    for (place, member) in cluster.members.iter().enumerate() {
+        cluster
+            .until(place, "a WAL tail", |now| (1..now.applied_index).contains(&now.snapshot_index))
+            .await?;
         let stored_bytes = stored_values::file_bytes(&member.data)?;
         ensure!(stored_bytes >= VALUES.bytes(), "{} has {stored_bytes} bytes of value files", member.name);
     }

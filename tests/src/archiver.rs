@@ -197,7 +197,7 @@ pub async fn reported(
 /// When it does not in time.
 pub async fn caught_up(cluster: &Cluster) -> Result<i64> {
     let mut revision = cluster.seen("a leader", async || cluster.leader_status().await).await?.revision;
-    // `Cluster::put` waits only for the status of the member that it writes through, which may be ahead of the leader's.
+    // A follower may have acknowledged a write that the leader has not applied yet.
     for member in cluster.members.iter().filter(|member| member.process.is_some()) {
         revision = member.status().await.map_or(revision, |status| status.revision.max(revision));
     }

@@ -40,16 +40,15 @@ impl Values {
         (self.numbers.len() * self.value_bytes) as u64
     }
 
-    /// Writes them through a member, and waits until its status has them.
+    /// Writes them through a member.
     ///
     /// # Errors
     /// When a write is not acknowledged in time.
     pub async fn write(&self, cluster: &Cluster, place: usize) -> Result<()> {
-        let mut revision = 0;
         for number in self.numbers.clone() {
-            revision = cluster.put_without_status(place, &Self::key(number), &self.value(number)).await?;
+            cluster.put(place, &Self::key(number), &self.value(number)).await?;
         }
-        cluster.until(place, "the values in the status", |status| status.revision >= revision).await.map(drop)
+        Ok(())
     }
 
     /// Reads them through a member.

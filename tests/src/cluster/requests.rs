@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use outrigger_proto::v1::StatusResponse;
 
 use super::Cluster;
-use crate::etcd_wire::PutRequest;
+use crate::etcd_wire::{DeleteRangeRequest, PutRequest};
 
 /// The deadline of one attempt.
 const ATTEMPT: Duration = Duration::from_secs(10);
@@ -39,24 +39,33 @@ impl Cluster {
         self.seen(&format!("{}: {what}", member.name), probe).await
     }
 
-    /// Writes through a member, and waits until that member's status has the write. A retry may apply the write twice.
+    /// A status whose indexes cover every write that was acknowledged before this call. It appends two entries that change no key.
     ///
-    /// A member publishes its status, and the metrics that come from it, up to a tick after it responds.
+    /// A member publishes its indexes once per tick, so those of [`Self::status`] may predate its last response.
     ///
     /// # Errors
-    /// When the write is not acknowledged or published in time.
-    pub async fn put(&self, place: usize, key: &str, value: &str) -> Result<()> {
-        let revision = self.put_without_status(place, key, value).await?;
-        self.until(place, &format!("the put of {key} in the status"), |status| status.revision >= revision)
-            .await
-            .map(drop)
+    /// When the entries are not acknowledged or published in time.
+    pub async fn current_status(&self, place: usize) -> Result<StatusResponse> {
+        // The member has applied all earlier writes when it acknowledges this one.
+        self.append_entry(place).await?;
+        let maybe_stale = self.status(place).await?;
+        // Any later status is current. The second entry ensures that there is one.
+        self.append_entry(place).await?;
+        self.until(place, "a later status", |status| status.applied_index > maybe_stale.applied_index).await
     }
 
-    /// As [`Self::put`], but returns the write's revision as soon as it is acknowledged. This is for bulk writes.
+    async fn append_entry(&self, place: usize) -> Result<()> {
+        let member = self.member(place)?;
+        let request = DeleteRangeRequest { key: "no such key".into(), ..DeleteRangeRequest::default() };
+        let delete = async || Ok(member.etcd()?.delete(request.clone(), ATTEMPT).await?);
+        self.seen(&format!("a log entry through {}", member.name), delete).await.map(drop)
+    }
+
+    /// Writes through a member. A retry may apply the write twice.
     ///
     /// # Errors
     /// When the write is not acknowledged in time.
-    pub async fn put_without_status(&self, place: usize, key: &str, value: &str) -> Result<i64> {
+    pub async fn put(&self, place: usize, key: &str, value: &str) -> Result<()> {
         let member = self.member(place)?;
         let request = PutRequest {
             key: key.to_owned().into(),
@@ -64,8 +73,7 @@ impl Cluster {
             ..PutRequest::default()
         };
         let put = async || Ok(member.etcd()?.put(request.clone(), ATTEMPT).await?);
-        let response = self.seen(&format!("a put of {key} through {}", member.name), put).await?;
-        Ok(response.header.context("the response has no header")?.revision)
+        self.seen(&format!("a put of {key} through {}", member.name), put).await.map(drop)
     }
 
     /// Reads linearizably through a member; `None` if the key does not exist.

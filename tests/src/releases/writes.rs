@@ -137,7 +137,7 @@ pub async fn pad_log(address: Ipv4Addr, size_bytes: usize) -> Result<()> {
 /// # Errors
 /// When a member takes no snapshot in time.
 pub async fn force_snapshot(cluster: &Cluster) -> Result<()> {
-    let index = cluster.seen("a leader", async || cluster.leader_status().await).await?.commit_index;
+    let index = cluster.current_status(cluster.leader().await?).await?.commit_index;
     for member in cluster.members.iter().filter(|member| member.process.is_some()) {
         let has_snapshot = async || {
             let newest = member.status().await?.snapshot_index;
@@ -160,7 +160,7 @@ pub async fn force_auto_compaction(cluster: &Cluster, place: usize) -> Result<()
     let member = cluster.member(place)?;
     let before = cluster.seen("the revision", async || current_revision(member.address).await).await?;
     let has_compacted = async || {
-        cluster.put_without_status(place, "overwritten", &"v".repeat(32 << 10)).await?;
+        cluster.put(place, "overwritten", &"v".repeat(32 << 10)).await?;
         let compacted = member.metric("outrigger_kv_compacted_revision").await?;
         ensure!(compacted.cast_signed() > before, "the compacted revision is {compacted}");
         Ok(())

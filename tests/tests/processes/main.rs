@@ -21,6 +21,7 @@ mod client_tls;
 mod clients;
 mod compaction;
 mod compat;
+mod current_status;
 mod divergence;
 mod dns;
 mod etcd_metrics;

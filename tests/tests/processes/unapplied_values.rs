@@ -23,7 +23,7 @@ async fn the_receiver_of_a_snapshot_supplies_a_value_from_its_wal() -> Result<()
 
     cluster.member(2)?.set_fail_points("apply=pause").await?;
     VALUES.write(&cluster, 0).await?;
-    let written = cluster.status(0).await?.commit_index;
+    let written = cluster.current_status(0).await?.commit_index;
     cluster.until(2, "the entries", |status| status.commit_index >= written).await?;
     cluster.member_mut(2)?.process()?.pause()?;
     writes::pad_log(cluster.member(0)?.address, PADDING_BYTES).await?;

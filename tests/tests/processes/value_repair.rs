@@ -26,9 +26,13 @@ pub(crate) async fn filled(folder: &TempDir, size: u8) -> Result<Cluster> {
 
 /// As [`filled`], with fail points.
 pub(crate) async fn filled_with_fail_points(folder: &TempDir, size: u8) -> Result<Cluster> {
+    fill(start_with_fail_points(folder, size).await?).await
+}
+
+async fn start_with_fail_points(folder: &TempDir, size: u8) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
     cluster.has_fail_points = true;
-    fill(bootstrap(cluster, &SMALL_WAL_FLAGS).await?).await
+    bootstrap(cluster, &SMALL_WAL_FLAGS).await
 }
 
 /// As [`filled`], and a restart replays every later write: each member holds its snapshots until it is killed.
@@ -192,7 +196,7 @@ async fn a_wal_replay_gets_its_value_from_a_peer_or_the_whole_state_if_that_is_c
             cluster.member(2)?.etcd()?.txn(comparing(CompareResult::Greater, 0..1), STEP).await?.succeeded
         );
         cluster.put(2, &Values::key(0), "replaced").await?;
-        let before = cluster.status(2).await?;
+        let before = cluster.current_status(2).await?;
         cluster.kill(2)?;
         VALUES.damage(&cluster, 2, 0)?;
         cluster.put(0, "while", "it is down").await?;
@@ -227,14 +231,14 @@ async fn a_wal_replay_gets_its_value_from_a_peer_or_the_whole_state_if_that_is_c
 #[tokio::test]
 async fn a_held_snapshot_is_taken_only_after_its_release() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let cluster = filled_for_replay(&folder, 1).await?;
+    // No earlier write may start a snapshot: the padding would not count towards the next one while that is written.
+    let cluster = start_with_fail_points(&folder, 1).await?;
     let member = cluster.member(0)?;
-    cluster.put(0, "after", "the hold").await?;
-    let index = cluster.status(0).await?.applied_index;
+    member.hold_snapshots().await?;
+    let index = cluster.current_status(0).await?.applied_index;
     // This is several times the size of the log that triggers a snapshot.
     writes::pad_log(member.address, 6 << 20).await?;
-    cluster.put(0, "after", "the padding").await?;
-    let held = cluster.status(0).await?;
+    let held = cluster.current_status(0).await?;
     ensure!(held.snapshot_index < index, "a snapshot covers entry {index}: {held:?}");
     member.set_fail_points("").await?;
     cluster

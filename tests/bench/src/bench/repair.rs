@@ -57,9 +57,7 @@ pub(super) async fn repair(run: &Run, sides: &[Side]) -> Result<Table> {
 
 async fn fill(cluster: &Cluster, values: &Values) -> Result<()> {
     let (leader, end) = (cluster.leader().await?, values.numbers.end);
-    let put = |number| async move {
-        cluster.put_without_status(leader, &Values::key(number), &values.value(number)).await.map(drop)
-    };
+    let put = |number| async move { cluster.put(leader, &Values::key(number), &values.value(number)).await };
     futures::stream::iter(values.numbers.clone()).map(Ok).try_for_each_concurrent(WRITERS, put).await?;
     Values { numbers: end..end + PADDING_VALUES, ..*values }.write(cluster, leader).await?;
     cluster.serving().await

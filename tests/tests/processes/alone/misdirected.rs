@@ -159,7 +159,7 @@ async fn what_a_majority_of_disks_forgot_is_not_served_by_the_member_that_rememb
         let put = PutRequest { key: "k".into(), value: forgotten(round).into(), ..PutRequest::default() };
         cluster.member(0)?.etcd()?.put(put, WITHIN).await?;
     }
-    let newest = cluster.leader_status().await?.commit_index;
+    let newest = cluster.current_status(0).await?.commit_index;
     wait::until_ok("member 2 to have it all", STEP, async || {
         let applied = cluster.member(2)?.status().await?.applied_index;
         ensure!(applied >= newest, "{applied} of {newest}");
