@@ -21,7 +21,8 @@ impl Level {
     /// The level of releases d33a03ca (0.2.0) and a75ce7b6 (0.3.0), which is closed too. It adds lost values, application versions, batches of application
     /// commands, and snapshot format 4.
     pub const THIRD: Self = Self(3);
-    /// The open level. It adds idempotency keys with snapshot format 5, the list of arbiters, and the amendment of a migrated keyspace.
+    /// The level of release 7a70a7ce (0.4.0), which is closed too. It adds idempotency keys with snapshot format 5, the list of arbiters, and
+    /// the amendment of a migrated keyspace.
     pub const FOURTH: Self = Self(4);
     /// The highest level that this build understands.
     pub const UNDERSTOOD: Self = Self::FOURTH;

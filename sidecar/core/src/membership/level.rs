@@ -59,8 +59,9 @@ pub(crate) fn of_founders(membership: &Membership, conf_state: &ConfState) -> Le
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::app_log::{KeyRecords, KeyResult, KeyUse, UsedKey};
     use crate::auth::{AuthCommand, AuthOp, Principal};
-    use crate::mvcc::{AppBatch, Command, DeclareLoss, KvOp, Put, SetAppVersion, SkipApp};
+    use crate::mvcc::{Amend, AppBatch, AppCommand, Command, DeclareLoss, KvOp, Put, SetAppVersion, SkipApp};
     use crate::roster::Route;
     use crate::types::MemberId;
     use crate::wire;
@@ -115,21 +116,27 @@ mod tests {
             let command = |tag| Command::from_bytes(&only_field(tag)).filter(|command| command.op.is_some());
             (1..1000).filter(|tag| command(*tag).is_some_and(|command| command.needs() == level)).collect()
         };
-        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 4");
-        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 4");
-        assert_eq!(tags_of(Level::SECOND), [11, 12, 13], "a new command needs level 4");
-        assert_eq!(tags_of(Level::THIRD), [14, 16, 17], "a new command needs level 4");
-        assert_eq!(tags_of(Level::FOURTH), [18, 19]);
-        assert_eq!(known_tags::<AuthCommand>(), Vec::from_iter(1..=11), "a new auth command needs level 4");
-        assert_eq!(known_tags::<SkipApp>(), [1, 2, 3, 4], "a new step of a skip needs level 4");
-        assert_eq!(known_tags::<DeclareLoss>(), [1, 2, 3, 4], "a new field of a loss needs level 4");
-        assert_eq!(known_tags::<SetAppVersion>(), [1, 2], "a new field of a rise needs level 4");
-        assert_eq!(known_tags::<AppBatch>(), [1], "a new field of a batch needs level 4");
+        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 5");
+        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 5");
+        assert_eq!(tags_of(Level::SECOND), [11, 12, 13], "a new command needs level 5");
+        assert_eq!(tags_of(Level::THIRD), [14, 16, 17], "a new command needs level 5");
+        assert_eq!(tags_of(Level::FOURTH), [18, 19], "a new command needs level 5");
+        assert_eq!(known_tags::<AuthCommand>(), Vec::from_iter(1..=11), "a new auth command needs level 5");
+        assert_eq!(known_tags::<SkipApp>(), [1, 2, 3, 4], "a new step of a skip needs level 5");
+        assert_eq!(known_tags::<DeclareLoss>(), [1, 2, 3, 4], "a new field of a loss needs level 5");
+        assert_eq!(known_tags::<SetAppVersion>(), [1, 2], "a new field of a rise needs level 5");
+        assert_eq!(known_tags::<AppBatch>(), [1], "a new field of a batch needs level 5");
+        assert_eq!(known_tags::<AppCommand>(), Vec::from_iter(1..=7), "a new field needs level 5");
+        assert_eq!(known_tags::<KeyUse>(), [1, 2, 3, 4], "a new field of a key's use needs level 5");
+        assert_eq!(known_tags::<KeyRecords>(), [1, 2, 3, 4], "a new field of the keys needs level 5");
+        assert_eq!(known_tags::<UsedKey>(), Vec::from_iter(1..=7), "a new field of a key needs level 5");
+        assert_eq!(known_tags::<KeyResult>(), [1, 2, 3], "a new field of a result needs level 5");
+        assert_eq!(known_tags::<Amend>(), [1, 2], "a new field of an amendment needs level 5");
     }
 
     #[test]
     fn released_levels_gain_no_other_kinds_of_entries() {
-        const REMEDY: &str = "propose a new kind of entry only from level 4 on, then list it here";
+        const REMEDY: &str = "propose a new kind of entry only from level 5 on, then list it here";
         let is_entry = |kind: &u8| {
             [0, 64]
                 .into_iter()
@@ -141,6 +148,7 @@ mod tests {
                 .is_ok_and(|command| command.op.is_some())
         };
         assert_eq!((1..1000).filter(is_change).collect::<Vec<_>>(), [2, 3, 4, 5, 6, 9, 10], "{REMEDY}");
+        assert_eq!(known_tags::<wire::ArbiterWire>(), [1, 2], "{REMEDY}");
     }
 
     #[test]

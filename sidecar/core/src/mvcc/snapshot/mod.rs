@@ -251,12 +251,13 @@ mod tests {
             (Layout::Third, 2, 12),
             (Layout::Fourth, 3, 14),
             (Layout::Fifth, 4, 16),
+            (Layout::Sixth, 5, 17),
         ] {
             let kinds: Vec<u8> = (0..=u8::MAX).filter(|byte| layout.kind_of(*byte).is_some()).collect();
             assert_eq!(
                 kinds,
                 Vec::from_iter(1..=last_kind),
-                "{layout:?} is released: add a layout at level 4"
+                "{layout:?} is released: add a layout at level 5"
             );
             assert_eq!(layout.format(), format, "{layout:?}");
         }
