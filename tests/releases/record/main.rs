@@ -12,13 +12,18 @@
 //! | `keys` | from level 2: one volume without an application, so its snapshot has the third layout at that level |
 //! | `retired` | from level 2: that volume during a recovery, with its data retired and an export staged |
 //! | `lost` | from level 3: one volume with lost values, application versions and batches, in its snapshot and in its WAL |
-//! | `versioned-backup` | from level 3: a backup of format 3 |
+//! | `versioned-backup` | from level 3: a backup with an application version, of format 3 at that level |
 //! | `store` | from level 3: a backup store with bases, segments, encrypted files and two cluster IDs; from 0.3.0, with their history records |
 //! | `lost-archive` | from 0.3.0: a backup store with a segment and a base of format 2 |
+//! | `migrated-snapshot`, `migrated-wal` | from level 4: three volumes with amended keys, idempotency keys and an arbiter |
+//! | `keyed-backup` | from level 4: a backup of format 4, with the keys of bulk calls |
+//! | `files` | from 0.4.0: a singleton's files in a volume, a backup and a backup store, and the wrapper's directory |
 
 mod application;
+mod files;
 mod lost;
 mod lost_archive;
+mod migrated;
 mod store;
 mod versions;
 
@@ -77,6 +82,10 @@ async fn main() -> Result<()> {
     }
     if release.is_at_least(releases::FIFTH) {
         lost_archive::record(release).await.context("recording an archive of format 2")?;
+    }
+    if release.features >= Features::Level4 {
+        migrated::record(release).await.context("recording the entries of level 4")?;
+        files::record(release).await.context("recording a singleton's files")?;
     }
     record_local(release, folder.path()).await.context("recording the local runner")
 }

@@ -95,6 +95,32 @@ impl<const NEWEST: u32> ListApp<NEWEST> {
         Ok(())
     }
 
+    /// Appends `KEY/0` to `KEY/2` in one bulk call with an idempotency key, which needs feature level 4. Returns their positions.
+    ///
+    /// # Errors
+    /// When a command fails.
+    pub async fn append_in_bulk(&self, key: &str) -> Result<Vec<usize>> {
+        let items = [0, 1, 2].map(|number| format!("{key}/{number}"));
+        let results = self.0.propose_many_as(key.as_bytes(), &items, STEP).await?;
+        results.iter().map(|result| Ok(std::str::from_utf8(result)?.parse()?)).collect()
+    }
+
+    /// Checks that a retry of each [`ListApp::append_in_bulk`] returns the original results and is not applied.
+    ///
+    /// # Errors
+    /// When a key or its results were lost, or there was no such call.
+    pub async fn check_bulk_keys(&self) -> Result<()> {
+        let items = self.items().await?;
+        ensure!(items.iter().any(|item| item.ends_with("/0")), "no bulk call has appended to {items:?}");
+        for (first, item) in (1_usize..).zip(&items) {
+            let Some(key) = item.strip_suffix("/0") else { continue };
+            let positions = self.append_in_bulk(key).await?;
+            ensure!(positions == [first, first + 1, first + 2], "key {key} returned {positions:?}");
+        }
+        ensure!(self.items().await? == items, "a retry was applied");
+        Ok(())
+    }
+
     /// Checks that a retry in each session returns the original result and is not applied.
     ///
     /// # Errors

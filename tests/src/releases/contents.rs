@@ -312,7 +312,7 @@ async fn metadata(address: Ipv4Addr) -> Result<BTreeMap<String, String>> {
     let list: List = serde_json::from_str(&metadata_request(address, "GET", "", "").await?)?;
     let mut metadata = BTreeMap::new();
     for key in list.keys {
-        let value = metadata_request(address, "GET", &format!("/{key}"), "").await?;
+        let value = metadata_request(address, "GET", &format!("/{}", key.replace('/', "%2F")), "").await?;
         metadata.insert(key, value);
     }
     Ok(metadata)

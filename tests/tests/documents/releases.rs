@@ -15,7 +15,7 @@ const SHORT_LENGTH: usize = 7;
 
 #[test]
 fn the_table_of_releases_lists_every_recorded_release() -> Result<()> {
-    let files = repository::files(RECORDINGS, &["values.yaml"])?;
+    let files = repository::files(RECORDINGS, &["wal.yaml"])?;
     let directories =
         files.iter().filter_map(|file| file.strip_prefix(RECORDINGS).ok()?.iter().next()?.to_str());
     let (recorded, listed) = (directories.map(short).collect::<BTreeSet<_>>(), listed()?);

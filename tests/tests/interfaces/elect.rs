@@ -151,7 +151,9 @@ async fn ask(socket: &Path, request: &str, delay: u32) -> Result<Value> {
 #[tokio::test]
 async fn the_commands_in_released_pod_templates_are_accepted() -> Result<()> {
     let (product, mut lines) = (Product::current()?, Items::new());
-    for release in releases::ALL.into_iter().filter(|release| release.is_at_least(releases::FIFTH)) {
+    for release in
+        releases::WITH_INTERFACES.into_iter().filter(|release| release.is_at_least(releases::FIFTH))
+    {
         let path = Path::new(RELEASES).join(release.commit).join("objects/pod-templates.json");
         outrigger_commands(&serde_json::from_slice(&fs::read(path)?)?, &mut lines);
     }

@@ -44,7 +44,9 @@ fn released_manifests_are_accepted() -> Result<()> {
         }
         return check_manifests(&directory);
     }
-    releases::ALL.iter().try_for_each(|release| check_manifests(&Path::new(RELEASES).join(release.commit)))
+    releases::WITH_INTERFACES
+        .iter()
+        .try_for_each(|release| check_manifests(&Path::new(RELEASES).join(release.commit)))
 }
 
 #[test]

@@ -5,6 +5,8 @@
 
 mod archive;
 mod confirmed;
+mod files;
+mod migrated;
 mod store;
 
 use std::collections::BTreeSet;
@@ -24,7 +26,8 @@ use outrigger_tests::local_runner::LocalRunner;
 use outrigger_tests::releases::application::{ListApp, VersionedListApp};
 use outrigger_tests::releases::contents::Contents;
 use outrigger_tests::releases::{
-    ALL, FIFTH, FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, losses, users, writes,
+    ALL, FIFTH, FIRST, FOURTH, Features, Release, SECOND, SIXTH, SMALL_WAL_FLAGS, THIRD, losses, users,
+    writes,
 };
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
@@ -156,6 +159,9 @@ fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
         (FOURTH, "lost", 4, vec![15, 16]),
         (FIFTH, "snapshot", 4, (1..=14).collect()),
         (FIFTH, "lost", 4, vec![15, 16]),
+        (SIXTH, "snapshot", 5, (1..=14).chain([17]).collect()),
+        (SIXTH, "lost", 5, vec![15, 16, 17]),
+        (SIXTH, "migrated-snapshot", 5, vec![17]),
     ] {
         let (folder, expected) = unpack(release, name)?;
         let store = snapshot_store(&folder, &expected)?;

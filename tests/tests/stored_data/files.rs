@@ -1,0 +1,56 @@
+//! A singleton's files, as each release from 0.4.0 on stored them. Only the command line reads them here.
+//!
+//! The fixture has the volume `orders-0`, its `backup.db`, the backup store `store`, and the wrapper's `directory`.
+
+use anyhow::{Result, ensure};
+use outrigger_tests::archiver::Backups;
+use outrigger_tests::releases::Features;
+use outrigger_tests::releases::files::{self, Exports};
+
+use super::{for_each_release, prepare, restore, start, unpack_as};
+
+#[tokio::test]
+async fn a_released_volume_exports_the_same_files_now_and_at_an_earlier_revision() -> Result<()> {
+    for_each_release(Features::Level4, async |release| {
+        let (folder, expected) = unpack_as::<Exports>(release, "files")?;
+        let mut cluster = prepare(&folder, 1).await?;
+        start(&mut cluster).await?;
+        let backups = Backups::of(&cluster, folder.path())?;
+        check(&backups, "files export", &expected.latest).await?;
+        check(&backups, &format!("files export --rev={}", expected.earlier_revision), &expected.earlier).await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_restored_from_a_released_backup_exports_the_same_files() -> Result<()> {
+    for_each_release(Features::Level4, async |release| {
+        let (folder, expected) = unpack_as::<Exports>(release, "files")?;
+        std::fs::remove_dir_all(folder.path().join("orders-0"))?;
+        let cluster = restore(&folder).await?;
+        check(&Backups::of(&cluster, folder.path())?, "files export", &expected.latest).await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_same_files_are_extracted_from_a_released_store() -> Result<()> {
+    for_each_release(Features::Level4, async |release| {
+        let (folder, expected) = unpack_as::<Exports>(release, "files")?;
+        let backups = Backups::of(&prepare(&folder, 1).await?, folder.path())?;
+        check(&backups, "backup extract-files", &expected.latest).await?;
+        let earlier = format!("backup extract-files --to-revision={}", expected.earlier_revision);
+        check(&backups, &earlier, &expected.earlier).await
+    })
+    .await
+}
+
+/// Runs a command that writes a directory, and compares that.
+async fn check(backups: &Backups, command: &str, expected: &[String]) -> Result<()> {
+    let parent = tempfile::tempdir()?;
+    let directory = parent.path().join("files");
+    backups.run(&format!("{command} {}", directory.display())).await?;
+    let found = files::list(&directory)?;
+    ensure!(!found.is_empty() && found == expected, "{command} wrote {found:#?}, expected {expected:#?}");
+    Ok(())
+}
