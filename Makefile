@@ -133,7 +133,7 @@ msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (need
 	  -p outrigger-sidecar -p outrigger-operator -p outrigger-local -p outrigger-client
 
 # The stages of .ci/run that have fixed arguments.
-GATE_RELEASE := a75ce7b6
+GATE_RELEASE := 7a70a7ce
 # It comes first, so that a clone without the release's commit fails at once.
 ci-history:
 	@bash .ci/history $(GATE_RELEASE)

@@ -35,9 +35,9 @@ pytestmark = pytest.mark.release
 
 # The first release with libraries, the first with contexts, digests, streaming and clients that only propose, and the first with versions and batches.
 BASIC, EXTENDED, VERSIONED = "696bd0b", "c27cb4c8", "d33a03ca"
-LATEST = "a75ce7b6"
-every_release = pytest.mark.parametrize("release", [BASIC, EXTENDED, VERSIONED, LATEST])
-from_extended = pytest.mark.parametrize("release", [EXTENDED, VERSIONED, LATEST])
+LAST_OF_LEVEL_3, LATEST = "a75ce7b6", "7a70a7ce"
+every_release = pytest.mark.parametrize("release", [BASIC, EXTENDED, VERSIONED, LAST_OF_LEVEL_3, LATEST])
+from_extended = pytest.mark.parametrize("release", [EXTENDED, VERSIONED, LAST_OF_LEVEL_3, LATEST])
 before_versions = pytest.mark.parametrize("release", [BASIC, EXTENDED])
 
 
@@ -95,7 +95,7 @@ def test_released_and_current_replicas_agree_and_exchange_states(release: str, l
     assert_agreement(members, ["result"] if release == BASIC else ["result", "state"])
 
 
-@pytest.mark.parametrize(("release", "mode"), [(BASIC, "bytes"), (BASIC, "stream"), (EXTENDED, "stream"), (VERSIONED, "stream"), (LATEST, "stream")])
+@pytest.mark.parametrize(("release", "mode"), [(BASIC, "bytes"), (BASIC, "stream"), (EXTENDED, "stream"), (VERSIONED, "stream"), (LAST_OF_LEVEL_3, "stream"), (LATEST, "stream")])
 def test_current_libraries_apply_commands_once_on_the_released_sidecar(release: str, mode: str, start_cluster) -> None:
     replicas = start_replicas(LANGUAGES, start_cluster(3, program=released_sidecar(release)), mode)
     count_through_kills(replicas, replicas)
@@ -308,7 +308,7 @@ def upgrade(members: list[Member], *flags: str) -> None:
 
 
 def test_below_level_4_a_key_waits_for_the_only_voter_that_remembers_it(language: str, start_cluster) -> None:
-    members = start_cluster(3, limit="16MiB", program=released_sidecar(LATEST))
+    members = start_cluster(3, limit="16MiB", program=released_sidecar(LAST_OF_LEVEL_3))
     upgrade(members)
     replicas = start_replicas([language, "go", "go"], members)
     assert replicas[0].propose("add 100", key="payment") == "100"
@@ -329,7 +329,7 @@ def test_below_level_4_a_key_waits_for_the_only_voter_that_remembers_it(language
 
 
 def test_keys_from_before_level_4_outlast_a_restart_after_the_next_save(language: str, start_cluster) -> None:
-    members = start_cluster(3, limit="16MiB", program=released_sidecar(LATEST))
+    members = start_cluster(3, limit="16MiB", program=released_sidecar(LAST_OF_LEVEL_3))
     replicas = start_replicas([language, "go", "go"], members)
     assert replicas[0].propose("add 100", key="payment") == "100"
     assert many(replicas[0], ["add 1"], key="import") == ["unsupported"]

@@ -17,7 +17,7 @@ use outrigger_tests::nemesis::progress;
 use outrigger_tests::releases::application::{ListApp, STAMPED};
 use outrigger_tests::releases::contents::{self, Contents};
 use outrigger_tests::releases::{
-    FIFTH, FIRST, FOURTH, Features, Release, SECOND, SMALL_WAL_FLAGS, THIRD, users, writes,
+    FIFTH, FIRST, FOURTH, Features, Release, SECOND, SIXTH, SMALL_WAL_FLAGS, THIRD, users, writes,
 };
 use outrigger_tests::stored_values::{self, Values};
 use outrigger_tests::workload::{Plan, Workload};
@@ -54,6 +54,11 @@ async fn cold_upgrade_from_a75ce7b6_keeps_all_data() -> Result<()> {
 }
 
 #[tokio::test]
+async fn cold_upgrade_from_7a70a7ce_keeps_all_data() -> Result<()> {
+    cold_upgrade(SIXTH).await
+}
+
+#[tokio::test]
 async fn rolling_upgrade_from_7259569_keeps_all_data() -> Result<()> {
     rolling_upgrade(FIRST).await
 }
@@ -76,6 +81,16 @@ async fn rolling_upgrade_from_d33a03ca_keeps_all_data() -> Result<()> {
 #[tokio::test]
 async fn rolling_upgrade_from_a75ce7b6_keeps_all_data() -> Result<()> {
     rolling_upgrade(FIFTH).await
+}
+
+#[tokio::test]
+async fn rolling_upgrade_from_7a70a7ce_keeps_all_data() -> Result<()> {
+    rolling_upgrade(SIXTH).await
+}
+
+#[tokio::test]
+async fn rollback_to_7a70a7ce_works_until_the_feature_level_rises() -> Result<()> {
+    rollback(SIXTH).await
 }
 
 #[tokio::test]
@@ -309,7 +324,7 @@ impl Version {
     }
 
     fn current() -> Result<Self> {
-        Ok(Self { program: binaries::outrigger()?, features: Features::Level3, raise_level_after: "0s" })
+        Ok(Self { program: binaries::outrigger()?, features: Features::Level4, raise_level_after: "0s" })
     }
 
     /// Members that start from now on run this version.

@@ -104,8 +104,8 @@ fn ci_upgrade_builds_one_release_and_needs_a_test_that_passes() -> Result<()> {
         let run = sandbox.run("make ci-upgrade FILTER=other")?;
         assert_eq!(run.succeeded, succeeds, "{}", run.output);
         let lines = |prefix| run.calls_of(prefix).iter().map(|call| call.line.as_str()).collect::<Vec<_>>();
-        assert_eq!(lines("build.sh"), ["build.sh a75ce7b6 outrigger"]);
-        let test = "cargo test --locked --workspace --test upgrades -- rolling_upgrade_from_a75ce7b6";
+        assert_eq!(lines("build.sh"), ["build.sh 7a70a7ce outrigger"]);
+        let test = "cargo test --locked --workspace --test upgrades -- rolling_upgrade_from_7a70a7ce";
         assert_eq!(lines("cargo test"), [test]);
     }
     Ok(())
