@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 /// A `testing` folder is skipped as part of its crate, because the tests of every module use it. It is listed on its own.
-const FOLDERS: [&str; 20] = [
+const FOLDERS: [&str; 23] = [
     "operator/controller/src",
     "operator/kube/src",
     "operator/local/src",
@@ -20,12 +20,15 @@ const FOLDERS: [&str; 20] = [
     "sidecar/cli/src",
     "sidecar/core/src",
     "sidecar/etcd-file/src",
-    "sidecar/files/src",
-    "sidecar/files-io/src",
     "sidecar/proto/src",
     "sidecar/restore/src",
     "sidecar/server/src",
     "sidecar/shell/src",
+    "sidecar/singleton/capture/src",
+    "sidecar/singleton/files/src",
+    "sidecar/singleton/gate/src",
+    "sidecar/singleton/replicator/src",
+    "sidecar/singleton/seccomp/src",
     "sidecar/storage/src",
     "sidecar/storage/src/testing",
     "sidecar/tls/src",

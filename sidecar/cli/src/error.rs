@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use outrigger_backup::StoreError;
 use outrigger_backup::name::NameError;
 use outrigger_etcd_file::FileError;
-use outrigger_files::{LoadError, Superseded};
-use outrigger_files_io::{CaptureError, DirectoryError};
+use outrigger_replicator::FilesError;
 use outrigger_restore::RestoreError;
 use outrigger_server::api::{AUTH_REQUIRED, FAULTED};
 use outrigger_server::config::ConfigErrors;
@@ -205,31 +204,12 @@ pub(super) enum CliError {
     Disk(#[source] outrigger_storage::fs::IoFailure),
 }
 
-/// Why a singleton's files cannot be stored or read.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum FilesError {
-    #[error(transparent)]
-    Load(#[from] LoadError),
-    #[error(transparent)]
-    Directory(#[from] DirectoryError),
-    #[error(transparent)]
-    Capture(#[from] CaptureError),
-    #[error(transparent)]
-    Superseded(#[from] Superseded),
-    #[error(
-        "no files are stored for the election {0:?}: check --election, which is the name that was given to `outrigger elect`"
-    )]
-    NothingStored(String),
-    #[error("the gate cannot listen on port {port} ({error}): choose another port for --gate")]
-    Listen { port: u16, error: std::io::Error },
-}
-
 impl CliError {
     /// 2 if the caller must change the arguments or settings, 1 for everything else.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            Self::Usage(_) | Self::Config(_) | Self::Name(_) => 2,
+            Self::Usage(_) | Self::Config(_) | Self::Name(_) | Self::Files(FilesError::HasFiles { .. }) => 2,
             Self::Restore(error) if error.is_usage() => 2,
             _ => 1,
         }

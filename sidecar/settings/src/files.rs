@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use glob::{MatchOptions, Pattern};
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use serde::{Deserialize, Serialize};
 
 /// The state of the files, as the wrapper that leads sees it. It responds with this to [`Directive::ReportFiles`].
@@ -27,7 +27,7 @@ pub struct Report {
     pub stored_at: i64,
     /// Why the program has not started, or why its responses have been waiting for several seconds.
     pub blocked: Option<String>,
-    /// Files whose changes would be lost in a failover, and a quota that is too small. Each is a sentence with its remedy.
+    /// Files that a failover would lose or that are no longer stored, and a quota that is too small. Each is a sentence with its remedy.
     pub warnings: Vec<String>,
     /// What would make storing faster. It is no fault.
     pub advice: Option<String>,
@@ -45,69 +45,116 @@ pub struct Upgrade {
     pub revision: i64,
 }
 
-/// Paths that are not stored. The patterns are those of `.gitignore`, without `!`.
-#[derive(Clone, Debug, Default)]
-pub struct Ignore(Vec<Pattern>);
+/// Paths that are not stored. The patterns are those of `.gitignore`.
+#[derive(Clone, Debug)]
+pub struct Ignore {
+    patterns: Gitignore,
+    depends_on_parents: bool,
+}
 
 impl Ignore {
     /// # Errors
     /// The pattern that is invalid, with the reason and the remedy.
     pub fn new(patterns: &[String]) -> Result<Self, String> {
-        let parse = |text: &String| pattern(text).map_err(|problem| format!("{text:?} {problem}"));
-        patterns.iter().map(parse).collect::<Result<_, _>>().map(Self)
+        let has_exceptions = patterns.iter().any(|text| text.starts_with('!'));
+        let mut builder = GitignoreBuilder::new("");
+        builder.allow_unclosed_class(false);
+        for text in patterns {
+            let line = line(text, has_exceptions).map_err(|problem| format!("{text:?} {problem}"))?;
+            let invalid = |error| format!("{text:?} is invalid ({error}): write it like *.tmp or cache/**");
+            builder.add_line(None, &line).map_err(invalid)?;
+        }
+        Ok(Self {
+            patterns: builder.build().map_err(|error| format!("is too long ({error}): list fewer patterns"))?,
+            depends_on_parents: patterns.iter().any(|text| text.trim_end_matches('/').contains('/')),
+        })
     }
 
-    /// Whether a path within the directory, or one of its parents, matches a pattern.
+    /// Whether nothing is ignored.
     #[must_use]
-    pub fn matches(&self, path: &Path) -> bool {
-        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-        let mut paths = path.ancestors().filter(|path| !path.as_os_str().is_empty());
-        paths.any(|path| self.0.iter().any(|pattern| pattern.matches_with(&path.to_string_lossy(), options)))
+    pub fn is_empty(&self) -> bool {
+        self.patterns.is_empty()
+    }
+
+    /// Whether renaming a directory can change what is ignored below it.
+    #[must_use]
+    pub const fn depends_on_parents(&self) -> bool {
+        self.depends_on_parents
+    }
+
+    /// Whether a relative path is ignored, given that its directory is not.
+    #[must_use]
+    pub fn matches(&self, path: &Path, is_directory: bool) -> bool {
+        self.patterns.matched(path, is_directory).is_ignore()
     }
 }
 
-fn pattern(text: &str) -> Result<Pattern, String> {
-    let trimmed = text.trim_end_matches('/');
-    let relative = trimmed.strip_prefix("./").unwrap_or(trimmed).trim_start_matches('/');
-    if text.starts_with('!') {
-        return Err("begins with !, but exceptions are not supported: list only what to ignore".to_owned());
+impl Default for Ignore {
+    fn default() -> Self {
+        Self { patterns: Gitignore::empty(), depends_on_parents: false }
     }
-    if matches!(relative, "" | "." | "*" | "**" | "**/*") {
-        return Err("would ignore every file: name a file or a subdirectory, such as cache/".to_owned());
+}
+
+/// Refuses what cannot be meant, and returns the pattern as the library needs it.
+fn line(text: &str, has_exceptions: bool) -> Result<String, &'static str> {
+    let (negation, pattern) = text.split_at(usize::from(text.starts_with('!')));
+    let pattern = pattern.strip_prefix('.').filter(|rest| rest.starts_with('/')).unwrap_or(pattern);
+    let relative = pattern.trim_end().trim_matches('/');
+    if matches!(relative, "" | ".") || (!has_exceptions && matches!(relative, "*" | "**" | "**/*") && !pattern.ends_with('/')) {
+        return Err("would ignore every file: name a file or a subdirectory, such as cache/");
     }
     if relative.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err("is not a path within the directory: write it like cache/ or logs/*.log".to_owned());
+        return Err("is not a path within the directory: write it like cache/ or logs/*.txt");
     }
-    // As in `.gitignore`, a pattern without a slash matches at any depth.
-    let anchored = if trimmed.contains('/') { relative.to_owned() } else { format!("**/{relative}") };
-    Pattern::new(&anchored)
-        .map_err(|error| format!("is invalid ({}): write it like *.log or cache/**", error.msg))
+    // Git has no alternatives in braces.
+    let mut line = negation.to_owned();
+    let mut is_escaped = false;
+    for letter in pattern.chars() {
+        if matches!(letter, '{' | '}') && !is_escaped {
+            line.push('\\');
+        }
+        is_escaped = letter == '\\' && !is_escaped;
+        line.push(letter);
+    }
+    Ok(line)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// A path that ends with a slash is a directory.
+    fn is_ignored(patterns: &str, path: &str) -> bool {
+        let ignore = Ignore::new(&patterns.split(' ').map(str::to_owned).collect::<Vec<_>>()).unwrap();
+        let (is_directory, path) = (path.ends_with('/'), Path::new(path.trim_end_matches('/')));
+        let mut paths = path.ancestors().filter(|path| !path.as_os_str().is_empty());
+        paths.any(|part| ignore.matches(part, is_directory || part != path))
+    }
+
     #[test]
     fn patterns_match_as_in_gitignore() {
-        for (pattern, ignored, kept) in [
+        for (patterns, ignored, kept) in [
             ("*.log", "a/b/c.log", "a/c.logs"),
             ("cache", "a/cache/b", "a/caches"),
-            ("cache/", "cache/b/c", "b"),
+            ("cache/", "a/cache/", "cache"),
             ("cache/**", "cache/b/c", "a/cache/b"),
             ("/tmp", "tmp/a", "a/tmp"),
             ("./tmp", "tmp", "a/tmp"),
             ("logs/*.log", "logs/a.log", "logs/old/a.log"),
+            ("*.log !0*.log", "server.log", "db/000001.log"),
+            ("cache/ !cache/keep", "cache/keep", "keep"),
+            ("* !*.db", "a.txt", "a.db"),
+            ("{a,b}", "{a,b}", "a"),
+            ("a**b", "axb", "a/b"),
+            ("\\!a", "!a", "a"),
         ] {
-            let ignore = Ignore::new(&[pattern.to_owned()]).unwrap();
-            assert!(ignore.matches(Path::new(ignored)), "{pattern} {ignored}");
-            assert!(!ignore.matches(Path::new(kept)) && !ignore.matches(Path::new("")), "{pattern} {kept}");
+            assert!(is_ignored(patterns, ignored) && !is_ignored(patterns, kept), "{patterns}");
         }
     }
 
     #[test]
     fn a_pattern_that_cannot_be_meant_is_refused_by_name() {
-        for pattern in ["", "/", "*", "**", "./", "!keep", "../a", "a//b", "a[", "a**b"] {
+        for pattern in ["", "/", "*", "**", "./", "!", "../a", "a//b", "a["] {
             let error = Ignore::new(&["ok".to_owned(), pattern.to_owned()]).unwrap_err();
             assert!(error.starts_with(&format!("{pattern:?} ")), "{error}");
         }

@@ -85,7 +85,7 @@ pub(crate) enum HookVerb {
 }
 
 /// How the program gives way to `outrigger elect`.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SchedulingArgs {
     /// Run the program at nice 19
     #[arg(long)]
@@ -96,13 +96,17 @@ pub(crate) struct SchedulingArgs {
     /// Its soft limit of open files, which the wrapper has raised for the gate
     #[arg(long)]
     pub(crate) open_files: Option<u64>,
+    /// Filter its system calls, and pass the listener to the abstract socket with this name
+    #[arg(long)]
+    pub(crate) filter: Option<String>,
 }
 
 impl SchedulingArgs {
     pub(crate) fn flags(&self) -> impl Iterator<Item = String> {
         let cores = self.cores.iter().map(|core| format!("--core={core}"));
         let open_files = self.open_files.map(|limit| format!("--open-files={limit}"));
-        cores.chain(open_files).chain(self.low_priority.then(|| "--low-priority".to_owned()))
+        let filter = self.filter.iter().map(|name| format!("--filter={name}"));
+        cores.chain(open_files).chain(filter).chain(self.low_priority.then(|| "--low-priority".to_owned()))
     }
 }
 

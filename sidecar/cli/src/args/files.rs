@@ -1,10 +1,10 @@
 //! The arguments of `outrigger files`, and those of `outrigger elect` that concern the files.
 
-use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use outrigger_gate::Route;
 use outrigger_settings::singleton::ELECTION;
 
 use super::archive::{PointArgs, SourceArgs};
@@ -12,12 +12,18 @@ use super::archive::{PointArgs, SourceArgs};
 /// What `outrigger elect` stores.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoredArgs {
-    /// Store this directory in the cluster. Each run begins by replacing its contents with the stored files
-    #[arg(long, value_name = "DIR", requires = "gate")]
+    /// Store this directory in the cluster, and hold all that the program sends until its earlier changes are stored. Each run begins with the stored files
+    #[arg(long, value_name = "DIR")]
     pub(crate) files: Option<PathBuf>,
-    /// Relay TCP from the first address to the program at the second, and hold each response until the files are stored. The first IP defaults to all, and the second to the one that the client connected to. Repeatable
+    /// Relay TCP from the first address to the program at the second, so that the program goes on while its responses wait. The first IP defaults to all, and the second to the one that the client connected to. Repeatable
     #[arg(long, value_name = "[IP:]PORT:[IP:]PORT", requires = "files", value_parser = Route::parse)]
     pub(crate) gate: Vec<Route>,
+    /// Run the program without the system call filter, where the kernel has none. Only the gate's responses wait, and changed files are read in full
+    #[arg(long, requires = "gate")]
+    pub(crate) gate_only: bool,
+    /// Clients reach this port without the gate, so the program must not run without the filter. Repeatable
+    #[arg(long, hide = true, value_name = "PORT", requires = "files", conflicts_with = "gate_only")]
+    pub(crate) direct_port: Vec<u16>,
     /// Do not store the paths that match this pattern of .gitignore. Repeatable
     #[arg(long, value_name = "PATTERN", requires = "files")]
     pub(crate) ignore: Vec<String>,
@@ -27,48 +33,6 @@ pub(crate) struct StoredArgs {
     /// Names the program's version, so that the revision before an upgrade is recorded
     #[arg(long, hide = true, requires = "files")]
     pub(crate) program_version: Option<String>,
-}
-
-/// One `--gate`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Route {
-    pub(crate) outer: Address,
-    pub(crate) inner: Address,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Address {
-    pub(crate) ip: Option<IpAddr>,
-    pub(crate) port: u16,
-}
-
-impl Address {
-    fn parse(text: &str) -> Option<Self> {
-        let with_ip = text.parse::<SocketAddr>().ok().map(|it| Self { ip: Some(it.ip()), port: it.port() });
-        with_ip.or_else(|| Some(Self { ip: None, port: text.parse().ok()? })).filter(|it| it.port > 0)
-    }
-}
-
-impl Route {
-    fn parse(text: &str) -> Result<Self, String> {
-        let split_at = |at: usize| {
-            Some(Self {
-                outer: Address::parse(text.get(..at)?)?,
-                inner: Address::parse(text.get(at + 1..)?)?,
-            })
-        };
-        let route = text.match_indices(':').find_map(|(at, _)| split_at(at));
-        let route = route.ok_or("write the clients' port and then the program's, each with an optional IP address, as 80:127.0.0.1:8080")?;
-        let is_apart = route
-            .outer
-            .ip
-            .zip(route.inner.ip)
-            .is_some_and(|(outer, inner)| outer != inner && !outer.is_unspecified());
-        if route.outer.port == route.inner.port && !is_apart {
-            return Err("the gate would connect to itself: give the program another port".to_owned());
-        }
-        Ok(route)
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -125,37 +89,4 @@ pub(crate) struct ExtractFilesArgs {
     pub(crate) source: SourceArgs,
     #[command(flatten)]
     pub(crate) point: PointArgs,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_gate_is_two_ports_with_optional_addresses() {
-        let show = |address: Address| format!("{:?} {}", address.ip, address.port);
-        for (text, outer, inner) in [
-            ("80:8080", "None 80", "None 8080"),
-            ("80:127.0.0.1:8080", "None 80", "Some(127.0.0.1) 8080"),
-            ("10.0.0.1:80:8080", "Some(10.0.0.1) 80", "None 8080"),
-            ("10.0.0.1:80:127.0.0.1:80", "Some(10.0.0.1) 80", "Some(127.0.0.1) 80"),
-            ("[::]:80:[::1]:8080", "Some(::) 80", "Some(::1) 8080"),
-        ] {
-            let route = Route::parse(text).unwrap();
-            assert_eq!([show(route.outer), show(route.inner)], [outer, inner]);
-        }
-        for text in [
-            "",
-            "80",
-            "80:",
-            "0:80",
-            "80:70000",
-            "80:localhost:8080",
-            "80:80",
-            "80:127.0.0.1:80",
-            "0.0.0.0:80:127.0.0.1:80",
-        ] {
-            assert!(Route::parse(text).is_err(), "{text}");
-        }
-    }
 }

@@ -30,21 +30,22 @@ pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(
 }
 
 pub(super) async fn extract_files(args: &ExtractFilesArgs) -> Result<(), CliError> {
-    let mut export = Export::new(&args.to)?;
+    let export = Export::new(&args.to)?;
+    let mut download = export.download()?;
     let (files, folder) = store::source(&args.source)?;
     let prefix = Keys::of(&args.to.of.election).prefix().to_owned();
     let range = KeyRange { end: prefix_end(prefix.as_bytes()), key: prefix.into() };
     let mut failure = None;
     let mut take = |item: Extracted| {
         let Extracted::Key(KeyValue { key, value, .. }) = item else { return Ok(()) };
-        failure = export.push(&key, value.to_vec()).err();
+        failure = download.push(&key, value.to_vec()).map_err(CliError::Files).err();
         if failure.is_some() { Err(io::ErrorKind::Other.into()) } else { Ok(()) }
     };
     let extracted =
         outrigger_restore::extract(&files, &folder, args.point.restore_point(), range, &mut take).await;
     failure.map_or(Ok(()), Err)?;
     note(&format!("the backup was read as of {}", extracted?.point));
-    export.finish()
+    export.finish(download.finish().map_err(CliError::Files)?)
 }
 
 fn print(item: Extracted, output: &mut Output) -> io::Result<()> {

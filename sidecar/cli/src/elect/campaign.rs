@@ -9,6 +9,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryFutureExt as _};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
+use outrigger_replicator::KEY_SUFFIX;
 use outrigger_settings::singleton::Phase;
 use pb::compare::{CompareTarget, TargetUnion};
 use pb::kv_client::KvClient;
@@ -232,7 +233,7 @@ impl<'a> Candidate<'a> {
     async fn register(&mut self, channel: &ClientChannel) -> Result<(), Status> {
         let ttl = self.base_ttl;
         let lease = grant(channel, ttl).await?;
-        let key = format!("{}/{lease:x}", self.args.name);
+        let key = format!("{}/{lease:x}{KEY_SUFFIX}", self.args.name);
         (self.key, self.ttl) = (Some(key.clone()), Some(ttl));
         let requests =
             self.former_key.clone().map(delete).into_iter().chain([self.put(key.clone().into(), lease)]);

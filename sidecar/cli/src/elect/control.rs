@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use outrigger_replicator::Status;
 use outrigger_settings::singleton::{ACCEPTED, Directive};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -19,7 +20,6 @@ use tokio::sync::watch;
 use super::state::{Response, State};
 use super::{TICK, now, seconds};
 use crate::args::elect::Request;
-use crate::files::Status;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_BYTES: u64 = 16 << 10;
@@ -62,7 +62,10 @@ async fn respond(mut stream: UnixStream, state: watch::Sender<State>, files: Sta
     }
     let Message { request, delay } = serde_json::from_slice(&bytes)?;
     let mut response = Response::Skip;
-    state.send_modify(|state| response = state.respond(request, seconds(delay), now()));
+    // A held send stops an event loop, and a restart would not bring the cluster back.
+    if request != Request::Live || !files.is_holding_program() {
+        state.send_modify(|state| response = state.respond(request, seconds(delay), now()));
+    }
     if request == Request::Hold {
         state.subscribe().wait_for(|state| !state.awaits_hold(now())).await?;
     }

@@ -1,12 +1,12 @@
 //! The steps that `--files` adds to a run: the directory is written before the program starts, and stored after it has exited.
 
+use outrigger_replicator::{Session, Stage};
 use rustix::process::Signal;
 
 use super::run::End;
 use super::state::Leadership;
 use super::supervisor::Supervisor;
 use super::{TICK, log, now};
-use crate::files::{Session, Stage};
 
 impl Supervisor<'_> {
     /// Waits until the directory is ready. Returns what to do instead if the program must not start.
@@ -50,7 +50,7 @@ impl Supervisor<'_> {
             return;
         }
         log(
-            "the last changes of the files may not be stored; no client has received a response that depends on them",
+            "the last changes of the files may not be stored; nothing that depends on them has been acknowledged",
         );
     }
 }

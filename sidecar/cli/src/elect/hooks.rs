@@ -56,6 +56,7 @@ pub(crate) fn hook(verb: HookVerb) -> Result<()> {
                 ));
                 wrapper_log::flush();
             }
+            scheduling.filter.as_deref().map(outrigger_capture::enter_filter).transpose()?;
             exec(&command, None)
         }
         HookVerb::Watchdog(args) => watchdog::run(&args),

@@ -22,6 +22,8 @@ mod watchdog;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures::future::OptionFuture;
+use outrigger_replicator::Status;
 use outrigger_settings::singleton::{Container, VARIABLE};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
@@ -36,7 +38,6 @@ use crate::args::elect::{ElectArgs, SchedulingArgs};
 use crate::args::endpoints::EndpointArgs;
 use crate::connect::{self, Endpoints};
 use crate::error::CliError;
-use crate::files::Files;
 use crate::wrapper_log::{self, log};
 
 /// The longest wait between two readings of the clock, because timers stand still during a suspend.
@@ -66,20 +67,24 @@ async fn take_part(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliE
     });
     // A container cannot see its pod's limit, and its share of a busy node has a similar effect.
     let open_files = args.stored.files.as_ref().and_then(|_| raise_open_files());
-    let scheduling = SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores, open_files };
+    let scheduling = SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores, open_files, filter: None };
     let state = watch::Sender::new(State::new(ttl, container));
     let endpoints = Endpoints::new(&flags, None)?;
     let mut candidate = Candidate::new(&endpoints, args, &state)?;
-    let files = Files::new(args, &endpoints)?;
-    let status = files.as_ref().map(|files| files.status.clone()).unwrap_or_default();
-    let mut supervisor = Supervisor::new(args, &state, scheduling, files).map_err(CliError::Elect)?;
+    let files = crate::files::of_candidate(args, &endpoints)?;
+    let status = files.as_ref().map_or_else(|| Status::new(log), |files| files.status.clone());
+    let mut supervisor = Supervisor::new(args, &state, scheduling, files.clone()).map_err(CliError::Elect)?;
     if let Some(socket) = &args.socket {
         control::serve(socket, state.clone(), status).map_err(CliError::Elect)?;
+    }
+    if let Some(files) = &files {
+        files.observe_once().await;
     }
     loop {
         let end = tokio::select! {
             refused = candidate.campaign() => return Err(refused),
             end = supervisor.run_once() => end,
+            Some(never) = OptionFuture::from(files.as_ref().map(|files| files.keep_observing())) => match never {},
         };
         match end {
             // The program may still run, so the lease is left to expire. Printing the error in the usual way could block the exit.

@@ -38,6 +38,27 @@ pub(super) fn check(program: &OsStr) -> Result<()> {
     Ok(())
 }
 
+/// `has_no_new_privs` says that the filter keeps the program from gaining privileges by executing a file.
+pub(super) fn check_for_filter(program: &OsStr, has_no_new_privs: bool) -> Result<()> {
+    let Some(file) = find(program) else { return Ok(()) };
+    let mut start = [0; 5];
+    let is_32_bit = std::fs::File::open(&file).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *b"\x7fELF\x01";
+    ensure!(
+        !is_32_bit,
+        "the program {program:?} is a 32-bit executable, whose system calls cannot be filtered: use a 64-bit one, or set \
+         singleton.files.gateOnly (--gate-only)"
+    );
+    let is_privileged = Mode::from_raw_mode(file.metadata()?.mode()).intersects(Mode::SUID | Mode::SGID)
+        || rustix::fs::getxattr(&file, "security.capability", &mut [0; 64][..]).is_ok();
+    if is_privileged && has_no_new_privs && !rustix::thread::no_new_privs().unwrap_or(false) {
+        super::log(&format!(
+            "warning: the program {program:?} is setuid or has file capabilities, which have no effect under the system call filter: if it \
+             needs them, give them to outrigger elect instead"
+        ));
+    }
+    Ok(())
+}
+
 fn find(program: &OsStr) -> Option<PathBuf> {
     let is_executable = |path: &PathBuf| path.is_file() && rustix::fs::access(path, Access::EXEC_OK).is_ok();
     if program.as_encoded_bytes().contains(&b'/') {

@@ -83,6 +83,15 @@ pub(super) fn descendants(except: &[Pid]) -> io::Result<Vec<Pid>> {
     Ok(found)
 }
 
+/// Lists the processes of the run that is about to start, parents first. This process's own children are its watchdog, probes and hooks.
+pub(super) fn of_next_run() -> io::Result<outrigger_capture::Program> {
+    let unrelated = descendants(&[])?;
+    Ok(std::sync::Arc::new(move || {
+        let all = descendants(&unrelated).unwrap_or_default().into_iter();
+        all.filter(|pid| parent(*pid) != Some(getpid())).map(|pid| pid.as_raw_pid().unsigned_abs()).collect()
+    }))
+}
+
 /// Visits each descendant of this process, without `except` and theirs, before it looks for that one's children.
 fn walk(except: &[Pid], mut visit: impl FnMut(Pid)) -> io::Result<()> {
     let family = Family::read()?;

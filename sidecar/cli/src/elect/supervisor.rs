@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use outrigger_files::Fence;
+use outrigger_replicator::{Session, Stage};
 use outrigger_settings::singleton::Phase;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::sync::{mpsc, watch};
@@ -18,7 +19,7 @@ use super::signals::{self, Received};
 use super::state::{Deadlines, Leadership, Running, State};
 use super::{TICK, log, now, preflight, processes, seconds};
 use crate::args::elect::{ElectArgs, SchedulingArgs, TIMEOUT_VARIABLE};
-use crate::files::{Files, Session, Stage};
+use crate::files::Files;
 
 /// The grace period outside a pod.
 const GRACE: Duration = Duration::from_secs(10);
@@ -43,7 +44,11 @@ impl<'a> Supervisor<'a> {
         scheduling: SchedulingArgs,
         files: Option<Arc<Files>>,
     ) -> Result<Self> {
-        preflight::check(args.command.first().context("the command is empty")?)?;
+        let program = args.command.first().context("the command is empty")?;
+        preflight::check(program)?;
+        if let Some(files) = files.as_ref().filter(|_| !args.stored.gate_only) {
+            preflight::check_for_filter(program, files.has_no_new_privs)?;
+        }
         processes::adopt_orphans()?;
         let signals = signals::receive().context("cannot handle signals")?;
         Ok(Self { args, scheduling, files, state, changes: state.subscribe(), signals })
@@ -93,13 +98,14 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn lead(&mut self, held: &Leadership) -> Result<End> {
-        let Some(files) = &self.files else { return self.supervise(held, None).await };
+        let Some(files) = &self.files else { return self.supervise(held, None, None).await };
         let mut session = files.start(Fence { key: held.key.clone(), token: held.token })?;
         self.state.send_modify(|state| state.files_phase = Some(Phase::Starting));
         let end = if let Some(end) = self.await_files(&mut session, held).await {
             end
         } else {
-            let end = self.supervise(held, Some(&session)).await?;
+            let filter = session.observe(processes::of_next_run()?)?;
+            let end = self.supervise(held, Some(&session), filter).await?;
             self.state.send_modify(|state| {
                 state.program = None;
                 state.files_phase = Some(Phase::Stopping);
@@ -111,11 +117,12 @@ impl<'a> Supervisor<'a> {
         Ok(end)
     }
 
-    async fn supervise(&mut self, leadership: &Leadership, session: Option<&Session>) -> Result<End> {
+    async fn supervise(&mut self, leadership: &Leadership, session: Option<&Session>, filter: Option<String>) -> Result<End> {
         let mut deadlines = self.state.borrow().deadlines(leadership.token);
         let container = self.state.borrow().container.clone();
+        let scheduling = SchedulingArgs { filter, ..self.scheduling.clone() };
         let program =
-            Program::start(&self.args.command, leadership, &self.scheduling, deadlines.kill).await?;
+            Program::start(&self.args.command, leadership, &scheduling, deadlines.kill).await?;
         let mut active = Active {
             state: self.state,
             session,

@@ -89,9 +89,9 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<()> {
     for (count, entry) in (0..).zip(archive.entries()?) {
         let entry = entry?;
         bytes = bytes.saturating_add(entry.size());
-        // WALs and ignored files do not count toward the real limits.
-        if bytes > 4 * MAX_BYTES || count > 4 * MAX_COUNT {
-            return Err(io::Error::other("it is far over the limit of 1 GiB and 100,000 files"));
+        // Ignored files do not count toward the real limits.
+        if bytes > 2 * MAX_BYTES || count > 4 * MAX_COUNT {
+            return Err(io::Error::other("it is far over the limit of 2 GiB and 100,000 files"));
         }
         let kind = entry.header().entry_type();
         if kind.is_dir() {

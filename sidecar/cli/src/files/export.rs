@@ -6,26 +6,24 @@ use std::path::Path;
 
 use outrigger_backup::archive::time_text;
 use outrigger_files::{Head, Keys};
-use outrigger_files_io::Restore;
+use outrigger_replicator::{Download, Downloaded, FailureKind, FilesError, Store, give_up_after};
 use serde_json::json;
 
 use super::archive::Scratch;
-use super::download::Download;
-use super::store::{Store, give_up_after};
-use super::{FilesError, archive, failed};
+use super::members::Members;
+use super::{archive, failed};
 use crate::args::files::ExportArgs;
 use crate::connect::Endpoints;
 use crate::error::CliError;
 use crate::output::{Format, Output, note};
 
 /// A busy cluster can compact the revision while it is read.
-const ATTEMPTS: u32 = 5;
+const ATTEMPTS: u32 = 20;
 
 /// Files on their way out. They get their name only when they are complete and verified.
 pub(crate) struct Export<'a> {
     args: &'a ExportArgs,
     draft: Scratch,
-    download: Download<'static>,
 }
 
 impl<'a> Export<'a> {
@@ -41,26 +39,21 @@ impl<'a> Export<'a> {
         } else {
             Scratch::create(parent_of_new(to)?).map_err(unwritable)?
         };
-        let restore = Restore::into_new(draft.path()).map_err(failed)?;
-        Ok(Self {
-            args,
-            draft,
-            download: Download::new(Keys::of(&args.of.election), Box::new(|_| Ok(Some(restore)))),
-        })
+        Ok(Self { args, draft })
     }
 
-    /// Takes the next key under the election's prefix.
-    pub(crate) fn push(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), CliError> {
-        self.download.push(key, value).map_err(failed)
+    /// Prepares to take the keys from elsewhere than a cluster.
+    pub(crate) fn download(&self) -> Result<Download, CliError> {
+        Download::new(Keys::of(&self.args.of.election), self.draft.path()).map_err(failed)
     }
 
-    pub(crate) fn finish(self) -> Result<(), CliError> {
-        let Self { args, mut draft, download } = self;
-        let loaded = download.finish().map_err(failed)?;
+    pub(crate) fn finish(self, Downloaded { loaded, staging }: Downloaded) -> Result<(), CliError> {
+        let Self { args, mut draft } = self;
         let Head { cut, count, bytes, time, .. } = *loaded.tree.head();
         if cut == 0 {
             return Err(failed(FilesError::NothingStored(args.of.election.clone())));
         }
+        staging.export(draft.path(), &loaded).map_err(failed)?;
         let to = &args.destination;
         if to.as_os_str() == "-" {
             archive::pack(draft.path())?;
@@ -101,30 +94,19 @@ fn parent_of_new(to: &Path) -> Result<&Path, CliError> {
 }
 
 pub(super) async fn export(endpoints: &Endpoints, args: &ExportArgs, revision: i64) -> Result<(), CliError> {
-    let mut store = Store::new(endpoints, Keys::of(&args.of.election));
-    let mut attempts = 0;
-    loop {
-        let mut export = Export::new(args)?;
-        attempts += 1;
-        match store.read(revision, &mut export.download).await {
-            Ok(_) => return export.finish(),
-            Err(CliError::Refused { code: tonic::Code::OutOfRange, text, .. })
-                if revision > 0 && text.contains("compacted") =>
-            {
-                return Err(CliError::Incomplete(format!(
-                    "revision {revision} is compacted: take it from a continuous backup, with `outrigger backup extract-files --to-revision {revision}`"
-                )));
+    let mut store = Store::new(Members::new(endpoints), &args.of.election);
+    let export = Export::new(args)?;
+    match store.download(revision, export.draft.path(), &mut give_up_after(ATTEMPTS)).await {
+        Ok((downloaded, _)) => export.finish(downloaded),
+        Err(FilesError::Cluster(failure)) if failure.kind == FailureKind::Compacted => Err(CliError::Incomplete(format!(
+            "revision {revision} is compacted: take it from a continuous backup, with `outrigger backup extract-files --to-revision {revision}`"
+        ))),
+        Err(error) => Err(match failed(error) {
+            CliError::Refused { code: tonic::Code::OutOfRange, .. } if revision > 0 => {
+                CliError::Usage(format!("--rev {revision} is in the future: `outrigger files status` shows the last change"))
             }
-            Err(CliError::Refused { code: tonic::Code::OutOfRange, .. })
-                if revision == 0 && attempts < ATTEMPTS => {}
-            Err(CliError::Refused { code: tonic::Code::OutOfRange, .. }) if revision > 0 => {
-                return Err(CliError::Usage(format!(
-                    "--rev {revision} is in the future: `outrigger files status` shows the last change"
-                )));
-            }
-            Err(error) if attempts < ATTEMPTS && error.is_temporary() => {}
-            Err(error) => return Err(error),
-        }
+            error => error,
+        }),
     }
 }
 
@@ -133,8 +115,8 @@ pub(super) async fn status(
     election: &str,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let mut store = Store::new(endpoints, Keys::of(election));
-    let found = store.get(store.keys.head(), &mut give_up_after(ATTEMPTS)).await?;
+    let mut store = Store::new(Members::new(endpoints), election);
+    let found = store.get(store.keys.head(), &mut give_up_after(5)).await.map_err(failed)?;
     let revision = found.as_ref().map_or(0, |found| found.mod_revision);
     let head =
         found.map(|found| Head::parse(&found.value)).transpose().map_err(failed)?.filter(|head| head.cut > 0);

@@ -7,16 +7,15 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use outrigger_files::{Condition, Cut, Fence, Head, Keys, Loaded, Tree, Writer};
-use outrigger_files_io::{Capture, CaptureError};
+use outrigger_capture::{Capture, CaptureError, sqlite};
+use outrigger_files::{Condition, Fence, Head, LimitError};
 use outrigger_proto::etcdserverpb as pb;
+use outrigger_replicator::{Keyspace as _, Store, compare, give_up_after, put};
 use outrigger_settings::files::Ignore;
-use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
 
-use super::download::Download;
-use super::store::{Store, compare, give_up_after, put};
-use super::{archive, failed, unix_time};
+use super::members::Members;
+use super::{archive, failed, ignore};
 use crate::args::files::ImportArgs;
 use crate::connect::Endpoints;
 use crate::error::CliError;
@@ -28,86 +27,53 @@ const TTL: Duration = Duration::from_secs(15);
 /// With the pauses between them, these attempts outlast an election.
 const ATTEMPTS: u32 = 100;
 
-struct Source<'a> {
-    directory: &'a Path,
-    ignore: Ignore,
-    scratch: &'a Path,
-}
-
 pub(super) async fn import(
     endpoints: &Endpoints,
     args: &ImportArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let ignore =
-        Ignore::new(&args.ignore).map_err(|problem| CliError::Usage(format!("--ignore {problem}")))?;
-    let mut store = Store::new(endpoints, Keys::of(&args.of.election));
-    let head = store.get(store.keys.head(), &mut give_up_after(5)).await?;
-    refuse_to_replace(
-        args,
-        &head.map(|head| Head::parse(&head.value)).transpose().map_err(failed)?.unwrap_or_default(),
-    )?;
+    let ignore = ignore(&args.ignore)?;
+    let mut store = Store::new(Members::new(endpoints), &args.of.election);
+    let (head, _) = store.head_for_import(args.replace).await.map_err(failed)?;
     let work = archive::work_directory()?;
     let unpacked = work.path().join("files");
     if !args.source.is_dir() {
         unpack(&args.source, &unpacked)?;
     }
-    let source = Source {
-        directory: if args.source.is_dir() { &args.source } else { &unpacked },
-        ignore,
-        scratch: work.path(),
-    };
-    // A mistake must not stop the running program, so the source is checked first.
-    let quota = store.quota().await.unwrap_or(u64::MAX);
-    let empty = Download::new(store.keys.clone(), Box::new(|_| Ok(None))).finish().map_err(failed)?;
-    source.read(empty.tree, quota)?;
+    // A mistake must not stop the running program, so the source is read first.
+    let mut capture = read(if args.source.is_dir() { &args.source } else { &unpacked }, ignore, work.path())?;
+    capture.tree.supersede(head);
+    let (needed, quota) = (capture.tree.needed_bytes(), store.keyspace.quota().await.unwrap_or(u64::MAX));
+    if needed > quota - quota / 10 {
+        return Err(failed(LimitError::Quota { needed, others: 0, quota }));
+    }
 
     let grant = pb::LeaseGrantRequest { id: 0, ttl: TTL.as_secs().cast_signed() };
-    let lease = store
-        .retry(
-            async |channel| LeaseClient::new(channel).lease_grant(grant).await,
-            &mut give_up_after(ATTEMPTS),
-        )
-        .await?;
-    let lease = lease.into_inner().id;
-    keep_alive(Store::new(endpoints, store.keys.clone()), lease)?;
-    let stored = store_source(&mut store, args, &source, lease).await;
+    let grant = async |members: &mut Members| members.call(async |channel| LeaseClient::new(channel).lease_grant(grant).await).await;
+    let lease = store.retry(grant, &mut give_up_after(ATTEMPTS)).await.map_err(failed)?.into_inner().id;
+    keep_alive(Members::new(endpoints), lease)?;
+    let stored = store_source(&mut store, args, &mut capture, lease).await;
+    let revoke = async |channel| LeaseClient::new(channel).lease_revoke(pb::LeaseRevokeRequest { id: lease }).await;
     // If this fails, the lease expires.
-    drop(
-        store
-            .call(async |channel| {
-                LeaseClient::new(channel).lease_revoke(pb::LeaseRevokeRequest { id: lease }).await
-            })
-            .await,
-    );
+    drop(store.keyspace.call(revoke).await);
     Ok(output.line(&stored?)?)
 }
 
 /// Returns what to tell the user.
 async fn store_source(
-    store: &mut Store,
+    store: &mut Store<Members>,
     args: &ImportArgs,
-    source: &Source<'_>,
+    capture: &mut Capture,
     lease: i64,
 ) -> Result<String, CliError> {
     let fence = acquire(store, lease).await?;
-    let mut download = Download::new(store.keys.clone(), Box::new(|_| Ok(None)));
-    let head_revision = store.read(0, &mut download).await?;
-    let Loaded { tree, cleanup } = download.finish().map_err(failed)?.for_import();
-    refuse_to_replace(args, tree.head())?;
-    let replaced =
-        (tree.head().cut > 0).then(|| format!("; revision {} has the files that were replaced", fence.token));
-    let quota = store.quota().await.unwrap_or(u64::MAX);
-    let (capture, cut) = source.read(tree, quota)?;
-    let mut writer = Writer::new(store.keys.clone(), fence, head_revision);
-    for mut cut in [cleanup, cut] {
-        while let Some(transaction) = cut.next(&store.keys) {
-            store.commit(&mut writer, transaction, &capture, &mut give_up_after(ATTEMPTS)).await?;
-        }
-    }
-    let Head { count, bytes, .. } = *capture.tree().head();
-    let all = capture.tree().descendants(Path::new(""));
-    let top = Vec::from_iter(all.iter().filter(|path| path.components().count() == 1).take(8));
+    let replaced = format!("; revision {} has the files that were replaced", fence.token);
+    let has_replaced = outrigger_replicator::import(store, fence, capture, args.replace).await.map_err(failed)?;
+    let Head { count, bytes, .. } = *capture.tree.head();
+    let mut top = capture.paths();
+    top.retain(|path| path.components().count() == 1);
+    top.sort();
+    top.truncate(8);
     if let [only] = top.as_slice()
         && count > 1
     {
@@ -118,44 +84,24 @@ async fn store_source(
     let election = &args.of.election;
     Ok(format!(
         "imported {count} entries, {bytes} bytes, for the election {election:?}, beginning with {top:?}{}",
-        replaced.unwrap_or_default()
+        if has_replaced { &replaced } else { "" }
     ))
 }
 
-impl Source<'_> {
-    /// The changes that turn `tree` into this directory.
-    fn read(&self, tree: Tree, quota: u64) -> Result<(Capture, Cut), CliError> {
-        let in_use = |path: &Path| {
-            CliError::Incomplete(format!(
-                "{path:?} is in use, so later changes would be lost: stop its program first"
-            ))
-        };
-        let mut capture =
-            Capture::of_source(self.directory, self.ignore.clone(), tree, self.scratch.to_owned())
-                .map_err(failed)?;
-        match capture.begin().and_then(|()| capture.advance()) {
-            Err(CaptureError::Changing(path) | CaptureError::Locked(path)) => return Err(in_use(&path)),
-            read => read.map_err(failed)?,
-        }
-        if let Some(path) = capture.in_use() {
-            return Err(in_use(&path));
-        }
-        let cut = capture.cut(quota, unix_time()).map_err(|error| failed(CaptureError::from(error)))?;
-        if capture.tree().head().count == 0 {
-            return Err(CliError::Usage("the source has no files: check its path".to_owned()));
-        }
-        Ok((capture, cut.unwrap_or_default()))
+fn read(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, CliError> {
+    let in_use = |path: &Path| {
+        CliError::Incomplete(format!("{path:?} is in use, so later changes would be lost: stop its program first"))
+    };
+    let capture = match Capture::of_source(directory, ignore, scratch) {
+        Err(CaptureError::Changing(path)) => return Err(in_use(&path)),
+        read => read.map_err(failed)?,
+    };
+    let mut paths = capture.paths();
+    paths.sort();
+    if paths.is_empty() {
+        return Err(CliError::Usage("the source has no files: check its path".to_owned()));
     }
-}
-
-fn refuse_to_replace(args: &ImportArgs, head: &Head) -> Result<(), CliError> {
-    if head.cut == 0 || args.replace {
-        return Ok(());
-    }
-    Err(CliError::Usage(format!(
-        "the election {:?} has files already ({} entries, {} bytes): pass --replace to give them up",
-        args.of.election, head.count, head.bytes
-    )))
+    paths.iter().find(|path| sqlite::is_locked(&directory.join(path))).map_or(Ok(capture), |path| Err(in_use(path)))
 }
 
 fn unpack(source: &Path, to: &Path) -> Result<(), CliError> {
@@ -175,21 +121,16 @@ fn unpack(source: &Path, to: &Path) -> Result<(), CliError> {
     })
 }
 
-async fn acquire(store: &mut Store, lease: i64) -> Result<Fence, CliError> {
+async fn acquire(store: &mut Store<Members>, lease: i64) -> Result<Fence, CliError> {
     let key = store.keys.import();
     let request = pb::TxnRequest {
         compare: vec![compare(Condition::Created(key.clone(), 0))],
-        success: vec![put(key.clone(), "".into(), lease)],
+        success: vec![put(key.clone(), Vec::new(), lease)],
         failure: Vec::new(),
     };
-    store
-        .retry(
-            async |channel| KvClient::new(channel).txn(request.clone()).await,
-            &mut give_up_after(ATTEMPTS),
-        )
-        .await?;
-    let own =
-        store.get(key.clone(), &mut give_up_after(ATTEMPTS)).await?.filter(|found| found.lease == lease);
+    let on_failure = &mut give_up_after(ATTEMPTS);
+    store.retry(async |members| members.txn(request.clone()).await, on_failure).await.map_err(failed)?;
+    let own = store.get(key.clone(), on_failure).await.map_err(failed)?.filter(|found| found.lease == lease);
     let busy = || {
         CliError::Incomplete(format!(
             "another import is running, or was killed less than {TTL:?} ago: try again"
@@ -198,8 +139,8 @@ async fn acquire(store: &mut Store, lease: i64) -> Result<Fence, CliError> {
     Ok(Fence { key, token: own.ok_or_else(busy)?.create_revision })
 }
 
-/// Reading the source blocks the main thread. This one ends with the process.
-fn keep_alive(mut store: Store, lease: i64) -> Result<(), CliError> {
+/// Compressing the source blocks the main thread. This one ends with the process.
+fn keep_alive(mut members: Members, lease: i64) -> Result<(), CliError> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CliError::Runtime)?;
     let renew = move || {
@@ -208,7 +149,7 @@ fn keep_alive(mut store: Store, lease: i64) -> Result<(), CliError> {
                 tokio::time::sleep(TTL / 10).await;
                 // If the lease expires, the next transaction fails.
                 drop(
-                    store
+                    members
                         .call(async |channel| {
                             lease::first_answer(&mut LeaseClient::new(channel), lease).await
                         })

@@ -1,45 +1,42 @@
-//! A singleton's files (docs/internals/adr/0029-singleton-files.md).
-//!
-//! For `outrigger elect`, `session` starts the two threads of a run: `replicate` stores the changes, and `gate` holds each response until
-//! it has done so. `import` and `export` move files in and out. All reach the cluster through `store`.
+//! The commands for a singleton's files, and their way to the cluster. `outrigger-replicator` does the work.
 
 mod archive;
-mod download;
 mod export;
-mod gate;
 mod import;
-mod release;
-mod replicate;
-mod session;
-mod status;
-mod store;
+mod members;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
 
-use outrigger_files::Keys;
-use outrigger_files_io::Directory;
+use outrigger_replicator::{FilesError, Options};
+use outrigger_settings::files::Ignore;
 
 pub(crate) use self::export::Export;
-pub(crate) use self::session::{Session, Stage};
-pub(crate) use self::status::Status;
-use crate::args::files::{FilesVerb, StoredArgs};
+use self::members::Members;
+use crate::args::elect::ElectArgs;
+use crate::args::files::FilesVerb;
 use crate::connect::Endpoints;
-use crate::error::{CliError, FilesError};
+use crate::error::CliError;
 use crate::output::Output;
 
 /// What all runs of a wrapper share.
-#[derive(Debug)]
-pub(crate) struct Files {
-    pub(crate) status: Status,
-    args: StoredArgs,
-    directory: Directory,
-    endpoints: Endpoints,
-    election: String,
-    keys: Keys,
-}
+pub(crate) type Files = outrigger_replicator::Files<Members>;
 
-fn failed(error: impl Into<FilesError>) -> CliError {
-    CliError::Files(error.into())
+/// Checks what it can before the election, so that a standby does not find a mistake only at the failover.
+pub(crate) fn of_candidate(args: &ElectArgs, endpoints: &Endpoints) -> Result<Option<Arc<Files>>, CliError> {
+    let Some(root) = &args.stored.files else { return Ok(None) };
+    let options = Options {
+        election: args.name.clone(),
+        root: root.clone(),
+        ignore: ignore(&args.stored.ignore)?,
+        // The operator has made sure that a pod's directory is an emptyDir.
+        is_disposable: args.socket.is_some(),
+        routes: args.stored.gate.clone(),
+        is_gate_only: args.stored.gate_only,
+        waits_for_import: args.stored.wait_for_import,
+        program_version: args.stored.program_version.clone(),
+        log: crate::wrapper_log::log,
+    };
+    Files::new(options, Members::new(endpoints)).map(Some).map_err(failed)
 }
 
 pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Output) -> Result<(), CliError> {
@@ -58,7 +55,13 @@ pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Out
     }
 }
 
-/// Seconds since 1970.
-fn unix_time() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed()
+fn ignore(patterns: &[String]) -> Result<Ignore, CliError> {
+    Ignore::new(patterns).map_err(|problem| CliError::Usage(format!("--ignore {problem}")))
+}
+
+/// A failed request is reported as any other command's.
+fn failed(error: impl Into<FilesError>) -> CliError {
+    let error = error.into();
+    let FilesError::Cluster(failure) = error else { return CliError::Files(error) };
+    failure.error.downcast().map_or_else(|other| CliError::Incomplete(other.to_string()), |own| *own)
 }

@@ -1,0 +1,208 @@
+//! Reads one file, and stages how it differs from the tree.
+
+use std::fs::{File, Metadata};
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+
+use outrigger_files::{CHUNK_BYTES, Doubt, Entry, Kind, LimitError, MAX_BYTES, MAX_LINKS, MAX_SIZE, Piece};
+use rustix::fs::OFlags;
+
+use super::Capture;
+use crate::contents::{Part, Source, open};
+use crate::error::CaptureError;
+use crate::namespace::kind_of;
+use crate::threads::inode_of;
+
+/// How much of the files one cut audits. Opening a file counts as a chunk.
+const AUDIT_BYTES: u64 = 4 << 20;
+
+/// A file that is where its names say.
+struct Found {
+    path: PathBuf,
+    handle: File,
+    metadata: Metadata,
+}
+
+impl Capture {
+    /// Returns whether there was anything to read. A detached file keeps its doubt, because it may turn up again.
+    pub(super) fn examine_doubts(&mut self) -> Result<bool, CaptureError> {
+        let (mut has_read, mut result) = (false, Ok(()));
+        for (file, doubt) in std::mem::take(&mut self.doubts) {
+            let Some(path) = self.namespace.names.path(file) else {
+                self.doubts.insert(file, doubt);
+                continue;
+            };
+            has_read = true;
+            self.namespace.last_change = Some(path);
+            // The other files go on after an error, because they may have shrunk.
+            result = result.and(self.examine(file, doubt).map(drop));
+        }
+        result.map(|()| has_read)
+    }
+
+    /// Returns whether the contents differ, or may. If the file cannot be read now, the next round does so.
+    pub(super) fn examine(&mut self, file: u64, doubt: Doubt) -> Result<bool, CaptureError> {
+        let outcome = match self.find(file) {
+            Ok(Some(found)) if found.metadata.is_file() => self.examine_file(file, &found, doubt),
+            Ok(Some(found)) => self.examine_other(file, &found).map(|()| false),
+            Ok(None) if self.namespace.names.path(file).is_none() => Ok(false),
+            Ok(None) => {
+                self.namespace.doubt_names(file);
+                self.doubts.entry(file).or_default().merge(doubt);
+                Ok(true)
+            }
+            Err(error) => Err(error),
+        };
+        outcome.inspect_err(|_| drop(self.doubts.insert(file, Doubt::All)))
+    }
+
+    /// Stores the chunks whole that keep the log long. Returns whether there were any.
+    pub(super) fn fold(&mut self, quota: u64) -> Result<bool, CaptureError> {
+        let due = self.tree.due_folds(quota);
+        for chunk in &due {
+            let size = self.tree.entries().get(&chunk.file).map_or(0, |entry| entry.size);
+            let Some(found) = self.find(chunk.file)? else { continue };
+            let range = chunk.offset()..chunk.offset() + CHUNK_BYTES;
+            let piece = if found.metadata.is_file() {
+                Source { handle: &found.handle, file: chunk.file, size }.piece(range, &mut self.buffer)
+            } else {
+                Ok(Piece { file: chunk.file, range, data: &[] })
+            };
+            let staged = piece.and_then(|piece| self.tree.stage(&piece, true, &mut self.spool));
+            staged.map_err(CaptureError::io(&found.path))?;
+        }
+        Ok(!due.is_empty())
+    }
+
+    /// Compares the next part of the files, and returns those that differ.
+    pub(super) fn audit(&mut self) -> Result<Vec<PathBuf>, CaptureError> {
+        let (mut differing, mut left) = (Vec::new(), AUDIT_BYTES);
+        while let Some(file) = self.unaudited.front().copied().filter(|_| left > 0) {
+            let size = self.tree.entries().get(&file).map_or(0, |entry| entry.size);
+            let range = self.audited_bytes..self.audited_bytes + left;
+            left = left.saturating_sub(size.saturating_sub(range.start).max(CHUNK_BYTES));
+            self.audited_bytes = if range.end < size { range.end } else { 0 };
+            if self.audited_bytes == 0 {
+                self.unaudited.pop_front();
+            }
+            let Some(found) = self.find(file)?.filter(|_| !self.mapped.contains(&file)) else { continue };
+            let has_changed = self.compare(file, &found, size, &range)?;
+            if has_changed || found.metadata.len() != size {
+                self.doubts.insert(file, Doubt::All);
+                self.examine_doubts()?;
+                differing.push(found.path);
+            }
+        }
+        Ok(differing)
+    }
+
+    fn find(&self, file: u64) -> Result<Option<Found>, CaptureError> {
+        let (Some(path), Some(node)) = (self.namespace.names.path(file), self.namespace.node(file)) else {
+            return Ok(None);
+        };
+        let flags = if node.kind == Kind::File { OFlags::empty() } else { OFlags::PATH };
+        let opened = open(&self.monitor.scope.root.join(&path), flags).map_err(CaptureError::io(&path))?;
+        let is_expected =
+            |(_, metadata): &(File, Metadata)| inode_of(metadata) == node.inode && kind_of(metadata) == Some(node.kind);
+        Ok(opened.filter(is_expected).map(|(handle, metadata)| Found { path, handle, metadata }))
+    }
+
+    fn examine_other(&mut self, file: u64, found: &Found) -> Result<(), CaptureError> {
+        let mut entry = self.entry(file, found)?;
+        if found.metadata.is_symlink() {
+            let target = rustix::fs::readlinkat(&found.handle, "", Vec::new());
+            entry.target = target.map_err(CaptureError::io(&found.path))?.into_bytes();
+        }
+        self.tree.set_entry(entry);
+        Ok(())
+    }
+
+    fn examine_file(&mut self, file: u64, found: &Found, mut doubt: Doubt) -> Result<bool, CaptureError> {
+        let Found { path, handle, metadata } = found;
+        let size = metadata.len();
+        let modified_nanos = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
+        let entry = Entry { size, modified_nanos: Some(modified_nanos), ..self.entry(file, found)? };
+        if metadata.nlink() > entry.names.len() as u64 {
+            let is_new = self.monitor.lock().watcher.watch_linked(inode_of(metadata), handle);
+            if is_new.map_err(CaptureError::watch(path))? {
+                doubt = Doubt::All;
+            }
+        }
+        if self.linked_in.remove(&file) {
+            self.monitor.lock().watcher.watch_for_now(inode_of(metadata), handle);
+            doubt = Doubt::All;
+        }
+        let old = self.tree.entries().get(&file).map(|old| (old.size, old.modified_nanos));
+        self.rewrites.note_size(file, path, old.is_some_and(|(old_size, _)| size < old_size));
+        let mut has_changed = false;
+        match (doubt, old) {
+            (Doubt::Entry, Some(old)) if old == (size, entry.modified_nanos) => {}
+            (Doubt::Ranges(mut ranges), Some((old_size, _))) => {
+                if size != old_size {
+                    ranges.insert(size.min(old_size)..u64::MAX);
+                }
+                for range in ranges.iter() {
+                    has_changed |= self.compare(file, found, size, range)?;
+                }
+            }
+            (Doubt::Entry | Doubt::Ranges(_) | Doubt::All, _) => has_changed = self.compare_all(file, found)?,
+        }
+        self.tree.set_entry(entry);
+        Ok(has_changed)
+    }
+
+    /// A writer outside the filter queues its event only after it has released the file. But it sets the file's times before it writes.
+    fn compare_all(&mut self, file: u64, found: &Found) -> Result<bool, CaptureError> {
+        let Found { path, handle, metadata } = found;
+        let bytes = metadata.len().min(metadata.blocks() * 512);
+        if bytes > 2 * MAX_BYTES {
+            return Err(LimitError::Bytes { bytes, largest: path.clone() }.into());
+        }
+        // A file that has been replaced still counts until the cut ends.
+        if self.tree.entries().get(&file).is_none_or(|old| old.size < metadata.len()) {
+            self.check_bytes(2 * MAX_BYTES)?;
+        }
+        let source = Source { handle, file, size: metadata.len() };
+        source.await_writes();
+        let has_changed = self.compare(file, found, metadata.len(), &(0..u64::MAX))?;
+        source.await_writes();
+        let after = handle.metadata().map_err(CaptureError::io(path))?;
+        let version = |metadata: &Metadata| (metadata.len(), metadata.ctime(), metadata.ctime_nsec());
+        let is_disturbed = version(&after) != version(metadata);
+        if is_disturbed {
+            self.doubts.insert(file, Doubt::All);
+        }
+        Ok(has_changed || is_disturbed)
+    }
+
+    fn compare(&mut self, file: u64, found: &Found, size: u64, range: &Range<u64>) -> Result<bool, CaptureError> {
+        let mut has_changed = false;
+        let stage = |part: Part<'_>| {
+            has_changed |= match part {
+                Part::Data(piece) => self.tree.stage(&piece, false, &mut self.spool)?,
+                Part::Hole(range) => self.tree.clear(file, range),
+            };
+            Ok(())
+        };
+        let source = Source { handle: &found.handle, file, size };
+        source.read(range, &mut self.buffer, stage).map_err(CaptureError::io(&found.path))?;
+        Ok(has_changed)
+    }
+
+    fn entry(&self, file: u64, Found { path, metadata, .. }: &Found) -> Result<Entry, LimitError> {
+        let names = self.namespace.names.of_file(file);
+        if names.len() > MAX_LINKS || metadata.len() > MAX_SIZE {
+            return Err(LimitError::File(path.clone()));
+        }
+        Ok(Entry {
+            file,
+            kind: kind_of(metadata).unwrap_or(Kind::File).into(),
+            names: names.to_vec(),
+            mode: metadata.mode() & 0o7777,
+            user: metadata.uid(),
+            group: metadata.gid(),
+            ..Entry::default()
+        })
+    }
+}

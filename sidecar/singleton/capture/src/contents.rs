@@ -1,0 +1,101 @@
+//! Reads ranges of a file in pieces of at most a chunk, and skips its holes.
+
+use std::fs::{File, Metadata};
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use outrigger_files::{BLOCK_BYTES, CHUNK_BYTES, Piece};
+use rustix::fs::{Mode, OFlags, SeekFrom};
+use rustix::io::Errno;
+
+/// A regular file that is open for reading.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Source<'a> {
+    pub(crate) handle: &'a File,
+    /// Its number.
+    pub(crate) file: u64,
+    /// What lies beyond counts as zeros, even if the file has grown since.
+    pub(crate) size: u64,
+}
+
+#[derive(Debug)]
+pub(crate) enum Part<'a> {
+    Data(Piece<'a>),
+    /// Whole chunks of zeros.
+    Hole(Range<u64>),
+}
+
+impl Source<'_> {
+    /// Visits the blocks that overlap a range. One that reaches the file's end includes all that lies beyond.
+    pub(crate) fn read(
+        self,
+        range: &Range<u64>,
+        buffer: &mut Vec<u8>,
+        mut visit: impl FnMut(Part<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let last_end = self.size.next_multiple_of(CHUNK_BYTES);
+        let end = if range.end < self.size { range.end.next_multiple_of(BLOCK_BYTES) } else { last_end };
+        let mut offset = range.start - range.start % BLOCK_BYTES;
+        while offset < end {
+            let chunk_end = (offset + 1).next_multiple_of(CHUNK_BYTES);
+            if offset.is_multiple_of(CHUNK_BYTES) && chunk_end < end {
+                let data = self.next_data(offset).min(end);
+                if data >= chunk_end {
+                    let hole = offset..data - data % CHUNK_BYTES;
+                    offset = hole.end;
+                    visit(Part::Hole(hole))?;
+                    continue;
+                }
+            }
+            let range = offset..chunk_end.min(end);
+            offset = range.end;
+            visit(Part::Data(self.piece(range, buffer)?))?;
+        }
+        if range.end < self.size { Ok(()) } else { visit(Part::Hole(last_end..u64::MAX)) }
+    }
+
+    pub(crate) fn piece<'b>(self, range: Range<u64>, buffer: &'b mut Vec<u8>) -> io::Result<Piece<'b>> {
+        let length = range.end.min(self.size).saturating_sub(range.start) as usize;
+        buffer.resize(buffer.len().max(length), 0);
+        let mut filled = 0;
+        while let Some(rest) = buffer.get_mut(filled..length).filter(|rest| !rest.is_empty()) {
+            match self.handle.read_at(rest, range.start + filled as u64)? {
+                0 => break,
+                read => filled += read,
+            }
+        }
+        Ok(Piece { file: self.file, range, data: buffer.get(..filled).unwrap_or_default() })
+    }
+
+    /// Waits for a write or a truncation that is under way. It has the inode's lock, which XFS takes for a read, and the other file
+    /// systems for `SEEK_DATA`.
+    pub(crate) fn await_writes(self) {
+        self.next_data(0);
+        drop(self.handle.read_at(&mut [0], 0));
+    }
+
+    fn next_data(self, offset: u64) -> u64 {
+        match rustix::fs::seek(self.handle, SeekFrom::Data(offset)) {
+            Ok(data) => data,
+            Err(Errno::NXIO) => u64::MAX,
+            Err(_) => offset,
+        }
+    }
+}
+
+/// Opens a path for reading, without following a link at its end or waiting for a FIFO's writer. Returns `None` if no such thing is there.
+pub(crate) fn open(path: &Path, flags: OFlags) -> io::Result<Option<(File, Metadata)>> {
+    let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    match rustix::fs::open(path, flags, Mode::empty()).map(File::from).map_err(io::Error::from) {
+        Ok(file) => file.metadata().map(|metadata| Some((file, metadata))),
+        Err(error) if is_gone(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether the error says that the path names nothing, or something of another kind.
+pub(crate) fn is_gone(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO))
+}

@@ -1,0 +1,95 @@
+//! Why a directory cannot be read or written.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use outrigger_files::LimitError;
+
+/// Why no cut can be taken now. Each may pass, so the caller tries again.
+#[derive(Debug, thiserror::Error)]
+pub enum CaptureError {
+    /// A process that cannot be held has changed it during every attempt.
+    #[error("{0:?} keeps being changed from outside the program: stop that process, or ignore the file")]
+    Changing(PathBuf),
+    /// The kernel has no inotify instance or watch left for this user.
+    #[error(
+        "{path:?} cannot be watched ({source}): raise the node's fs.inotify.max_user_watches and max_user_instances"
+    )]
+    Watch {
+        /// The directory.
+        path: PathBuf,
+        /// The kernel's error.
+        source: io::Error,
+    },
+    /// A file cannot be read, or its changes cannot be buffered.
+    #[error("{path:?} cannot be copied ({source}): check its mode and the volume's free space, or ignore it")]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// The kernel's error.
+        source: io::Error,
+    },
+    /// The program has removed the directory itself.
+    #[error("the directory {0:?} does not exist: create it again, or restart the program to get the stored files")]
+    Missing(PathBuf),
+    /// The files are too large.
+    #[error(transparent)]
+    Limit(#[from] LimitError),
+}
+
+impl CaptureError {
+    pub(crate) fn io<E: Into<io::Error>>(path: &Path) -> impl Fn(E) -> Self {
+        move |source| Self::Io { path: path.to_owned(), source: source.into() }
+    }
+
+    pub(crate) fn watch(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Watch { path: path.to_owned(), source }
+    }
+}
+
+/// Why a directory is not used or cannot be written.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    /// It has files that are stored nowhere.
+    #[error(
+        "{0:?} has files that outrigger elect did not put there, and every run begins by replacing them: pass a new directory, and store \
+         these files with `outrigger files import`"
+    )]
+    Foreign(PathBuf),
+    /// It may be the only copy of another election's files.
+    #[error("{path:?} belongs to the election {election:?}: check the election's name, or pass another directory")]
+    OtherElection {
+        /// The directory.
+        path: PathBuf,
+        /// The election that it has recorded.
+        election: String,
+    },
+    /// Something else has its name.
+    #[error("{0:?} is not a directory: pass the directory that the program keeps its files in")]
+    NotDirectory(PathBuf),
+    /// Another wrapper has it.
+    #[error("{0:?} is in use by another outrigger elect: give each candidate its own directory")]
+    InUse(PathBuf),
+    /// A system call has failed.
+    #[error("{path:?} cannot be written ({source}): check its owner, and the volume's free space")]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The kernel's error.
+        source: io::Error,
+    },
+}
+
+impl DirectoryError {
+    pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+}
+
+/// The program cannot run under the filter.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the program's system calls cannot be filtered ({0}), so its outgoing traffic could not wait for its files: use a runtime with seccomp \
+     listeners and Linux 5.8 or later, or set singleton.files.gateOnly (--gate-only) if only the gate's responses must wait"
+)]
+pub struct FilterError(pub(crate) io::Error);

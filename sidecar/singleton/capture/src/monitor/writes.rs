@@ -1,0 +1,150 @@
+//! The program's writes to files, from their release until it is proved that they have ended.
+//!
+//! Nothing reports the end of a call. It is proved by the thread's next call, by its count of finished writes, or by its being asleep,
+//! stopped or gone: a write to a file never sleeps interruptibly.
+
+use std::collections::HashMap;
+use std::fs::{File, Metadata};
+
+use outrigger_files::{Changes, Inode};
+use outrigger_seccomp::{Call, Length, Position};
+
+use crate::threads::{Account, Thread, inode_of};
+
+/// How many threads' accounts are kept open.
+const MAX_ACCOUNTS: usize = 64;
+
+/// A call that is about to be released.
+pub(super) struct Write<'a> {
+    pub(super) thread: Thread,
+    pub(super) fd: i32,
+    pub(super) target: &'a Metadata,
+    /// Otherwise the file is compared in full, so the range is not needed.
+    pub(super) is_counted: bool,
+}
+
+#[derive(Debug)]
+struct Unfinished {
+    inode: Inode,
+    /// The thread's account before the call, if the call will add to it.
+    before: Option<Account>,
+    /// How far it may advance a position that it shares with other threads.
+    advance: u64,
+    is_counted: bool,
+    /// Until then, the thread may be asleep at the call's beginning.
+    is_released: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Writes {
+    unfinished: HashMap<Thread, Unfinished>,
+    accounts: HashMap<Thread, File>,
+    /// How many have begun.
+    pub(super) count: u64,
+    /// About how much they have written since the changes were last taken.
+    pub(super) unread_bytes: u64,
+}
+
+impl Writes {
+    /// Notes where a call may write.
+    pub(super) fn begin(&mut self, write: &Write<'_>, call: Call, changes: &mut Changes) {
+        let Write { thread, target, is_counted, .. } = *write;
+        let inode = inode_of(target);
+        let changes = changes.inodes.entry(inode).or_default();
+        changes.was_empty |= target.len() == 0;
+        let mut unfinished = Unfinished { inode, before: None, advance: 0, is_counted, is_released: false };
+        match call {
+            Call::Truncate { length, .. } => {
+                changes.was_empty |= length == 0;
+                changes.note_range(length..u64::MAX);
+            }
+            Call::Write { position, length, is_accounted, .. } => {
+                let length = match length {
+                    Length::Bytes(bytes) => bytes,
+                    Length::Vectors { .. } if !is_counted => 0,
+                    Length::Vectors { address, count } => thread.total_length(address, count).unwrap_or(u64::MAX),
+                };
+                self.unread_bytes = self.unread_bytes.saturating_add(length);
+                unfinished.before = if is_accounted { self.account(thread) } else { None };
+                if is_counted && !(crate::is_planted("dropped-range") && self.count.is_multiple_of(7)) {
+                    changes.note_range(self.range(write, position, length));
+                }
+                unfinished.advance = if position == Position::Current { length } else { 0 };
+            }
+            Call::Sync { .. } | Call::SyncAll | Call::Map { .. } => {}
+        }
+        // The range of a file that is counted from the next call on would be incomplete.
+        changes.is_unknown |= !is_counted;
+        self.count += 1;
+        self.unfinished.insert(thread, unfinished);
+    }
+
+    pub(super) fn released(&mut self, thread: Thread) {
+        if let Some(unfinished) = self.unfinished.get_mut(&thread) {
+            unfinished.is_released = true;
+        }
+    }
+
+    /// The thread has left its previous call.
+    pub(super) fn end(&mut self, thread: Thread, changes: &mut Changes) {
+        let Some(write) = self.unfinished.remove(&thread).filter(|write| write.is_counted) else { return };
+        // A call that has written nothing has caused no event, and must not explain that of another process.
+        let has_failed = write.before.is_some_and(|before| {
+            self.read_account(thread).is_some_and(|after| after.bytes == before.bytes)
+        });
+        changes.inodes.entry(write.inode).or_default().calls += u64::from(!has_failed);
+    }
+
+    /// Returns whether all have ended.
+    pub(super) fn collect_ended(&mut self, changes: &mut Changes) -> bool {
+        let has_ended = |(thread, write): &(&Thread, &Unfinished)| {
+            let is_accounted = write.before.is_some_and(|before| {
+                self.read_account(**thread).is_some_and(|after| after.calls > before.calls)
+            });
+            is_accounted || (write.is_released && !matches!(thread.state(), b'R' | b'D'))
+        };
+        let ended: Vec<Thread> = self.unfinished.iter().filter(has_ended).map(|(thread, _)| *thread).collect();
+        for thread in ended {
+            self.end(thread, changes);
+        }
+        self.unfinished.is_empty()
+    }
+
+    /// Gives up on the remaining calls. If one of them is still under way, no call explains its event.
+    pub(super) fn abandon(&mut self, changes: &mut Changes) {
+        for (_, write) in self.unfinished.drain() {
+            changes.inodes.entry(write.inode).or_default().is_unknown = true;
+        }
+    }
+
+    /// What lies beyond the file's present end needs no range, because a cut always reads what a file has grown by.
+    fn range(&self, write: &Write<'_>, position: Position, length: u64) -> std::ops::Range<u64> {
+        let (start, length) = match position {
+            Position::At(offset) => (Some(offset), length),
+            Position::InMemory(address) => (write.thread.read_words(address, 1).and_then(|mut words| words.pop()), length),
+            Position::Current => {
+                // The unfinished writes of other threads may advance the position before this one runs, or after it.
+                let others = self.unfinished.values().filter(|other| other.inode == inode_of(write.target));
+                let widened = others.map(|other| other.advance).fold(length, u64::saturating_add);
+                let found = write.thread.position(write.fd);
+                (found.map(|(offset, appends)| if appends { write.target.len() } else { offset }), widened)
+            }
+        };
+        start.map_or(0..u64::MAX, |start| start..start.saturating_add(length))
+    }
+
+    fn account(&mut self, thread: Thread) -> Option<Account> {
+        if let Some(account) = self.read_account(thread) {
+            return Some(account);
+        }
+        if self.accounts.len() >= MAX_ACCOUNTS {
+            self.accounts.retain(|other, _| self.unfinished.contains_key(other));
+        }
+        self.accounts.insert(thread, thread.open_account()?);
+        self.read_account(thread)
+    }
+
+    fn read_account(&self, thread: Thread) -> Option<Account> {
+        thread.account(self.accounts.get(&thread)?)
+    }
+}

@@ -1,0 +1,169 @@
+//! What is found by looking at the program's processes now and then: its mappings, its sockets to itself, and databases elsewhere.
+
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Weak;
+use std::time::Duration;
+
+use outrigger_files::Inode;
+use procfs::FromBufRead as _;
+use procfs::process::{MMPermissions, MMapPath, MemoryMaps};
+
+use crate::monitor::Monitor;
+use crate::sockets::Diagnostics;
+use crate::sqlite;
+use crate::threads::{Thread, inode_of};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The mappings are read in every this many surveys. The filter reports a new one at once, unless `mprotect` makes it writable.
+const MAPS_EVERY: u64 = 8;
+/// How many written files are remembered.
+const MAX_WRITTEN: usize = 4096;
+/// A file that is synced this often is taken for a database, whatever its format.
+const DATABASE_SYNCS: u32 = 20;
+
+/// The files that the program writes outside the directory.
+#[derive(Debug, Default)]
+pub(crate) struct Outside {
+    /// With its path if it is outside, and how often it was synced.
+    written: HashMap<Inode, (Option<PathBuf>, u32)>,
+    /// The databases among them, as long as they exist.
+    pub(crate) databases: Vec<PathBuf>,
+}
+
+impl Outside {
+    pub(crate) fn knows(&self, inode: Inode) -> bool {
+        self.written.contains_key(&inode) || self.written.len() >= MAX_WRITTEN
+    }
+
+    pub(crate) fn note_write(&mut self, inode: Inode, path: Option<PathBuf>) {
+        if !self.knows(inode) {
+            self.written.insert(inode, (path, 0));
+        }
+    }
+
+    pub(crate) fn note_sync(&mut self, inode: Inode) {
+        if let Some((_, syncs)) = self.written.get_mut(&inode) {
+            *syncs += 1;
+        }
+    }
+}
+
+/// Surveys the program until its run has ended.
+pub(crate) fn repeat(monitor: &Weak<Monitor>) {
+    let diagnostics = Diagnostics::new();
+    let mut external = HashSet::new();
+    for number in 1.. {
+        std::thread::sleep(INTERVAL);
+        let Some(monitor) = monitor.upgrade() else { return };
+        let Some(program) = monitor.lock().program.clone() else { return };
+        let mut suspects = std::mem::take(&mut monitor.lock().sockets.suspects);
+        suspects.retain(|socket| !external.contains(socket));
+        if number % MAPS_EVERY == 0 {
+            survey_mappings(&monitor, &program());
+            survey_databases(&monitor);
+        }
+        if suspects.is_empty() {
+            continue;
+        }
+        let own = sockets_of(&program());
+        suspects.retain(|socket| own.contains(socket));
+        let internal = internal_among(&suspects, &own, &diagnostics);
+        external.retain(|socket| own.contains(socket));
+        external.extend(suspects.difference(&internal));
+        let sockets = &mut monitor.lock().sockets;
+        sockets.internal.retain(|socket| own.contains(socket));
+        sockets.internal.extend(internal);
+    }
+}
+
+/// A survey can miss a mapping that is just being made, or a process that is just being forked. So it takes two to end one.
+fn survey_mappings(monitor: &Monitor, processes: &[u32]) {
+    let mut found = HashSet::new();
+    let mut is_complete = true;
+    for process in processes {
+        match Thread(*process).as_owner(|| fs::read(format!("/proc/{process}/maps"))) {
+            Ok(text) => found.extend(mapped_files(&text)),
+            Err(error) => is_complete &= error.kind() != io::ErrorKind::PermissionDenied,
+        }
+    }
+    let mut state = monitor.lock();
+    let before: HashSet<Inode> = state.mapped.keys().copied().collect();
+    state.mapped.retain(|_, misses| {
+        *misses += u8::from(is_complete);
+        *misses <= 2
+    });
+    state.mapped.extend(found.into_iter().map(|inode| (inode, 0)));
+    let after: HashSet<Inode> = state.mapped.keys().copied().collect();
+    for inode in before.symmetric_difference(&after) {
+        state.watcher.changes.inodes.entry(*inode).or_default().is_unknown = true;
+    }
+}
+
+/// On overlayfs and Btrfs, the numbers in `maps` are not those of `stat`, so the files are found by their paths.
+fn mapped_files(maps: &[u8]) -> Vec<Inode> {
+    let is_shared = |line: &&str| line.split(' ').nth(1).is_some_and(|mode| mode.ends_with('s'));
+    let shared = String::from_utf8_lossy(maps).lines().filter(is_shared).collect::<Vec<_>>().join("\n");
+    let all = MemoryMaps::from_buf_read(shared.as_bytes()).map(|maps| maps.0).unwrap_or_default();
+    let inode = |map: procfs::process::MemoryMap| {
+        let MMapPath::Path(path) = map.pathname else { return None };
+        let (major, minor) = (map.dev.0.unsigned_abs(), map.dev.1.unsigned_abs());
+        let listed = Inode { device: rustix::fs::makedev(major, minor), number: map.inode };
+        let is_wanted = map.perms.contains(MMPermissions::WRITE) && !sqlite::is_index(&path);
+        is_wanted.then(|| path.metadata().as_ref().map_or(listed, inode_of))
+    };
+    all.into_iter().filter_map(inode).collect()
+}
+
+fn survey_databases(monitor: &Monitor) {
+    let (written, mut databases) = {
+        let outside = &mut monitor.lock().outside;
+        (std::mem::take(&mut outside.written), outside.databases.clone())
+    };
+    for (path, syncs) in written.into_values() {
+        let Some(path) = path else { continue };
+        let database = sqlite::database_of(&path).unwrap_or(&path);
+        let is_database = syncs >= DATABASE_SYNCS || sqlite::is_database(database);
+        if is_database && databases.len() < MAX_WRITTEN && !databases.iter().any(|known| known == database) {
+            databases.push(database.to_owned());
+        }
+    }
+    databases.retain(|database| database.exists());
+    monitor.lock().outside.databases = databases;
+}
+
+fn sockets_of(processes: &[u32]) -> HashSet<u64> {
+    let of_process = |process: &u32| {
+        let list = || {
+            let targets = fs::read_dir(format!("/proc/{process}/fd"))?.flatten();
+            let socket = |entry: fs::DirEntry| {
+                let target = fs::read_link(entry.path()).ok()?;
+                target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+            };
+            Ok(targets.filter_map(socket).collect::<Vec<u64>>())
+        };
+        Thread(*process).as_owner(list).unwrap_or_default()
+    };
+    processes.iter().flat_map(of_process).collect()
+}
+
+/// The suspects whose other end is among the program's own sockets.
+fn internal_among(suspects: &HashSet<u64>, own: &HashSet<u64>, diagnostics: &Diagnostics) -> HashSet<u64> {
+    let has_own_peer = |socket: &u64| diagnostics.unix_peer(*socket).is_some_and(|peer| own.contains(&peer));
+    let mut internal: HashSet<u64> = suspects.iter().copied().filter(has_own_peer).collect();
+    if internal.len() == suspects.len() {
+        return internal;
+    }
+    let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+    let tables = [procfs::net::tcp(), procfs::net::tcp6()].into_iter().flatten().flatten();
+    let connections: HashMap<_, u64> = tables
+        .filter(|entry| own.contains(&entry.inode))
+        .map(|entry| ([canonical(entry.local_address), canonical(entry.remote_address)], entry.inode))
+        .collect();
+    let mirrored = connections.iter().filter(|([local, remote], _)| connections.contains_key(&[*remote, *local]));
+    internal.extend(mirrored.map(|(_, socket)| *socket).filter(|socket| suspects.contains(socket)));
+    internal
+}

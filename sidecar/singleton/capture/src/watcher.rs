@@ -1,0 +1,195 @@
+//! The two inotify queues. The first watches every stored directory. Both watch the files that are *counted* (`outrigger_files::Changes`).
+//!
+//! The kernel queues an event before the system call returns, so empty queues prove that no finished call has changed anything.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use inotify::{EventMask, Inotify, WatchMask};
+use outrigger_files::{Changes, Event, Inode, WatchId};
+
+const BUFFER_BYTES: usize = 64 << 10;
+/// Watches are shared among all processes of a user on the node. Beyond this many files, counting begins anew.
+const MAX_COUNTED: usize = 1024;
+
+#[derive(Debug)]
+pub(crate) struct Watcher {
+    queues: [Inotify; 2],
+    /// The files' own watches in each queue.
+    files: [HashMap<WatchId, Inode>; 2],
+    counted: HashSet<Inode>,
+    /// Files with a hard link outside the directory. They keep their watch in the first queue.
+    linked: HashMap<Inode, WatchId>,
+    /// The directories' watches in the second queue. Their events only keep the others apart.
+    separators: HashSet<WatchId>,
+    pub(crate) changes: Changes,
+    buffer: Vec<u8>,
+}
+
+impl Watcher {
+    pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self {
+            queues: [Inotify::init()?, Inotify::init()?],
+            files: Default::default(),
+            counted: HashSet::new(),
+            linked: HashMap::new(),
+            separators: HashSet::new(),
+            changes: Changes::default(),
+            buffer: vec![0; BUFFER_BYTES],
+        })
+    }
+
+    /// A directory keeps its watch when it is renamed, and a new one never gets an earlier watch. So the result identifies it.
+    pub(crate) fn watch_directory(&mut self, directory: &File) -> io::Result<WatchId> {
+        let changes = WatchMask::MODIFY | WatchMask::CLOSE_WRITE | WatchMask::ATTRIB;
+        let names = WatchMask::CREATE | WatchMask::DELETE | WatchMask::MOVE | WatchMask::DELETE_SELF;
+        let [first, _] = &self.queues;
+        add(first, &own_path(directory), changes | names | WatchMask::EXCL_UNLINK)
+    }
+
+    pub(crate) fn unwatch_directory(&mut self, watch: WatchId) {
+        let [first, _] = &self.queues;
+        remove(first, watch);
+    }
+
+    /// Writes through another name of the file cause no event in its directory. Returns whether they were not watched yet.
+    pub(crate) fn watch_linked(&mut self, inode: Inode, file: &File) -> io::Result<bool> {
+        let ([first, _], [files, _]) = (&self.queues, &mut self.files);
+        let watch = add(first, &own_path(file), WatchMask::MODIFY | WatchMask::ATTRIB)?;
+        files.insert(watch, inode);
+        Ok(self.linked.insert(inode, watch) != Some(watch))
+    }
+
+    /// Watches a file that was linked into place, until counting begins anew. Its writer may still have it open under a removed name.
+    pub(crate) fn watch_for_now(&mut self, inode: Inode, file: &File) {
+        let ([first, _], [files, _]) = (&self.queues, &mut self.files);
+        if files.len().saturating_sub(self.linked.len()) <= MAX_COUNTED
+            && let Ok(watch) = add(first, &own_path(file), WatchMask::MODIFY | WatchMask::ATTRIB)
+        {
+            files.insert(watch, inode);
+        }
+    }
+
+    pub(crate) fn is_counted(&self, inode: Inode) -> bool {
+        self.counted.contains(&inode)
+    }
+
+    /// Counts the writes to a file in this directory. If that fails, the counts disagree, and the file is compared in full.
+    pub(crate) fn count(&mut self, inode: Inode, file: &Path, directory: &Path) -> io::Result<()> {
+        for (queue, files) in self.queues.iter().zip(&mut self.files) {
+            files.insert(add(queue, file, WatchMask::MODIFY | WatchMask::MASK_ADD)?, inode);
+        }
+        let [_, second] = &self.queues;
+        self.separators.insert(add(second, directory, WatchMask::MODIFY)?);
+        self.counted.insert(inode);
+        Ok(())
+    }
+
+    /// Makes the file's next call add its watches again. It may be in another directory now.
+    pub(crate) fn recount(&mut self, inode: Inode) {
+        self.counted.remove(&inode);
+    }
+
+    pub(crate) fn has_events(&self) -> bool {
+        let [first, _] = &self.queues;
+        !self.changes.is_empty() || rustix::io::ioctl_fionread(first) != Ok(0)
+    }
+
+    /// Reads the queues, and returns all that has happened.
+    pub(crate) fn take(&mut self) -> Changes {
+        self.drain();
+        let [files, _] = &self.files;
+        if files.len().saturating_sub(self.linked.len()).max(self.separators.len()) > MAX_COUNTED {
+            self.stop_counting();
+        }
+        std::mem::take(&mut self.changes)
+    }
+
+    /// Moves the queued events into `changes`.
+    pub(crate) fn drain(&mut self) {
+        for (index, (queue, files)) in self.queues.iter_mut().zip(&mut self.files).enumerate() {
+            loop {
+                let events = match queue.read_events(&mut self.buffer) {
+                    Ok(events) => events,
+                    Err(error) => {
+                        self.changes.has_overflowed |= error.kind() != io::ErrorKind::WouldBlock;
+                        break;
+                    }
+                };
+                for event in events {
+                    let watch = event.wd.get_watch_descriptor_id();
+                    // If the second queue overflows, the counts disagree.
+                    self.changes.has_overflowed |= index == 0 && event.mask.contains(EventMask::Q_OVERFLOW);
+                    match (event.name, files.get(&watch).copied()) {
+                        (Some(name), _) if index == 0 => {
+                            self.changes.note(watch, name.as_bytes().to_vec(), decode(event.mask, event.cookie));
+                        }
+                        (None, Some(inode)) if event.mask.contains(EventMask::IGNORED) => {
+                            files.remove(&watch);
+                            self.counted.remove(&inode);
+                            self.linked.retain(|_, other| index > 0 || *other != watch);
+                        }
+                        (None, Some(inode)) => {
+                            let counts = &mut self.changes.inodes.entry(inode).or_default().modified;
+                            if let Some(count) = counts.get_mut(index) {
+                                *count += u64::from(event.mask.contains(EventMask::MODIFY));
+                            }
+                        }
+                        // The root has no parent that would report its removal.
+                        (None, None) if event.mask.contains(EventMask::DELETE_SELF) => {
+                            self.changes.note(watch, Vec::new(), Event::Deleted);
+                        }
+                        (Some(_), _) | (None, None) => {}
+                    }
+                }
+            }
+        }
+    }
+
+    fn stop_counting(&mut self) {
+        self.counted.clear();
+        for (index, (queue, files)) in self.queues.iter().zip(&mut self.files).enumerate() {
+            files.retain(|watch, inode| {
+                let stays = index == 0 && self.linked.contains_key(inode);
+                if !stays {
+                    remove(queue, *watch);
+                }
+                stays
+            });
+        }
+        let [_, second] = &self.queues;
+        for watch in self.separators.drain() {
+            remove(second, watch);
+        }
+    }
+}
+
+fn decode(mask: EventMask, cookie: u32) -> Event {
+    let kinds = [
+        (EventMask::CREATE, Event::Created),
+        (EventMask::DELETE, Event::Deleted),
+        (EventMask::MOVED_FROM, Event::MovedFrom(cookie)),
+        (EventMask::MOVED_TO, Event::MovedTo(cookie)),
+        (EventMask::MODIFY, Event::Modified),
+        (EventMask::CLOSE_WRITE, Event::Closed),
+    ];
+    kinds.into_iter().find(|(bit, _)| mask.contains(*bit)).map_or(Event::Described, |(_, event)| event)
+}
+
+/// A path that refers to this very file, wherever it has been moved.
+pub(crate) fn own_path(file: &File) -> std::path::PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+fn add(queue: &Inotify, path: &Path, mask: WatchMask) -> io::Result<WatchId> {
+    Ok(queue.watches().add(path, mask)?.get_watch_descriptor_id())
+}
+
+/// The kernel may have removed the watch already, with its file.
+fn remove(queue: &Inotify, watch: WatchId) {
+    rustix::fs::inotify::remove_watch(queue, watch).unwrap_or_default();
+}

@@ -1,0 +1,74 @@
+//! Why a singleton's files cannot be stored or read.
+
+use std::io;
+use std::path::PathBuf;
+
+use outrigger_capture::{CaptureError, DirectoryError, FilterError};
+use outrigger_files::{LimitError, LoadError, Refusal, Superseded};
+use outrigger_gate::ListenError;
+
+use crate::keyspace::Failure;
+
+/// Why a singleton's files cannot be stored or read.
+#[derive(Debug, thiserror::Error)]
+pub enum FilesError {
+    /// A request has failed.
+    #[error(transparent)]
+    Cluster(#[from] Failure),
+    /// The keys are no state.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    /// The directory cannot be used.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    /// No cut can be taken.
+    #[error(transparent)]
+    Capture(#[from] CaptureError),
+    /// The cut does not fit.
+    #[error(transparent)]
+    Limit(#[from] LimitError),
+    /// The program cannot be observed.
+    #[error(transparent)]
+    Filter(#[from] FilterError),
+    /// The gate's port is taken.
+    #[error(transparent)]
+    Listen(#[from] ListenError),
+    /// This process may not write any more.
+    #[error(transparent)]
+    Superseded(#[from] Superseded),
+    /// The stored files are not those that the directory knows.
+    #[error("{path:?} is kept as it is, because {refusal}")]
+    Refused {
+        /// The directory.
+        path: PathBuf,
+        /// Why, and the remedy.
+        refusal: Refusal,
+    },
+    /// Another client has deleted the head.
+    #[error("the stored files were deleted")]
+    Deleted,
+    /// Format 2 would keep that candidate from ever leading.
+    #[error(
+        "the candidate {0:?} runs an earlier release, which could not read what this one stores: restart it with this release; on \
+         Kubernetes, delete its pod"
+    )]
+    EarlierCandidate(String),
+    /// An import needs permission to replace them.
+    #[error("the election {election:?} has files already ({count} entries, {bytes} bytes): pass --replace to give them up")]
+    HasFiles {
+        /// Its name.
+        election: String,
+        /// The number of entries.
+        count: u64,
+        /// Their size.
+        bytes: u64,
+    },
+    /// There is nothing to export.
+    #[error(
+        "no files are stored for the election {0:?}: check --election, which is the name that was given to `outrigger elect`"
+    )]
+    NothingStored(String),
+    /// A thread, a socket or a temporary file cannot be used.
+    #[error("the files cannot be served ({0}): check the limits of open files and processes, and the volume's free space")]
+    System(#[from] io::Error),
+}

@@ -1,0 +1,62 @@
+//! Stores a directory as a new generation. It reads nothing of the previous one, so it can replace damaged files too.
+
+use outrigger_capture::Capture;
+use outrigger_files::{Cut, FORMAT, Fence, Head, LoadError, Writer};
+
+use crate::error::FilesError;
+use crate::keyspace::Keyspace;
+use crate::store::{Store, give_up_after};
+use crate::{random_origin, unix_time};
+
+/// With the pauses between them, these attempts outlast a few elections.
+const ATTEMPTS: u32 = 300;
+
+impl<K: Keyspace> Store<K> {
+    /// The head that an import would replace, with its revision.
+    ///
+    /// # Errors
+    /// If files are stored and must not be replaced, or a candidate could not read the import.
+    pub async fn head_for_import(&mut self, replaces: bool) -> Result<(Head, i64), FilesError> {
+        let found = self.get(self.keys.head(), &mut give_up_after(5)).await?;
+        let head = match found.as_ref().map(|found| Head::parse(&found.value)) {
+            Some(Err(LoadError::Damaged(_))) if replaces => Head::empty(random_origin()),
+            Some(parsed) => parsed?,
+            None => Head::empty(random_origin()),
+        };
+        if head.cut > 0 && !replaces {
+            return Err(FilesError::HasFiles { election: self.election.clone(), count: head.count, bytes: head.bytes });
+        }
+        if head.format != FORMAT {
+            self.check_candidates(&mut give_up_after(5)).await?;
+        }
+        Ok((head, found.map_or(0, |found| found.mod_revision)))
+    }
+}
+
+/// Stores a capture [of a source](Capture::of_source) while `fence`, the import's key, exists. Returns whether it has replaced files.
+///
+/// # Errors
+/// If the files do not fit, or the cluster keeps failing. The stored files are then as they were.
+pub async fn import<K: Keyspace>(
+    store: &mut Store<K>,
+    fence: Fence,
+    capture: &mut Capture,
+    replaces: bool,
+) -> Result<bool, FilesError> {
+    let (head, head_revision) = store.head_for_import(replaces).await?;
+    let quota = store.keyspace.quota().await.unwrap_or(u64::MAX);
+    let (mut cleanup, had_files) = (Cut::before_generation(&head, &store.keys), head.cut > 0);
+    let (writer, on_failure) = (&mut Writer::new(store.keys.clone(), fence, head_revision), &mut give_up_after(ATTEMPTS));
+    let reserved = head.reserved;
+    capture.tree.supersede(head);
+    // The leader may be writing a generation with the same number. If the head stayed untouched and this import died after its cleanup,
+    // the leader could complete that generation without the deleted keys.
+    store.commit(writer, capture.tree.reserve(reserved), on_failure).await?;
+    store.advance(writer, &mut cleanup, capture, on_failure).await?;
+    store.reserve(writer, &mut capture.tree, quota, on_failure).await?;
+    let mut cut = Cut::at(unix_time());
+    store.advance(writer, &mut cut, capture, on_failure).await?;
+    store.advance(writer, &mut cut, capture, on_failure).await?;
+    store.return_surplus(writer, &mut capture.tree, quota, on_failure).await?;
+    Ok(had_files)
+}

@@ -1,0 +1,37 @@
+//! Stores a singleton's files in the cluster (docs/internals/adr/0029-singleton-files.md).
+//!
+//! [`Files`] is what a candidate keeps between its runs. Each run has a [`Session`] with two threads: one stores the changes, and the
+//! other is the gate. [`import`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`].
+
+mod candidate;
+mod download;
+mod error;
+mod import;
+mod keyspace;
+mod prepare;
+mod quota;
+mod replicate;
+mod session;
+mod status;
+mod store;
+
+pub use candidate::{Files, KEY_SUFFIX, Options};
+pub use download::{Download, Downloaded};
+pub use error::FilesError;
+pub use import::import;
+pub use keyspace::{Failure, FailureKind, Keyspace};
+pub use session::{Session, Stage};
+pub use status::Status;
+pub use store::{OnFailure, Store, compare, give_up_after, put};
+
+/// Seconds since 1970.
+fn unix_time() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed()
+}
+
+/// A new [origin](outrigger_files::Head::origin).
+fn random_origin() -> u64 {
+    use std::hash::BuildHasher as _;
+    // JSON tools round larger numbers.
+    std::hash::RandomState::new().hash_one(()) >> 11
+}

@@ -1,0 +1,251 @@
+//! One run's work on the files: stores each change, and lets the output go that has waited for it.
+//!
+//! It has a thread of its own, because it reads files with blocking calls. One cut is in flight at a time, and all output that arrives
+//! meanwhile shares the next.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use outrigger_capture::{Capture, CaptureError, Monitor, is_planted};
+use outrigger_files::{Cut, Fence, Head, Known, Loaded, Operation, Position, Transaction, Writer};
+use outrigger_proto::etcdserverpb as pb;
+use outrigger_settings::files::Upgrade;
+use tokio::time::{sleep, timeout};
+
+use crate::candidate::Files;
+use crate::error::FilesError;
+use crate::keyspace::{Failure, Keyspace};
+use crate::prepare::Prepared;
+use crate::status::{NAMED_FILES, Status};
+use crate::store::{Store, below};
+use crate::unix_time;
+
+/// How soon a change is stored if no output waits for it.
+const CUT_INTERVAL: Duration = Duration::from_millis(100);
+/// Such cuts hold the program for at most one part in this many of the time.
+const UNWANTED_SHARE: u32 = 10;
+/// How often a leader checks for an import and for deleted keys, and updates its warnings.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
+/// The pause after a failure that needs a person.
+const BLOCKED_PAUSE: Duration = Duration::from_secs(1);
+/// How many changes of the program's version are remembered.
+const MAX_UPGRADES: usize = 8;
+
+pub(crate) struct Replicator<'a, K> {
+    files: &'a Files<K>,
+    monitor: Arc<Monitor>,
+    store: Store<K>,
+    fence: Fence,
+    writer: Writer,
+    capture: Capture,
+    cluster: u64,
+    quota: u64,
+    /// For how long the last cut held the program.
+    held_for: Duration,
+}
+
+impl<'a, K: Keyspace> Replicator<'a, K> {
+    /// Brings the directory to the stored state. If nothing is stored, or format 1 is, it stores the directory as a new generation.
+    pub(crate) async fn start(files: &'a Files<K>, monitor: Arc<Monitor>, fence: Fence) -> Result<Self, FilesError> {
+        let mut store = files.store.clone();
+        let Prepared { loaded, head_revision, cluster, dropped } = files.prepare(&mut store).await?;
+        let Loaded { tree, names, mut cleanup } = loaded;
+        files.status.progressed();
+        let mut replicator = Self {
+            files,
+            quota: store.keyspace.quota().await.unwrap_or(u64::MAX),
+            writer: Writer::new(store.keys.clone(), fence.clone(), head_revision),
+            capture: Capture::new(Arc::clone(&monitor), tree, names),
+            monitor,
+            store,
+            fence,
+            cluster,
+            held_for: Duration::ZERO,
+        };
+        replicator.report_head();
+        // This proves that nobody has written since the files were read.
+        let revision = replicator.commit(Transaction::default()).await?;
+        replicator.advance(&mut cleanup).await?;
+        if !dropped.is_empty() {
+            files.status.note_dropped(&dropped, revision);
+            replicator.record_version(revision, true).await?;
+        }
+        replicator.store_changes(false).await?;
+        if dropped.is_empty() {
+            replicator.record_version(revision.max(replicator.writer.head_revision()), false).await?;
+        }
+        let Head { count, bytes, .. } = *replicator.capture.tree.head();
+        (files.options.log)(&format!(
+            "the directory has the stored files: {count} entries, {bytes} bytes, as of revision {revision}"
+        ));
+        Ok(replicator)
+    }
+
+    /// Stores changes until this process may not do so any more.
+    pub(crate) async fn run(mut self) -> Result<Infallible, FilesError> {
+        let [mut checked_at, mut audited_at, mut sliced_at] = [Instant::now(); 3];
+        loop {
+            let pause = CUT_INTERVAL.max(self.held_for * UNWANTED_SHARE).min(CHECK_INTERVAL);
+            timeout(pause, self.files.wanted.notified()).await.unwrap_or_default();
+            if audited_at.elapsed() >= AUDIT_INTERVAL {
+                audited_at = Instant::now();
+                self.capture.begin_audit();
+            }
+            let audits = self.capture.is_auditing() && sliced_at.elapsed() >= CUT_INTERVAL;
+            if audits {
+                sliced_at = Instant::now();
+            }
+            let mut result = Ok(());
+            if audits || self.capture.tree.has_changes() || self.monitor.has_waiters() || !self.monitor.is_quiet() {
+                result = self.store_changes(audits).await;
+            }
+            if result.is_ok() && checked_at.elapsed() >= CHECK_INTERVAL {
+                result = self.check().await;
+                checked_at = Instant::now();
+            }
+            if let Err(FilesError::Deleted) = result {
+                self.writer = Writer::new(self.store.keys.clone(), self.fence.clone(), 0);
+                result = self.store_again().await;
+            }
+            result?;
+        }
+    }
+
+    /// Stores all changes so far, and releases the output that has waited for them.
+    async fn store_changes(&mut self, audits: bool) -> Result<(), FilesError> {
+        loop {
+            match self.take_cut(audits).await {
+                Ok(()) => break,
+                Err(error @ FilesError::Capture(CaptureError::Changing(_) | CaptureError::Missing(_))) => {
+                    self.files.status.failed(&format!("responses wait, because {error}"));
+                    sleep(CUT_INTERVAL / 5).await;
+                }
+                Err(error @ (FilesError::Capture(_) | FilesError::Limit(_))) => {
+                    self.files.status.block(&format!("responses wait, because {error}"));
+                    sleep(BLOCKED_PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+            // An import must be able to replace files that cannot be stored, and a raised quota must be noticed.
+            self.check_fence().await?;
+        }
+        let mut cut = Cut::default();
+        if is_planted("early-release") {
+            self.capture.release_output();
+        }
+        if self.capture.tree.has_changes() {
+            cut = Cut::at(unix_time());
+            self.advance(&mut cut).await?;
+            let Head { origin, cut, .. } = *self.capture.tree.head();
+            let latest = Some(Position { cluster: self.cluster, origin, cut });
+            // The program may be removing the directory. The next check writes the marks again.
+            drop(self.files.directory.remember(|_| Known { held: Some(origin), latest }));
+            self.report_head();
+        }
+        self.capture.stored();
+        self.files.status.progressed();
+        // The garbage is deleted while the output is on its way.
+        self.advance(&mut cut).await
+    }
+
+    async fn take_cut(&mut self, audits: bool) -> Result<(), FilesError> {
+        let began = Instant::now();
+        let taken = self.capture.take(self.quota, audits);
+        self.held_for = began.elapsed();
+        taken?;
+        if !self.capture.tree.has_changes() {
+            return Ok(());
+        }
+        let on_failure = &mut report_to(&self.files.status);
+        self.store.reserve(&mut self.writer, &mut self.capture.tree, self.quota, on_failure).await
+    }
+
+    async fn advance(&mut self, cut: &mut Cut) -> Result<(), FilesError> {
+        let on_failure = &mut report_to(&self.files.status);
+        self.store.advance(&mut self.writer, cut, &mut self.capture, on_failure).await
+    }
+
+    async fn commit(&mut self, transaction: Transaction) -> Result<i64, FilesError> {
+        self.store.commit(&mut self.writer, transaction, &mut report_to(&self.files.status)).await
+    }
+
+    /// Returns whether the cluster has responded. The campaign reports an outage.
+    async fn check_fence(&mut self) -> Result<bool, FilesError> {
+        match self.store.commit(&mut self.writer, Transaction::default(), &mut Err).await {
+            Err(FilesError::Cluster(_)) => return Ok(false),
+            verified => verified?,
+        };
+        self.quota = self.store.keyspace.quota().await.unwrap_or(self.quota);
+        Ok(true)
+    }
+
+    async fn check(&mut self) -> Result<(), FilesError> {
+        drop(self.files.directory.repair_marks());
+        let tree = &self.capture.tree;
+        self.files.status.set_findings(&self.capture.findings(NAMED_FILES), tree.needed_bytes(), self.quota);
+        let request = pb::RangeRequest { count_only: true, ..below(&self.store.keys.generation(tree.head().generation)) };
+        let Ok(counted) = self.store.range(request, &mut Err).await else { return Ok(()) };
+        if !self.check_fence().await? {
+            return Ok(());
+        }
+        if counted.count.unsigned_abs() != self.capture.tree.key_count() {
+            return self.store_again().await;
+        }
+        let on_failure = &mut report_to(&self.files.status);
+        self.store.return_surplus(&mut self.writer, &mut self.capture.tree, self.quota, on_failure).await?;
+        self.files.status.progressed();
+        Ok(())
+    }
+
+    /// The directory is now the only whole copy.
+    async fn store_again(&mut self) -> Result<(), FilesError> {
+        self.capture.restart();
+        self.advance(&mut Cut::before_generation(self.capture.tree.head(), &self.store.keys)).await?;
+        (self.files.options.log)("warning: another client has deleted or added keys of the stored files: storing all files again");
+        self.store_changes(false).await
+    }
+
+    /// A new version may migrate the schema and then fail, so the revision before its first run is recorded before it starts. So is the
+    /// last one that has files which are about to be dropped.
+    async fn record_version(&mut self, revision: i64, drops_files: bool) -> Result<(), FilesError> {
+        let Some(version) = self.files.options.program_version.clone() else { return Ok(()) };
+        let key = self.store.keys.versions();
+        let recorded = self.store.get(key.clone(), &mut report_to(&self.files.status)).await?.unwrap_or_default();
+        let mut upgrades: Vec<Upgrade> = serde_json::from_slice(&recorded.value).unwrap_or_default();
+        if drops_files || upgrades.last().is_none_or(|last| last.version != version) {
+            upgrades.push(Upgrade { version, revision });
+            upgrades.drain(..upgrades.len().saturating_sub(MAX_UPGRADES));
+            let value = serde_json::to_vec(&upgrades).unwrap_or_default();
+            self.commit(Transaction::beside_files(Operation::Put { key, value })).await?;
+        }
+        self.files.status.update(|report| report.upgrades = upgrades);
+        Ok(())
+    }
+
+    fn report_head(&self) {
+        let head = self.capture.tree.head();
+        self.files.status.update(|report| {
+            report.bytes = head.bytes;
+            report.count = head.count;
+            report.revision = self.writer.head_revision();
+            report.stored_at = head.time;
+        });
+    }
+}
+
+impl<K> Drop for Replicator<'_, K> {
+    fn drop(&mut self) {
+        // Without the marks, the next start would refuse the directory, and says so.
+        drop(self.files.directory.repair_marks());
+    }
+}
+
+/// Never gives up.
+fn report_to(status: &Status) -> impl FnMut(Failure) -> Result<(), Failure> {
+    move |failure| {
+        status.failed(&format!("responses wait, because the cluster does not store the changes: {failure}"));
+        Ok(())
+    }
+}

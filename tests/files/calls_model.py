@@ -1,0 +1,132 @@
+"""Runs calls.py under `outrigger elect --files`, and checks every stored revision: calls_model.py OUTRIGGER ENDPOINT FOLDER SEED COUNT
+
+A revision must be the directory as it was at one moment. The revision that is read after some output has arrived must be of a moment
+after that output was sent. The gate and the program listen on the endpoint's loopback address. It needs only the standard library,
+because `make test` runs it.
+"""
+
+import contextlib
+import http.client
+import json
+import math
+import select
+import shutil
+import socket
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+import calls
+
+TIMEOUT_SECONDS = 120
+# Output that is released before its cut is stored then arrives while the cluster still lacks that cut.
+REQUEST_DELAY_SECONDS = 0.003
+MESSAGE_BYTES = 20
+
+Intervals = list[tuple[float, float]]
+
+
+def slow_link(host: str, endpoint: str) -> str:
+    """An address that leads to the endpoint."""
+    server = socket.create_server((host, 0))
+
+    def copy(source: socket.socket, target: socket.socket, delay: float) -> None:
+        target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 22):
+                time.sleep(delay)
+                target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
+
+    def accept() -> None:
+        while True:
+            client, member = server.accept()[0], socket.create_connection((host, int(endpoint.rsplit(":", 1)[1])))
+            for ends in ((client, member, REQUEST_DELAY_SECONDS), (member, client, 0)):
+                threading.Thread(target=copy, args=ends, daemon=True).start()
+
+    threading.Thread(target=accept, daemon=True).start()
+    return f"{host}:{server.getsockname()[1]}"
+
+
+def run(outrigger: str, endpoint: str, folder: Path, seed: int, count: int) -> tuple[int, dict[int, int]]:
+    """Returns the revision before the first call, and for later ones the latest time at which output was sent that had arrived by then."""
+    # The address is this test's own, and these ports are below the ephemeral ones.
+    host, port, root = endpoint.rsplit(":", 1)[0], 20_000 + seed % 1000 * 3, folder / "directory"
+    store = http.client.HTTPConnection(endpoint, timeout=TIMEOUT_SECONDS)
+
+    def revision() -> int:
+        store.request("POST", "/v3/kv/range", '{"key": "AA=="}')
+        return int(json.load(store.getresponse())["header"]["revision"])
+
+    program = [sys.executable, "-B", Path(calls.__file__).resolve(), root, folder, str(seed), str(count), host, str(port)]
+    flags = [f"--endpoint={slow_link(host, endpoint)}", "--ttl=60", f"--files={root}", f"--gate={host}:{port + 2}:{port + 1}"]
+    with contextlib.ExitStack() as stack:
+        server, datagrams = stack.enter_context(socket.create_server((host, port))), stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        datagrams.bind((host, port))
+        server.settimeout(TIMEOUT_SECONDS)
+        wrapper = stack.enter_context(subprocess.Popen([outrigger, "elect", f"calls-{seed}", *flags, "--", *program]))
+        stack.callback(wrapper.kill)
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while (gated := stack.enter_context(socket.socket())).connect_ex((host, port + 2)):
+            assert wrapper.poll() is None and time.monotonic() < deadline, "the gate did not open"
+            time.sleep(0.02)
+        assert gated.recv(1) == b"!"
+        first, sent = revision(), {}
+        gated.sendall(b"!")
+        outsider = stack.enter_context(subprocess.Popen([*program, str(calls.OUTSIDER)]))
+        stack.callback(outsider.kill)
+        sources, asked_at = [gated, stack.enter_context(server.accept()[0]), datagrams], math.inf
+        while max(sent.values(), default=0) < asked_at:
+            assert wrapper.poll() is None and time.monotonic() < deadline, "the program did not finish"
+            if asked_at == math.inf and all((folder / f"times-{actor}").exists() for actor in range(calls.ACTORS)):
+                asked_at = time.monotonic_ns()
+                gated.sendall(b"!")
+            if times := [int(source.recv(MESSAGE_BYTES, socket.MSG_WAITALL)) for source in select.select(sources, [], [], 0.05)[0]]:
+                current = revision()
+                sent[current] = max(*times, sent.get(current, 0))
+    return first, sent
+
+
+def moments(folder: Path, seed: int, count: int) -> list[dict[str, Intervals]]:
+    """For each actor, when it may have had each of its states: from the beginning of one call to the end of the next."""
+    root = folder / "replay"
+    calls.prepare(root)
+    found = []
+    for number in range(calls.ACTORS):
+        actor, times = calls.Actor(root, seed, number), json.loads((folder / f"times-{number}").read_text())
+        states: dict[str, Intervals] = {}
+        for done in range(count + 1):
+            interval = (times[done - 1][0] if done else -math.inf, times[done][1] if done < count else math.inf)
+            states.setdefault(calls.digest(root, number), []).append(interval)
+            with contextlib.suppress(OSError):
+                actor.next_call()()
+        found.append(states)
+    return found
+
+
+def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> None:
+    folder = parent / f"calls-{seed}"
+    folder.mkdir()
+    first, sent = run(outrigger, endpoint, folder, seed, count)
+    states, export, earliest = moments(folder, seed, count), folder / "export", -math.inf
+    for revision in range(first, max(sent) + 1):
+        words = ["files", "export", f"--election=calls-{seed}", f"--rev={revision}", export]
+        subprocess.run([outrigger, f"--endpoint={endpoint}", "--timeout=60s", *words], check=True, capture_output=True)
+        possible: Intervals = [(earliest, math.inf)]
+        for actor, known in enumerate(states):
+            own = known.get(calls.digest(export, actor))
+            assert own, f"seed {seed}: revision {revision} has files that actor {actor} never had"
+            possible = [(max(a, c), min(b, d)) for a, b in possible for c, d in own if max(a, c) <= min(b, d)]
+        assert possible, f"seed {seed}: revision {revision} is of no single moment"
+        possible = [(max(begin, sent.get(revision, 0)), end) for begin, end in possible if end >= sent.get(revision, 0)]
+        assert possible, f"seed {seed}: output had arrived, but revision {revision} lacks a change that preceded it"
+        earliest = min(begin for begin, _ in possible)
+        shutil.rmtree(export)
+    assert max(sent) - first > 3, "the calls were stored in too few cuts to prove anything"
+    print(f"seed {seed}: {max(sent) - first + 1} revisions")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], sys.argv[2], Path(sys.argv[3]), int(sys.argv[4]), int(sys.argv[5]))
