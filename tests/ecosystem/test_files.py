@@ -1,11 +1,9 @@
 """The gate of `outrigger elect --files`, its limits and refusals, and `outrigger files`."""
 
-import contextlib
 import io
 import json
 import os
 import random
-import select
 import signal
 import socket
 import sqlite3
@@ -17,61 +15,10 @@ import tarfile
 import pytest
 from backup_store import Store
 from election import needs_root
-from processes import PATIENCE_SECONDS, ROOT, holds, run, until
-from servers import OUTRIGGER, b64
-from singleton_files import INNER, OUTER, Hosts
-
-PREFIX = "outrigger.dev/files/job/"
-# As in a pod, where the operator asks for the report.
-SOCKET = "--socket={.socket}"
-
-
-def puppet(directory, address):
-    return [sys.executable, "-B", ROOT / "tests/files/puppet.py", directory, address]
-
-
-class Client:
-    def __init__(self, host, port=OUTER):
-        self.socket = socket.create_connection((host.ip, port), PATIENCE_SECONDS)
-
-    def send(self, code):
-        self.socket.sendall(json.dumps(code).encode() + b"\n")
-        return self
-
-    def do(self, code):
-        assert self.send(code).socket.recv(3) == b"ok\n"
-        return self
-
-    def is_waiting(self):
-        return not select.select([self.socket], [], [], 0)[0]
-
-
-@pytest.fixture
-def start(site):
-    def start(*flags, **options):
-        hosts = Hosts(site, puppet, "--ttl=60", *flags, size=1, **options)
-        stack.enter_context(contextlib.closing(hosts))
-        hosts.all[0].start()
-        return hosts, hosts.all[0]
-
-    with contextlib.ExitStack() as stack:
-        yield start
-
-
-def restart(hosts, host):
-    token = hosts.election()[0]
-    host.wrapper.child.terminate()
-    host.wrapper.child.wait()
-    host.start()
-    return hosts.leader(after=token)
-
-
-def blocked(host):
-    return until("a reason to wait", lambda: host.report()["blocked"])
-
-
-def write(name, content="'x'"):
-    return f"with open({name!r}, 'w') as file: file.write({content})"
+from processes import PATIENCE_SECONDS, holds, run, until
+from puppets import PREFIX, SOCKET, Client, blocked, restart, write
+from servers import OUTRIGGER
+from singleton_files import INNER
 
 
 def archive(*members, end=True):
@@ -174,51 +121,50 @@ def test_what_a_program_writes_while_it_stops_is_stored(start):
     assert (host.directory / "log").read_text() == "open"
 
 
-def test_a_file_that_stays_open_is_named_and_an_ignored_one_is_not(start):
-    hosts, host = start(SOCKET, "--ignore=*.log", "--ignore=*-wal")
+def test_an_open_file_is_stored_and_a_databases_wal_cannot_be_ignored(start):
+    hosts, host = start("--ignore=*.log", "--ignore=*-wal")
     code = "global a, b; a, b = open('state.bolt', 'w'), open('x.log', 'w'); print(1, file=a, flush=True); print(1, file=b, flush=True)"
     database = "global db; db = sqlite3.connect('a.db', isolation_level=None); db.executescript('PRAGMA journal_mode=WAL; CREATE TABLE t (a)')"
     Client(hosts.leader()).do(code).do(database)
-    (warning,) = until("the warning", lambda: host.report()["warnings"], 2 * PATIENCE_SECONDS)
-    assert '"state.bolt"' in warning and warning in host.wrapper.log()
-    assert run(["sqlite3", hosts.export() / "a.db", ".tables"]) == "t"
-    Client(host).do("a.close(); b.close()")
-    until("no warning", lambda: not host.report()["warnings"])
-    assert sorted(file.name for file in hosts.export().iterdir()) == ["a.db", "state.bolt"]
+    export = hosts.export()
+    assert sorted(file.name for file in export.iterdir()) == ["a.db", "state.bolt"]
+    assert run(["sqlite3", export / "a.db", ".tables"]) == "t" and (export / "state.bolt").read_text() == "1\n"
+    restart(hosts, host)
+    assert (host.directory / "x.log").read_text() == "1\n", "an ignored file stays"
 
 
 @pytest.mark.parametrize(
     ("change", "remedy", "reason"),
     [
         (write("big", "'x' * (30 << 20)"), "os.remove('big')", "quota of 32 MiB"),
-        ("with open('big', 'w') as file: file.truncate(2 << 30)", "os.remove('big')", 'limit of 1 GiB, and the largest is "big"'),
-        (
-            "global db; db = sqlite3.connect('a.db', check_same_thread=False); db.executescript('PRAGMA locking_mode=EXCLUSIVE; CREATE TABLE t (a)')",
-            "db.close()",
-            '"a.db" stays locked',
-        ),
+        ("with open('big', 'w') as file: file.truncate(2 << 40)", "os.remove('big')", '"big" is longer than 1 TiB'),
+        ("os.rename(os.getcwd(), os.getcwd() + '.moved')", "os.mkdir(os.getcwd().removesuffix('.moved'))", "does not exist"),
     ],
-    ids=["quota", "size", "lock"],
+    ids=["quota", "length", "directory"],
 )
 def test_what_cannot_be_stored_holds_responses_by_name_until_it_is_undone(start, change, remedy, reason):
     hosts, host = start(SOCKET, member_flags=["--quota-bytes=32MiB"])
     client = Client(hosts.leader()).send(change)
     assert reason in blocked(host) and client.is_waiting()
     hosts.members[0].put("the-quota-is-not-full")
-    Client(host, INNER).do(remedy)
-    assert client.socket.recv(3) == b"ok\n"
+    remedied = Client(host, INNER).send(remedy)
+    assert [client.socket.recv(3), remedied.socket.recv(3)] == [b"ok\n"] * 2
     until("no reason to wait", lambda: not host.report()["blocked"])
 
 
 def test_more_events_than_the_kernel_queues_lose_nothing(start):
     hosts, host = start()
-    hosts.leader()
+    Client(hosts.leader()).do(write("old"))
     host.wrapper.child.send_signal(signal.SIGSTOP)
-    count = int(open("/proc/sys/fs/inotify/max_queued_events").read()) // 2
-    Client(host, INNER).do(f"for n in range({min(count, 20_000)}):\n    " + "with open(str(n), 'w') as file: file.write(str(n))")
+    count = min(int(open("/proc/sys/fs/inotify/max_queued_events").read()) // 2, 20_000)
+    for number in range(count):
+        (host.directory / str(number)).write_text(str(number))
+    before = (host.directory / "old").stat()
+    (host.directory / "old").write_text("y")
+    os.utime(host.directory / "old", ns=(before.st_atime_ns, before.st_mtime_ns))
     host.wrapper.child.send_signal(signal.SIGCONT)
     Client(host).do("")
-    assert {file.name for file in hosts.export().iterdir()} == {str(number) for number in range(min(count, 20_000))}
+    assert {file.name: file.read_text() for file in hosts.export().iterdir()} == {"old": "y"} | {str(number): str(number) for number in range(count)}
 
 
 def test_a_file_that_keeps_being_renamed_or_rewritten_is_always_whole_and_present(start):
@@ -234,7 +180,7 @@ def test_a_file_that_keeps_being_renamed_or_rewritten_is_always_whole_and_presen
 
 
 def test_responses_pass_while_a_background_job_opens_a_large_database_for_each_write(start):
-    hosts, host = start(SOCKET)
+    hosts, host = start()
     create = "PRAGMA journal_mode=WAL; CREATE TABLE big AS SELECT randomblob(30000000); CREATE TABLE t (a)"
     client = Client(hosts.leader()).do(f"db = sqlite3.connect('a.db'); db.executescript({create!r}); db.close()")
     insert = "db = sqlite3.connect('a.db'); db.executescript('INSERT INTO t VALUES ({})'); db.close()"
@@ -242,7 +188,6 @@ def test_responses_pass_while_a_background_job_opens_a_large_database_for_each_w
     for number in range(1, 6):
         client.do(insert.format(number))
         assert run(["sqlite3", hosts.export() / "a.db", "PRAGMA integrity_check", "SELECT max(a) FROM t"]).split() == ["ok", str(number)]
-    assert "keeping one connection open" in until("the advice", lambda: host.report()["advice"])
 
 
 def test_a_program_with_a_rollback_journal_and_no_busy_timeout_is_not_disturbed(start):
@@ -254,7 +199,7 @@ def test_a_program_with_a_rollback_journal_and_no_busy_timeout_is_not_disturbed(
 
 
 @pytest.mark.gate
-def test_a_directory_is_emptied_only_if_its_files_are_stored(start, site):
+def test_a_directory_is_replaced_only_if_its_files_are_stored(start, site):
     hosts, host = start()
     Client(hosts.leader()).do(write("a")).do(f"os.symlink({str(site.folder)!r}, 'link')")
 
@@ -271,16 +216,18 @@ def test_a_directory_is_emptied_only_if_its_files_are_stored(start, site):
     host.wrapper.child.terminate()
     host.wrapper.child.wait()
     assert "did not put there" in refusal(str(host.directory), str(site.folder))
-    assert "the cluster has other files or none" in refusal("job", "typo")
+    assert 'belongs to the election "job"' in refusal("job", "typo")
     hosts.outrigger("del", "--prefix", PREFIX)
-    assert "the cluster has other files or none" in refusal("", "")
+    host.start()
+    until("the refusal", lambda: "the cluster no longer has them" in host.wrapper.log())
+    assert (host.directory / "a").read_text() == "x" and not host.program_pid()
     hosts.files("import", "-", input=archive(("other", None)))
-    assert "the cluster has other files or none" in refusal("", "")
-    assert (host.directory / "a").read_text() == "x"
+    hosts.leader()
+    assert (host.directory / "other").exists() and (host.directory / ".outrigger/replaced-1/a").read_text() == "x"
 
 
 @needs_root
-def test_a_volume_below_the_directory_is_neither_stored_nor_emptied_and_owners_are_kept(start, site):
+def test_a_volume_below_the_directory_is_neither_stored_nor_removed_and_owners_are_kept(start, site):
     hosts, host = start()
     Client(hosts.leader()).do("os.makedirs('sub/a mount')").do(write("sub/own")).do("os.chown('sub/own', 12, 34); os.rmdir('sub/a mount')")
     host.wrapper.child.terminate()
@@ -303,12 +250,12 @@ def test_a_program_does_not_start_on_damaged_or_newer_files(start, damage):
     member = hosts.members[0]
     good = member.revision()
     if damage == "value":
-        member.call("kv/put", key=member.keys()[-1]["key"], value=b64("y"))
+        member.call("kv/deleterange", key=member.keys()[-1]["key"])
     else:
-        member.put(f"{PREFIX}head", '{"format": 2}')
+        member.put(f"{PREFIX}head", '{"format": 3}')
     host.start()
-    expected = "checksum is wrong" if damage == "value" else "format 2"
-    assert expected in blocked(host) and not host.program_pid()
+    expected = "checksum is wrong" if damage == "value" else "format 3"
+    assert expected in blocked(host) and not host.program_pid() and (host.directory / "a").read_text() == "x"
     export = next(hosts.exports)
     assert expected in hosts.files("export", export, code=1).error and not list(export.parent.glob(".outrigger-*")) and not export.exists()
     assert (hosts.export(f"--rev={good}") / "a").read_text() == "x"
@@ -376,5 +323,5 @@ def test_a_bad_source_or_destination_changes_nothing(start, site):
     assert (hosts.export() / "a").exists() and not left.exists()
     client.do("")
     assert not list(outside.iterdir()) and json.loads(hosts.files("status", "-o", "json").stdout)["bytes"] == 1
-    usage = subprocess.run([OUTRIGGER, "elect", "job", f"--files={outside}", "--", "true"], capture_output=True, text=True)
+    usage = subprocess.run([OUTRIGGER, "elect", "job", f"--files={outside}", "--gate-only", "--", "true"], capture_output=True, text=True)
     assert usage.returncode == 2 and "--gate" in usage.stderr

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The name is fixed, because a rolling update from one name to another would elect two leaders.
 pub const ELECTION: &str = "outrigger.dev/singleton";
+/// A candidate's key ends with this if its wrapper reads format 2 of a singleton's files.
+pub const KEY_SUFFIX: &str = "-2";
 /// Where the wrapper listens, on a volume that it shares with the sidecar.
 pub const SOCKET: &str = "/outrigger-elect/socket";
 /// The variable that holds [`Container`] as JSON. An older wrapper ignores a variable, but would reject a flag.
@@ -117,6 +119,12 @@ impl Phase {
         let known = value.rsplit_once(' ').and_then(|(pod, name)| Some((pod, Self::named(name)?)));
         known.map_or((value, None), |(pod, phase)| (pod.trim_matches(['(', ')']), Some(phase)))
     }
+}
+
+/// Whether the candidate with this key reads format 2 of a singleton's files.
+#[must_use]
+pub fn reads_format_2(key: &[u8]) -> bool {
+    key.ends_with(KEY_SUFFIX.as_bytes())
 }
 
 #[cfg(test)]

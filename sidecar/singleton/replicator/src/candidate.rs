@@ -18,8 +18,6 @@ use crate::keyspace::Keyspace;
 use crate::status::Status;
 use crate::store::{Store, is_earlier, request_of};
 
-/// A candidate's key ends with this if it reads format 2.
-pub const KEY_SUFFIX: &str = "-2";
 /// How often a standby reads the head.
 const OBSERVE_INTERVAL: Duration = Duration::from_secs(1);
 

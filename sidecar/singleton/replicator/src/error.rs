@@ -49,7 +49,7 @@ pub enum FilesError {
     Deleted,
     /// Format 2 would keep that candidate from ever leading.
     #[error(
-        "the candidate {0:?} runs an earlier release, which could not read what this one stores: restart it with this release; on \
+        "the candidate {0:?} runs an earlier release, which cannot read the files as this one stores them: restart it with this release; on \
          Kubernetes, delete its pod"
     )]
     EarlierCandidate(String),

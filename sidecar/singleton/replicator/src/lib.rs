@@ -15,7 +15,7 @@ mod session;
 mod status;
 mod store;
 
-pub use candidate::{Files, KEY_SUFFIX, Options};
+pub use candidate::{Files, Options};
 pub use download::{Download, Downloaded};
 pub use error::FilesError;
 pub use import::import;

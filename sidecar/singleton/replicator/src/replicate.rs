@@ -18,7 +18,7 @@ use crate::error::FilesError;
 use crate::keyspace::{Failure, Keyspace};
 use crate::prepare::Prepared;
 use crate::status::{NAMED_FILES, Status};
-use crate::store::{Store, below};
+use crate::store::{Store, below, is_earlier, name_of};
 use crate::unix_time;
 
 /// How soon a change is stored if no output waits for it.
@@ -183,8 +183,10 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
 
     async fn check(&mut self) -> Result<(), FilesError> {
         drop(self.files.directory.repair_marks());
+        let Ok(candidates) = self.store.candidates(&mut Err).await else { return Ok(()) };
+        let earlier = candidates.kvs.iter().find(|candidate| is_earlier(candidate)).map(name_of);
         let tree = &self.capture.tree;
-        self.files.status.set_findings(&self.capture.findings(NAMED_FILES), tree.needed_bytes(), self.quota);
+        self.files.status.set_findings(&self.capture.findings(NAMED_FILES), earlier, tree.needed_bytes(), self.quota);
         let request = pb::RangeRequest { count_only: true, ..below(&self.store.keys.generation(tree.head().generation)) };
         let Ok(counted) = self.store.range(request, &mut Err).await else { return Ok(()) };
         if !self.check_fence().await? {

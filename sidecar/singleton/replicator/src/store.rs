@@ -6,12 +6,12 @@ use outrigger_capture::Capture;
 use outrigger_files::{Condition, Cut, FORMAT, Keys, Operation, Transaction, Writer};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
+use outrigger_settings::singleton::{Phase, reads_format_2};
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;
 use pb::response_op::Response;
 
-use crate::candidate::KEY_SUFFIX;
 use crate::error::FilesError;
 use crate::keyspace::{Failure, FailureKind, Keyspace};
 
@@ -79,8 +79,7 @@ impl<K: Keyspace> Store<K> {
     pub(crate) async fn check_candidates(&mut self, on_failure: OnFailure<'_>) -> Result<Condition, FilesError> {
         let found = self.candidates(on_failure).await?;
         if let Some(earlier) = found.kvs.iter().find(|candidate| is_earlier(candidate)) {
-            let value = String::from_utf8_lossy(&earlier.value);
-            return Err(FilesError::EarlierCandidate(outrigger_settings::singleton::Phase::of_value(&value).0.to_owned()));
+            return Err(FilesError::EarlierCandidate(name_of(earlier)));
         }
         Ok(Condition::NoneCreatedAfter(self.election_prefix(), found.header.map_or(0, |header| header.revision)))
     }
@@ -143,7 +142,11 @@ impl<K: Keyspace> Store<K> {
 
 /// Whether a candidate is of a release that cannot read format 2.
 pub(crate) fn is_earlier(candidate: &KeyValue) -> bool {
-    !candidate.key.ends_with(KEY_SUFFIX.as_bytes())
+    !reads_format_2(&candidate.key)
+}
+
+pub(crate) fn name_of(candidate: &KeyValue) -> String {
+    Phase::of_value(&String::from_utf8_lossy(&candidate.value)).0.to_owned()
 }
 
 pub(crate) async fn pause_after(failure: Failure, on_failure: OnFailure<'_>) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ fn response(candidates: &[(&str, i64, &str)]) -> SingletonResponse {
         member: member.to_owned(),
         token,
         phase: phase.to_owned(),
+        lacks_files_format: false,
     };
     SingletonResponse {
         candidates: candidates.iter().map(candidate).collect(),
@@ -80,6 +81,25 @@ fn the_cluster_is_ready_only_while_the_program_is() {
         );
         assert_eq!(status.phase, Some(phase), "{found}");
         assert_eq!(reconcile(facts, None, &status, 1), status, "one failed call changes nothing");
+    }
+}
+
+#[test]
+fn a_pod_whose_wrapper_cannot_read_the_converted_files_is_not_kept_for_a_trial() {
+    let container = json!({"name": "a", "command": ["a"], "ports": [{"containerPort": 80}], "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
+    let template = json!({"spec": {"containers": [container], "volumes": [{"name": "v", "emptyDir": {}}]}});
+    let pod = json!({"metadata": {"uid": "u", "annotations": {PROGRAM_VERSION_ANNOTATION: "old"}}});
+    let pod: Pod = serde_json::from_value(pod).unwrap();
+    for (has_files, lacks_files_format) in [(true, true), (true, false), (false, true)] {
+        let singleton = json!({"container": "a", "files": has_files.then(|| json!({"volume": "v"}))});
+        let spec = serde_json::from_value(json!({"singleton": singleton, "template": template})).unwrap();
+        let wanted = validate::read(&RaftCluster::new("orders", spec)).0.singleton.unwrap();
+        let mut response = response(&[("orders-0", 5, "verified")]);
+        response.candidates[0].lacks_files_format = lacks_files_format;
+        let previous = SingletonStatus { proven_version: Some("old".to_owned()), ..SingletonStatus::default() };
+        let (pods, mut facts) = ([(PodId::main(0), &pod)].into(), healthy(3));
+        observe(&Observed { wanted: &wanted, response: Some(response), pods, previous, now: Timestamp::UNIX_EPOCH }, &mut facts);
+        assert_eq!(facts.rollout.singleton.unwrap().needs_trial(), !(has_files && lacks_files_format));
     }
 }
 
