@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares a program of tests/clients, and prints its command, one word a line: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|counter-go|lint|sbom|chart|consumers|conformance|conformance-go
+# Prepares a program of tests/clients, and prints its command, one word a line: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|counter-go|lint|sbom|chart|consumers|conformance|conformance-go|programs|h2
 #
 # What it installs is kept in OUTRIGGER_CACHE (.cache at the repository's root), under a name that changes with the pinned versions.
 set -euo pipefail
@@ -21,6 +21,16 @@ venv() { # FOLDER: the Python that has what its requirements.txt pins
     touch "$venv/done"
   fi
   echo "$venv/bin/python"
+}
+jars() { # FOLDER: the folder with the jars that its pom.xml pins
+  local jars
+  jars=$(installed "$1" pom.xml)
+  if [[ ! -e $jars/done ]]; then
+    rm -rf "$jars"
+    mvn --batch-mode --quiet --file "$here/$1/pom.xml" "-Dmaven.repo.local=$cache/maven" "-DoutputDirectory=$jars" dependency:copy-dependencies >&2 || return
+    touch "$jars/done"
+  fi
+  echo "$jars"
 }
 built_with_go() { # FOLDER BINARY
   local out
@@ -53,6 +63,11 @@ sbom) venv ../../scripts/dist ;;
 chart) venv ../chart ;;
 consumers) venv ../consumers ;;
 conformance) venv ../conformance ;;
+programs) venv ../ecosystem/programs ;;
+h2)
+  bash "$root/tests/deps.sh" java >&2
+  jars ../ecosystem/programs
+  ;;
 application-python) venv application-python ;;
 node)
   modules=$(installed node package-lock.json)
@@ -66,18 +81,13 @@ node)
   printf '%s\n' env "NODE_PATH=$modules/node_modules" node "$here/node/client.js"
   ;;
 java)
-  jars=$(installed java pom.xml)
-  if [[ ! -e $jars/done ]]; then
-    rm -rf "$jars"
-    mvn --batch-mode --quiet --file "$here/java/pom.xml" "-Dmaven.repo.local=$cache/maven" "-DoutputDirectory=$jars" dependency:copy-dependencies >&2
-    touch "$jars/done"
-  fi
+  jars=$(jars java)
   classes=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")/java-client
   javac -cp "$jars/*" -d "$classes" "$here/java/Main.java" >&2
   printf '%s\n' java -Xmx256m -XX:TieredStopAtLevel=1 -cp "$classes:$jars/*" Main
   ;;
 *)
-  echo "usage: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|counter-go|lint|sbom|consumers|conformance|conformance-go" >&2
+  echo "usage: tests/clients/build.sh go|rust|python|node|java|application-python|queue|shardmap|dragonboat|counter-go|lint|sbom|consumers|conformance|conformance-go|programs|h2" >&2
   exit 2
   ;;
 esac
