@@ -1,13 +1,12 @@
 """Three hosts, each with a member and a candidate of `outrigger elect --files`, and the programs that run on them."""
 
+import base64
 import contextlib
 import functools
-import hashlib
 import http.client
 import itertools
 import json
 import os
-import random
 import shutil
 import signal
 import socket
@@ -16,9 +15,10 @@ import threading
 import time
 from pathlib import Path
 
+from cluster import HTTP
 from election import child_of, direct
 from processes import PATIENCE_SECONDS, ROOT, run, until
-from servers import OUTRIGGER
+from servers import OUTRIGGER, b64
 
 OUTER, INNER, PROXY = 8000, 8090, 2479
 NOTES = "/api/collections/notes/records"
@@ -77,29 +77,44 @@ class Link:
 
 
 class Host:
-    def __init__(self, site, member, command, flags, is_linked):
-        self.site, self.member, self.ip, self.command, self.flags = site, member, member.host, command, list(flags)
-        self.directory, self.socket = site.folder / f"files-{self.ip}", site.folder / f"{self.ip}.socket"
-        self.link = Link(self.ip) if is_linked else None
+    def __init__(self, hosts, member):
+        self.hosts, self.site, self.member, self.ip = hosts, hosts.site, member, member.host
+        self.command, self.flags = hosts.command, list(hosts.flags)
+        self.directory, self.socket = self.site.folder / f"files-{self.ip}", self.site.folder / f"{self.ip}.socket"
+        self.link = Link(self.ip) if hosts.is_linked else None
         self.wrapper = None
 
     def elect(self):
         flags = [f"--endpoint={self.ip}:{PROXY if self.link else 2379}", f"--value={self.ip}", f"--files={self.directory}"]
+        flags += [f"--gate={self.ip}:{OUTER}:{INNER}"] * self.hosts.is_gated
         command = self.command(self.directory, f"{self.ip}:{INNER}")
-        return [OUTRIGGER, "elect", "job", *flags, f"--gate={self.ip}:{OUTER}:{INNER}", *(flag.format(self) for flag in self.flags), "--", *command]
+        return [OUTRIGGER, "elect", "job", *flags, *(flag.format(self) for flag in self.flags), "--", *command]
 
     def start(self, prefix=()):
         """Starts what does not run."""
         if not self.member.process.is_running():
             self.member.process = self.site.start(self.ip, self.member.process.child.args)
         if not (self.wrapper and self.wrapper.is_running()):
-            self.wrapper = self.site.start(f"wrapper-{self.ip}", [*prefix, *self.elect()])
+            self.wrapper = self.site.start(f"wrapper-{self.ip}", [*self.hosts.container, *prefix, *self.elect()])
+
+    def wrapper_pid(self):
+        return child_of(self.wrapper.child.pid) if self.hosts.container else self.wrapper.child.pid
 
     def program_pid(self):
-        watchdog = child_of(self.wrapper.child.pid, "watchdog")
+        wrapper = self.wrapper_pid()
+        watchdog = wrapper and child_of(wrapper, "watchdog")
         return watchdog and child_of(watchdog)
 
+    def kill(self):
+        """Kills the wrapper, and waits until the program has ended too."""
+        main = self.program_pid()
+        send(signal.SIGKILL, self.wrapper_pid())
+        self.wrapper.child.wait()
+        until("the program to end", lambda: not main or not Path(f"/proc/{main}/cwd").exists())
+
     def is_serving(self):
+        if not self.hosts.is_gated:
+            return bool(self.program_pid())
         with contextlib.suppress(OSError), socket.create_connection((self.ip, INNER), 1), socket.create_connection((self.ip, OUTER), 1):
             return True
         return False
@@ -109,30 +124,54 @@ class Host:
 
 
 class Hosts:
-    def __init__(self, site, command, *flags, size=3, member_flags=(), is_linked=False):
+    """`container` is a prefix of each wrapper's command, which runs the wrapper as its only child."""
+
+    patience_seconds = PATIENCE_SECONDS
+
+    def __init__(self, site, command, *flags, size=3, member_flags=(), is_linked=False, is_gated=True, container=()):
         self.site, self.members = site, site.members(size, *member_flags, found=True)
-        self.all = [Host(site, member, command, flags, is_linked) for member in self.members]
+        self.command, self.flags, self.is_linked, self.is_gated, self.container = command, flags, is_linked, is_gated, container
+        self.all = [Host(self, member) for member in self.members]
         self.exports = (site.folder / f"export-{number}" for number in itertools.count())
+        # The host at which a fault is under way, and the member that is asked first.
+        self.struck, self.asked = None, 0
 
     def start(self):
         for host in self.all:
             host.start()
         return self.leader()
 
+    def candidates(self):
+        """The token, the value and the key of each candidate, the leader first. After an OSError, the next call asks another member."""
+        query = json.dumps({"key": b64("job/"), "range_end": b64("job0")}).encode()
+        try:
+            with HTTP.open(f"{self.members[self.asked].url}/v3/kv/range", query, timeout=1) as response:
+                keys = json.load(response).get("kvs", [])
+        except (OSError, http.client.HTTPException) as error:
+            self.asked = (self.asked + 1) % len(self.members)
+            raise OSError(f"no answer about the election: {error!r}") from error
+        return sorted((int(key["create_revision"]), *(base64.b64decode(key[name]).decode() for name in ("value", "key"))) for key in keys)
+
     def election(self):
         """The token and the value of the key that leads."""
-        found = self.outrigger("get", "--prefix", "job/", "--sort-by=create", "--limit=1", "-o", "json", code=None)
-        keys = json.loads(found.stdout)["kvs"] if found.returncode == 0 else []
-        return (keys[0]["create_revision"], keys[0]["value"]) if keys else (0, None)
+        return until("an answer about the election", lambda: self.candidates() or [(0, None)])[0][:2]
+
+    def serving(self, after):
+        """The token, the host and the key of a leader that serves, if its token is higher than `after`."""
+        for token, ip, key in self.candidates()[:1]:
+            for host in self.all:
+                if host.ip == ip and token > after and host.is_serving():
+                    return token, host, key
+        # Tests that run side by side would spend much of their CPU time on asking.
+        time.sleep(0.05)
+        return None
+
+    def leadership(self, after=0):
+        return until("a leader that serves", lambda: self.serving(after), self.patience_seconds)
 
     def leader(self, after=0):
         """The host that serves, with a higher token than `after`."""
-
-        def find():
-            token, ip = self.election()
-            return next((host for host in self.all if host.ip == ip and token > after and host.is_serving()), None)
-
-        return until("a leader that serves", find)
+        return self.leadership(after)[1]
 
     def outrigger(self, *words, code=0, **options):
         endpoints = ",".join(f"{member.host}:2379" for member in self.members)
@@ -158,39 +197,46 @@ class Hosts:
         return directory
 
     def strike(self, fault, rng):
-        """Causes a fault at the leader, and repairs it. All but `hiccup` and `member` last until another run has begun."""
-        leader = self.leader()
-        token = self.election()[0]
-        wrapper, member, main = leader.wrapper.child.pid, leader.member.process.child.pid, leader.program_pid()
+        """Causes a fault at the leader, repairs it, and returns that host. All but `hiccup` and `member` last until another run has begun.
+
+        On a busy machine the leader may lose its lease, and so its program, at any moment.
+        """
+        token, leader, key = self.leadership()
+        self.struck = leader
+        wrapper, member, main = leader.wrapper_pid(), leader.member.process.child.pid, leader.program_pid()
         others = [host.member.process.child.pid for host in self.all if host is not leader]
         frozen = {"freeze": [wrapper, main, member], "freeze-wrapper": [wrapper], "quorum": others}.get(fault, [])
-        for pid in filter(None, frozen):
-            os.kill(pid, signal.SIGSTOP)
+        send(signal.SIGSTOP, *frozen)
         if fault in ("kill", "kill-host", "lose-directory"):
-            leader.wrapper.kill()
+            send(signal.SIGKILL, wrapper)
         if fault in ("kill-host", "member"):
             leader.member.process.kill()
-        if fault in ("crash", "stop") and main:
-            os.kill(*((main, signal.SIGKILL) if fault == "crash" else (wrapper, signal.SIGTERM)))
+        if fault in ("kill-host", "member", "freeze"):
+            self.asked = (self.all.index(leader) + 1) % len(self.all)
+        if fault in ("crash", "stop"):
+            send(*((signal.SIGKILL, main) if fault == "crash" else (signal.SIGTERM, wrapper)))
         if fault in ("partition", "hiccup"):
             rng.choice([leader.link.requests, leader.link.responses]).clear()
         if fault == "revoke":
-            self.outrigger("del", json.loads(self.outrigger("get", "--prefix", "job/", "--sort-by=create", "-o", "json").stdout)["kvs"][0]["key"])
+            self.outrigger("del", key)
         if fault == "quorum":
             until("the program to be stopped", lambda: not leader.program_pid())
         elif fault in ("hiccup", "member"):
             time.sleep(rng.random() * 1.3)
-        else:
+        elif fault != "crash" or main:
             self.leader(after=token)
-        for pid in filter(None, frozen):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
+        send(signal.SIGCONT, *frozen)
         leader.link.heal()
-        if fault in ("crash", "stop"):
-            until("the wrapper to exit", lambda: not leader.wrapper.is_running() or not main)
+        if fault in ("kill", "kill-host", "lose-directory", "stop"):
+            until("the wrapper to exit", lambda: not leader.wrapper.is_running())
+        if fault == "crash" and main:
+            # A wrapper that had already begun to stop the program stays, and is a candidate again.
+            until("the wrapper to exit", lambda: not leader.wrapper.is_running() or any(it[0] > token and it[1] == leader.ip for it in self.candidates()))
         if fault == "lose-directory":
             shutil.rmtree(leader.directory)
         self.start()
+        self.struck = None
+        return leader
 
     def close(self):
         for host in self.all:
@@ -198,59 +244,25 @@ class Hosts:
                 host.link.close()
 
 
-def request(connection, method, path, body=None, headers=None):
-    connection.request(method, path, body, headers or {})
-    response = connection.getresponse()
-    return response.status, response.read()
+def send(number, *pids):
+    """Signals those of the processes that still exist."""
+    for pid in filter(None, pids):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
-def create_note(connection, text, upload=None):
-    """Returns the record, or None if PocketBase has refused."""
+def note_form(text, upload=None):
+    """The body and the headers of a request that creates a record in PocketBase."""
     boundary = "b" * 40
     parts = [f'--{boundary}\r\nContent-Disposition: form-data; name="text"\r\n\r\n{text}\r\n'.encode()]
     if upload:
         parts += [f'--{boundary}\r\nContent-Disposition: form-data; name="upload"; filename="a.bin"\r\n\r\n'.encode(), upload, b"\r\n"]
-    body = b"".join([*parts, f"--{boundary}--\r\n".encode()])
-    status, response = request(connection, "POST", NOTES, body, {"Content-Type": f"multipart/form-data; boundary={boundary}"})
-    return json.loads(response) if status == 200 else None
+    return b"".join([*parts, f"--{boundary}--\r\n".encode()]), {"Content-Type": f"multipart/form-data; boundary={boundary}"}
 
 
-class NoteWriters:
-    """Clients of PocketBase that try each host in turn, and remember what was acknowledged."""
-
-    def __init__(self, hosts, port, count=4):
-        self.acknowledged, self.is_done = [], False
-        self.threads = [threading.Thread(target=self.write, args=(hosts, port, random.Random(seed)), daemon=True) for seed in range(count)]
-        for thread in self.threads:
-            thread.start()
-
-    def write(self, hosts, port, rng):
-        for host in itertools.cycle(hosts.all):
-            with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(http.client.HTTPConnection(host.ip, port, 2)) as connection:
-                while not self.is_done:
-                    upload = rng.randbytes(rng.choice([100, 100, 5000, 150_000])) if rng.random() < 0.03 else None
-                    if record := create_note(connection, rng.random(), upload):
-                        self.acknowledged.append((record, upload and hashlib.sha256(upload).digest()))
-            if self.is_done:
-                return
-            time.sleep(0.02)
-
-    def await_progress(self):
-        count = len(self.acknowledged)
-        until("acknowledged writes", lambda: len(self.acknowledged) > count + 20)
-
-    def stop(self):
-        self.is_done = True
-        for thread in self.threads:
-            thread.join(PATIENCE_SECONDS)
-
-
-def lost_notes(directory, acknowledged):
-    """The acknowledged records that a PocketBase directory lacks, or whose uploads it lacks."""
-    rows = dict(line.split("|") for line in run(["sqlite3", directory / "data.db", "SELECT id, text FROM notes"]).splitlines())
-
-    def is_kept(record, digest):
-        upload = directory / "storage" / record["collectionId"] / record["id"] / record["upload"]
-        return rows.get(record["id"]) == record["text"] and (not digest or upload.is_file() and hashlib.sha256(upload.read_bytes()).digest() == digest)
-
-    return [record for record, digest in acknowledged if not is_kept(record, digest)]
+def create_note(connection, text):
+    """Returns the record, or None if PocketBase has refused."""
+    connection.request("POST", NOTES, *note_form(text))
+    response = connection.getresponse()
+    body = response.read()
+    return json.loads(body) if response.status == 200 else None
