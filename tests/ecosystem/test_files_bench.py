@@ -3,7 +3,9 @@
 import contextlib
 import functools
 import http.client
+import itertools
 import os
+import random
 import re
 import shutil
 import signal
@@ -24,7 +26,7 @@ pytestmark = pytest.mark.benchmark
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
 POST = """wrk.method, wrk.body, wrk.headers["Content-Type"] = "%s", '%s', "application/json"\n"""
 NOTE = '{"text": "' + "x" * 100 + '"}'
-FLAGS = ["--ignore=auxiliary.db"]
+FLAGS = ["--ignore=auxiliary.db*"]
 QUOTA = ["--quota-bytes=512MiB"]
 
 
@@ -51,11 +53,15 @@ def alone(site, name):
     return ip, INNER
 
 
-def test_pocketbase_through_the_gate_beside_pocketbase_alone_and_with_litestream(site):
+@pytest.mark.parametrize("rival", ["nothing", "litestream"])
+def test_pocketbase_through_the_gate_beside_pocketbase_alone(site, rival):
+    """It uses only flags that 0.4.0 has, so that it can compare any two binaries."""
     hosts = Hosts(site, pocketbase, *FLAGS, member_flags=QUOTA)
     leader = hosts.start()
-    servers = {"alone": alone(site, "alone"), "gate": (leader.ip, OUTER), "litestream": alone(site, "streamed")}
-    site.start("litestream", [program("litestream"), "replicate", site.folder / "streamed/data.db", f"file://{site.folder}/replica"])
+    servers = {"alone": alone(site, "alone"), "gate": (leader.ip, OUTER)}
+    if rival == "litestream":
+        servers["litestream"] = alone(site, "streamed")
+        site.start("litestream", [program("litestream"), "replicate", site.folder / "streamed/data.db", f"file://{site.folder}/replica"])
     figures = {}
     for _ in range(ROUNDS):
         for name, (ip, port) in servers.items():
@@ -103,6 +109,50 @@ def test_time_and_memory_by_the_size_of_the_files(site, mebibytes):
     leader.start()
     until("a handover", lambda: any(host.is_serving() for host in hosts.all if host is not leader), 600)
     print(f"RESULT {mebibytes} MiB: handover directly after the rewrite {time.monotonic() - began:.1f} s")
+
+
+def database_hosts(site, mebibytes):
+    """The leader of new hosts, whose directory has a database of this size with one row in each page."""
+    hosts, source = Hosts(site, puppet, "--ttl=60", member_flags=["--quota-bytes=3584MiB"]), site.folder / "source"
+    source.mkdir()
+    with contextlib.closing(sqlite3.connect(source / "a.db")) as database:
+        rows = f"WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {mebibytes * 256}) SELECT 2 AS a, randomblob(4000) AS b FROM n"
+        database.executescript(f"CREATE TABLE t AS {rows}")
+    hosts.files("import", source)
+    shutil.rmtree(source)
+    hosts.patience_seconds = 600
+    return hosts.start()
+
+
+def small_writes(client, mebibytes, mode, is_kept):
+    """The milliseconds until each of up to 40 updates of a random row is acknowledged. Slow ones end the series early."""
+    connect = f"global db; db = sqlite3.connect('a.db', isolation_level=None); assert db.execute('PRAGMA journal_mode={mode}').fetchone() == ({mode.lower()!r},)"
+    times, end = [], time.monotonic() + 2
+    client.do(connect if is_kept else "")
+    while len(times) < 2 or len(times) <= 40 and time.monotonic() < end:
+        update = f"assert db.execute('UPDATE t SET a = a % 100 + 2 WHERE rowid = {random.randint(1, mebibytes * 256)}').rowcount == 1"
+        began = time.monotonic()
+        client.do(update if is_kept else f"{connect}; {update}; db.close()")
+        times.append(1000 * (time.monotonic() - began))
+    client.do("db.close()")
+    # The first write pays for the change of the mode.
+    return times[1:]
+
+
+def test_a_small_write_by_the_size_of_the_database_and_its_journal_mode(site):
+    small, large = map(int, os.environ.get("MEBIBYTES", "10 1000").split())
+    clients = {size: Client(database_hosts(site, size)) for size in (small, large)}
+    for client in clients.values():
+        client.socket.settimeout(600)
+    print(f"\nRESULT | Journal mode | Connection | {small} MiB, ms | {large} MiB, ms | Ratio of medians | Ratio of means |")
+    for mode, is_kept in itertools.product(["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF", "WAL"], [True, False]):
+        times = {size: [] for size in clients}
+        # The sizes take turns, so that other load on the machine slows both alike.
+        for _, size in itertools.product(range(ROUNDS), clients):
+            times[size] += small_writes(clients[size], size, mode, is_kept)
+        medians, means = ([average(times[size]) for size in clients] for average in (statistics.median, statistics.mean))
+        figures = " | ".join(f"{figure:.2f}" for figure in (*medians, medians[1] / medians[0], means[1] / means[0]))
+        print(f"RESULT | {mode} | {'Kept' if is_kept else 'One for each request'} | {figures} |", flush=True)
 
 
 def size_of(*directories):
