@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that a build or a test needs, when one is missing. With the argument `cluster`, those of the
-# real Kubernetes cluster for tests too; with `chaos`, those of a private network; with `docker`, `images`, `integration`, `prometheus`, `lint`, `sqlite`, `venv`, `java` or `consumers`, the tools of those.
+# real Kubernetes cluster for tests too; with `chaos`, those of a private network; with `docker`, `images`, `integration`, `prometheus`, `lint`, `mkfs`, `sqlite`, `venv`, `java` or `consumers`, the tools of those.
 set -euo pipefail
 source "$(dirname "$0")/isolate.sh"
 missing=()
@@ -29,6 +29,7 @@ if [ "${1:-}" = arm64 ]; then
   [ -e /usr/aarch64-linux-gnu/lib/libc.a ] || missing+=(libc6-dev-arm64-cross)
 fi
 if [ "${1:-}" = sqlite ]; then need sqlite3 sqlite3; fi
+if [ "${1:-}" = mkfs ]; then need mkfs.ext4 e2fsprogs; need mkfs.xfs xfsprogs; fi
 if [ "${1:-}" = lint ]; then need shellcheck shellcheck; fi
 if [ "${1:-}" = venv ]; then python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv); fi
 if [ "${1:-}" = postgres ]; then need mmdebstrap mmdebstrap; need buildah buildah; need openssl openssl; fi

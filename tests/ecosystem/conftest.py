@@ -1,5 +1,6 @@
 import pytest
 from election import Election
+from puppets import start_fixture  # noqa: F401
 from servers import Site
 
 

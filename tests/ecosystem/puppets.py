@@ -47,11 +47,15 @@ def start_fixture(site):
         yield start
 
 
-def restart(hosts, host):
-    token = hosts.election()[0]
+def stop(host):
     host.wrapper.child.terminate()
     host.wrapper.child.wait()
-    host.start()
+
+
+def restart(hosts, host, prefix=()):
+    token = hosts.leadership()[0]
+    stop(host)
+    host.start(prefix)
     return hosts.leader(after=token)
 
 

@@ -65,7 +65,9 @@ impl Ignore {
             builder.add_line(None, &line).map_err(invalid)?;
         }
         Ok(Self {
-            patterns: builder.build().map_err(|error| format!("is too long ({error}): list fewer patterns"))?,
+            patterns: builder
+                .build()
+                .map_err(|error| format!("is too long ({error}): list fewer patterns"))?,
             depends_on_parents: patterns.iter().any(|text| text.trim_end_matches('/').contains('/')),
         })
     }
@@ -100,7 +102,9 @@ fn line(text: &str, has_exceptions: bool) -> Result<String, &'static str> {
     let (negation, pattern) = text.split_at(usize::from(text.starts_with('!')));
     let pattern = pattern.strip_prefix('.').filter(|rest| rest.starts_with('/')).unwrap_or(pattern);
     let relative = pattern.trim_end().trim_matches('/');
-    if matches!(relative, "" | ".") || (!has_exceptions && matches!(relative, "*" | "**" | "**/*") && !pattern.ends_with('/')) {
+    if matches!(relative, "" | ".")
+        || (!has_exceptions && matches!(relative, "*" | "**" | "**/*") && !pattern.ends_with('/'))
+    {
         return Err("would ignore every file: name a file or a subdirectory, such as cache/");
     }
     if relative.split('/').any(|part| matches!(part, "" | "." | "..")) {

@@ -68,8 +68,14 @@ pub fn observe(observed: &Observed<'_>, facts: &mut Facts) -> SingletonStatus {
         record: Record { proven: previous.proven_version.clone(), trial: previous.trial.as_ref().map(trial) },
     };
     // The first run of an updated pod converts the files, and waits for such a wrapper to leave. So there is nothing to fall back on.
-    let earlier = response.iter().flat_map(|response| &response.candidates).filter(|candidate| candidate.lacks_files_format);
-    for pod in earlier.filter(|_| wanted.files.is_some()).filter_map(|candidate| facts.name.pod_id(&candidate.member)) {
+    let earlier = response
+        .iter()
+        .flat_map(|response| &response.candidates)
+        .filter(|candidate| candidate.lacks_files_format);
+    for pod in earlier
+        .filter(|_| wanted.files.is_some())
+        .filter_map(|candidate| facts.name.pod_id(&candidate.member))
+    {
         singleton.pods.remove(&pod);
     }
     singleton.update_record(facts.rollout.min_ready);

@@ -67,7 +67,8 @@ async fn take_part(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliE
     });
     // A container cannot see its pod's limit, and its share of a busy node has a similar effect.
     let open_files = args.stored.files.as_ref().and_then(|_| raise_open_files());
-    let scheduling = SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores, open_files, filter: None };
+    let scheduling =
+        SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores, open_files, filter: None };
     let state = watch::Sender::new(State::new(ttl, container));
     let endpoints = Endpoints::new(&flags, None)?;
     let mut candidate = Candidate::new(&endpoints, args, &state)?;

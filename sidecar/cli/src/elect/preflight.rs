@@ -42,7 +42,8 @@ pub(super) fn check(program: &OsStr) -> Result<()> {
 pub(super) fn check_for_filter(program: &OsStr, has_no_new_privs: bool) -> Result<()> {
     let Some(file) = find(program) else { return Ok(()) };
     let mut start = [0; 5];
-    let is_32_bit = std::fs::File::open(&file).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *b"\x7fELF\x01";
+    let is_32_bit = std::fs::File::open(&file).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && start == *b"\x7fELF\x01";
     ensure!(
         !is_32_bit,
         "the program {program:?} is a 32-bit executable, whose system calls cannot be filtered: use a 64-bit one, or set \

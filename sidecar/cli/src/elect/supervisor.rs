@@ -117,12 +117,16 @@ impl<'a> Supervisor<'a> {
         Ok(end)
     }
 
-    async fn supervise(&mut self, leadership: &Leadership, session: Option<&Session>, filter: Option<String>) -> Result<End> {
+    async fn supervise(
+        &mut self,
+        leadership: &Leadership,
+        session: Option<&Session>,
+        filter: Option<String>,
+    ) -> Result<End> {
         let mut deadlines = self.state.borrow().deadlines(leadership.token);
         let container = self.state.borrow().container.clone();
         let scheduling = SchedulingArgs { filter, ..self.scheduling.clone() };
-        let program =
-            Program::start(&self.args.command, leadership, &scheduling, deadlines.kill).await?;
+        let program = Program::start(&self.args.command, leadership, &scheduling, deadlines.kill).await?;
         let mut active = Active {
             state: self.state,
             session,

@@ -98,13 +98,15 @@ pub(super) async fn export(endpoints: &Endpoints, args: &ExportArgs, revision: i
     let export = Export::new(args)?;
     match store.download(revision, export.draft.path(), &mut give_up_after(ATTEMPTS)).await {
         Ok((downloaded, _)) => export.finish(downloaded),
-        Err(FilesError::Cluster(failure)) if failure.kind == FailureKind::Compacted => Err(CliError::Incomplete(format!(
-            "revision {revision} is compacted: take it from a continuous backup, with `outrigger backup extract-files --to-revision {revision}`"
-        ))),
+        Err(FilesError::Cluster(failure)) if failure.kind == FailureKind::Compacted => {
+            Err(CliError::Incomplete(format!(
+                "revision {revision} is compacted: take it from a continuous backup, with `outrigger backup extract-files --to-revision {revision}`"
+            )))
+        }
         Err(error) => Err(match failed(error) {
-            CliError::Refused { code: tonic::Code::OutOfRange, .. } if revision > 0 => {
-                CliError::Usage(format!("--rev {revision} is in the future: `outrigger files status` shows the last change"))
-            }
+            CliError::Refused { code: tonic::Code::OutOfRange, .. } if revision > 0 => CliError::Usage(
+                format!("--rev {revision} is in the future: `outrigger files status` shows the last change"),
+            ),
             error => error,
         }),
     }

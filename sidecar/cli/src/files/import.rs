@@ -49,11 +49,14 @@ pub(super) async fn import(
     }
 
     let grant = pb::LeaseGrantRequest { id: 0, ttl: TTL.as_secs().cast_signed() };
-    let grant = async |members: &mut Members| members.call(async |channel| LeaseClient::new(channel).lease_grant(grant).await).await;
+    let grant = async |members: &mut Members| {
+        members.call(async |channel| LeaseClient::new(channel).lease_grant(grant).await).await
+    };
     let lease = store.retry(grant, &mut give_up_after(ATTEMPTS)).await.map_err(failed)?.into_inner().id;
     keep_alive(Members::new(endpoints), lease)?;
     let stored = store_source(&mut store, args, &mut capture, lease).await;
-    let revoke = async |channel| LeaseClient::new(channel).lease_revoke(pb::LeaseRevokeRequest { id: lease }).await;
+    let revoke =
+        async |channel| LeaseClient::new(channel).lease_revoke(pb::LeaseRevokeRequest { id: lease }).await;
     // If this fails, the lease expires.
     drop(store.keyspace.call(revoke).await);
     Ok(output.line(&stored?)?)
@@ -68,7 +71,8 @@ async fn store_source(
 ) -> Result<String, CliError> {
     let fence = acquire(store, lease).await?;
     let replaced = format!("; revision {} has the files that were replaced", fence.token);
-    let has_replaced = outrigger_replicator::import(store, fence, capture, args.replace).await.map_err(failed)?;
+    let has_replaced =
+        outrigger_replicator::import(store, fence, capture, args.replace).await.map_err(failed)?;
     let Head { count, bytes, .. } = *capture.tree.head();
     let mut top = capture.paths();
     top.retain(|path| path.components().count() == 1);
@@ -90,7 +94,9 @@ async fn store_source(
 
 fn read(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, CliError> {
     let in_use = |path: &Path| {
-        CliError::Incomplete(format!("{path:?} is in use, so later changes would be lost: stop its program first"))
+        CliError::Incomplete(format!(
+            "{path:?} is in use, so later changes would be lost: stop its program first"
+        ))
     };
     let capture = match Capture::of_source(directory, ignore, scratch) {
         Err(CaptureError::Changing(path)) => return Err(in_use(&path)),
@@ -101,7 +107,10 @@ fn read(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, Cli
     if paths.is_empty() {
         return Err(CliError::Usage("the source has no files: check its path".to_owned()));
     }
-    paths.iter().find(|path| sqlite::is_locked(&directory.join(path))).map_or(Ok(capture), |path| Err(in_use(path)))
+    paths
+        .iter()
+        .find(|path| sqlite::is_locked(&directory.join(path)))
+        .map_or(Ok(capture), |path| Err(in_use(path)))
 }
 
 fn unpack(source: &Path, to: &Path) -> Result<(), CliError> {

@@ -82,7 +82,8 @@ impl Members {
             FailureKind::Temporary
         } else if error.is_denied() {
             FailureKind::Denied
-        } else if matches!(&error, CliError::Refused { code: Code::OutOfRange, text, .. } if text.contains("compacted")) {
+        } else if matches!(&error, CliError::Refused { code: Code::OutOfRange, text, .. } if text.contains("compacted"))
+        {
             FailureKind::Compacted
         } else {
             FailureKind::Other
@@ -123,7 +124,8 @@ impl Keyspace for Members {
     }
 
     async fn quota(&mut self) -> Option<u64> {
-        let status = self.call(async |channel| MaintenanceClient::new(channel).status(pb::StatusRequest {}).await);
+        let status =
+            self.call(async |channel| MaintenanceClient::new(channel).status(pb::StatusRequest {}).await);
         u64::try_from(status.await.ok()?.into_inner().db_size_quota).ok().filter(|quota| *quota > 0)
     }
 }

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use outrigger_files::{
-    Changes, Doubt, Head, InodeChanges, Kind, LimitError, MAX_BYTES, MAX_COUNT, NameChanges, Names, ROOT, Tree,
+    Changes, Doubt, Head, InodeChanges, Kind, LimitError, MAX_BYTES, MAX_COUNT, NameChanges, Names, ROOT,
+    Tree,
 };
 use outrigger_settings::files::Ignore;
 
@@ -128,7 +129,8 @@ impl Capture {
         let result = self.take_between_rewrites(quota, audits);
         self.monitor.release();
         self.namespace.drop_detached(&mut self.tree);
-        self.doubts.retain(|file, _| self.namespace.node(*file).is_some() || self.tree.entries().contains_key(file));
+        self.doubts
+            .retain(|file, _| self.namespace.node(*file).is_some() || self.tree.entries().contains_key(file));
         result?;
         self.linked_in.clear();
         self.rewrites.end_cut(&self.tree);
@@ -177,7 +179,8 @@ impl Capture {
     /// At most `count` paths of each kind.
     #[must_use]
     pub fn findings(&self, count: usize) -> Findings {
-        let is_slow = |file: &&u64| self.tree.entries().get(file).is_some_and(|entry| entry.size >= SLOW_MAPPING_BYTES);
+        let is_slow =
+            |file: &&u64| self.tree.entries().get(file).is_some_and(|entry| entry.size >= SLOW_MAPPING_BYTES);
         let mapped = self.mapped.iter().filter(is_slow).filter_map(|file| self.namespace.names.path(*file));
         let state = self.monitor.lock();
         Findings {
@@ -213,7 +216,9 @@ impl Capture {
             let (most_rounds, longest) = if stopped.is_some() { GIVE_UP_AFTER } else { STOP_AFTER };
             if rounds >= most_rounds && since.elapsed() >= longest {
                 if stopped.is_some() {
-                    return Err(CaptureError::Changing(self.namespace.last_change.take().unwrap_or_default()));
+                    return Err(CaptureError::Changing(
+                        self.namespace.last_change.take().unwrap_or_default(),
+                    ));
                 }
                 let program = self.monitor.lock().program.clone();
                 (rounds, since, stopped) = (0, Instant::now(), Some(Stopped::new(program)));

@@ -54,7 +54,12 @@ impl Directory {
     ///
     /// # Errors
     /// If its files must not be replaced, or it cannot be written.
-    pub fn claim(root: &Path, election: &str, ignore: Ignore, is_disposable: bool) -> Result<Self, DirectoryError> {
+    pub fn claim(
+        root: &Path,
+        election: &str,
+        ignore: Ignore,
+        is_disposable: bool,
+    ) -> Result<Self, DirectoryError> {
         let failed = DirectoryError::io(root);
         if root.exists() && !root.is_dir() {
             return Err(DirectoryError::NotDirectory(root.to_owned()));
@@ -154,7 +159,9 @@ impl Directory {
         if !loaded.tree.is_new() {
             staging.teach(loaded)?;
         }
-        let unused = |number: u32| Some(self.scope.root.join(format!("{REPLACED}-{number}"))).filter(|path| !path.exists());
+        let unused = |number: u32| {
+            Some(self.scope.root.join(format!("{REPLACED}-{number}"))).filter(|path| !path.exists())
+        };
         let aside = (1..u32::MAX).find_map(unused).filter(|_| sets_aside);
         Placement { scope: &self.scope, staging: &staging, loaded, aside: aside.clone() }.carry_out()?;
         let paths: Vec<PathBuf> = loaded.names.walk(ROOT).into_iter().map(|(path, _)| path).collect();
@@ -167,8 +174,11 @@ impl Directory {
     pub fn newly_ignored(&self, loaded: &Loaded) -> Vec<PathBuf> {
         let mut ignored: Vec<PathBuf> = Vec::new();
         for (path, file) in loaded.names.walk(ROOT) {
-            let is_directory = loaded.tree.entries().get(&file).is_some_and(|entry| entry.kind() == Kind::Directory);
-            if ignored.last().is_none_or(|last| !path.starts_with(last)) && self.scope.excludes(&path, is_directory) {
+            let is_directory =
+                loaded.tree.entries().get(&file).is_some_and(|entry| entry.kind() == Kind::Directory);
+            if ignored.last().is_none_or(|last| !path.starts_with(last))
+                && self.scope.excludes(&path, is_directory)
+            {
                 ignored.push(path);
             }
         }
@@ -184,7 +194,9 @@ impl Directory {
             File::open(&draft)?.sync_all()?;
             fs::rename(draft, &path)?;
         }
-        let Some(latest) = marks.known.latest.filter(|_| marks.known.latest != before.latest) else { return Ok(()) };
+        let Some(latest) = marks.known.latest.filter(|_| marks.known.latest != before.latest) else {
+            return Ok(());
+        };
         let json = serde_json::to_string(&Recorded { election: self.election.clone(), latest })?;
         marks.position.write_all_at(format!("{json}{:NUMBERS_BYTES$}\n", "").as_bytes(), 0)
     }

@@ -30,7 +30,9 @@ pub enum CaptureError {
         source: io::Error,
     },
     /// The program has removed the directory itself.
-    #[error("the directory {0:?} does not exist: create it again, or restart the program to get the stored files")]
+    #[error(
+        "the directory {0:?} does not exist: create it again, or restart the program to get the stored files"
+    )]
     Missing(PathBuf),
     /// The files are too large.
     #[error(transparent)]
@@ -57,7 +59,9 @@ pub enum DirectoryError {
     )]
     Foreign(PathBuf),
     /// It may be the only copy of another election's files.
-    #[error("{path:?} belongs to the election {election:?}: check the election's name, or pass another directory")]
+    #[error(
+        "{path:?} belongs to the election {election:?}: check the election's name, or pass another directory"
+    )]
     OtherElection {
         /// The directory.
         path: PathBuf,

@@ -10,7 +10,8 @@ use std::sync::mpsc;
 
 use outrigger_seccomp::Listener;
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
+    SendFlags,
 };
 
 use crate::error::FilterError;
@@ -95,5 +96,9 @@ fn receive_descriptor(stream: &UnixStream) -> io::Result<Option<OwnedFd>> {
     let mut control = RecvAncillaryBuffer::new(&mut space);
     rustix::net::recvmsg(stream, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?;
     let first = control.drain().next();
-    Ok(if let Some(RecvAncillaryMessage::ScmRights(mut descriptors)) = first { descriptors.next() } else { None })
+    Ok(if let Some(RecvAncillaryMessage::ScmRights(mut descriptors)) = first {
+        descriptors.next()
+    } else {
+        None
+    })
 }

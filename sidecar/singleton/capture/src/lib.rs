@@ -19,8 +19,6 @@ mod spool;
 pub mod sqlite;
 mod staging;
 mod survey;
-#[cfg(test)]
-mod tests;
 mod threads;
 mod watcher;
 

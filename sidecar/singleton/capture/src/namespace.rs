@@ -97,7 +97,10 @@ impl Namespace {
 
     /// A file's names as inotify reports them.
     pub(crate) fn watched_names(&self, file: u64) -> impl Iterator<Item = (WatchId, Vec<u8>)> {
-        self.names.of_file(file).iter().filter_map(|name| Some((self.node(name.parent)?.watch?, name.name.clone())))
+        self.names
+            .of_file(file)
+            .iter()
+            .filter_map(|name| Some((self.node(name.parent)?.watch?, name.name.clone())))
     }
 
     /// Whether a directory that can be reached is left for the next round.
@@ -163,8 +166,13 @@ impl Namespace {
         while let Some(file) = candidates.pop() {
             if !self.names.of_file(file).is_empty() {
                 // Its entry must not keep a name in a removed directory.
-                if let Some(entry) = tree.entries().get(&file).filter(|entry| entry.names != self.names.of_file(file)) {
-                    tree.set_entry(outrigger_files::Entry { names: self.names.of_file(file).to_vec(), ..entry.clone() });
+                if let Some(entry) =
+                    tree.entries().get(&file).filter(|entry| entry.names != self.names.of_file(file))
+                {
+                    tree.set_entry(outrigger_files::Entry {
+                        names: self.names.of_file(file).to_vec(),
+                        ..entry.clone()
+                    });
                 }
                 continue;
             }
@@ -196,19 +204,26 @@ impl Namespace {
         if let Some(former) = self.by_watch.insert(watch, ROOT) {
             self.nodes.remove(&former);
         }
-        self.nodes.insert(ROOT, Node { kind: Kind::Directory, inode: inode_of(&metadata), watch: Some(watch) });
+        self.nodes
+            .insert(ROOT, Node { kind: Kind::Directory, inode: inode_of(&metadata), watch: Some(watch) });
         self.list(ROOT, if is_first { RELINKED } else { NameChanges::FOUND });
         Ok(())
     }
 
     /// Returns false if something is left in `pending`.
-    fn resolve_directory(&mut self, file: u64, pending: &mut Pending, tree: &mut Tree) -> Result<bool, CaptureError> {
+    fn resolve_directory(
+        &mut self,
+        file: u64,
+        pending: &mut Pending,
+        tree: &mut Tree,
+    ) -> Result<bool, CaptureError> {
         let Some(path) = self.names.path(file) else { return Ok(false) };
         let monitor = Arc::clone(&self.monitor);
         // Most events are writes to a known file, which need no lookup.
         pending.names.retain(|name, changes| {
             let known = self.names.get(&Name { parent: file, name: name.clone() });
-            let Some(child) = known.filter(|child| !changes.is_relinked && self.nodes.contains_key(child)) else {
+            let Some(child) = known.filter(|child| !changes.is_relinked && self.nodes.contains_key(child))
+            else {
                 return true;
             };
             self.touched.entry(child).or_default().merge(*changes);
@@ -220,7 +235,9 @@ impl Namespace {
         }
         let failed = CaptureError::io(&path);
         let opened = open(&monitor.scope.root.join(&path), OFlags::DIRECTORY).map_err(&failed)?;
-        let is_expected = |(_, metadata): &(File, Metadata)| Some(inode_of(metadata)) == self.node(file).map(|node| node.inode);
+        let is_expected = |(_, metadata): &(File, Metadata)| {
+            Some(inode_of(metadata)) == self.node(file).map(|node| node.inode)
+        };
         let Some((handle, _)) = opened.filter(is_expected) else { return Ok(false) };
         let parent = Parent { file, path: &path, handle: &handle, is_listed: pending.listing.is_some() };
         if let Some(changes) = pending.listing {
@@ -269,7 +286,9 @@ impl Namespace {
         let found = match metadata.zip(kind).filter(|_| !is_excluded) {
             None => None,
             Some((_, Kind::Directory)) => {
-                let Some(file) = self.identify_directory(&on_disk, &path, old, tree)? else { return Ok(false) };
+                let Some(file) = self.identify_directory(&on_disk, &path, old, tree)? else {
+                    return Ok(false);
+                };
                 Some(file)
             }
             Some((metadata, kind)) => {
@@ -317,14 +336,20 @@ impl Namespace {
         old: Option<u64>,
         tree: &mut Tree,
     ) -> Result<Option<u64>, CaptureError> {
-        let Some((handle, metadata)) = open(on_disk, OFlags::DIRECTORY).map_err(CaptureError::io(path))? else {
+        let Some((handle, metadata)) = open(on_disk, OFlags::DIRECTORY).map_err(CaptureError::io(path))?
+        else {
             return Ok(None);
         };
-        let watch = self.monitor.lock().watcher.watch_directory(&handle).map_err(CaptureError::watch(path))?;
+        let watch =
+            self.monitor.lock().watcher.watch_directory(&handle).map_err(CaptureError::watch(path))?;
         if let Some(file) = self.by_watch.get(&watch) {
             return Ok(Some(*file));
         }
-        let file = self.identify(Node { kind: Kind::Directory, inode: inode_of(&metadata), watch: Some(watch) }, old, tree);
+        let file = self.identify(
+            Node { kind: Kind::Directory, inode: inode_of(&metadata), watch: Some(watch) },
+            old,
+            tree,
+        );
         self.by_watch.insert(watch, file);
         self.list(file, if old == Some(file) { RELINKED } else { NameChanges::FOUND });
         Ok(Some(file))
@@ -337,7 +362,8 @@ impl Namespace {
             return file;
         }
         let is_unclaimed = |file: &u64| {
-            !self.nodes.contains_key(file) && tree.entries().get(file).is_some_and(|entry| entry.kind() == node.kind)
+            !self.nodes.contains_key(file)
+                && tree.entries().get(file).is_some_and(|entry| entry.kind() == node.kind)
         };
         let file = old.filter(is_unclaimed).unwrap_or_else(|| tree.new_file());
         self.nodes.insert(file, node);
@@ -364,8 +390,11 @@ impl Namespace {
 }
 
 pub(crate) fn kind_of(metadata: &Metadata) -> Option<Kind> {
-    let kinds =
-        [(metadata.is_file(), Kind::File), (metadata.is_dir(), Kind::Directory), (metadata.is_symlink(), Kind::Link)];
+    let kinds = [
+        (metadata.is_file(), Kind::File),
+        (metadata.is_dir(), Kind::Directory),
+        (metadata.is_symlink(), Kind::Link),
+    ];
     kinds.into_iter().find_map(|(is_it, kind)| is_it.then_some(kind))
 }
 

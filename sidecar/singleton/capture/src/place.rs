@@ -31,7 +31,8 @@ impl Placement<'_> {
         let root = &self.scope.root;
         self.remove_others(Path::new(""), Some(ROOT)).map_err(DirectoryError::io(root))?;
         let paths = self.loaded.names.walk(ROOT);
-        let entries = paths.iter().filter_map(|(path, file)| Some((path, self.loaded.tree.entries().get(file)?)));
+        let entries =
+            paths.iter().filter_map(|(path, file)| Some((path, self.loaded.tree.entries().get(file)?)));
         let mut placed = HashMap::new();
         for (path, entry) in entries.clone() {
             let first = placed.get(&entry.file).copied();
@@ -61,7 +62,9 @@ impl Placement<'_> {
             Kind::Directory => existing.is_dir(),
             // Links that are not stored must not tie it to another file.
             Kind::File | Kind::Link if existing.nlink() > 1 || first.is_some() => false,
-            Kind::File => existing.is_file() && existing.len() == entry.size && has_same_bytes(&path, &staged),
+            Kind::File => {
+                existing.is_file() && existing.len() == entry.size && has_same_bytes(&path, &staged)
+            }
             Kind::Link => path.read_link().is_ok_and(|found| found == target),
         });
         if !is_equal {
@@ -75,7 +78,11 @@ impl Placement<'_> {
                 (None, Kind::Link) => symlink(target, &path)?,
             }
         }
-        if is_equal && entry.kind() == Kind::Directory { self.remove_others(relative, Some(entry.file)) } else { Ok(()) }
+        if is_equal && entry.kind() == Kind::Directory {
+            self.remove_others(relative, Some(entry.file))
+        } else {
+            Ok(())
+        }
     }
 
     /// Removes what a directory has beyond the stored one, which is `None` if there is none.
@@ -122,7 +129,9 @@ impl Placement<'_> {
         } else if metadata.is_dir() {
             self.remove_others(relative, None)?;
             if self.scope.has_reserved_below(relative) {
-                return Err(io::Error::other("it is stored as a file, but another volume is mounted below it"));
+                return Err(io::Error::other(
+                    "it is stored as a file, but another volume is mounted below it",
+                ));
             }
             fs::remove_dir_all(path)
         } else {
@@ -134,7 +143,8 @@ impl Placement<'_> {
 /// The files have the same length.
 fn has_same_bytes(path: &Path, staged: &Path) -> bool {
     let compare = || -> io::Result<bool> {
-        let (mut one, mut other) = (BufReader::with_capacity(CHUNK_BYTES as usize, File::open(path)?), File::open(staged)?);
+        let (mut one, mut other) =
+            (BufReader::with_capacity(CHUNK_BYTES as usize, File::open(path)?), File::open(staged)?);
         let mut buffer = Vec::new();
         loop {
             let bytes = one.fill_buf()?;
@@ -152,8 +162,10 @@ fn has_same_bytes(path: &Path, staged: &Path) -> bool {
 /// Sets the time and the mode, and the owner if this process may, as `tar` does.
 fn describe(path: &Path, entry: &Entry) -> io::Result<()> {
     let dated = entry.modified_nanos.map_or(Ok(()), |nanos| {
-        let last_modification = Timespec { tv_sec: nanos.div_euclid(NANOS), tv_nsec: nanos.rem_euclid(NANOS) };
-        let times = Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT }, last_modification };
+        let last_modification =
+            Timespec { tv_sec: nanos.div_euclid(NANOS), tv_nsec: nanos.rem_euclid(NANOS) };
+        let times =
+            Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT }, last_modification };
         Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
     });
     let mode = match entry.kind() {
@@ -162,7 +174,8 @@ fn describe(path: &Path, entry: &Entry) -> io::Result<()> {
         // Whoever can write the keys must not be able to create a setuid program.
         Kind::File => Some(entry.mode & 0o777),
     };
-    let changed = dated.and(mode.map_or(Ok(()), |mode| fs::set_permissions(path, Permissions::from_mode(mode))));
+    let changed =
+        dated.and(mode.map_or(Ok(()), |mode| fs::set_permissions(path, Permissions::from_mode(mode))));
     lchown(path, Some(entry.user), Some(entry.group)).unwrap_or_default();
     // What another user owns, such as the parent of a mount point, is left as it is.
     changed.or_else(|error| if error.kind() == io::ErrorKind::PermissionDenied { Ok(()) } else { Err(error) })

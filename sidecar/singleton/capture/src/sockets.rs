@@ -36,8 +36,10 @@ pub(crate) struct Sockets {
 
 impl Sockets {
     pub(crate) fn new() -> Self {
-        let streams = [rustix::fs::fstat(std::io::stdout().as_fd()), rustix::fs::fstat(std::io::stderr().as_fd())];
-        let is_socket = |stat: &rustix::fs::Stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_socket();
+        let streams =
+            [rustix::fs::fstat(std::io::stdout().as_fd()), rustix::fs::fstat(std::io::stderr().as_fd())];
+        let is_socket =
+            |stat: &rustix::fs::Stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_socket();
         Self {
             diagnostics: Diagnostics::new(),
             streams: streams.into_iter().flatten().filter(is_socket).map(|stat| stat.st_ino).collect(),

@@ -26,7 +26,8 @@ const JOURNAL_MAGIC: [u8; 8] = [0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7];
 #[must_use]
 pub fn is_locked(path: &Path) -> bool {
     let is_held = |path: &Path| {
-        let mut lock = libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+        let mut lock =
+            libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
         open(path).is_ok_and(|file| {
             let is_known = fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok();
             (is_known && i32::from(lock.l_type) != libc::F_UNLCK)
@@ -72,7 +73,9 @@ pub fn recover_all(root: &Path, paths: &[PathBuf]) -> Result<(), DirectoryError>
 pub fn adopt_journals(root: &Path, paths: &[PathBuf]) -> Result<(), DirectoryError> {
     for relative in paths.iter().filter(|path| path.as_os_str().as_bytes().ends_with(JOURNAL.as_bytes())) {
         let path = root.join(relative);
-        let Some((name, end)) = super_journal(&path).filter(|(name, _)| !name.starts_with(root)) else { continue };
+        let Some((name, end)) = super_journal(&path).filter(|(name, _)| !name.starts_with(root)) else {
+            continue;
+        };
         // Without the magic number it is an ordinary journal, which is played back. Without its first byte it counts as committed.
         let is_unfinished = paths.iter().any(|other| other.file_name() == name.file_name());
         let mut options = OpenOptions::new();

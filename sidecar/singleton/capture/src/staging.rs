@@ -32,7 +32,8 @@ impl Staging {
         let directory = root.join(OWN).join("tmp");
         // A crash can leave files there.
         fs::remove_dir_all(&directory).unwrap_or_default();
-        let created = fs::create_dir_all(root.join(OWN)).and_then(|()| DirBuilder::new().mode(0o700).create(&directory));
+        let created = fs::create_dir_all(root.join(OWN))
+            .and_then(|()| DirBuilder::new().mode(0o700).create(&directory));
         created.map_err(DirectoryError::io(&directory))?;
         Ok(Self { directory, current: None })
     }
@@ -89,7 +90,9 @@ impl Staging {
                 Ok(())
             };
             File::open(self.path(file))
-                .and_then(|handle| Source { handle: &handle, file, size }.read(&(0..size), &mut buffer, learn))
+                .and_then(|handle| {
+                    Source { handle: &handle, file, size }.read(&(0..size), &mut buffer, learn)
+                })
                 .map_err(DirectoryError::io(&self.directory))?;
         }
         Ok(())

@@ -163,7 +163,8 @@ fn internal_among(suspects: &HashSet<u64>, own: &HashSet<u64>, diagnostics: &Dia
         .filter(|entry| own.contains(&entry.inode))
         .map(|entry| ([canonical(entry.local_address), canonical(entry.remote_address)], entry.inode))
         .collect();
-    let mirrored = connections.iter().filter(|([local, remote], _)| connections.contains_key(&[*remote, *local]));
+    let mirrored =
+        connections.iter().filter(|([local, remote], _)| connections.contains_key(&[*remote, *local]));
     internal.extend(mirrored.map(|(_, socket)| *socket).filter(|socket| suspects.contains(socket)));
     internal
 }

@@ -4,9 +4,9 @@
 //! as root therefore takes those for the moment if the program has changed its user.
 
 use std::cell::Cell;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, IoSliceMut, Read as _};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 
 use nix::sys::uio::{RemoteIoVec, process_vm_readv};
@@ -33,13 +33,20 @@ pub(crate) struct Account {
 }
 
 impl Thread {
-    pub(crate) fn descriptor(self, fd: i32) -> PathBuf {
+    fn descriptor(self, fd: i32) -> PathBuf {
         format!("/proc/{}/fd/{fd}", self.0).into()
     }
 
     pub(crate) fn metadata(self, fd: i32) -> io::Result<Metadata> {
         let path = self.descriptor(fd);
         self.as_owner(|| fs::metadata(&path))
+    }
+
+    /// A handle that only names the descriptor's file.
+    pub(crate) fn open(self, fd: i32) -> io::Result<File> {
+        self.as_owner(|| {
+            OpenOptions::new().read(true).custom_flags(nix::libc::O_PATH).open(self.descriptor(fd))
+        })
     }
 
     pub(crate) fn path(self, fd: i32) -> io::Result<PathBuf> {
@@ -65,7 +72,10 @@ impl Thread {
         let mut text = [0; 256];
         let length = self.as_owner(|| file.read_at(&mut text, 0)).ok()?;
         let text = str::from_utf8(text.get(..length)?).ok()?;
-        Some(Account { calls: field(text, "syscw:")?.parse().ok()?, bytes: field(text, "wchar:")?.parse().ok()? })
+        Some(Account {
+            calls: field(text, "syscw:")?.parse().ok()?,
+            bytes: field(text, "wchar:")?.parse().ok()?,
+        })
     }
 
     /// The letter of its state, or `X` if it is gone.

@@ -79,9 +79,9 @@ impl Watcher {
     }
 
     /// Counts the writes to a file in this directory. If that fails, the counts disagree, and the file is compared in full.
-    pub(crate) fn count(&mut self, inode: Inode, file: &Path, directory: &Path) -> io::Result<()> {
+    pub(crate) fn count(&mut self, inode: Inode, file: &File, directory: &Path) -> io::Result<()> {
         for (queue, files) in self.queues.iter().zip(&mut self.files) {
-            files.insert(add(queue, file, WatchMask::MODIFY | WatchMask::MASK_ADD)?, inode);
+            files.insert(add(queue, &own_path(file), WatchMask::MODIFY | WatchMask::MASK_ADD)?, inode);
         }
         let [_, second] = &self.queues;
         self.separators.insert(add(second, directory, WatchMask::MODIFY)?);
@@ -126,7 +126,11 @@ impl Watcher {
                     self.changes.has_overflowed |= index == 0 && event.mask.contains(EventMask::Q_OVERFLOW);
                     match (event.name, files.get(&watch).copied()) {
                         (Some(name), _) if index == 0 => {
-                            self.changes.note(watch, name.as_bytes().to_vec(), decode(event.mask, event.cookie));
+                            self.changes.note(
+                                watch,
+                                name.as_bytes().to_vec(),
+                                decode(event.mask, event.cookie),
+                            );
                         }
                         (None, Some(inode)) if event.mask.contains(EventMask::IGNORED) => {
                             files.remove(&watch);

@@ -86,7 +86,8 @@ pub struct NameChanges {
 
 impl NameChanges {
     /// A name that was found by listing its directory.
-    pub const FOUND: Self = Self { is_relinked: true, is_unknown: true, may_be_link: true, modified: 0, is_open: None };
+    pub const FOUND: Self =
+        Self { is_relinked: true, is_unknown: true, may_be_link: true, modified: 0, is_open: None };
 
     /// Adds later events of the same name.
     pub fn merge(&mut self, later: Self) {
@@ -164,7 +165,8 @@ impl Changes {
     /// Takes the next event of a directory's watch.
     pub fn note(&mut self, directory: WatchId, name: Vec<u8>, event: Event) {
         if self.names.len() >= MAX_NAMES {
-            *self = Self { has_overflowed: true, inodes: std::mem::take(&mut self.inodes), ..Self::default() };
+            *self =
+                Self { has_overflowed: true, inodes: std::mem::take(&mut self.inodes), ..Self::default() };
         }
         let changes = self.names.entry((directory, name)).or_default();
         match event {
@@ -234,7 +236,8 @@ mod tests {
                 };
                 let overlaps = |queue: usize| {
                     let (begin, end) = (done_before(queue * 2), done_before(queue * 2 + 1));
-                    (0..calls).any(|call| begin <= call * STEPS + queue * 2 + 1 && end > call * STEPS + queue * 2)
+                    (0..calls)
+                        .any(|call| begin <= call * STEPS + queue * 2 + 1 && end > call * STEPS + queue * 2)
                 };
                 for drained_after in 0..=length {
                     if doubt_after(&schedule, calls as u64, drained_after, [0, 1]) != Doubt::All {

@@ -97,7 +97,9 @@ impl Loader {
                 return Err(LoadError::Damaged("their checksum is wrong".to_owned()));
             }
             let [key, _] = self.keys.generations();
-            self.cleanup.garbage.push_back(Operation::Delete { key, end: self.keys.generation(head.generation) });
+            self.cleanup
+                .garbage
+                .push_back(Operation::Delete { key, end: self.keys.generation(head.generation) });
         }
         self.cleanup.garbage.append(&mut Cut::before_generation(&head, &self.keys).garbage);
         let names = Names::of(&self.tree.entries).map_err(LoadError::Damaged)?;
@@ -170,7 +172,8 @@ impl Loader {
         }
         for file in removed {
             self.tree.entries.remove(&file);
-            let chunks: Vec<ChunkId> = self.tree.chunks.range(ChunkId::all_of(file)).map(|(id, _)| *id).collect();
+            let chunks: Vec<ChunkId> =
+                self.tree.chunks.range(ChunkId::all_of(file)).map(|(id, _)| *id).collect();
             for id in chunks {
                 self.drop_chunk(id);
             }
@@ -204,7 +207,10 @@ impl Loader {
             record.patches.iter().all(is_valid_patch) && record.entries.iter().all(is_valid_entry)
         };
         Record::unpack(value).filter(is_valid).ok_or_else(|| {
-            LoadError::Damaged(format!("the value of {} is invalid", self.keys.name(self.tree.generation, key)))
+            LoadError::Damaged(format!(
+                "the value of {} is invalid",
+                self.keys.name(self.tree.generation, key)
+            ))
         })
     }
 }

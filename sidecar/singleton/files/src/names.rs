@@ -19,8 +19,9 @@ impl Names {
     /// The names of stored entries. They are data, so this makes sure that none can lead out of the directory.
     pub(crate) fn of(entries: &BTreeMap<u64, Entry>) -> Result<Self, String> {
         let mut names = Self::default();
-        let is_directory =
-            |file: u64| file == ROOT || entries.get(&file).is_some_and(|entry| entry.kind() == Kind::Directory);
+        let is_directory = |file: u64| {
+            file == ROOT || entries.get(&file).is_some_and(|entry| entry.kind() == Kind::Directory)
+        };
         for entry in entries.values() {
             let is_valid = |name: &Name| {
                 !matches!(name.name.as_slice(), b"" | b"." | b"..")
@@ -31,7 +32,9 @@ impl Names {
             let mut link = |name: &Name| {
                 is_valid(name) && names.get(name).is_none() && names.link(name.clone(), entry.file)
             };
-            if entry.file == ROOT || !(1..=most).contains(&entry.names.len()) || !entry.names.iter().all(&mut link)
+            if entry.file == ROOT
+                || !(1..=most).contains(&entry.names.len())
+                || !entry.names.iter().all(&mut link)
             {
                 return Err(format!("a name of file {:x} is invalid", entry.file));
             }

@@ -40,7 +40,8 @@ fn load(keyspace: &Keyspace) -> Result<(Loaded, BTreeMap<u64, Vec<u8>>), LoadErr
     let (loaded, last) = loader.finish()?;
     let mut contents: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
     for Patch { file, offset, length, mut data } in patches.into_iter().chain(last) {
-        let (content, range) = (contents.entry(file).or_default(), offset as usize..(offset + length) as usize);
+        let (content, range) =
+            (contents.entry(file).or_default(), offset as usize..(offset + length) as usize);
         content.resize(content.len().max(range.end), 0);
         data.resize(range.len(), 0);
         content[range].copy_from_slice(&data);
@@ -86,12 +87,18 @@ impl Run {
 
     fn stage(&mut self, file: u64, range: std::ops::Range<usize>, is_fold: bool) {
         let (content, block) = (&self.files[&file], BLOCK_BYTES as usize);
-        let end = if range.end < content.len() { range.end.next_multiple_of(block) } else { (range.start + 1).max(content.len()).next_multiple_of(CHUNK) };
+        let end = if range.end < content.len() {
+            range.end.next_multiple_of(block)
+        } else {
+            (range.start + 1).max(content.len()).next_multiple_of(CHUNK)
+        };
         let mut start = range.start - range.start % block;
         while start < end {
             let stop = (start + 1).next_multiple_of(CHUNK).min(end);
             let data = &content[start.min(content.len())..stop.min(content.len())];
-            self.tree.stage(&Piece { file, range: start as u64..stop as u64, data }, is_fold, &mut self.spool).unwrap();
+            self.tree
+                .stage(&Piece { file, range: start as u64..stop as u64, data }, is_fold, &mut self.spool)
+                .unwrap();
             start = stop;
         }
     }
@@ -144,7 +151,10 @@ impl Run {
         for operation in Writer::new(keys(), Fence { key: "job/1".into(), token: 1 }, 0).begin(transaction) {
             match operation {
                 Operation::Put { key, value } => {
-                    assert!(self.keyspace.insert(key.clone(), value).is_none() || key == keys().head(), "{key}");
+                    assert!(
+                        self.keyspace.insert(key.clone(), value).is_none() || key == keys().head(),
+                        "{key}"
+                    );
                     written.push(key);
                 }
                 Operation::Delete { key, end } => {
@@ -230,7 +240,9 @@ fn holes_and_zeros_take_no_room() {
 }
 
 fn fixture(text: &str) -> Keyspace {
-    let pair = |line: &str| line.split_once(' ').map(|(key, value)| (key.to_owned(), HEXLOWER.decode(value.as_bytes()).unwrap()));
+    let pair = |line: &str| {
+        line.split_once(' ').map(|(key, value)| (key.to_owned(), HEXLOWER.decode(value.as_bytes()).unwrap()))
+    };
     text.lines().filter_map(pair).collect()
 }
 
@@ -256,19 +268,26 @@ fn a_missing_or_changed_key_of_either_format_is_noticed() {
 fn format_1_opens_and_is_converted_wherever_the_writer_dies() {
     let original = fixture(include_str!("legacy/format-1.txt"));
     let expected = state(&original).unwrap();
-    assert_eq!(expected.keys().map(|path| path.to_str().unwrap()).collect::<Vec<_>>(), ["a.db", "link", "sub", "sub/key"]);
+    assert_eq!(
+        expected.keys().map(|path| path.to_str().unwrap()).collect::<Vec<_>>(),
+        ["a.db", "link", "sub", "sub/key"]
+    );
     assert_eq!(expected[&PathBuf::from("sub/key")], b"secret");
     for survived in 0..4 {
         let (mut run, mut cut) = (Run::open(original.clone()), Cut::at(1));
         let is_converted = (0..survived).any(|_| run.step(&mut cut) == Some(true));
         // Until then, release 0.4.0 finds all its keys and a head of its format.
-        let is_untouched = |(key, value): (&String, &Vec<u8>)| *key == keys().head() || run.keyspace.get(key) == Some(value);
+        let is_untouched =
+            |(key, value): (&String, &Vec<u8>)| *key == keys().head() || run.keyspace.get(key) == Some(value);
         let format = Head::parse(&run.keyspace[&keys().head()]).unwrap().format;
         assert!(is_converted || (format == 1 && original.iter().all(is_untouched)));
         let mut run = Run::open(run.keyspace);
         run.store();
         assert!(state(&run.keyspace).unwrap() == expected);
-        assert!(run.keyspace.keys().all(|key| !key.contains("/slots/")) && run.keyspace.contains_key(&keys().versions()));
+        assert!(
+            run.keyspace.keys().all(|key| !key.contains("/slots/"))
+                && run.keyspace.contains_key(&keys().versions())
+        );
     }
 }
 
@@ -276,7 +295,12 @@ fn format_1_opens_and_is_converted_wherever_the_writer_dies() {
 #[test]
 fn format_2_opens() {
     let (loaded, contents) = load(&fixture(include_str!("format-2.txt"))).unwrap();
-    let found: BTreeMap<_, _> = loaded.names.walk(ROOT).into_iter().map(|(path, file)| (path.to_str().unwrap().to_owned(), file)).collect();
+    let found: BTreeMap<_, _> = loaded
+        .names
+        .walk(ROOT)
+        .into_iter()
+        .map(|(path, file)| (path.to_str().unwrap().to_owned(), file))
+        .collect();
     assert_eq!(found.keys().collect::<Vec<_>>(), ["5", "link", "sub", "sub/key"]);
     let entry = |path: &str| &loaded.tree.entries()[&found[path]];
     assert_eq!((entry("link").kind(), entry("link").target.as_slice()), (Kind::Link, &b"sub/key"[..]));
@@ -297,28 +321,52 @@ fn zz_record() {
     run.write(file, 2 * CHUNK + 9, b"tail");
     run.tree.remove(1);
     run.store();
-    let text: String = run.keyspace.iter().map(|(key, value)| format!("{key} {}\n", HEXLOWER.encode(value))).collect();
+    let text: String =
+        run.keyspace.iter().map(|(key, value)| format!("{key} {}\n", HEXLOWER.encode(value))).collect();
     std::fs::write("/tmp/format-2.txt", text).unwrap();
 }
 
 #[test]
 fn no_stored_name_leads_out_of_the_directory() {
     let entry = |file: u64, kind: Kind, parent: u64, name: &str| {
-        (file, Entry { file, kind: kind.into(), names: vec![Name { parent, name: name.into() }], ..Entry::default() })
+        (
+            file,
+            Entry {
+                file,
+                kind: kind.into(),
+                names: vec![Name { parent, name: name.into() }],
+                ..Entry::default()
+            },
+        )
     };
     let link = entry(1, Kind::Link, ROOT, "a");
     assert!(Names::of(&[link.clone(), entry(2, Kind::File, ROOT, "b")].into()).is_ok());
-    for other in [(ROOT, ".."), (ROOT, "b/c"), (ROOT, ""), (ROOT, "a"), (1, "below a link"), (9, "orphan"), (2, "itself")] {
-        assert!(Names::of(&[link.clone(), entry(2, Kind::Directory, other.0, other.1)].into()).is_err(), "{other:?}");
+    for other in [
+        (ROOT, ".."),
+        (ROOT, "b/c"),
+        (ROOT, ""),
+        (ROOT, "a"),
+        (1, "below a link"),
+        (9, "orphan"),
+        (2, "itself"),
+    ] {
+        assert!(
+            Names::of(&[link.clone(), entry(2, Kind::Directory, other.0, other.1)].into()).is_err(),
+            "{other:?}"
+        );
     }
-    assert!(Names::of(&[entry(1, Kind::Directory, 2, "a"), entry(2, Kind::Directory, 1, "b")].into()).is_err());
+    assert!(
+        Names::of(&[entry(1, Kind::Directory, 2, "a"), entry(2, Kind::Directory, 1, "b")].into()).is_err()
+    );
 }
 
 #[test]
 fn a_repeated_transaction_is_recognized_by_its_head() {
     let mut writer = Writer::new(keys(), Fence { key: "job/1".into(), token: 1 }, 4);
     let begin = |writer: &mut Writer| {
-        let Some(Operation::Put { value, .. }) = writer.begin(Tree::default().reserve(1)).pop() else { panic!("no head") };
+        let Some(Operation::Put { value, .. }) = writer.begin(Tree::default().reserve(1)).pop() else {
+            panic!("no head")
+        };
         value
     };
     let first = begin(&mut writer);

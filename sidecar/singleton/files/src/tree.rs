@@ -325,7 +325,8 @@ impl Tree {
             // An append stores only what it adds to the last block.
             let length = old_size.saturating_sub(id.offset() + index as u64 * BLOCK_BYTES) as usize;
             let is_first = !is_whole && earlier.is_none_or(|staged| !staged.blocks.contains_key(&index));
-            let kept = content.get(..length).filter(|kept| is_first && self.hash(trim(kept)) == old_hash(index));
+            let kept =
+                content.get(..length).filter(|kept| is_first && self.hash(trim(kept)) == old_hash(index));
             let skipped = kept.map_or(0, <[u8]>::len);
             let extent = spool.keep(content.get(skipped..).unwrap_or_default())?;
             blocks.push((index, hash, Block { skipped: skipped as u64, extent }));

@@ -4,7 +4,7 @@
 //! (`TIME_WAIT`). Linux then refuses to choose that port again, except on loopback, but accepts it if it is asked for by number. So the
 //! gate uses the ports of its earlier connections.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,8 +26,9 @@ const RETRY_INTERVALS: [Duration; 2] = [Duration::from_millis(5), Duration::from
 #[derive(Debug)]
 pub(crate) struct Connector {
     inner: Address,
-    /// The local addresses of connections that have ended, oldest first. There are never more than were open at once, and the resting ones.
-    free: Mutex<VecDeque<SocketAddr>>,
+    /// For each of the program's addresses, the local ones of connections that have ended, oldest first. There are never more than were
+    /// open at once, and the resting ones.
+    free: Mutex<HashMap<SocketAddr, VecDeque<SocketAddr>>>,
     has_connected: AtomicBool,
     has_warned: AtomicBool,
 }
@@ -37,17 +38,22 @@ impl Connector {
         Self { inner, free: Mutex::default(), has_connected: false.into(), has_warned: false.into() }
     }
 
+    /// Some programs trust whatever comes from loopback, so the default is the IP that the client has used.
+    pub(crate) fn address(&self, own_ip: IpAddr) -> SocketAddr {
+        SocketAddr::new(self.inner.ip.unwrap_or(own_ip), self.inner.port)
+    }
+
     /// While the program starts, this waits for it. A reset would leave the client in doubt whether its request has run.
-    pub(crate) async fn connect(&self, own_ip: IpAddr, warn: impl Fn(&str)) -> io::Result<TcpStream> {
-        // Some programs trust whatever comes from loopback, so the default is the IP that the client has used.
-        let address = SocketAddr::new(self.inner.ip.unwrap_or(own_ip), self.inner.port);
+    pub(crate) async fn connect(&self, address: SocketAddr, warn: impl Fn(&str)) -> io::Result<TcpStream> {
         let ([mut pause, longest_pause], began) = (RETRY_INTERVALS, Instant::now());
         loop {
             let is_starting = !self.has_connected.load(Ordering::Relaxed) && began.elapsed() < START_TIMEOUT;
             match self.connect_once(address).await {
                 Err(error) if is_starting => {
                     if began.elapsed() >= START_WARNING && !self.has_warned.swap(true, Ordering::Relaxed) {
-                        warn(&format!("the gate cannot reach the program at {address} yet ({error}): it must listen on that address"));
+                        warn(&format!(
+                            "the gate cannot reach the program at {address} yet ({error}): it must listen on that address"
+                        ));
                     }
                     sleep(pause).await;
                     pause = longest_pause.min(pause * 2);
@@ -57,18 +63,16 @@ impl Connector {
         }
     }
 
-    /// The connection from this address has been closed.
-    pub(crate) fn release(&self, local: SocketAddr) {
-        self.free.lock().push_back(local);
+    /// The connection from `local` to `address` has been closed.
+    pub(crate) fn release(&self, local: SocketAddr, address: SocketAddr) {
+        self.free.lock().entry(address).or_default().push_back(local);
     }
 
     async fn connect_once(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let earlier = {
-            let mut free = self.free.lock();
-            if free.len() > RESTING_PORTS { free.pop_front() } else { None }
-        };
-        // Another socket may have taken the port since, or it may be of another IP.
-        if let Some(local) = earlier.filter(|local| self.inner.ip.is_some() || local.ip() == address.ip())
+        let is_rested = |free: &&mut VecDeque<SocketAddr>| free.len() > RESTING_PORTS;
+        let earlier = self.free.lock().get_mut(&address).filter(is_rested).and_then(VecDeque::pop_front);
+        // Another socket may have taken the port since.
+        if let Some(local) = earlier
             && let Ok(stream) = connect_from(Some(local), address).await
         {
             return Ok(stream);

@@ -56,8 +56,9 @@ pub async fn serve(
     barrier: impl Barrier,
     mut is_draining: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    let with_connector =
-        |listener: Listener| Ok((TcpListener::from_std(listener.socket)?, Arc::new(Connector::new(listener.inner))));
+    let with_connector = |listener: Listener| {
+        Ok((TcpListener::from_std(listener.socket)?, Arc::new(Connector::new(listener.inner))))
+    };
     let listeners = listeners.into_iter().map(with_connector).collect::<io::Result<Vec<_>>>()?;
     let gate = Arc::new(Gate::new(barrier, is_draining.clone()));
     let descriptors =

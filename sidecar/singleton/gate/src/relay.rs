@@ -47,18 +47,23 @@ impl<B: Barrier> Gate<B> {
         Self { barrier, buffers: Semaphore::const_new(LARGE_BUFFERS), is_draining }
     }
 
-    pub(crate) async fn relay(self: Arc<Self>, mut client: TcpStream, connector: Arc<Connector>) -> io::Result<()> {
+    pub(crate) async fn relay(
+        self: Arc<Self>,
+        mut client: TcpStream,
+        connector: Arc<Connector>,
+    ) -> io::Result<()> {
         prepare(&client)?;
-        SockRef::from(&client).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
-        let own_ip = client.local_addr()?.ip().to_canonical();
-        let mut program = connector.connect(own_ip, |text| self.barrier.warn(text)).await?;
+        SockRef::from(&client)
+            .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+        let address = connector.address(client.local_addr()?.ip().to_canonical());
+        let mut program = connector.connect(address, |text| self.barrier.warn(text)).await?;
         prepare(&program)?;
         let local = program.local_addr()?;
         // If the program has reset the connection already, it has no peer. It can then send nothing more either.
         let connection = program.peer_addr().ok().map(|peer| self.barrier.connected(local, peer));
         let result = self.copy(&mut client, &mut program).await;
         drop((program, connection));
-        connector.release(local);
+        connector.release(local, address);
         result
     }
 
@@ -119,7 +124,8 @@ impl<B: Barrier> Gate<B> {
                 released -= length;
             } else {
                 let is_full = length >= SMALL_BUFFER_BYTES as u64;
-                released = if is_full { rustix::io::ioctl_fionread(program.as_ref()).unwrap_or(0) } else { 0 };
+                released =
+                    if is_full { rustix::io::ioctl_fionread(program.as_ref()).unwrap_or(0) } else { 0 };
                 if !self.barrier.wait().await {
                     return Err(io::ErrorKind::ConnectionAborted.into());
                 }

@@ -90,7 +90,11 @@ impl Route {
             socket.listen(BACKLOG).map(|()| Listener { socket: socket.into(), inner: self.inner })
         };
         let or_ipv4 = |error: io::Error| {
-            if error.kind() == io::ErrorKind::AddrInUse { Err(error) } else { bind(Ipv4Addr::UNSPECIFIED.into()) }
+            if error.kind() == io::ErrorKind::AddrInUse {
+                Err(error)
+            } else {
+                bind(Ipv4Addr::UNSPECIFIED.into())
+            }
         };
         ip.map_or_else(|| bind(Ipv6Addr::UNSPECIFIED.into()).or_else(or_ipv4), bind)
             .map_err(|error| ListenError { port, error })

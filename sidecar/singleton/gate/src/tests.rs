@@ -33,8 +33,10 @@ struct Setup {
 
 fn start() -> Setup {
     let program = TcpSocket::new_v4().unwrap();
-    program.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
-    let outer = Address { ip: Some(Ipv4Addr::LOCALHOST.into()), port: 0 };
+    // The kernel connects to this address from another one, 127.0.0.1.
+    let ip = Ipv4Addr::new(127, 0, 0, 2);
+    program.bind((ip, 0).into()).unwrap();
+    let outer = Address { ip: Some(ip.into()), port: 0 };
     let inner = Address { ip: None, port: program.local_addr().unwrap().port() };
     let listener = Route { outer, inner }.listen().unwrap();
     let gate = listener.socket.local_addr().unwrap();

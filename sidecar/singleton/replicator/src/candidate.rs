@@ -122,10 +122,13 @@ impl<K: Keyspace> Files<K> {
         self.directory.remember(|known| known.after_seeing(Position { cluster, origin, cut }))?;
         // A wrapper of an earlier release cannot start the program on these files, and would keep the leadership for ever.
         if format == FORMAT
-            && let Some(leader) = store.candidates(&mut Err).await?.kvs.first().filter(|leader| is_earlier(leader))
+            && let Some(leader) =
+                store.candidates(&mut Err).await?.kvs.first().filter(|leader| is_earlier(leader))
         {
             let key = String::from_utf8_lossy(&leader.key).into_owned();
-            (self.options.log)(&format!("{key} is of an earlier release, which cannot read the files: sending it to the back of the queue"));
+            (self.options.log)(&format!(
+                "{key} is of an earlier release, which cannot read the files: sending it to the back of the queue"
+            ));
             let success = vec![request_of(Operation::Delete { key, end: String::new() })];
             store.keyspace.txn(pb::TxnRequest { success, ..Default::default() }).await?;
         }

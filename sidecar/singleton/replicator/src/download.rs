@@ -75,8 +75,10 @@ impl<K: Keyspace> Store<K> {
             let mut download = Download::new(self.keys.clone(), root)?;
             let (mut head_revision, mut last_key) = (0, None);
             loop {
-                let after_last = last_key.as_ref().map(|key: &Vec<u8>| [key.as_slice(), &[0]].concat().into());
-                let request = pb::RangeRequest { key: after_last.unwrap_or_else(|| all.key.clone()), ..all.clone() };
+                let after_last =
+                    last_key.as_ref().map(|key: &Vec<u8>| [key.as_slice(), &[0]].concat().into());
+                let request =
+                    pb::RangeRequest { key: after_last.unwrap_or_else(|| all.key.clone()), ..all.clone() };
                 let mut take = |pair: KeyValue| {
                     if pair.key == head {
                         head_revision = pair.mod_revision;
@@ -89,9 +91,13 @@ impl<K: Keyspace> Store<K> {
                     Err(error) => return Err(error),
                 };
                 let is_overtaken = revision == 0 && failure.kind == FailureKind::Compacted;
-                let failure = if is_overtaken { Failure { kind: FailureKind::Temporary, ..failure } } else { failure };
+                let failure =
+                    if is_overtaken { Failure { kind: FailureKind::Temporary, ..failure } } else { failure };
                 pause_after(failure, on_failure).await?;
-                if revision == 0 && self.get(head.clone(), on_failure).await?.map(|now| now.mod_revision) != Some(head_revision) {
+                if revision == 0
+                    && self.get(head.clone(), on_failure).await?.map(|now| now.mod_revision)
+                        != Some(head_revision)
+                {
                     break;
                 }
             }

@@ -54,7 +54,9 @@ pub enum FilesError {
     )]
     EarlierCandidate(String),
     /// An import needs permission to replace them.
-    #[error("the election {election:?} has files already ({count} entries, {bytes} bytes): pass --replace to give them up")]
+    #[error(
+        "the election {election:?} has files already ({count} entries, {bytes} bytes): pass --replace to give them up"
+    )]
     HasFiles {
         /// Its name.
         election: String,
@@ -69,6 +71,8 @@ pub enum FilesError {
     )]
     NothingStored(String),
     /// A thread, a socket or a temporary file cannot be used.
-    #[error("the files cannot be served ({0}): check the limits of open files and processes, and the volume's free space")]
+    #[error(
+        "the files cannot be served ({0}): check the limits of open files and processes, and the volume's free space"
+    )]
     System(#[from] io::Error),
 }

@@ -24,7 +24,11 @@ impl<K: Keyspace> Store<K> {
             None => Head::empty(random_origin()),
         };
         if head.cut > 0 && !replaces {
-            return Err(FilesError::HasFiles { election: self.election.clone(), count: head.count, bytes: head.bytes });
+            return Err(FilesError::HasFiles {
+                election: self.election.clone(),
+                count: head.count,
+                bytes: head.bytes,
+            });
         }
         if head.format != FORMAT {
             self.check_candidates(&mut give_up_after(5)).await?;
@@ -46,7 +50,8 @@ pub async fn import<K: Keyspace>(
     let (head, head_revision) = store.head_for_import(replaces).await?;
     let quota = store.keyspace.quota().await.unwrap_or(u64::MAX);
     let (mut cleanup, had_files) = (Cut::before_generation(&head, &store.keys), head.cut > 0);
-    let (writer, on_failure) = (&mut Writer::new(store.keys.clone(), fence, head_revision), &mut give_up_after(ATTEMPTS));
+    let (writer, on_failure) =
+        (&mut Writer::new(store.keys.clone(), fence, head_revision), &mut give_up_after(ATTEMPTS));
     let reserved = head.reserved;
     capture.tree.supersede(head);
     // The leader may be writing a generation with the same number. If the head stayed untouched and this import died after its cleanup,

@@ -31,7 +31,10 @@ pub enum FailureKind {
 /// Requests of etcd's API. Each method makes one attempt, and after a failure the next one may go to another member.
 pub trait Keyspace: Clone + Send + Sync + 'static {
     /// Reads keys.
-    fn range(&mut self, request: pb::RangeRequest) -> impl Future<Output = Result<pb::RangeResponse, Failure>>;
+    fn range(
+        &mut self,
+        request: pb::RangeRequest,
+    ) -> impl Future<Output = Result<pb::RangeResponse, Failure>>;
 
     /// Passes the keys of one revision to `take` in order, without holding them all.
     fn stream(

@@ -31,7 +31,8 @@ impl<K: Keyspace> Files<K> {
     /// If the stored files are missing or damaged, this candidate keeps the leadership and says why. Another one might start without them.
     pub(crate) async fn prepare(&self, store: &mut Store<K>) -> Result<Prepared, FilesError> {
         let mut on_failure = |failure: Failure| {
-            self.status.failed(&format!("the program is not started, because its files cannot be read: {failure}"));
+            self.status
+                .failed(&format!("the program is not started, because its files cannot be read: {failure}"));
             Ok(())
         };
         loop {
@@ -43,11 +44,16 @@ impl<K: Keyspace> Files<K> {
                 sleep(IMPORT_PAUSE).await;
                 continue;
             }
-            if head.as_ref().is_none_or(|head| Head::parse(&head.value).is_ok_and(|head| head.format != FORMAT)) {
+            if head
+                .as_ref()
+                .is_none_or(|head| Head::parse(&head.value).is_ok_and(|head| head.format != FORMAT))
+            {
                 store.check_candidates(&mut on_failure).await?;
             }
             let downloaded = store.download(0, self.directory.root(), &mut on_failure).await;
-            match downloaded.and_then(|(downloaded, head_revision)| self.place(downloaded, head_revision, cluster)) {
+            match downloaded
+                .and_then(|(downloaded, head_revision)| self.place(downloaded, head_revision, cluster))
+            {
                 Ok(Some(prepared)) => return Ok(prepared),
                 Ok(None) => {}
                 Err(error @ FilesError::Refused { refusal: Refusal::Other, .. }) => return Err(error),
@@ -58,23 +64,33 @@ impl<K: Keyspace> Files<K> {
                 Err(error) => return Err(error),
             }
             let began = std::time::Instant::now();
-            while began.elapsed() < DAMAGE_PAUSE && store.get(store.keys.head(), &mut on_failure).await? == head {
+            while began.elapsed() < DAMAGE_PAUSE
+                && store.get(store.keys.head(), &mut on_failure).await? == head
+            {
                 sleep(IMPORT_PAUSE).await;
             }
         }
     }
 
     /// Returns `None` if an import is awaited.
-    fn place(&self, downloaded: Downloaded, head_revision: i64, cluster: u64) -> Result<Option<Prepared>, FilesError> {
+    fn place(
+        &self,
+        downloaded: Downloaded,
+        head_revision: i64,
+        cluster: u64,
+    ) -> Result<Option<Prepared>, FilesError> {
         let Downloaded { mut loaded, staging } = downloaded;
         let Head { origin, cut, .. } = *loaded.tree.head();
         let stored = Position { cluster, origin, cut };
-        let refused = |refusal: Refusal| FilesError::Refused { path: self.directory.root().to_owned(), refusal };
+        let refused =
+            |refusal: Refusal| FilesError::Refused { path: self.directory.root().to_owned(), refusal };
         let start = self.directory.known().start(stored).map_err(refused)?;
         if start == Start::AsItIs && self.options.waits_for_import {
             let election = &self.options.election;
             let flag = if election == ELECTION { String::new() } else { format!(" --election {election:?}") };
-            self.status.block(&format!("the program waits for its files: store them with `outrigger files import{flag}`"));
+            self.status.block(&format!(
+                "the program waits for its files: store them with `outrigger files import{flag}`"
+            ));
             return Ok(None);
         }
         let held = Known { held: Some(origin), latest: Some(stored) };

@@ -57,9 +57,11 @@ impl<K: Keyspace> Store<K> {
 
     /// It reads one key and the head of each election. A user who may not read them all has to count on the last tenth.
     async fn reserved_by_others(&mut self, on_failure: OnFailure<'_>) -> Result<u64, Failure> {
-        let mut unless_denied =
-            |failure: Failure| if failure.kind == FailureKind::Denied { Err(failure) } else { on_failure(failure) };
-        let (mut sum, mut request) = (0_u64, pb::RangeRequest { limit: 1, keys_only: true, ..below(ALL_FILES) });
+        let mut unless_denied = |failure: Failure| {
+            if failure.kind == FailureKind::Denied { Err(failure) } else { on_failure(failure) }
+        };
+        let (mut sum, mut request) =
+            (0_u64, pb::RangeRequest { limit: 1, keys_only: true, ..below(ALL_FILES) });
         loop {
             let first = match self.range(request.clone(), &mut unless_denied).await {
                 Err(failure) if failure.kind == FailureKind::Denied => None,
@@ -73,7 +75,9 @@ impl<K: Keyspace> Store<K> {
             request.key = keys.end().into();
             if keys.prefix() != self.keys.prefix() {
                 let head = self.get(keys.head(), &mut unless_denied).await?;
-                let share = head.and_then(|head| Head::parse(&head.value).ok()).map_or(0, |head| head.share_of_quota());
+                let share = head
+                    .and_then(|head| Head::parse(&head.value).ok())
+                    .map_or(0, |head| head.share_of_quota());
                 sum = sum.saturating_add(share);
             }
         }

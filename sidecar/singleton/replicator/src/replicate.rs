@@ -48,7 +48,11 @@ pub(crate) struct Replicator<'a, K> {
 
 impl<'a, K: Keyspace> Replicator<'a, K> {
     /// Brings the directory to the stored state. If nothing is stored, or format 1 is, it stores the directory as a new generation.
-    pub(crate) async fn start(files: &'a Files<K>, monitor: Arc<Monitor>, fence: Fence) -> Result<Self, FilesError> {
+    pub(crate) async fn start(
+        files: &'a Files<K>,
+        monitor: Arc<Monitor>,
+        fence: Fence,
+    ) -> Result<Self, FilesError> {
         let mut store = files.store.clone();
         let Prepared { loaded, head_revision, cluster, dropped } = files.prepare(&mut store).await?;
         let Loaded { tree, names, mut cleanup } = loaded;
@@ -98,7 +102,11 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
                 sliced_at = Instant::now();
             }
             let mut result = Ok(());
-            if audits || self.capture.tree.has_changes() || self.monitor.has_waiters() || !self.monitor.is_quiet() {
+            if audits
+                || self.capture.tree.has_changes()
+                || self.monitor.has_waiters()
+                || !self.monitor.is_quiet()
+            {
                 result = self.store_changes(audits).await;
             }
             if result.is_ok() && checked_at.elapsed() >= CHECK_INTERVAL {
@@ -186,8 +194,16 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         let Ok(candidates) = self.store.candidates(&mut Err).await else { return Ok(()) };
         let earlier = candidates.kvs.iter().find(|candidate| is_earlier(candidate)).map(name_of);
         let tree = &self.capture.tree;
-        self.files.status.set_findings(&self.capture.findings(NAMED_FILES), earlier, tree.needed_bytes(), self.quota);
-        let request = pb::RangeRequest { count_only: true, ..below(&self.store.keys.generation(tree.head().generation)) };
+        self.files.status.set_findings(
+            &self.capture.findings(NAMED_FILES),
+            earlier,
+            tree.needed_bytes(),
+            self.quota,
+        );
+        let request = pb::RangeRequest {
+            count_only: true,
+            ..below(&self.store.keys.generation(tree.head().generation))
+        };
         let Ok(counted) = self.store.range(request, &mut Err).await else { return Ok(()) };
         if !self.check_fence().await? {
             return Ok(());
@@ -205,7 +221,9 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     async fn store_again(&mut self) -> Result<(), FilesError> {
         self.capture.restart();
         self.advance(&mut Cut::before_generation(self.capture.tree.head(), &self.store.keys)).await?;
-        (self.files.options.log)("warning: another client has deleted or added keys of the stored files: storing all files again");
+        (self.files.options.log)(
+            "warning: another client has deleted or added keys of the stored files: storing all files again",
+        );
         self.store_changes(false).await
     }
 
@@ -214,7 +232,8 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     async fn record_version(&mut self, revision: i64, drops_files: bool) -> Result<(), FilesError> {
         let Some(version) = self.files.options.program_version.clone() else { return Ok(()) };
         let key = self.store.keys.versions();
-        let recorded = self.store.get(key.clone(), &mut report_to(&self.files.status)).await?.unwrap_or_default();
+        let recorded =
+            self.store.get(key.clone(), &mut report_to(&self.files.status)).await?.unwrap_or_default();
         let mut upgrades: Vec<Upgrade> = serde_json::from_slice(&recorded.value).unwrap_or_default();
         if drops_files || upgrades.last().is_none_or(|last| last.version != version) {
             upgrades.push(Upgrade { version, revision });

@@ -102,9 +102,11 @@ impl<K: Keyspace> Files<K> {
                 tokio::time::sleep(YIELD_PAUSE).await;
             }
             let replicator = started?;
-            let listeners = files.options.routes.iter().map(|route| route.listen()).collect::<Result<_, _>>()?;
+            let listeners =
+                files.options.routes.iter().map(|route| route.listen()).collect::<Result<_, _>>()?;
             channels.spawn("gate", async move |channels: &Channels| {
-                Ok(outrigger_gate::serve(listeners, channels.barrier.clone(), channels.is_draining.clone()).await?)
+                Ok(outrigger_gate::serve(listeners, channels.barrier.clone(), channels.is_draining.clone())
+                    .await?)
             })?;
             channels.stage.send_replace(Stage::Serving);
             let Err(error) = replicator.run().await;
@@ -133,8 +135,10 @@ impl Channels {
             });
             if let Err(error) = result {
                 (channels.barrier.log)(&outrigger_text::error_chain(&error));
-                let gives_way =
-                    matches!(error, FilesError::Superseded(_) | FilesError::Deleted | FilesError::EarlierCandidate(_));
+                let gives_way = matches!(
+                    error,
+                    FilesError::Superseded(_) | FilesError::Deleted | FilesError::EarlierCandidate(_)
+                );
                 channels.stage.send_replace(if gives_way { Stage::Superseded } else { Stage::Failed });
             }
             channels.is_aborted.send_replace(true);
@@ -151,7 +155,9 @@ impl Session {
     pub fn stage(&self) -> Stage {
         // A thread that has panicked has not said so.
         let is_dead = self.stage.has_changed().is_err();
-        Some(*self.stage.borrow()).filter(|stage| !is_dead || *stage == Stage::Superseded).unwrap_or(Stage::Failed)
+        Some(*self.stage.borrow())
+            .filter(|stage| !is_dead || *stage == Stage::Superseded)
+            .unwrap_or(Stage::Failed)
     }
 
     /// Resolves when the stage may have changed.
@@ -183,7 +189,8 @@ impl Session {
     /// Whether [`Self::drain`] may still succeed.
     #[must_use]
     pub fn can_drain(&self) -> bool {
-        *self.is_draining.borrow() || (self.stage() == Stage::Serving && self.status.report().blocked.is_none())
+        *self.is_draining.borrow()
+            || (self.stage() == Stage::Serving && self.status.report().blocked.is_none())
     }
 
     /// Resets the remaining connections, and waits until nothing touches the directory.

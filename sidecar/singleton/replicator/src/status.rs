@@ -146,8 +146,13 @@ impl Status {
         });
         let advice = mapped.chain(opaque).next();
         let mut shared = self.shared.lock();
-        let dropped = shared.dropped.iter().filter(|(since, _)| since.elapsed() < DROPPED_FOR).map(|(_, text)| text.clone());
-        let warnings: Vec<String> = dropped.chain(earlier).chain(outside).chain(unreported).chain(crowded).collect();
+        let dropped = shared
+            .dropped
+            .iter()
+            .filter(|(since, _)| since.elapsed() < DROPPED_FOR)
+            .map(|(_, text)| text.clone());
+        let warnings: Vec<String> =
+            dropped.chain(earlier).chain(outside).chain(unreported).chain(crowded).collect();
         for warning in warnings.iter().filter(|warning| !shared.report.warnings.contains(warning)) {
             (self.log)(&format!("warning: {warning}"));
         }

@@ -58,7 +58,11 @@ impl<K: Keyspace> Store<K> {
     /// # Errors
     /// The one that `on_failure` returns.
     pub async fn get(&mut self, key: String, on_failure: OnFailure<'_>) -> Result<Option<KeyValue>, Failure> {
-        Ok(self.range(pb::RangeRequest { key: key.into(), ..Default::default() }, on_failure).await?.kvs.pop())
+        Ok(self
+            .range(pb::RangeRequest { key: key.into(), ..Default::default() }, on_failure)
+            .await?
+            .kvs
+            .pop())
     }
 
     pub(crate) async fn range(
@@ -70,18 +74,28 @@ impl<K: Keyspace> Store<K> {
     }
 
     /// The election's candidates, beginning with the leader.
-    pub(crate) async fn candidates(&mut self, on_failure: OnFailure<'_>) -> Result<pb::RangeResponse, Failure> {
+    pub(crate) async fn candidates(
+        &mut self,
+        on_failure: OnFailure<'_>,
+    ) -> Result<pb::RangeResponse, Failure> {
         let (sort_target, sort_order) = (SortTarget::Create.into(), SortOrder::Ascend.into());
-        self.range(pb::RangeRequest { sort_target, sort_order, ..below(&self.election_prefix()) }, on_failure).await
+        self.range(pb::RangeRequest { sort_target, sort_order, ..below(&self.election_prefix()) }, on_failure)
+            .await
     }
 
     /// Fails if a candidate cannot read format 2. Returns the condition that none has joined since.
-    pub(crate) async fn check_candidates(&mut self, on_failure: OnFailure<'_>) -> Result<Condition, FilesError> {
+    pub(crate) async fn check_candidates(
+        &mut self,
+        on_failure: OnFailure<'_>,
+    ) -> Result<Condition, FilesError> {
         let found = self.candidates(on_failure).await?;
         if let Some(earlier) = found.kvs.iter().find(|candidate| is_earlier(candidate)) {
             return Err(FilesError::EarlierCandidate(name_of(earlier)));
         }
-        Ok(Condition::NoneCreatedAfter(self.election_prefix(), found.header.map_or(0, |header| header.revision)))
+        Ok(Condition::NoneCreatedAfter(
+            self.election_prefix(),
+            found.header.map_or(0, |header| header.revision),
+        ))
     }
 
     /// Carries out a cut's transactions up to the one that completes it, or to its last. So a second call deletes its garbage.
@@ -115,11 +129,17 @@ impl<K: Keyspace> Store<K> {
     ) -> Result<i64, FilesError> {
         let head = pb::RangeRequest { key: self.keys.head().into(), ..Default::default() };
         let request = pb::TxnRequest {
-            compare: writer.conditions().into_iter().chain(transaction.condition.take()).map(compare).collect(),
+            compare: writer
+                .conditions()
+                .into_iter()
+                .chain(transaction.condition.take())
+                .map(compare)
+                .collect(),
             success: writer.begin(transaction).into_iter().map(request_of).collect(),
             failure: vec![pb::RequestOp { request: Some(Request::RequestRange(head)) }],
         };
-        let mut response = self.retry(async |keyspace| keyspace.txn(request.clone()).await, on_failure).await?;
+        let mut response =
+            self.retry(async |keyspace| keyspace.txn(request.clone()).await, on_failure).await?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.succeeded {
             writer.succeeded(revision);
@@ -190,7 +210,9 @@ pub fn compare(condition: Condition) -> pb::Compare {
         ..Default::default()
     };
     match condition {
-        Condition::Created(key, revision) => of(key, CompareTarget::Create, TargetUnion::CreateRevision(revision)),
+        Condition::Created(key, revision) => {
+            of(key, CompareTarget::Create, TargetUnion::CreateRevision(revision))
+        }
         Condition::Modified(key, revision) => of(key, CompareTarget::Mod, TargetUnion::ModRevision(revision)),
         Condition::NoneCreatedAfter(prefix, revision) => pb::Compare {
             result: CompareResult::Less.into(),

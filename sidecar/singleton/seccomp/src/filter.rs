@@ -36,7 +36,10 @@ pub fn install() -> io::Result<Installed> {
         loaded => return loaded.map(|listener| Installed { listener, has_no_new_privs: false }),
     }
     // SAFETY: This option takes only integers.
-    if unsafe { libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1 as c_ulong, 0 as c_ulong, 0 as c_ulong, 0 as c_ulong) } != 0 {
+    if unsafe {
+        libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1 as c_ulong, 0 as c_ulong, 0 as c_ulong, 0 as c_ulong)
+    } != 0
+    {
         return Err(io::Error::last_os_error());
     }
     load_with_best_flags().map(|listener| Installed { listener, has_no_new_privs: true })
@@ -60,7 +63,8 @@ fn load(flags: c_ulong) -> io::Result<OwnedFd> {
     // Without `SPEC_ALLOW`, kernels before 5.16 would slow the program down with mitigations for sandboxes.
     let flags = flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
     // SAFETY: `program` and its instructions outlive the call, which only reads them.
-    let fd = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program) };
+    let fd =
+        unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program) };
     if fd < 0 {
         return Err(io::Error::last_os_error());
     }
@@ -75,7 +79,8 @@ fn program() -> Vec<sock_filter> {
     let load_argument = |index: usize| load(offset_of!(seccomp_data, args) + index * size_of::<u64>());
     let end = |action: u32| instruction(libc::BPF_RET | libc::BPF_K, action, 0, 0);
     let end_if = |test: u32, k: u32, action: u32| [instruction(libc::BPF_JMP | test, k, 0, 1), end(action)];
-    let end_unless = |test: u32, k: u32, action: u32| [instruction(libc::BPF_JMP | test, k, 1, 0), end(action)];
+    let end_unless =
+        |test: u32, k: u32, action: u32| [instruction(libc::BPF_JMP | test, k, 1, 0), end(action)];
     let (allow, report) = (libc::SECCOMP_RET_ALLOW, libc::SECCOMP_RET_USER_NOTIF);
     let refuse = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
 

@@ -70,7 +70,9 @@ impl Listener {
         let mut response = seccomp_notif_resp { id: notification.id, val: 0, error, flags };
         loop {
             // SAFETY: This request reads one `seccomp_notif_resp`.
-            if unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut response) } == 0 {
+            if unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut response) }
+                == 0
+            {
                 return true;
             }
             if io::Error::last_os_error().kind() != io::ErrorKind::Interrupted {
@@ -92,7 +94,8 @@ impl Listener {
         let data = seccomp_data { nr: 0, arch: 0, instruction_pointer: 0, args: [0; 6] };
         let mut received = seccomp_notif { id: 0, pid: 0, flags: 0, data };
         // SAFETY: This request writes one `seccomp_notif`, whose size is part of its number.
-        if unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_RECV, &raw mut received) } != 0 {
+        if unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_RECV, &raw mut received) } != 0
+        {
             return Err(io::Error::last_os_error());
         }
         let call = Call::decode(received.data.nr.into(), received.data.args);

@@ -96,9 +96,19 @@ fn a_pod_whose_wrapper_cannot_read_the_converted_files_is_not_kept_for_a_trial()
         let wanted = validate::read(&RaftCluster::new("orders", spec)).0.singleton.unwrap();
         let mut response = response(&[("orders-0", 5, "verified")]);
         response.candidates[0].lacks_files_format = lacks_files_format;
-        let previous = SingletonStatus { proven_version: Some("old".to_owned()), ..SingletonStatus::default() };
+        let previous =
+            SingletonStatus { proven_version: Some("old".to_owned()), ..SingletonStatus::default() };
         let (pods, mut facts) = ([(PodId::main(0), &pod)].into(), healthy(3));
-        observe(&Observed { wanted: &wanted, response: Some(response), pods, previous, now: Timestamp::UNIX_EPOCH }, &mut facts);
+        observe(
+            &Observed {
+                wanted: &wanted,
+                response: Some(response),
+                pods,
+                previous,
+                now: Timestamp::UNIX_EPOCH,
+            },
+            &mut facts,
+        );
         assert_eq!(facts.rollout.singleton.unwrap().needs_trial(), !(has_files && lacks_files_format));
     }
 }

@@ -103,8 +103,9 @@ impl Capture {
         };
         let flags = if node.kind == Kind::File { OFlags::empty() } else { OFlags::PATH };
         let opened = open(&self.monitor.scope.root.join(&path), flags).map_err(CaptureError::io(&path))?;
-        let is_expected =
-            |(_, metadata): &(File, Metadata)| inode_of(metadata) == node.inode && kind_of(metadata) == Some(node.kind);
+        let is_expected = |(_, metadata): &(File, Metadata)| {
+            inode_of(metadata) == node.inode && kind_of(metadata) == Some(node.kind)
+        };
         Ok(opened.filter(is_expected).map(|(handle, metadata)| Found { path, handle, metadata }))
     }
 
@@ -121,7 +122,8 @@ impl Capture {
     fn examine_file(&mut self, file: u64, found: &Found, mut doubt: Doubt) -> Result<bool, CaptureError> {
         let Found { path, handle, metadata } = found;
         let size = metadata.len();
-        let modified_nanos = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
+        let modified_nanos =
+            metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
         let entry = Entry { size, modified_nanos: Some(modified_nanos), ..self.entry(file, found)? };
         if metadata.nlink() > entry.names.len() as u64 {
             let is_new = self.monitor.lock().watcher.watch_linked(inode_of(metadata), handle);
@@ -146,7 +148,9 @@ impl Capture {
                     has_changed |= self.compare(file, found, size, range)?;
                 }
             }
-            (Doubt::Entry | Doubt::Ranges(_) | Doubt::All, _) => has_changed = self.compare_all(file, found)?,
+            (Doubt::Entry | Doubt::Ranges(_) | Doubt::All, _) => {
+                has_changed = self.compare_all(file, found)?
+            }
         }
         self.tree.set_entry(entry);
         Ok(has_changed)
@@ -176,7 +180,13 @@ impl Capture {
         Ok(has_changed || is_disturbed)
     }
 
-    fn compare(&mut self, file: u64, found: &Found, size: u64, range: &Range<u64>) -> Result<bool, CaptureError> {
+    fn compare(
+        &mut self,
+        file: u64,
+        found: &Found,
+        size: u64,
+        range: &Range<u64>,
+    ) -> Result<bool, CaptureError> {
         let mut has_changed = false;
         let stage = |part: Part<'_>| {
             has_changed |= match part {

@@ -57,7 +57,8 @@ impl Rewrites {
     }
 
     pub(super) fn end_cut(&mut self, tree: &Tree) {
-        let never_closed = self.unfinished().filter(|file| self.seen.get(file).is_some_and(|seen| !seen.was_closed));
+        let never_closed =
+            self.unfinished().filter(|file| self.seen.get(file).is_some_and(|seen| !seen.was_closed));
         let never_closed: Vec<u64> = never_closed.collect();
         self.kept_open.extend(never_closed);
         self.kept_open.retain(|file| tree.entries().contains_key(file));

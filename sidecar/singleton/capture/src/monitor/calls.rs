@@ -61,7 +61,9 @@ impl Monitor {
         let verdict = match target {
             Some((fd, Ok(metadata))) => self.judge(&mut state, &notification, fd, &metadata),
             // The kernel will refuse the descriptor too.
-            Some((_, Err(error))) if error.kind() == io::ErrorKind::NotFound => Verdict::Respond(Response::Continue),
+            Some((_, Err(error))) if error.kind() == io::ErrorKind::NotFound => {
+                Verdict::Respond(Response::Continue)
+            }
             // It may be a send. If it is a write, that counts as one from outside the filter.
             Some((_, Err(_))) => {
                 state.opaque = Some(thread.0);
@@ -95,7 +97,10 @@ impl Monitor {
                 let socket = target.ino();
                 if state.mode == Mode::Closed {
                     Verdict::Hold
-                } else if state.sockets.passes(socket) || self.is_quiet_in(state) || state.sockets.identify(socket) {
+                } else if state.sockets.passes(socket)
+                    || self.is_quiet_in(state)
+                    || state.sockets.identify(socket)
+                {
                     Verdict::Respond(Response::Continue)
                 } else {
                     Verdict::AfterStore(Response::Continue, ECONNRESET)
@@ -107,14 +112,18 @@ impl Monitor {
                 Verdict::Respond(Response::Continue)
             }
             // The quorum takes the disk's place. A program may remove its input elsewhere once a sync has returned, so it waits.
-            Call::Sync { .. } if thread.path(fd).is_ok_and(|path| self.scope.stores(&path, target.is_dir())) => {
+            Call::Sync { .. }
+                if thread.path(fd).is_ok_and(|path| self.scope.stores(&path, target.is_dir())) =>
+            {
                 Verdict::AfterStore(Response::Succeed, EIO)
             }
             Call::Sync { .. } => {
                 state.outside.note_sync(inode_of(target));
                 Verdict::Respond(Response::Continue)
             }
-            Call::Map { .. } if target.is_file() && !thread.path(fd).is_ok_and(|path| sqlite::is_index(&path)) => {
+            Call::Map { .. }
+                if target.is_file() && !thread.path(fd).is_ok_and(|path| sqlite::is_index(&path)) =>
+            {
                 state.mapped.insert(inode_of(target), 0);
                 state.watcher.changes.inodes.entry(inode_of(target)).or_default().is_unknown = true;
                 Verdict::Respond(Response::Continue)
@@ -133,7 +142,7 @@ impl Monitor {
             && let Ok(path) = thread.path(fd)
         {
             if is_large && let Some(directory) = path.parent().filter(|_| self.scope.stores(&path, false)) {
-                drop(thread.as_owner(|| state.watcher.count(inode, &thread.descriptor(fd), directory)));
+                drop(thread.open(fd).and_then(|file| state.watcher.count(inode, &file, directory)));
             }
             state.outside.note_write(inode, Some(path).filter(|path| !path.starts_with(&self.scope.root)));
         }
@@ -148,7 +157,12 @@ impl Monitor {
         }
     }
 
-    fn respond_after_store(&self, listener: Arc<Listener>, notification: Notification, responses: [Response; 2]) {
+    fn respond_after_store(
+        &self,
+        listener: Arc<Listener>,
+        notification: Notification,
+        responses: [Response; 2],
+    ) {
         let [stored, lost] = responses;
         let monitor = self.own.clone();
         self.after_store(Box::new(move |is_stored| {

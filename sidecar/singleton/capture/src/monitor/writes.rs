@@ -62,7 +62,9 @@ impl Writes {
                 let length = match length {
                     Length::Bytes(bytes) => bytes,
                     Length::Vectors { .. } if !is_counted => 0,
-                    Length::Vectors { address, count } => thread.total_length(address, count).unwrap_or(u64::MAX),
+                    Length::Vectors { address, count } => {
+                        thread.total_length(address, count).unwrap_or(u64::MAX)
+                    }
                 };
                 self.unread_bytes = self.unread_bytes.saturating_add(length);
                 unfinished.before = if is_accounted { self.account(thread) } else { None };
@@ -89,9 +91,9 @@ impl Writes {
     pub(super) fn end(&mut self, thread: Thread, changes: &mut Changes) {
         let Some(write) = self.unfinished.remove(&thread).filter(|write| write.is_counted) else { return };
         // A call that has written nothing has caused no event, and must not explain that of another process.
-        let has_failed = write.before.is_some_and(|before| {
-            self.read_account(thread).is_some_and(|after| after.bytes == before.bytes)
-        });
+        let has_failed = write
+            .before
+            .is_some_and(|before| self.read_account(thread).is_some_and(|after| after.bytes == before.bytes));
         changes.inodes.entry(write.inode).or_default().calls += u64::from(!has_failed);
     }
 
@@ -103,7 +105,8 @@ impl Writes {
             });
             is_accounted || (write.is_released && !matches!(thread.state(), b'R' | b'D'))
         };
-        let ended: Vec<Thread> = self.unfinished.iter().filter(has_ended).map(|(thread, _)| *thread).collect();
+        let ended: Vec<Thread> =
+            self.unfinished.iter().filter(has_ended).map(|(thread, _)| *thread).collect();
         for thread in ended {
             self.end(thread, changes);
         }
@@ -121,7 +124,9 @@ impl Writes {
     fn range(&self, write: &Write<'_>, position: Position, length: u64) -> std::ops::Range<u64> {
         let (start, length) = match position {
             Position::At(offset) => (Some(offset), length),
-            Position::InMemory(address) => (write.thread.read_words(address, 1).and_then(|mut words| words.pop()), length),
+            Position::InMemory(address) => {
+                (write.thread.read_words(address, 1).and_then(|mut words| words.pop()), length)
+            }
             Position::Current => {
                 // The unfinished writes of other threads may advance the position before this one runs, or after it.
                 let others = self.unfinished.values().filter(|other| other.inode == inode_of(write.target));

@@ -1,0 +1,163 @@
+"""No run destroys the last copy of the files, starts on less than was acknowledged, or takes what another candidate needs."""
+
+import json
+import signal
+import tarfile
+from pathlib import Path
+
+import pytest
+from processes import ROOT, holds, run, until
+from puppets import PREFIX, SOCKET, Client, blocked, restart, stop, write
+from servers import b64
+from singleton_files import Host
+
+RANDOM = "with open({!r}, 'wb') as file: file.write(os.urandom({} << 20))"
+
+
+def head(hosts):
+    return json.loads(json.loads(hosts.outrigger("get", f"{PREFIX}head", "-o", "json").stdout)["kvs"][0]["value"])
+
+
+def another(hosts, number=2, **replacements):
+    """One more candidate for the same member. Its command has these words replaced."""
+    first = hosts.all[0]
+    host = Host(hosts, first.member)
+    host.ip = f"{first.ip.rsplit('.', 1)[0]}.{200 + number}"
+    host.directory, host.socket = hosts.site.folder / f"files-{host.ip}", hosts.site.folder / f"{host.ip}.socket"
+    own_command = host.elect
+    replacements[f"--endpoint={host.ip}:2379"] = f"--endpoint={first.ip}:2379"
+    host.elect = lambda: [replacements.get(str(word), word) for word in own_command()]
+    return host
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("deleted", ["state/", "head", ""], ids=["contents", "head", "all"])
+def test_a_leader_stores_its_files_again_when_their_keys_are_deleted(start, deleted):
+    hosts, host = start()
+    client = Client(hosts.leader()).do(write("a"))
+    hosts.outrigger("del", "--prefix", PREFIX + deleted)
+    client.do(write("b"))
+    copy = next(hosts.exports)
+    until("whole files", lambda: hosts.files("export", copy, code=None).returncode == 0)
+    assert sorted(file.name for file in copy.iterdir()) == ["a", "b"] and "storing all files again" in host.wrapper.log()
+
+
+@pytest.mark.gate
+def test_a_standby_that_has_never_led_does_not_start_without_the_files_that_it_has_seen(start):
+    hosts, host = start(SOCKET)
+    Client(hosts.leader()).do(write("a"))
+    standby = another(hosts)
+    standby.start()
+    until("the standby", lambda: len(hosts.candidates()) == 2)
+    stop(standby)
+    stop(host)
+    hosts.outrigger("del", "--prefix", PREFIX)
+    standby.start()
+    assert "the cluster no longer has them" in blocked(standby) and not standby.program_pid()
+    hosts.files("import", host.directory)
+    until("the standby to serve", standby.is_serving)
+    assert (standby.directory / "a").read_text() == "x"
+
+
+def test_a_directory_is_kept_if_the_cluster_has_less_than_it_has_acknowledged(start):
+    hosts, host = start(SOCKET)
+    member, client = hosts.members[0], Client(hosts.leader()).do(write("a"))
+    earlier = [key for key in member.keys() if key["key"].startswith(b64(PREFIX)[:-4])]
+    client.do(write("b"))
+    stop(host)
+    hosts.outrigger("del", "--prefix", PREFIX)
+    for key in earlier:
+        member.call("kv/put", key=key["key"], value=key["value"])
+    host.start()
+    assert "was acknowledged" in blocked(host) and not host.program_pid() and (host.directory / "b").exists()
+
+
+def test_a_program_may_empty_or_replace_its_directory(start):
+    hosts, host = start()
+    client = Client(hosts.leader()).do(write("old"))
+    client.do("import shutil; path = os.getcwd(); shutil.rmtree(path); os.mkdir(path); os.chdir(path)").do("os.mkdir('new')")
+    assert [file.name for file in hosts.export().iterdir()] == ["new"]
+    inode = (host.directory / "new").stat().st_ino
+    restart(hosts, host)
+    assert (host.directory / "new").stat().st_ino == inode, "a subPath mount would show the removed directory"
+
+
+@pytest.mark.gate
+def test_a_new_pattern_names_the_files_that_it_drops_and_a_revision_that_has_them(start):
+    hosts, host = start(SOCKET, "--program-version=1")
+    Client(hosts.leader()).do("os.makedirs('sub/cache')").do(write("sub/cache/a")).do(write("cache"))
+    host.flags.append("--ignore=cache/")
+    restart(hosts, host)
+    report = host.report()
+    (warning,), revision = report["warnings"], report["upgrades"][-1]["revision"]
+    assert 'drops "sub/cache" from' in warning and f"--rev {revision}" in warning and warning in host.wrapper.log()
+    assert (hosts.export(f"--rev={revision}") / "sub/cache/a").exists()
+    assert sorted(str(path.name) for path in hosts.export().rglob("*")) == ["cache", "sub"]
+    Client(host).do("os.rename('sub/cache', 'sub/kept')")
+    assert (hosts.export() / "sub/kept/a").exists()
+
+
+def test_two_elections_together_stay_within_the_quota(start):
+    hosts, first = start(SOCKET, member_flags=["--quota-bytes=64MiB"])
+    second = another(hosts, job="other")
+    second.start()
+    until("the second program", second.is_serving)
+    one, two = Client(hosts.leader()).do(RANDOM.format("big", 35)), Client(second).send(RANDOM.format("big", 35))
+    assert "other elections have 3" in blocked(second)
+    one.do(write("small")).do("os.remove('big')")
+    assert two.socket.recv(3) == b"ok\n" and not hosts.members[0].call("maintenance/alarm").get("alarms")
+
+
+def test_format_1_is_converted_only_when_no_earlier_wrapper_is_a_candidate_and_survives_a_kill(start):
+    hosts, new = start(SOCKET, "--wait-for-import")
+    stop(new)
+    released = Path(run(["bash", "tests/releases/build.sh", "7a70a7ce", "outrigger"]), "bin/outrigger")
+    old = another(hosts, **{str(new.elect()[0]): released})
+    old.flags.remove("--wait-for-import")
+    old.start()
+    until("the earlier wrapper", old.is_serving)
+    Client(old).do(RANDOM.format("big", 30)).do("global db; db = sqlite3.connect('a.db'); db.executescript('PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 7')")
+    big = (old.directory / "big").read_bytes()
+    assert "runs an earlier release" in hosts.files("import", old.directory.parent / "none", "--replace", code=1).error
+
+    new.start()
+    until("both candidates", lambda: len(hosts.candidates()) == 2)
+    old.wrapper.child.send_signal(signal.SIGSTOP)
+    old_key = hosts.candidates()[0][2]
+    hosts.members[0].put("job/like-an-earlier-standby", "standby")
+    hosts.outrigger("del", old_key)
+    until("the new wrapper to give way", lambda: "runs an earlier release" in new.wrapper.log())
+    old.wrapper.child.send_signal(signal.SIGCONT)
+    until("the earlier wrapper to queue again", lambda: any(value == old.ip for _, value, _ in hosts.candidates()))
+    hosts.outrigger("del", "job/like-an-earlier-standby")
+    until("the earlier wrapper to lead again", lambda: hosts.election()[1] == old.ip and old.is_serving())
+    assert head(hosts)["format"] == 1 and not new.program_pid()
+
+    stop(old)
+    until("the conversion to begin", lambda: hosts.members[0].call("kv/range", key=b64(f"{PREFIX}state/"), range_end=b64(f"{PREFIX}state0"), count_only=True).get("count"))
+    new.kill()
+    hosts.outrigger("del", "--prefix", "job/")
+    assert (hosts.export() / "big").read_bytes() == big
+    if head(hosts)["format"] == 1:
+        old.start()
+        until("a rollback", old.is_serving)
+        stop(old)
+    new.start()
+    Client(hosts.leader()).do("assert sqlite3.connect('a.db').execute('SELECT * FROM t').fetchall() == [(7,)]")
+    assert head(hosts)["format"] == 2 and (new.directory / "big").read_bytes() == big
+
+    old.start()
+    until("the warning", lambda: any(old.ip in warning for warning in new.report()["warnings"]))
+    restart(hosts, new)
+    holds("the new wrapper to lead", lambda: hosts.election()[1] == new.ip, 2)
+
+
+@pytest.mark.gate
+def test_a_directory_of_the_last_release_is_kept_if_the_cluster_has_no_files(start, site):
+    hosts, host = start("--wait-for-import")
+    stop(host)
+    with tarfile.open(ROOT / "tests/releases/7a70a7ce/data/files.tar.gz") as archive:
+        archive.extractall(site.folder, [file for file in archive if file.name.startswith("directory")], filter="tar")
+    host.directory = site.folder / "directory"
+    host.start()
+    until("the refusal", lambda: "the cluster no longer has them" in host.wrapper.log())
